@@ -2,9 +2,11 @@ module Regatta.Tables.Tests.LogStoreTests
 
 open System
 open System.IO
+open System.Threading
 open System.Threading.Tasks
 open Expecto
 open Regatta.Raft
+open Regatta.Testing
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.StoredEntries
 
@@ -55,6 +57,30 @@ let private rounds =
                   Expect.equal gate.GroupCommits 2 "one round for the first, one for the 99 that came meanwhile"
                   Expect.equal (store.Groups().Count) 100 "all groups"
               }
+
+          testCase "records that are queued while the writer finds its queue empty are written before they are acknowledged"
+          <| fun () ->
+              use directory = new TemporaryDirectory()
+              use failStop = new FailStop()
+              use store = openStore directory.Path failStop None
+              use finished = new CancellationTokenSource()
+
+              // The writer looks at its queue again and again, and loses its core to these threads at any line.
+              let wake () =
+                  while not finished.IsCancellationRequested do
+                      store.Wake()
+
+              let waking =
+                  [| for _ in 1 .. 2 * Environment.ProcessorCount -> Task.Factory.StartNew(wake, TaskCreationOptions.LongRunning) |]
+
+              try
+                  for term in 1 .. Scale.pick 1_000 50_000 do
+                      let state = HardState(int64 term, 0L, 0L, 0L)
+                      Expect.isTrue ((enqueue store [ LogOp.Put(1L, state) ]).Wait patience) "acknowledged"
+                      Expect.equal (store.ReadHardState 1L) (Nullable state) $"record {term} is written"
+              finally
+                  finished.Cancel()
+                  Task.WaitAll waking
 
           taskCase "a deletion and the records that replace it are applied in order"
           <| fun () ->

@@ -125,8 +125,7 @@ internal sealed class RaftLogWriter(
             {
                 ConsensusLoop? loop = Volatile.Read(ref _loop);
                 loop?.Step();
-                (List<LogOp> ops, TaskCompletionSource groupCommit) = TakeGroupCommit();
-                if (ops.Count == 0)
+                if (TakeGroupCommit() is not (List<LogOp> ops, TaskCompletionSource groupCommit))
                     continue;
                 if (!TryWrite(batch, ops, groupCommit))
                     return;
@@ -150,12 +149,13 @@ internal sealed class RaftLogWriter(
     /// <returns>False: the writer is stopping and everything is written.</returns>
     private bool WaitForWork()
     {
-        TimeSpan time = Volatile.Read(ref _loop)?.UntilTick ?? Timeout.InfiniteTimeSpan;
+        // Rounded up: a wait for less than a millisecond returns at once, and the thread would spin until the tick.
+        int milliseconds = Volatile.Read(ref _loop) is { } loop ? (int)Math.Ceiling(loop.UntilTick.TotalMilliseconds) : Timeout.Infinite;
         lock (_gate)
         {
             while (_ops.Count == 0 && !_stopping && !_isWoken)
             {
-                if (!Monitor.Wait(_gate, time))
+                if (!Monitor.Wait(_gate, milliseconds))
                     break;
             }
 
@@ -164,13 +164,14 @@ internal sealed class RaftLogWriter(
         }
     }
 
-    private (List<LogOp> Ops, TaskCompletionSource GroupCommit) TakeGroupCommit()
+    /// <returns>Operations that no other thread can add to any more; null: none are queued.</returns>
+    private (List<LogOp> Ops, TaskCompletionSource GroupCommit)? TakeGroupCommit()
     {
         lock (_gate)
         {
+            if (_ops.Count == 0)
+                return null;
             (List<LogOp> ops, TaskCompletionSource groupCommit) = (_ops, _groupCommit);
-            if (ops.Count == 0)
-                return (ops, groupCommit);
             _ops = _spare;
             _spare = ops;
             _groupCommit = NewGroupCommit();
