@@ -8,6 +8,7 @@ open Regatta.Testing
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupCalls
 open Regatta.Tables.Tests.GroupRuns
+open Regatta.Tables.Tests.InMemorySite
 
 let private linearizable =
     testList
@@ -48,6 +49,35 @@ let private linearizable =
                   Volatile.Write(&stop, true)
                   let! _ = soonResult (Task.WhenAll writers)
                   ()
+              }
+
+          taskCase "a read barrier waits for the entry that the leader is syncing, which followers may have applied"
+          <| fun () ->
+              task {
+                  use directory = new TemporaryDirectory()
+                  let applier = WriteGate()
+                  let slow = ref 0L
+                  let watch = { nobodyWatches with Applied = fun node _ _ -> if node = slow.Value then applier.Pass() }
+                  use site = new Site(directory.Path, 3, [ 7L ], quick, watch)
+                  use _ = applier.OpenAtEnd()
+                  do! site.Start()
+                  let! leader = site.Leader(7L, site.Ids)
+                  let disk, group = site.Node(leader).Gate, site.Node(leader).Group 7L
+                  let! _ = put group "key" "old"
+                  let! _ = barrier group
+                  slow.Value <- leader
+                  applier.Close()
+                  disk.Close()
+                  let writing = put group "key" "new"
+                  do! soon disk.Reached
+                  let reading = barrierOrTimeout group
+                  disk.Open()
+                  let! mayRead = reading
+                  Expect.isFalse mayRead "the leader still has the old value"
+                  applier.Open()
+                  let! _ = writing
+                  let! outcome = barrier group
+                  Expect.isTrue outcome.Succeeded "the leader has applied the entry"
               }
 
           taskCase "waiting for a revision ends when it is visible to readers"

@@ -101,11 +101,11 @@ internal sealed partial class TableGroup
         {
             if (!_consensus.Leads)
                 return new BarrierOutcome(GroupFailure.NoLeader, "This node is not the table's leader.");
-            // A leader's commit index includes everything committed before its term.
-            long index = _entries.Commit;
             if (!await _consensus.ConfirmLeadershipAsync(deadline.Token).ConfigureAwait(false))
                 return new BarrierOutcome(GroupFailure.NoLeader, "The table has no leader.");
-            await _progress.WaitForIndexAsync(index, deadline.Token).ConfigureAwait(false);
+            // Read after the confirmation: followers can apply an entry while the leader still syncs it, and only then does its log count it
+            // as committed. A leader's commit index includes everything committed before its term.
+            await _progress.WaitForIndexAsync(_entries.Commit, deadline.Token).ConfigureAwait(false);
             return default;
         }
         catch (OperationCanceledException)
