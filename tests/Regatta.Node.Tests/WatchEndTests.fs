@@ -7,6 +7,7 @@ open System.Threading.Tasks
 open Expecto
 open Grpc.Core
 open Microsoft.Extensions.Logging
+open Microsoft.Extensions.Time.Testing
 open Regatta.Node
 open Regatta.Node.Tests.FakeNodes
 open Regatta.Node.Tests.Followers
@@ -14,6 +15,59 @@ open Regatta.Node.Tests.WatchTests
 open Regatta.Protocol.Mvcc
 open Regatta.Protocol.V1
 open Regatta.Testing
+
+/// Serves one stream without a connection, and returns how it has ended. It has no memory for events.
+let private serve (node: RunningNode) (time: TimeProvider) requests (write: WatchResponse -> Task) =
+    task {
+        let writer =
+            { new IServerStreamWriter<WatchResponse> with
+                member _.WriteOptions
+                    with get () = null
+                    and set _ = ()
+
+                member _.WriteAsync message = write message
+                member _.WriteAsync(message, _) = write message }
+
+        let limits = Regatta.Core.Limits(1024, 1024, 1024, 10)
+        // No rules are stored in this table.
+        let rules = Catalogue(node.Node.Served.Get(Bytes.text "t").Group, time)
+        let control = AccessControl(rules, null, (fun () -> true), Abstractions.NullLogger<AccessControl>.Instance)
+        let gate = AccessGate(control, false, null, "", time)
+        use watches = new Watches(node.Node.Served, gate, limits, 1, time, CancellationToken.None)
+        let access = WatchAccess(AccessMethod(gate, "/regatta.v1.KV/Watch"), Unchecked.defaultof<ServerCallContext>)
+        use stream = new WatchStream(watches, node.Node.Served, access, limits, writer, Unchecked.defaultof<CallMemory>, time)
+        return! Status.ofCall (stream.RunAsync(requests, CancellationToken.None))
+    }
+
+let private createdFirst =
+    Nodes.test "the first message of a watch says that it was created, also if progress is due while the client reads nothing" (fun () ->
+        withTables (fun node ->
+            task {
+                let watch = Watching.all 1L "t" 1UL
+                watch.Progress <- true
+                // Their answers fill the stream's queue.
+                let unknown = List.replicate 16 (WatchRequest(Cancel = 2L))
+                use sent = (Seq.ofList (unknown @ [ WatchRequest(Create = watch) ])).GetEnumerator()
+
+                let requests =
+                    { new IAsyncStreamReader<WatchRequest> with
+                        member _.Current = sent.Current
+                        member _.MoveNext _ = Task.FromResult(sent.MoveNext()) }
+
+                let time, reads = FakeTimeProvider(), TaskCompletionSource()
+
+                let write (message: WatchResponse) =
+                    if message.WatchId = 2L then
+                        reads.Task
+                    else
+                        raise (RpcException(Status(StatusCode.Aborted, $"created: {message.Created}")))
+
+                let serving = serve node time requests write
+                time.Advance(TimeSpan.FromMinutes 1.)
+                reads.SetResult()
+                let! status = serving
+                Expect.equal status.Detail "created: True" "the first message"
+            }))
 
 let private endings =
     [ Nodes.test "a client can cancel one watch, and the others of the stream continue" (fun () ->
@@ -135,31 +189,7 @@ let private endings =
                           member _.Current = raise (NotSupportedException())
                           member _.MoveNext _ = Task.FromException<bool>(IO.IOException "The client reset the request stream.") }
 
-                  let writer =
-                      { new IServerStreamWriter<WatchResponse> with
-                          member _.WriteOptions
-                              with get () = null
-                              and set _ = ()
-
-                          member _.WriteAsync _ = Task.CompletedTask }
-
-                  let limits = Regatta.Core.Limits(1024, 1024, 1024, 10)
-                  use watches = new Watches(node.Node.Served, withoutRules, limits, 1, TimeProvider.System, CancellationToken.None)
-                  // Nothing is watched, so no memory is asked for.
-                  let memory = Unchecked.defaultof<CallMemory>
-
-                  use stream =
-                      new WatchStream(
-                          watches,
-                          node.Node.Served,
-                          WatchAccess(AccessMethod(withoutRules, "/regatta.v1.KV/Watch"), Unchecked.defaultof<ServerCallContext>),
-                          limits,
-                          writer,
-                          memory,
-                          TimeProvider.System
-                      )
-
-                  let! status = Status.ofCall (stream.RunAsync(reset, CancellationToken.None))
+                  let! status = serve node TimeProvider.System reset (fun _ -> Task.CompletedTask)
                   Expect.equal status.StatusCode StatusCode.Cancelled "not a fault of the node"
               }))
 
@@ -179,4 +209,4 @@ let private endings =
               do! (node :> IAsyncDisposable).DisposeAsync()
           }) ]
 
-let tests = testList "Watch" [ testList "ends:" endings ]
+let tests = testList "Watch" [ createdFirst; testList "ends:" endings ]

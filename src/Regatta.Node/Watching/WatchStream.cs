@@ -378,7 +378,7 @@ internal sealed class WatchStream(
     {
         lock (_gate)
         {
-            foreach (OpenWatch watch in _open.Values.Where(static watch => watch.WantsProgress))
+            foreach (OpenWatch watch in _open.Values.Where(static watch => watch.HasBegun && watch.WantsProgress))
                 watch.Watch.AskForProgress();
         }
     }
