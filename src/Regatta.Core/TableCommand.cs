@@ -71,7 +71,8 @@ public sealed record GrantLeaseCommand(long Id, long Ttl) : TableCommand;
 
 /// <summary>Ends a lease and deletes its keys. Takes a revision if there are some.</summary>
 /// <param name="Term">Only if the entry has this Raft term: the leader of another one may have renewed the lease. 0: in any case.</param>
-public sealed record RevokeLeaseCommand(long Id, long Term) : TableCommand;
+/// <param name="Granted">Only if the entry with this index has granted it: a client may have used the id again. 0: in any case.</param>
+public sealed record RevokeLeaseCommand(long Id, long Term, long Granted) : TableCommand;
 
 /// <summary>
 /// Begins a site epoch in this table: from its revision on, the table accepts writes at that site only. Skipped if the table is in that epoch or a

@@ -143,7 +143,7 @@ let private toCommand command : Core.TableCommand =
     | Command.Txn txn -> toTxn txn
     | Command.Compact revision -> Core.CompactCommand revision
     | Command.Grant(lease, ttl) -> Core.GrantLeaseCommand(lease, ttl)
-    | Command.Revoke lease -> Core.RevokeLeaseCommand(lease, 0L)
+    | Command.Revoke lease -> Core.RevokeLeaseCommand(lease, 0L, 0L)
 
 let private record (header: Core.RecordHeader) value =
     { Value = Translation.bytes value

@@ -31,7 +31,7 @@ let private command (random: Random) : TableCommand =
 
     match random.Next 12 with
     | 0 -> GrantLeaseCommand(int64 (random.Next(1, 4)), int64 (random.Next(2, 9)))
-    | 1 -> RevokeLeaseCommand(int64 (random.Next(1, 4)), 0L)
+    | 1 -> RevokeLeaseCommand(int64 (random.Next(1, 4)), 0L, 0L)
     | 2
     | 3
     | 4 -> TxnCommand(ImmutableArray.Empty, operations (), ImmutableArray.Empty, IsEtcd = true)
@@ -200,6 +200,24 @@ let private others =
               Expect.isFalse (isReadable store 2L) "the change of revision 3 is missing"
               use past = nonNull (store.OpenPast 3L)
               Expect.equal [ for _, _, value in Store.content past -> value ] [ "3" ] "since then all are there"))
+
+      testCase "the expiry of a lease does not end a later lease with the same id, also after a restart" (fun () ->
+          use scratch = new Scratch()
+          use environment = Store.environment StorageOptions.Default
+          use table = new RestartingTable(scratch.Path "table", environment)
+
+          let grant () =
+              table.Apply(GrantLeaseCommand(7L, 5L)) |> ignore
+              (Seq.exactlyOne (table.Store.ReadLeases false)).Granted
+
+          let expires granted = table.Apply(RevokeLeaseCommand(7L, 1L, granted)) :? AcceptedResult
+          let first = grant ()
+          table.Apply(RevokeLeaseCommand(7L, 0L, 0L)) |> ignore
+          let second = grant ()
+          Expect.isFalse (expires first) "the first lease is gone already"
+          table.Restart true
+          Expect.isFalse (expires first) "after a restart"
+          Expect.isTrue (expires second) "the second lease")
 
       testCase "a key of some megabytes can be looked for" (fun () ->
           use scratch = new Scratch()

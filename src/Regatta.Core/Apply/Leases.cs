@@ -11,7 +11,7 @@ internal sealed class Leases
         _all.Clear();
         foreach (TableLease lease in stored)
         {
-            Lease loaded = new(lease.Ttl);
+            Lease loaded = new(lease.Ttl, lease.Granted);
             loaded.Keys.UnionWith(lease.Keys);
             _all.Add(lease.Id, loaded);
         }
@@ -22,13 +22,16 @@ internal sealed class Leases
     /// <summary>0: there is no such lease.</summary>
     public long TtlOf(long id) => _all.GetValueOrDefault(id)?.Ttl ?? 0;
 
+    /// <summary>Index of the entry that has granted it.</summary>
+    public long GrantedOf(long id) => _all[id].Granted;
+
     public IReadOnlyList<ReadOnlyMemory<byte>> KeysOf(long id) => [.. _all[id].Keys];
 
     /// <summary>A lease that exists keeps its keys.</summary>
     /// <param name="granted">Index of the entry.</param>
     public void Grant(long id, long ttl, long granted, ITableBatch batch)
     {
-        Lease lease = new(ttl);
+        Lease lease = new(ttl, granted);
         if (_all.TryGetValue(id, out Lease? present))
             lease.Keys.UnionWith(present.Keys);
         _all[id] = lease;
@@ -59,9 +62,11 @@ internal sealed class Leases
             batch.SetLeaseKey(to, key.Span, hasLease: true);
     }
 
-    private sealed class Lease(long ttl)
+    private sealed class Lease(long ttl, long granted)
     {
         public long Ttl => ttl;
+
+        public long Granted => granted;
 
         public SortedSet<ReadOnlyMemory<byte>> Keys { get; } = new(KeyOrder.Instance);
     }

@@ -142,7 +142,8 @@ internal sealed class TableStep(StepView view, int pageBytes, Guid site)
 
     private CommandResult? Revoke(RevokeLeaseCommand command, bool wantResult)
     {
-        if (!Leases.Has(command.Id) || (command.Term != 0 && command.Term != Entry.Term))
+        if (!Leases.Has(command.Id) || (command.Term != 0 && command.Term != Entry.Term)
+            || (command.Granted != 0 && command.Granted != Leases.GrantedOf(command.Id)))
         {
             view.Revision--;
             return Answer(TxnRefusal.LeaseNotFound, wantResult);

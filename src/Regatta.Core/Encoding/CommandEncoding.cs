@@ -32,6 +32,9 @@ internal enum CommandKind : byte
 
     /// <summary>An <see cref="Origin"/> with a trace.</summary>
     TracedOrigin = 14,
+
+    /// <summary>As <see cref="RevokeLease"/>, with <see cref="RevokeLeaseCommand.Granted"/>.</summary>
+    ExpireLease = 15,
 }
 
 /// <summary>First byte of each operation of a transaction. The numbers are stored on disk.</summary>
@@ -134,9 +137,11 @@ internal static class CommandEncoding
                 writer.Varint(checked((ulong)grant.Ttl));
                 break;
             case RevokeLeaseCommand revoke:
-                writer.Byte((byte)CommandKind.RevokeLease);
+                writer.Byte((byte)(revoke.Granted == 0 ? CommandKind.RevokeLease : CommandKind.ExpireLease));
                 writer.Signed(revoke.Id);
                 writer.Varint(checked((ulong)revoke.Term));
+                if (revoke.Granted != 0)
+                    writer.Varint(checked((ulong)revoke.Granted));
                 break;
             case InstallCommand install:
                 writer.Byte((byte)KindOf(install));
@@ -210,6 +215,7 @@ internal static class CommandEncoding
 
     private static CommandKind Known(byte kind, in ByteReader reader) =>
         (CommandKind)kind is >= CommandKind.Put and <= CommandKind.Install or CommandKind.Epoch or (>= CommandKind.InstallOfEpoch and <= CommandKind.RevokeLease)
+            or CommandKind.ExpireLease
         ? (CommandKind)kind
         : throw reader.Corrupt($"unknown kind of command {kind}; a newer version may have written it");
 
@@ -221,7 +227,8 @@ internal static class CommandEncoding
         CommandKind.EtcdTxn => ReadTxn(ref reader, isEtcd: true),
         CommandKind.Compact => new CompactCommand(reader.Signed()),
         CommandKind.GrantLease => new GrantLeaseCommand(reader.Signed(), reader.Natural()),
-        CommandKind.RevokeLease => new RevokeLeaseCommand(reader.Signed(), reader.Natural()),
+        CommandKind.RevokeLease => new RevokeLeaseCommand(reader.Signed(), reader.Natural(), Granted: 0),
+        CommandKind.ExpireLease => new RevokeLeaseCommand(reader.Signed(), reader.Natural(), reader.Natural()),
         CommandKind.Replicated => ReadBatch(ref reader),
         CommandKind.Install => ReadInstall(ref reader, default),
         CommandKind.InstallOfEpoch => ReadInstall(ref reader, ReadEpoch(ref reader)),

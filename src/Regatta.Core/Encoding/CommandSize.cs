@@ -16,7 +16,8 @@ internal static class CommandSize
             + Sizes.Varint((uint)batch.Commands.Length) + batch.Commands.Sum(Of),
         EpochCommand epoch => 1L + CommandEncoding.SizeOf(epoch.Epoch) + CommandEncoding.SizeOf(epoch.Incarnation),
         GrantLeaseCommand grant => 1L + Sizes.Signed(grant.Id) + Sizes.Varint((ulong)grant.Ttl),
-        RevokeLeaseCommand revoke => 1L + Sizes.Signed(revoke.Id) + Sizes.Varint((ulong)revoke.Term),
+        RevokeLeaseCommand revoke => 1L + Sizes.Signed(revoke.Id) + Sizes.Varint((ulong)revoke.Term)
+            + (revoke.Granted == 0 ? 0 : Sizes.Varint((ulong)revoke.Granted)),
         CompactCommand compact => 1L + Sizes.Signed(compact.Revision),
         InstallCommand install => 1L + (install.Epoch == default ? 0 : CommandEncoding.SizeOf(install.Epoch)) + CommandEncoding.SizeOf(install.Incarnation) + Sizes.Varint(checked((ulong)install.Revision)) + CommandEncoding.InstallHashes,
         _ => 1L,

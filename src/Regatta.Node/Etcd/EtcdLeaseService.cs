@@ -22,7 +22,7 @@ internal sealed class EtcdLeaseService(EtcdTable table, EtcdWrites writes, SiteN
     }
 
     public override async Task<LeaseRevokeResponse> LeaseRevoke(LeaseRevokeRequest request, ServerCallContext context) =>
-        new() { Header = (await writes.WriteAsync(table, new RevokeLeaseCommand(request.ID, Term: 0), context)).Header };
+        new() { Header = (await writes.WriteAsync(table, new RevokeLeaseCommand(request.ID, Term: 0, Granted: 0), context)).Header };
 
     /// <summary>One request of LeaseKeepAlive.</summary>
     public async Task<LeaseKeepAliveResponse> KeepAliveAsync(LeaseKeepAliveRequest request, ServerCallContext context)

@@ -67,10 +67,10 @@ internal sealed partial class LeaseTimes(ServedTables tables, SiteLeadership lea
             if (table.Group.Reader.LeaseChanges == 0 || await OfAsync(table, cancellationToken) is not { } times)
                 return;
             times.Follow(table.Group.Reader);
-            foreach (long id in times.TakeEnded(Slack))
+            foreach ((long id, long granted) in times.TakeEnded(Slack))
             {
                 // If another node leads by now, it has given the lease its full time, and the command has no effect.
-                ProposalOutcome outcome = await table.Group.ProposeAsync(new RevokeLeaseCommand(id, times.Term), cancellationToken);
+                ProposalOutcome outcome = await table.Group.ProposeAsync(new RevokeLeaseCommand(id, times.Term, granted), cancellationToken);
                 if (outcome.Result is AcceptedResult)
                     LogEnded(table.Name, id);
                 else
@@ -169,14 +169,14 @@ internal sealed partial class LeaseTimes(ServedTables tables, SiteLeadership lea
         }
 
         /// <summary>Leases whose time is over for so long. They cannot be renewed any more.</summary>
-        public long[] TakeEnded(TimeSpan slack)
+        public (long Id, long Granted)[] TakeEnded(TimeSpan slack)
         {
             lock (_gate)
             {
                 long[] ended = [.. _leases.Where(lease => !lease.Value.IsEnding && time.GetElapsedTime(lease.Value.Began) >= lease.Value.Ttl + slack).Select(static lease => lease.Key)];
                 foreach (long id in ended)
                     _leases[id] = _leases[id] with { IsEnding = true };
-                return ended;
+                return [.. ended.Select(id => (id, _leases[id].Granted))];
             }
         }
 
