@@ -78,7 +78,7 @@ let private waiting =
         })
 
 let private tableless =
-    Case.ofTask "a follower site of a leader site without tables is ready, also the nodes that do not pull" (fun () ->
+    Case.ofTask "a follower site of a leader site without tables is ready and serves calls, also the nodes that do not pull" (fun () ->
         task {
             use scratch = new Scratch()
             use ports = Ports.Take()
@@ -87,6 +87,10 @@ let private tableless =
             let launch = Launch.followerNode [ $"http://127.0.0.1:{ports.Replication}" ]
             use site = new Site(launch, (fun index -> scratch.Sub $"follower-{index + 1}"), [])
             do! site.StartAll()
+
+            for client in site.Clients do
+                let! read = client.Get("key", false).ContinueWith(fun (read: Task) -> string read.Exception)
+                Expect.stringContains read "NotFound" "the node knows that there is no table"
         })
 
 /// Bytes per second for snapshots: fetching the large table takes longer than deleting it, and everything else is quick.

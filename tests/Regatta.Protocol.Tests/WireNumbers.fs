@@ -255,7 +255,7 @@ let private messages =
       "replication.v1.AppointRequest", [ "1 history_id bytes"; "2 node replication.v1.SiteNode" ]
       "replication.v1.AppointResponse", []
       "replication.v1.MetadataRequest", []
-      "replication.v1.MetadataResponse", [ "1 tables repeated replication.v1.Table"; "100 history_id bytes" ]
+      "replication.v1.MetadataResponse", [ "1 tables repeated replication.v1.Table"; "100 history_id bytes"; "101 catalogue_is_empty bool" ]
       "replication.v1.ProbeRequest", [ "1 table bytes" ]
       "replication.v1.ProbeResponse", [ "1 history_id bytes"; "2 tables repeated replication.v1.ProbedTable" ]
       "replication.v1.ProbedTable", [ "1 incarnation uint64"; "2 revision uint64"; "3 chain_hash bytes"; "4 age_us uint64" ]

@@ -3,7 +3,7 @@ using Regatta.Replication;
 namespace Regatta.Node;
 
 /// <summary>
-/// Tells whether a follower site with an empty catalogue has to wait for the leader site's. The catalogue of a leader site without tables
+/// Tells whether a follower site with an empty catalogue has to wait for the leader site's. The catalogue of a new leader site
 /// has revision 0, which looks the same as one that was not pulled yet. So this asks the leader site until the catalogue has arrived.
 /// Thread-safe.
 /// </summary>
@@ -14,7 +14,7 @@ internal sealed class EmptyCatalogueCheck(ILeaderSite leader, Func<long> revisio
 
     private volatile bool _isEmpty;
 
-    /// <summary>In its last answer the leader site had no tables.</summary>
+    /// <summary>In its last answer the leader site had neither tables nor access rules.</summary>
     public bool IsEmpty => _isEmpty;
 
     public async Task RunAsync(CancellationToken cancellationToken)
@@ -37,7 +37,7 @@ internal sealed class EmptyCatalogueCheck(ILeaderSite leader, Func<long> revisio
     {
         try
         {
-            return (await leader.TablesAsync(cancellationToken)).Names.Count == 0;
+            return (await leader.TablesAsync(cancellationToken)).IsCatalogueEmpty;
         }
         catch (LeaderSiteException)
         {

@@ -35,11 +35,11 @@ internal sealed class FollowerParts : IAsyncDisposable
     private readonly SitePuller _puller;
     private readonly GoCatalogue? _goCatalogue;
     private readonly EmptyCatalogueCheck _emptyCatalogue;
-    private readonly bool _hadCatalogue;
     private readonly TimeProvider _time;
     private readonly ILogger _logger;
     private readonly Task _pulling;
     private long _lookedAt;
+    private volatile bool _hasCatalogue;
 
     /// <summary>The epoch whose leader site <see cref="Leader"/> leads to.</summary>
     private volatile StrongBox<SiteEpoch> _followed = new();
@@ -59,7 +59,7 @@ internal sealed class FollowerParts : IAsyncDisposable
         _site = new GrpcLeaderSite(Leader, time);
         _system = new PullTarget(LeaderSiteTables.Catalogue, new Incarnation(history, CatalogueKeys.CatalogueIncarnation), catalogue.Group);
         _catalogue = catalogue;
-        _hadCatalogue = catalogue.Group.Reader.Revision > 0;
+        _hasCatalogue = isUnderGo || options.Role == NodeRole.Leader || catalogue.Group.Reader.Revision > 0;
         _reconciler = reconciler;
         // A Go Regatta leader site lists its tables in another way.
         _puller = new SitePuller(
@@ -101,17 +101,28 @@ internal sealed class FollowerParts : IAsyncDisposable
             long known = _catalogue.Group.Reader.Revision;
             if (_leadership.Leads)
                 return _served.Snapshot.Tables.All(_leadership.HasBegun) ? null : "waiting for the last writes of the former leader site";
-            if (known == 0 && !_emptyCatalogue.IsEmpty && CatalogueStatus is not { State: PullState.Following })
+            if (!HasCatalogue || (known == 0 && !_emptyCatalogue.IsEmpty && CatalogueStatus is not { State: PullState.Following }))
                 return "waiting for the leader site's catalogue" + (CatalogueStatus is { Reason.Length: > 0 } status ? ": " + status.Reason : "");
             return _reconciler.Reached < known ? "opening new tables" : null;
         }
     }
 
     /// <summary>
-    /// The catalogue was received once: before this start, or since. Another node of the site may pull it, which this node learns by the
-    /// changes that it applies.
+    /// The catalogue was received once: before this start, or since. Until then the node knows no access rules, refuses calls, and is not
+    /// ready. Never becomes false again.
     /// </summary>
-    public bool HasCatalogue => IsUnderGo || _options.Role == NodeRole.Leader || _hadCatalogue || (CatalogueStatus is { } status
+    public bool HasCatalogue
+    {
+        get
+        {
+            if (!_hasCatalogue && IsCatalogueReceived)
+                _hasCatalogue = true;
+            return _hasCatalogue;
+        }
+    }
+
+    /// <summary>Another node of the site may pull the catalogue, which this node learns by the changes that it applies.</summary>
+    private bool IsCatalogueReceived => _emptyCatalogue.IsEmpty || (CatalogueStatus is { } status
         // The last known revision counts, also if the leader site cannot be reached any more.
         ? (status.State == PullState.Following || status.LeaderSiteRevision > 0) && _catalogue.Group.Reader.Revision >= status.LeaderSiteRevision
         : _catalogue.Group.Reader.Revision > 0);

@@ -20,8 +20,9 @@ internal sealed class MetadataService(
             throw closed.ToException();
         using CallDeadline deadline = deadlines.Start(context);
         await Freshness.BarrierAsync(catalogue.Group, deadline);
-        MetadataResponse reply = new() { HistoryId = ByteString.CopyFrom(history.ToByteArray(bigEndian: true)) };
-        foreach (string name in catalogue.Read().Tables.Select(static table => table.Name).Order(StringComparer.Ordinal))
+        CatalogueState state = catalogue.Read();
+        MetadataResponse reply = new() { HistoryId = ByteString.CopyFrom(history.ToByteArray(bigEndian: true)), CatalogueIsEmpty = state.Revision == 0 };
+        foreach (string name in state.Tables.Select(static table => table.Name).Order(StringComparer.Ordinal))
             reply.Tables.Add(new Table { Name = name, Type = Table.Types.Type.Replicated });
         return reply;
     }

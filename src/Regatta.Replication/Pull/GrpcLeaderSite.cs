@@ -21,8 +21,10 @@ public sealed class GrpcLeaderSite(ChannelSet endpoints, TimeProvider time) : IL
         {
             CallOptions call = new(deadline: (time.GetUtcNow() + AnswerTimeout).UtcDateTime, cancellationToken: cancellationToken);
             MetadataResponse reply = await new Metadata.MetadataClient(route.Invoker).GetAsync(new MetadataRequest(), call).ConfigureAwait(false);
-            return new LeaderSiteTables(
-                reply.HistoryId.Length == 16 ? new Guid(reply.HistoryId.Span, bigEndian: true) : null, [.. reply.Tables.Select(static table => table.Name)]);
+            Guid? history = reply.HistoryId.Length == 16 ? new Guid(reply.HistoryId.Span, bigEndian: true) : null;
+            // Go Regatta has tables and nothing else.
+            bool isEmpty = history is null ? reply.Tables.Count == 0 : reply.CatalogueIsEmpty;
+            return new LeaderSiteTables(history, [.. reply.Tables.Select(static table => table.Name)], isEmpty);
         }
         catch (RpcException e)
         {

@@ -20,7 +20,8 @@ public interface ILeaderSite
 
 /// <param name="History">Null: the leader site runs Go Regatta, which has none.</param>
 /// <param name="Names">The names of its tables.</param>
-public sealed record LeaderSiteTables(Guid? History, IReadOnlyList<string> Names)
+/// <param name="IsCatalogueEmpty">Its catalogue has nothing to pull: neither tables nor access rules.</param>
+public sealed record LeaderSiteTables(Guid? History, IReadOnlyList<string> Names, bool IsCatalogueEmpty)
 {
     /// <summary>The name under which a leader site serves its catalogue to follower sites. No table can have it.</summary>
     public const string Catalogue = "$catalogue";
