@@ -84,4 +84,4 @@ let private services =
         oneMachine scratch
         threeMachines scratch)
 
-let tests = testList "machines" [ services ]
+let tests = testList "installation on machines" [ services ]

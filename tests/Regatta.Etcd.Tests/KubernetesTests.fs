@@ -15,7 +15,7 @@ open Regatta.Testing
 open Regatta.Testing.Nodes
 open Regatta.Etcd.Tests.Site
 
-let private binary = "KUBE_APISERVER"
+let private binary = "kube-apiserver"
 let private configMaps = "/api/v1/namespaces/default/configmaps"
 
 /// An apiserver, and a client of it.
@@ -43,12 +43,7 @@ type private ApiServer(scratch: Scratch, name: string, port: int, etcd: Ports li
               $"""--service-account-signing-key-file={file "key"}"""
               "--service-account-issuer=https://kubernetes.default.svc" ]
 
-        ProcessStartInfo(
-            Environment.GetEnvironmentVariable binary |> nonNull,
-            arguments,
-            RedirectStandardError = true,
-            RedirectStandardOutput = true
-        )
+        ProcessStartInfo(binary, arguments, RedirectStandardError = true, RedirectStandardOutput = true)
 
     let server = nonNull (Process.Start start)
     let trusting = new HttpClientHandler(ServerCertificateCustomValidationCallback = fun _ _ _ _ -> true)
@@ -125,8 +120,7 @@ let private names (server: ApiServer) =
 
 let private shares =
     testCase "two apiservers share all objects while nodes are killed, and none loses an update" (fun () ->
-        if isNull (Environment.GetEnvironmentVariable binary) then
-            skiptest $"left out: {binary} does not name a kube-apiserver; tests/kubernetes builds one"
+        Machine.needsCommand "Kubernetes" binary
 
         (withSites 3 (fun sites ->
             task {

@@ -17,6 +17,10 @@ spec:
   endpoints:
     - port: rest
       path: /metrics
+      # The alerts and dashboards of docs/monitoring select by these labels.
+      relabelings:
+        - { targetLabel: job, replacement: regatta }
+        - { targetLabel: site, replacement: {{ index .Values.config "memberlist.cluster-name" | default .Release.Name | quote }} }
       {{- if $certificate }}
       scheme: https
       tlsConfig:
