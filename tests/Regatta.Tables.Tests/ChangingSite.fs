@@ -6,6 +6,7 @@ open System.Collections.Concurrent
 open System.Collections.Generic
 open System.Collections.Immutable
 open System.IO
+open System.Reflection
 open System.Threading
 open System.Threading.Tasks
 open Microsoft.Extensions.Logging.Abstractions
@@ -65,6 +66,15 @@ type ChangingSite(root: string, first: int64 list) =
         match nodes[id].Host.TryGet group with
         | true, found -> nonNull found
         | _ -> failwith $"group {group} does not run on node {id}"
+
+    /// Keeps the thread of a node's log busy, as a slow sync does.
+    member site.DelayLog(id: int64, time: TimeSpan) =
+        let hidden (name: string) (owner: obj) =
+            (nonNull (owner.GetType().GetProperty(name, BindingFlags.Instance ||| BindingFlags.NonPublic))).GetValue owner
+            |> nonNull
+
+        let group = (site.Host id).Membership |> hidden "Catalogue" |> hidden "Consensus" |> hidden "Group"
+        (group :?> Regatta.Consensus.LoopGroup).RunAsync(fun _ -> Thread.Sleep time)
 
     /// With these nodes in its configuration.
     member site.StartNode(id: int64, known: int64 list, joins: bool) =

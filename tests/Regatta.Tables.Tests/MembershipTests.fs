@@ -440,6 +440,21 @@ let private refusals =
                   do! site.Remove(1L, 3L)
               })
 
+      taskCase "a node with a slow disk lists the node that it has just added"
+      <| fun () ->
+          site [ 1L; 2L; 3L ] (fun site ->
+              task {
+                  // Node 4 never starts, and gets another address each time. Two of the nodes do not lead.
+                  for asked in site.Ids do
+                      let address = site.Address(3L + asked)
+                      let syncing = site.DelayLog(asked, TimeSpan.FromMilliseconds 200.)
+                      let! obstacle = site.Change(asked, 4L, address)
+                      let listed = [ for node in (site.Host asked).Membership.Nodes -> node.Id, node.Address ]
+                      Expect.equal obstacle "" "changed"
+                      Expect.contains listed (4L, address) $"at node {asked}"
+                      do! soon syncing
+              })
+
       taskCase "the only node stays"
       <| fun () ->
           site [ 1L ] (fun site ->

@@ -73,7 +73,14 @@ public sealed partial class SiteMembership
     /// <param name="address">HOST:PORT for the other nodes.</param>
     /// <returns>Null: done; a new node joins as soon as it runs. Otherwise why not, and nothing was changed.</returns>
     /// <exception cref="OperationCanceledException">The change may still be made.</exception>
-    public Task<string?> AddAsync(int id, string address, CancellationToken cancellationToken) => AskLeaderAsync(new NodeChange(id, address), cancellationToken);
+    public async Task<string?> AddAsync(int id, string address, CancellationToken cancellationToken)
+    {
+        string? obstacle = await AskLeaderAsync(new NodeChange(id, address), cancellationToken).ConfigureAwait(false);
+        // So that Nodes shows the change, which is made whether or not this succeeds. A node that moves gets no entries at its old address.
+        if (obstacle is null && id != _context.NodeId && Committed?.Find(id)?.Address != address && Catalogue is { } catalogue)
+            await catalogue.ReadBarrierAsync(cancellationToken).ConfigureAwait(false);
+        return obstacle;
+    }
 
     /// <summary>Removes a node, which may be lost. Can be called on any node, and repeated.</summary>
     /// <returns>Null: the other nodes go on without it, and <see cref="Nodes"/> shows when it has left. Otherwise why not, and nothing was changed.</returns>
