@@ -54,6 +54,7 @@ let private alerts =
                           Expect.stringContains rules $"- alert: {alert}\n" "the rule"
 
                       String.Join(" or ", code alerts)
+                  | MayFire(alerts, why) -> $"""none, or {String.Join(" or ", code alerts)}. {why}"""
                   | Silent why -> $"none. {why}"
                   | TooShort why -> $"not checked. {why}"
 

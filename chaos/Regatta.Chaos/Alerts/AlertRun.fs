@@ -93,12 +93,15 @@ module AlertRun =
         let names = String.concat ", " firing
 
         match expected with
-        | Fires alerts when not firing.IsEmpty && firing |> List.forall (fun alert -> List.contains alert alerts) ->
+        | Fires alerts
+        | MayFire(alerts, _) when not firing.IsEmpty && firing |> List.forall (fun alert -> List.contains alert alerts) ->
             Ok $"{names} after %.0f{held} s"
         | Fires alerts when firing.IsEmpty -> Error $"""no alert in %.0f{held} s, expected {String.concat " or " alerts}"""
+        | MayFire _
         | Silent _
         | TooShort _ when firing.IsEmpty -> Ok $"no alert in %.0f{held} s"
         | Fires _
+        | MayFire _
         | Silent _
         | TooShort _ -> Error $"{names} fired after %.0f{held} s, which is not expected"
 
@@ -114,6 +117,7 @@ module AlertRun =
             let limit =
                 match expected with
                 | Fires _ -> longest + detection
+                | MayFire _
                 | Silent _
                 | TooShort _ -> longest + margin
 

@@ -4,6 +4,8 @@ namespace Regatta.Chaos
 type ExpectedAlert =
     /// The first alert that fires is one of these.
     | Fires of alerts: string list
+    /// The site may cope with it. If it does not, one of these alerts fires.
+    | MayFire of alerts: string list * why: string
     /// Nobody needs to know, or no node can: the reason.
     | Silent of why: string
     /// It ends before the rules have waited, but not before the divided time of `alerts`, which leaves it out: the reason.
@@ -56,8 +58,12 @@ module ExpectedAlerts =
             "client-limit"
             "client-down"
             "isolate-clients" ]
-          Silent "The nodes stay connected, or connect again at once. Writes take longer.",
-          [ "node-latency"; "node-bandwidth"; "node-slow-close"; "node-slicer"; "node-limit" ]
+          Silent "The nodes stay connected. Writes take longer.", [ "node-latency"; "node-bandwidth"; "node-slicer" ]
+          MayFire(
+              [ "RegattaNodeNotReady" ],
+              "Connections end after some bytes. The nodes connect again, but a larger message never arrives."
+          ),
+          [ "node-slow-close"; "node-limit" ]
           Silent "Another node of the follower site pulls, or from another node of the leader site.",
           [ "site-latency"
             "site-bandwidth"
