@@ -5,7 +5,7 @@ namespace Regatta.Configuration;
 
 /// <summary>The values of a table in a file.</summary>
 /// <param name="Values">By the names of the settings.</param>
-internal sealed record ConfigurationCopy(string Table, string Prefix, long Revision, DateTimeOffset CurrentAt, Dictionary<string, string?> Values)
+internal sealed record ConfigurationCopy(string Table, string Prefix, long Revision, DateTimeOffset? CurrentAt, Dictionary<string, string?> Values)
 {
     private const UnixFileMode OwnerOnly = UnixFileMode.UserRead | UnixFileMode.UserWrite;
 

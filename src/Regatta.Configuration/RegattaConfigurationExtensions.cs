@@ -32,6 +32,9 @@ public static class RegattaConfigurationExtensions
 
 /// <summary>The values of one table.</summary>
 /// <param name="Revision">The table's revision that they show; 0: there are none yet.</param>
-/// <param name="CurrentAt">Until then, a node knew of no later ones. It says so every ten seconds. Null: none has answered yet, and there was no copy.</param>
-/// <param name="Problem">Why the table cannot be read now; null: there is nothing known.</param>
+/// <param name="CurrentAt">
+/// They have all writes that any site has acknowledged before this time. It advances every ten seconds, while the node can be reached and its
+/// site is up to date. Null: not known.
+/// </param>
+/// <param name="Problem">Why the table cannot be read, the copy cannot be written, or the application has refused a value; null: none is known.</param>
 public sealed record RegattaConfigurationStatus(string Table, long Revision, DateTimeOffset? CurrentAt, string? Problem);

@@ -3,6 +3,7 @@ using Microsoft.Extensions.Configuration;
 using Regatta.Client;
 using Regatta.Protocol.Mvcc;
 using Regatta.Protocol.V1;
+using Regatta.Security;
 
 namespace Regatta.Configuration;
 
@@ -11,15 +12,23 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
 {
     private static readonly TimeSpan TryAgain = TimeSpan.FromSeconds(1);
 
+    /// <summary>How often the copy is written if only its age changes.</summary>
+    private static readonly TimeSpan CopyInterval = TimeSpan.FromMinutes(1);
+
     private readonly CancellationTokenSource _stopping = new();
     private readonly ManualResetEventSlim _hasRead = new();
     private bool _isLoaded;
 
+    // Only FollowAsync uses these.
+    private TimeSpan? _staleness;
+    private ConfigurationCopy? _saved;
+    private string? _listenerProblem;
+
     public RegattaConfigurationStatus Status { get; private set; } = new(options.Table, 0, CurrentAt: null, Problem: null);
 
-    private ByteString Table { get; } = ByteString.CopyFromUtf8(options.Table);
+    private ByteString Table => ByteString.CopyFromUtf8(options.Table);
 
-    private (ByteString First, ByteString AfterLast) Keys { get; } = KeyRanges.OfPrefix(options.Prefix);
+    private (ByteString First, ByteString AfterLast) Keys => KeyRanges.OfPrefix(options.Prefix);
 
     /// <summary>Blocks only if there is no copy. Later calls change nothing: the values are always the latest ones.</summary>
     public override void Load()
@@ -53,92 +62,133 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
 
     private async Task FollowAsync(CancellationToken stopping)
     {
-        using RegattaClient client = new(options.Client);
+        RegattaClient? client = null;
         while (!stopping.IsCancellationRequested)
         {
             try
             {
-                long revision = await ReadAsync(client, stopping);
-                await WatchAsync(client, revision, stopping);
+                client ??= new RegattaClient(options.Client with { Answered = options.Client.Answered + (answer => _staleness = answer.Staleness) });
+                await ReadAndWatchAsync(client, stopping);
             }
-            catch (RegattaException e)
+            catch (Exception e) when (e is RegattaException or CertificateException)
             {
                 Status = Status with { Problem = e.Message };
             }
             catch (OperationCanceledException) when (stopping.IsCancellationRequested)
             {
-                return;
+                break;
             }
 
             await Task.Delay(TryAgain, options.Client.Clock, stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
-    }
 
-    /// <returns>The revision that was read.</returns>
-    private async Task<long> ReadAsync(RegattaClient client, CancellationToken stopping)
-    {
-        Dictionary<string, string?> values = new(StringComparer.OrdinalIgnoreCase);
-        long revision = 0;
-        RangeRequest request = new() { Table = Table, Key = Keys.First, RangeEnd = Keys.AfterLast };
-        await foreach (RangeResponse page in client.Kv.IterateAsync(request, stopping))
-        {
-            revision = (long)page.Header.Revision;
-            foreach (KeyValue pair in page.Kvs)
-                values[NameOf(pair.Key)] = pair.Value.ToStringUtf8();
-        }
-
-        Publish(values, revision);
-        return revision;
+        client?.Dispose();
     }
 
     /// <summary>Ends with an error if changes were lost, for example because the table was created again. Then it has to be read again.</summary>
-    private async Task WatchAsync(RegattaClient client, long revision, CancellationToken stopping)
+    private async Task ReadAndWatchAsync(RegattaClient client, CancellationToken stopping)
     {
-        CreateWatch request = new() { Table = Table, Key = Keys.First, RangeEnd = Keys.AfterLast, StartRevision = (ulong)revision + 1, Progress = true };
-        Dictionary<string, string?> values = new(Data, StringComparer.OrdinalIgnoreCase);
+        Watermark watermark = await ReadWatermarkAsync(client, stopping);
+        SortedDictionary<string, string> pairs = new(StringComparer.Ordinal);
+        ulong revision = 0;
+        await foreach (RangeResponse page in client.Kv.IterateAsync(new RangeRequest { Table = Table, Key = Keys.First, RangeEnd = Keys.AfterLast }, stopping))
+        {
+            revision = page.Header.Revision;
+            foreach (KeyValue pair in page.Kvs)
+                pairs[pair.Key.ToStringUtf8()] = pair.Value.ToStringUtf8();
+        }
+
+        Publish(pairs, revision, watermark.TimeOf(revision));
+        CreateWatch request = new() { Table = Table, Key = Keys.First, RangeEnd = Keys.AfterLast, StartRevision = revision + 1, Progress = true };
         await foreach (WatchResponse message in client.Kv.WatchAsync(request, stopping))
         {
             foreach (WatchEvent change in message.Events)
             {
                 if (change.Type == WatchEvent.Types.Type.Delete)
-                    values.Remove(NameOf(change.Kv.Key));
+                    pairs.Remove(change.Kv.Key.ToStringUtf8());
                 else
-                    values[NameOf(change.Kv.Key)] = change.Kv.Value.ToStringUtf8();
+                    pairs[change.Kv.Key.ToStringUtf8()] = change.Kv.Value.ToStringUtf8();
             }
 
+            if (message.More)
+                continue;
+            revision = message.Header.Revision;
+            DateTimeOffset? currentAt = watermark.TimeOf(revision) ?? Status.CurrentAt;
             if (message.Events.Count == 0)
-                Status = Status with { Revision = (long)message.Header.Revision, CurrentAt = options.Client.Clock.GetUtcNow(), Problem = null };
-            else if (!message.More)
-                Publish(new Dictionary<string, string?>(values, StringComparer.OrdinalIgnoreCase), (long)message.Header.Revision);
+                watermark = await ReadWatermarkAsync(client, stopping);
+            Publish(pairs, revision, watermark.TimeOf(revision) ?? currentAt);
         }
     }
 
-    private string NameOf(ByteString key) => key.ToStringUtf8()[options.Prefix.Length..].Trim('/').Replace("/", ConfigurationPath.KeyDelimiter, StringComparison.Ordinal);
-
-    private void Publish(Dictionary<string, string?> values, long revision)
+    /// <summary>A node answers, and its watches go on, also while its site is cut off. Only the staleness of a read tells how old it is.</summary>
+    private async Task<Watermark> ReadWatermarkAsync(RegattaClient client, CancellationToken stopping)
     {
-        bool isChanged = Data.Count != values.Count || values.Any(value => !Data.TryGetValue(value.Key, out string? before) || before != value.Value);
-        Data = values;
-        DateTimeOffset now = options.Client.Clock.GetUtcNow();
-        Status = Status with { Revision = revision, CurrentAt = now, Problem = Save(new ConfigurationCopy(options.Table, options.Prefix, revision, now, values)) };
-        if (!_stopping.IsCancellationRequested)
-            _hasRead.Set();
-        if (isChanged)
-            OnReload();
+        DateTimeOffset asked = options.Client.Clock.GetUtcNow();
+        _staleness = null;
+        RangeResponse answer = await client.Kv.RangeAsync(new RangeRequest { Table = Table, Key = Keys.First, CountOnly = true }, stopping);
+        return new Watermark(answer.Header.Revision, asked - _staleness);
     }
 
-    /// <returns>Why the copy could not be written; null: it was, or is not wanted.</returns>
-    private string? Save(ConfigurationCopy copy)
+    private string NameOf(string key) => key[options.Prefix.Length..].Trim('/').Replace("/", ConfigurationPath.KeyDelimiter, StringComparison.Ordinal);
+
+    private void Publish(SortedDictionary<string, string> pairs, ulong revision, DateTimeOffset? currentAt)
+    {
+        // Several keys can have the same name, which has no case. The last one counts, in whatever order they were written.
+        Dictionary<string, string?> values = new(StringComparer.OrdinalIgnoreCase);
+        foreach ((string key, string value) in pairs)
+            values[NameOf(key)] = value;
+        bool isChanged = !AreEqual(Data, values);
+        string? copyProblem = Save(new ConfigurationCopy(options.Table, options.Prefix, (long)revision, currentAt, values));
+        Data = values;
+        Status = new RegattaConfigurationStatus(options.Table, (long)revision, currentAt, copyProblem ?? (isChanged ? null : _listenerProblem));
+        if (!_stopping.IsCancellationRequested)
+            _hasRead.Set();
+        if (isChanged && (_listenerProblem = TellListeners()) is { } problem)
+            Status = Status with { Problem = problem };
+    }
+
+    /// <summary>Listeners throw if they cannot use a value, such as a mistyped log level. Its correction must still arrive.</summary>
+    /// <returns>What one has thrown; null: nothing.</returns>
+    private string? TellListeners()
     {
         try
         {
-            if (options.CopyFile is { } file)
-                copy.Write(file);
+            OnReload();
+            return null;
+        }
+        catch (AggregateException e)
+        {
+            return $"the application has refused the settings: {e.GetBaseException().Message}";
+        }
+    }
+
+    /// <returns>Why the copy could not be written; null: it was, or need not be.</returns>
+    private string? Save(ConfigurationCopy copy)
+    {
+        if (options.CopyFile is not { } file || (_saved is not null && AreEqual(_saved.Values, copy.Values) && !IsMuchLater(copy.CurrentAt, _saved.CurrentAt)))
+            return null;
+        try
+        {
+            copy.Write(file);
+            _saved = copy;
             return null;
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
             return $"the copy cannot be written: {e.Message}";
         }
+    }
+
+    private static bool IsMuchLater(DateTimeOffset? time, DateTimeOffset? before) => time - (before ?? DateTimeOffset.MinValue) >= CopyInterval;
+
+    private static bool AreEqual(IDictionary<string, string?> one, Dictionary<string, string?> other) =>
+        one.Count == other.Count && other.All(value => one.TryGetValue(value.Key, out string? same) && same == value.Value);
+
+    /// <summary>A freshness watermark: <paramref name="Revision"/> has all writes that were acknowledged before <paramref name="Time"/>.</summary>
+    /// <param name="Time">Null: the node does not know its staleness.</param>
+    private readonly record struct Watermark(ulong Revision, DateTimeOffset? Time)
+    {
+        /// <summary>Until when a revision was the latest, at least; null: this watermark does not say.</summary>
+        public DateTimeOffset? TimeOf(ulong revision) => revision >= Revision ? Time : null;
     }
 }

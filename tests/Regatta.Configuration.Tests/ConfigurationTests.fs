@@ -9,6 +9,7 @@ open System.Threading
 open System.Threading.Tasks
 open Expecto
 open Microsoft.Extensions.Configuration
+open Microsoft.Extensions.Primitives
 open Regatta.Client
 open Regatta.Configuration
 open Regatta.Testing
@@ -22,6 +23,9 @@ let private ready start =
         do! node.Ready()
         return node
     }
+
+let private follower (scratch: Scratch) (leader: Ports) (ports: Ports) =
+    ready (Launch.followerNode [ $"http://127.0.0.1:{leader.Replication}" ] 1 (scratch.Sub "follower") [ ports ] [])
 
 let private client (ports: Ports) = new Client(ports.Clients, Launch.table, patience)
 
@@ -41,7 +45,7 @@ let private becomes (configuration: IConfigurationRoot) (name: string) (value: s
         let isSo () = configuration[name] = value
         let reached = TaskCompletionSource TaskCreationOptions.RunContinuationsAsynchronously
         let check () = if isSo () then reached.TrySetResult() |> ignore
-        use _ = Microsoft.Extensions.Primitives.ChangeToken.OnChange((fun () -> configuration.GetReloadToken()), check)
+        use _ = ChangeToken.OnChange((fun () -> configuration.GetReloadToken()), check)
         check ()
         do! reached.Task.WaitAsync patience
     }
@@ -57,8 +61,7 @@ let private follows =
                 use followerPorts = Ports.Take()
                 let copy = scratch.Sub "copy.json"
                 use! leader = ready (Launch.leader (scratch.Sub "leader") leaderPorts [])
-                let leaderAddress = [ $"http://127.0.0.1:{leaderPorts.Replication}" ]
-                use! follower = ready (Launch.followerNode leaderAddress 1 (scratch.Sub "follower") [ followerPorts ] [])
+                use! follower = follower scratch leaderPorts followerPorts
                 use client = client leaderPorts
                 let! _ = client.Put("shop/Greeting", "hello")
                 let! _ = client.Put("shop/Logging/Level", "Debug")
@@ -76,12 +79,19 @@ let private follows =
                 do! becomes configuration "Greeting" "good evening"
                 let! _ = client.Delete "shop/Logging/Level"
                 do! becomes configuration "Logging:Level" null
-                let before = status configuration
-                Expect.equal before.Problem null "no problem"
+                Expect.equal (status configuration).Problem null "no problem"
                 (configuration :?> IDisposable).Dispose()
 
-                do! follower.Kill()
+                // The follower site still answers, but cannot know what was written since.
                 do! leader.Kill()
+                let cutOffAt = TimeProvider.System.GetUtcNow()
+                File.Delete copy
+                let cutOff = load followerPorts copy ignore
+                let before = status cutOff
+                Expect.isLessThanOrEqual before.CurrentAt.Value cutOffAt "the settings are as old as the site"
+                (cutOff :?> IDisposable).Dispose()
+
+                do! follower.Kill()
                 let alone = load followerPorts copy ignore
                 Expect.equal alone["Greeting"] "good evening" "the last values"
                 let now = status alone
@@ -97,6 +107,56 @@ let private follows =
                         |> ignore)
                     "no copy, no site"
             }))
+
+let private mistakes =
+    testCaseTask "settings go on after a value that the application refuses, and keys of the same name do not hide each other" (fun () ->
+        AsyncDisposal.run (fun () ->
+            task {
+                use scratch = new Scratch()
+                use ports = Ports.Take()
+                use! _node = ready (Launch.leader (scratch.Sub "node") ports [])
+                use client = client ports
+                let! _ = client.Put("shop/port", "80")
+                let configuration = load ports null ignore
+                use _ = configuration :?> IDisposable
+
+                use _ =
+                    ChangeToken.OnChange(
+                        (fun () -> configuration.GetReloadToken()),
+                        fun () -> int (nonNull configuration["port"]) |> ignore
+                    )
+
+                let! _ = client.Put("shop/port", "eighty")
+                Expect.isTrue (SpinWait.SpinUntil((fun () -> not (isNull (status configuration).Problem)), patience)) "there is a problem"
+                Expect.stringContains (nonNull (status configuration).Problem) "'eighty'" "it names the value"
+                let! _ = client.Put("shop/port", "81")
+                do! becomes configuration "port" "81"
+                Expect.equal (status configuration).Problem null "it was corrected"
+
+                let! _ = client.Put("shop/PORT", "82")
+                let! _ = client.Delete "shop/PORT"
+                let! _ = client.Put("shop/done", "yes")
+                do! becomes configuration "done" "yes"
+                Expect.equal configuration["port"] "81" "as after a restart"
+            }))
+
+let private certificates =
+    testCase "settings say that a certificate file is missing" (fun () ->
+        use ports = Ports.Take()
+
+        let configuration =
+            load ports null (fun options ->
+                let files = Regatta.Security.CertificateFiles(Authorities = "/nowhere/ca.crt")
+
+                options.Client <-
+                    ClientOptions(Endpoints = (ClientOptions.Of $"https://127.0.0.1:{ports.Clients}").Endpoints, Certificates = files)
+
+                options.StartTimeout <- TimeSpan.Zero
+                options.IsOptional <- true)
+
+        use _ = configuration :?> IDisposable
+        Expect.isTrue (SpinWait.SpinUntil((fun () -> not (isNull (status configuration).Problem)), patience)) "there is a problem"
+        Expect.stringContains (nonNull (status configuration).Problem) "/nowhere/ca.crt" "it names the file")
 
 let private starts =
     testCaseTask "without a copy an application waits for a site, or starts without settings if it may" (fun () ->
@@ -133,15 +193,17 @@ let private starts =
             }))
 
 let private sample =
-    testCaseTask "the sample application shows a change at once, and runs without a site" (fun () ->
+    testCaseTask "the sample application gets a change from a follower site, and runs when all sites are gone" (fun () ->
         AsyncDisposal.run (fun () ->
             task {
                 use scratch = new Scratch()
+                use leaderPorts = Ports.Take()
                 use ports = Ports.Take()
                 use others = Ports.Take()
-                use! node = ready (Launch.leader (scratch.Sub "node") ports [])
-                use client = client ports
+                use! leader = ready (Launch.leader (scratch.Sub "leader") leaderPorts [])
+                use client = client leaderPorts
                 let! _ = client.Put("shop/Greeting", "hello")
+                use! follower = follower scratch leaderPorts ports
                 let url = $"http://127.0.0.1:{others.Rest}"
                 use http = new HttpClient()
 
@@ -182,8 +244,7 @@ let private sample =
                                 try
                                     let! text = http.GetStringAsync url
 
-                                    if answer = "" && changes then
-                                        Expect.equal text "hello" "the first one"
+                                    if text = "hello" && changes then
                                         let! _ = client.Put("shop/Greeting", "changed")
                                         ()
 
@@ -197,8 +258,9 @@ let private sample =
                     }
 
                 do! run true
-                do! node.Kill()
+                do! leader.Kill()
+                do! follower.Kill()
                 do! run false
             }))
 
-let tests = testList "configuration" [ follows; starts; sample ]
+let tests = testList "configuration" [ follows; mistakes; certificates; starts; sample ]
