@@ -14,8 +14,9 @@ internal sealed class WatchRunner(ChannelSet endpoints, ClientOptions options, S
 
     private const int HistoryIdBytes = 16;
 
-    // The id is arbitrary: each stream has only one watch.
-    private readonly CreateWatch _position = new(request) { WatchId = 1 };
+    // The id is arbitrary: each stream has only one watch. Without progress a watch of keys that rarely change would continue at a revision
+    // that was compacted.
+    private readonly CreateWatch _position = new(request) { WatchId = 1, Progress = true };
     private bool _hasBegun;
     private int _failures;
 
@@ -36,7 +37,7 @@ internal sealed class WatchRunner(ChannelSet endpoints, ClientOptions options, S
                     while (await NextAsync(call, route, token) is { } message)
                     {
                         Note(message);
-                        if (!message.Created)
+                        if (message.Events.Count > 0 || (request.Progress && !message.Created))
                             yield return message;
                     }
                 }

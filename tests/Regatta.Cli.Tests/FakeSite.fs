@@ -201,6 +201,12 @@ type KvService(state: State) =
                     message.Events.Add changes[at]
                     do! stream.WriteAsync message
 
+            if create.Progress then
+                do!
+                    stream.WriteAsync(
+                        WatchResponse(Header = ResponseHeader(Revision = uint64 state.Changes.Length), WatchId = create.WatchId)
+                    )
+
             if not (isNull state.Ends) then do! stream.WriteAsync(WatchResponse(WatchId = create.WatchId, End = state.Ends))
 
             do! Task.Delay(Timeout.InfiniteTimeSpan, TimeProvider.System, context.CancellationToken)

@@ -96,6 +96,18 @@ let private client =
                   Expect.equal (found, error) ([ "a"; "b"; "c"; "d"; "e" ], None) "every event once"
               })
 
+          testCaseTask "continues after revisions without events, which may have been compacted by then" (fun () ->
+              task {
+                  use! first = start ()
+                  use! second = start ()
+                  first.State.Changes <- List.truncate 3 changes
+                  first.State.Ends <- WatchEnd(Code = int StatusCode.Unavailable, Reason = "the node is stopping")
+                  second.State.Changes <- changes
+                  use client = connect patient [ first.Endpoint; second.Endpoint ]
+                  let! _ = keys client everything 5
+                  Expect.contains second.State.Calls "Watch 4 0 7" "not after the last event"
+              })
+
           testCaseTask "continues at the only node, however often it breaks" (fun () ->
               task {
                   use! site = start ()
