@@ -45,6 +45,10 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
     public Task<TReply> ReadAsync<TReply>(Session? session, Func<CallInvoker, CallOptions, AsyncUnaryCall<TReply>> call, CancellationToken token) =>
         UnaryAsync(call, session, isWrite: false, options.Timeout, token);
 
+    /// <summary>A read that may have less time than others. A node that does not answer within it is left.</summary>
+    public Task<TReply> ReadAsync<TReply>(TimeSpan limit, Func<CallInvoker, CallOptions, AsyncUnaryCall<TReply>> call, CancellationToken token) =>
+        UnaryAsync(call, session: null, isWrite: false, limit < options.Timeout ? limit : options.Timeout, token);
+
     /// <summary>A call that takes any time, and may be repeated.</summary>
     public Task<TReply> WaitAsync<TReply>(Func<CallInvoker, CallOptions, AsyncUnaryCall<TReply>> call, CancellationToken token) =>
         UnaryAsync(call, session: null, isWrite: false, timeout: null, token);

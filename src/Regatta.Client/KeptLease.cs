@@ -6,6 +6,12 @@ namespace Regatta.Client;
 /// <summary>A lease that is renewed until this is disposed, which ends it and deletes its keys. Thread-safe.</summary>
 public sealed class KeptLease : IAsyncDisposable
 {
+    /// <summary>Then two attempts may fail.</summary>
+    private const int RenewalsPerTtl = 3;
+
+    // Timers cannot wait for more than 49 days.
+    private const long LongestTimerSeconds = 30 * 24 * 3600;
+
     private static readonly TimeSpan AskAgain = TimeSpan.FromMilliseconds(200);
 
     private readonly LeaseCalls _leases;
@@ -13,14 +19,15 @@ public sealed class KeptLease : IAsyncDisposable
     private readonly TimeSpan _interval;
     private readonly TimeProvider _clock;
     private readonly CancellationTokenSource _stopping = new();
-    private readonly CancellationTokenSource _lost = new();
+    private readonly CancellationTokenSource _lost;
     private readonly Task _renewing;
 
     /// <param name="asked">When the lease was asked for: it has begun later.</param>
-    internal KeptLease(LeaseCalls leases, string table, LeaseInfo granted, long asked, TimeSpan interval, TimeProvider clock)
+    internal KeptLease(LeaseCalls leases, string table, LeaseInfo granted, long asked, TimeProvider clock)
     {
-        (_leases, _table, Id, _interval, _clock) = (leases, table, granted.Id, interval, clock);
-        _renewing = RenewAsync(asked, TimeSpan.FromSeconds(granted.LeftSeconds));
+        (_leases, _table, Id, _interval, _clock) = (leases, table, granted.Id, TimeOf(granted.TtlSeconds) / RenewalsPerTtl, clock);
+        _lost = new CancellationTokenSource(Timeout.InfiniteTimeSpan, clock);
+        _renewing = RenewAsync(Extend(asked, granted));
     }
 
     public long Id { get; }
@@ -37,52 +44,60 @@ public sealed class KeptLease : IAsyncDisposable
         await _renewing;
         if (!_lost.IsCancellationRequested)
         {
+            _lost.CancelAfter(Timeout.InfiniteTimeSpan);
             try
             {
                 await _leases.RevokeAsync(_table, Id, CancellationToken.None);
             }
-            catch (RegattaException)
+            catch (Exception e) when (e is RegattaException or ObjectDisposedException)
             {
                 // As above.
             }
         }
     }
 
-    /// <param name="began">A timestamp before the lease's last beginning.</param>
-    /// <param name="lasts">From then on, at least.</param>
-    private async Task RenewAsync(long began, TimeSpan lasts)
+    /// <summary>A timer tells of the loss, so that it is on time whatever a renewal waits for.</summary>
+    /// <param name="asked">A timestamp before the lease's last beginning.</param>
+    /// <returns>The pause until the next renewal.</returns>
+    private TimeSpan Extend(long asked, LeaseInfo lease)
     {
-        TimeSpan pause = _interval;
+        TimeSpan passed = _clock.GetElapsedTime(asked);
+        _lost.CancelAfter(NotNegative(TimeOf(lease.LeftSeconds) - passed));
+        return NotNegative(_interval - passed);
+    }
+
+    private async Task RenewAsync(TimeSpan pause)
+    {
+        using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(_stopping.Token, _lost.Token);
         while (true)
         {
-            TimeSpan left = lasts - _clock.GetElapsedTime(began);
-            if (left <= TimeSpan.Zero)
-                break;
-            await Task.Delay(left < pause ? left : pause, _clock, _stopping.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            if (_stopping.IsCancellationRequested)
-                return;
-            long asked = _clock.GetTimestamp();
-            // A node that does not answer must leave time for another one.
-            using CancellationTokenSource limit = new(_interval, _clock);
-            using CancellationTokenSource any = CancellationTokenSource.CreateLinkedTokenSource(limit.Token, _stopping.Token);
             try
             {
-                LeaseInfo renewed = await _leases.RenewAsync(_table, Id, any.Token);
-                (began, lasts, pause) = (asked, TimeSpan.FromSeconds(renewed.LeftSeconds), _interval);
+                await Task.Delay(pause, _clock, ending.Token);
+                long asked = _clock.GetTimestamp();
+                // A node that does not answer must leave time for another one.
+                pause = Extend(asked, await _leases.RenewAsync(_table, Id, _interval, ending.Token));
             }
             catch (RegattaException e) when (e.Status == StatusCode.NotFound)
             {
-                break;
+                _lost.CancelAfter(TimeSpan.Zero);
+                return;
             }
-            catch (Exception e) when (e is RegattaException or OperationCanceledException)
+            catch (RegattaException)
             {
                 // Until it is over, the next attempt may succeed.
                 pause = AskAgain;
             }
+            catch (Exception e) when (e is OperationCanceledException or ObjectDisposedException)
+            {
+                return;
+            }
         }
-
-        await _lost.CancelAsync();
     }
+
+    private static TimeSpan TimeOf(long seconds) => TimeSpan.FromSeconds(Math.Min(seconds, LongestTimerSeconds));
+
+    private static TimeSpan NotNegative(TimeSpan time) => time < TimeSpan.Zero ? TimeSpan.Zero : time;
 }
 
 /// <summary>A lock that this process has until it is disposed.</summary>

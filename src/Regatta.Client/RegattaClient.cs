@@ -19,7 +19,7 @@ public sealed class RegattaClient : IDisposable
         Access = new AccessCalls(_runner);
         Backups = new BackupCalls(_runner);
         History = new HistoryCalls(_runner);
-        Leases = new LeaseCalls(_runner, options.Clock);
+        Leases = new LeaseCalls(_runner, Kv, options.Clock);
     }
 
     public KeyValueCalls Kv { get; }

@@ -18,16 +18,8 @@ public sealed class RegattaLockProvider(RegattaClient client, string table, long
         public async ValueTask<IDistributedSynchronizationHandle?> TryAcquireAsync(TimeSpan timeout = default, CancellationToken cancellationToken = default)
         {
             // Even a free lock needs a moment.
-            using CancellationTokenSource limit = new(timeout < ShortestWait && timeout != Timeout.InfiniteTimeSpan ? ShortestWait : timeout);
-            using CancellationTokenSource any = CancellationTokenSource.CreateLinkedTokenSource(limit.Token, cancellationToken);
-            try
-            {
-                return new Handle(await client.Leases.LockAsync(table, ByteString.CopyFromUtf8(name), ttl, any.Token));
-            }
-            catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)
-            {
-                return null;
-            }
+            TimeSpan wait = timeout < ShortestWait && timeout != Timeout.InfiniteTimeSpan ? ShortestWait : timeout;
+            return await client.Leases.TryLockAsync(table, ByteString.CopyFromUtf8(name), ttl, wait, cancellationToken) is { } held ? new Handle(held) : null;
         }
 
         public async ValueTask<IDistributedSynchronizationHandle> AcquireAsync(TimeSpan? timeout = null, CancellationToken cancellationToken = default) =>

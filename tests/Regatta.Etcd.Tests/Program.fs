@@ -12,6 +12,7 @@ let main argv =
           LeaseTests.tests
           ObjectTests.tests
           LockTests.tests
+          HeldLockTests.tests
           KubernetesTests.tests ]
 
     TestEntry.run (testList "etcd" tests) argv

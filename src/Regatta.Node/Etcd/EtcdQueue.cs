@@ -18,10 +18,14 @@ internal sealed class EtcdQueue(EtcdTable table, KV.KVBase kv, Lease.LeaseBase l
     // The error that etcd's clients know for it.
     public static readonly Rejection Expired = new(StatusCode.Unknown, "mutex: session is expired");
 
-    /// <summary>Queues the caller, and completes when it is the first. If it gives up before, it leaves the queue.</summary>
+    /// <summary>Queues the caller, and completes when it is the first.</summary>
     /// <param name="lease">0: a new one.</param>
+    /// <param name="leavesOnFailure">
+    /// As in etcd, a call that fails or is cancelled deletes its key. That is not safe for callers who repeat the call at another node: they may
+    /// have the lock by then.
+    /// </param>
     /// <exception cref="RpcException">The lease has ended, or a call has failed.</exception>
-    public async Task<(ResponseHeader Header, LeaderKey Key)> WaitAsync(ByteString name, long lease, ByteString value, ServerCallContext context)
+    public async Task<(ResponseHeader Header, LeaderKey Key)> WaitAsync(ByteString name, long lease, ByteString value, bool leavesOnFailure, ServerCallContext context)
     {
         if (lease == 0)
             lease = (await leases.LeaseGrant(new LeaseGrantRequest { TTL = UsualTtl }, context)).ID;
@@ -45,7 +49,7 @@ internal sealed class EtcdQueue(EtcdTable table, KV.KVBase kv, Lease.LeaseBase l
             RangeResponse last = await kv.Range(new RangeRequest { Key = key }, context);
             return last.Kvs is [var here] && here.CreateRevision == own.Rev ? (last.Header, own) : throw Expired.ToException();
         }
-        catch (Exception)
+        catch (Exception) when (leavesOnFailure)
         {
             await GiveUpAsync(own, context);
             throw;

@@ -8,7 +8,7 @@ internal sealed class EtcdLockService(EtcdQueue queue, KV.KVBase kv) : Protocol.
 {
     public override async Task<LockResponse> Lock(LockRequest request, ServerCallContext context)
     {
-        (ResponseHeader header, LeaderKey key) = await queue.WaitAsync(request.Name, request.Lease, Google.Protobuf.ByteString.Empty, context);
+        (ResponseHeader header, LeaderKey key) = await queue.WaitAsync(request.Name, request.Lease, Google.Protobuf.ByteString.Empty, leavesOnFailure: true, context);
         return new LockResponse { Header = header, Key = key.Key };
     }
 
@@ -26,7 +26,7 @@ internal sealed class EtcdElectionService(EtcdQueue queue, EtcdTable table) : El
 
     public override async Task<CampaignResponse> Campaign(CampaignRequest request, ServerCallContext context)
     {
-        (ResponseHeader header, LeaderKey key) = await queue.WaitAsync(request.Name, request.Lease, request.Value, context);
+        (ResponseHeader header, LeaderKey key) = await queue.WaitAsync(request.Name, request.Lease, request.Value, leavesOnFailure: true, context);
         return new CampaignResponse { Header = header, Leader = key };
     }
 

@@ -48,7 +48,7 @@ internal sealed class LeaseService(EtcdServices etcd, ServedTables tables, Acces
             throw NameIsEmpty.ToException();
         if (request.Lease == 0)
             throw LeaseIsEmpty.ToException();
-        (ResponseHeader header, LeaderKey key) = await site.Queue.WaitAsync(request.Name, request.Lease, ByteString.Empty, context);
+        (ResponseHeader header, LeaderKey key) = await site.Queue.WaitAsync(request.Name, request.Lease, ByteString.Empty, leavesOnFailure: false, context);
         return new Protocol.V1Ext.LockResponse { Header = Header(request.Table, header), Key = key.Key, CreateRevision = key.Rev };
     });
 
