@@ -51,7 +51,8 @@ let all =
                       let sites = leader.Announced.Split('\n') |> Array.find (fun line -> line.StartsWith "sites: ")
                       let! follower = start "follower" "south" [ "--replication.leader-address"; "http://" + sites.Substring(6).Trim() ]
 
-                      for key, value in [ "menu/cake", "5"; "menu/tea", "2"; "menu/tea", """{"price":3}"""; "other", "" ] do
+                      for key, value in
+                          [ "menu/cake", "5"; "menu/tea", "2"; "menu/tea", """{"price":9007199254740993,"to":[]}"""; "other", "" ] do
                           let! put = Run.at leader.Site [ "kv"; "put"; key; value ]
                           Expect.equal put.Errors "" "written"
 

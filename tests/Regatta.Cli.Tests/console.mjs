@@ -47,8 +47,8 @@ const steps = {
     await page.keyboard.press('Tab')
     await page.keyboard.press('ArrowDown')
     await page.keyboard.press('Enter')
-    await page.getByRole('heading', { name: 'menu/tea' }).waitFor()
-    assert.equal(await page.locator('pre').innerText(), '{\n  "price": 3\n}')
+    await page.getByRole('heading', { name: 'History' }).waitFor()
+    assert.equal(await page.locator('pre').innerText(), '{\n  "price": 9007199254740993,\n  "to": []\n}')
     assert.equal(await page.getByRole('region', { name: 'Chosen key' }).getByRole('listitem').count(), 2, 'its history')
     await accessible('keys')
 
@@ -63,9 +63,21 @@ const steps = {
 
   async alone() {
     await page.goto(url)
-    await headline(': behind')
+    await page.getByRole('listitem').filter({ hasText: 'south' }).getByText('Behind.').waitFor()
     await page.getByText('waiting for the leader site, which does not answer').waitFor()
     await accessible('a site that is behind')
+
+    // The node has lost contact with its own site. Then it hangs.
+    const sites = '**/regatta.v1ext.Site/Sites'
+    await page.route(sites, async route => {
+      const json = await (await route.fetch()).json()
+      await route.fulfill({ json: { sites: json.sites.map(site => ({ ...site, ageMs: '60000' })) } })
+    })
+    await page.getByRole('listitem').filter({ hasText: 'south' }).getByText('No majority.').waitFor()
+    await page.getByRole('listitem').filter({ hasText: 'north' }).getByText('Not known.').waitFor()
+    await page.route(sites, () => {})
+    await page.getByText('This node does not answer.').waitFor()
+    assert.equal(await page.locator('h1').isVisible(), false, 'nothing of the last answer is shown')
   },
 }
 

@@ -46,7 +46,7 @@ async function post(method, type, body, signal) {
   try {
     return await fetch(`/${method}`, { method: 'POST', body, signal, headers: { 'content-type': type, ...(token && { authorization: `Bearer ${token}` }) } })
   } catch (error) {
-    if (signal?.aborted) throw error
+    if (error.name === 'AbortError') throw error
     throw new ApiError({ code: 'unavailable', message: 'This node does not answer. The console of another node may.' })
   }
 }

@@ -9,6 +9,7 @@ import { tables } from './tables.js'
 
 const main = document.querySelector('main')
 const problem = element('p', { class: 'bad', role: 'alert', hidden: true })
+const patience = 10_000
 let open
 
 function pageOf([name, table]) {
@@ -36,13 +37,16 @@ async function refresh(here) {
   const { page, ending: { signal } } = here
   try {
     // Nobody looks at a hidden tab.
-    if (!document.hidden) await page.refresh(signal)
+    if (!document.hidden) await page.refresh(AbortSignal.any([signal, AbortSignal.timeout(patience)]))
     problem.hidden = true
+    main.className = ''
   } catch (error) {
     if (signal.aborted) return
     problem.hidden = false
     problem.replaceChildren(error.message)
     if (error instanceof ApiError && error.code === 'unauthenticated') return askForToken()
+    // What the page shows may no longer be true.
+    main.className = 'failed'
   }
   if (page.interval && !signal.aborted) setTimeout(() => here === open && refresh(here), page.interval)
 }
@@ -54,6 +58,7 @@ function askForToken() {
     useToken(token.value)
     show()
   }
+  main.className = ''
   main.replaceChildren(element('h1', {}, 'Who are you?'), problem, element('form', { onsubmit: use }, element('label', {}, 'Token', token), element('button', {}, 'Continue')))
   token.focus()
 }

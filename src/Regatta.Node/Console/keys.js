@@ -30,6 +30,7 @@ export function keys(name) {
   const changes = element('ol', { class: 'changes', 'aria-label': 'Changes' })
   let known = []
   let reading
+  let opening
   let watching
   let current
 
@@ -56,21 +57,25 @@ export function keys(name) {
     return { node: element('li', {}, button), update: () => one.key === current ? button.setAttribute('aria-current', 'true') : button.removeAttribute('aria-current') }
   })
 
+  /** Shows the value first: the history takes longer, and needs a majority of the site. */
   async function open(key) {
     current = key
     showKeys()
+    opening?.abort()
+    const { signal } = opening = new AbortController()
+    chosen.replaceChildren()
     try {
-      const { kvs: [record] = [] } = await call('regatta.v1.KV/Range', { table: tableName, key })
-      const past = []
-      for await (const { changes: some = [] } of stream('regatta.v1ext.History/Key', { table: tableName, key })) past.push(...some)
-      if (current !== key) return
+      const { kvs: [record] = [] } = await call('regatta.v1.KV/Range', { table: tableName, key }, signal)
       const facts = record ? `${size(toBytes(record.value).length)}, written at revision ${record.modRevision}, ${count(record.version, 'version')}.` : 'It was deleted.'
+      chosen.append(element('h2', {}, shown(key)), element('p', { class: 'soft' }, facts), ...record ? [element('pre', { tabindex: 0 }, pretty(record.value))] : [])
+      let past = []
+      for await (const { changes: some = [] } of stream('regatta.v1ext.History/Key', { table: tableName, key }, signal)) past = [...past, ...some].slice(-mostChanges)
       const rows = past.reverse().map(change => element('li', {}, `Revision ${change.revision}${change.timeMs ? `, ${new Date(Number(change.timeMs)).toLocaleString()}` : ''}${change.author ? `, by ${change.author}` : ''}: `,
         change.kv ? shown(change.kv.value).slice(0, 200) : 'deleted'))
-      chosen.replaceChildren(element('h2', {}, shown(key)), element('p', { class: 'soft' }, facts), ...record ? [element('pre', { tabindex: 0 }, pretty(record.value))] : [], element('h2', {}, 'History'),
+      chosen.append(element('h2', {}, rows.length < mostChanges ? 'History' : `History: the last ${mostChanges} changes`),
         rows.length ? element('ol', { class: 'changes' }, ...rows) : element('p', { class: 'soft' }, 'The changelog has no change of it any more.'))
     } catch (error) {
-      chosen.replaceChildren(element('p', { class: 'bad' }, error.message))
+      if (!signal.aborted) chosen.append(element('p', { class: 'bad' }, error.message))
     }
   }
 
@@ -104,6 +109,6 @@ export function keys(name) {
     content: [headline, more, find, element('div', { class: 'browser' }, element('div', {}, found, next), chosen),
       element('h2', {}, 'Changes'), element('label', { for: 'live' }, element('span', {}, live, ' Show them as they come')), changes],
     refresh: () => read(),
-    close: () => [reading, watching].forEach(one => one?.abort()),
+    close: () => [reading, opening, watching].forEach(one => one?.abort()),
   }
 }

@@ -18,10 +18,18 @@ const doing = {
   FOLLOWING: 'late, though replication works: the leader site or the link is slow',
 }
 
-/** How bad it is (0: good, 1: late, 2: broken), in a word, and why. */
-export function judge(site, isOwn) {
+const isSilent = site => !(site.ageMs <= silentAfter)
+
+/** How bad it is (0: good, 1: late, 2: broken), in a word, and why. `all` begins with the site of this node. */
+function judge(site, all) {
+  const [own] = all
+  if (site === own && site.ageMs > silentAfter) return { level: 2, word: 'No majority', why: `This node has had no contact with a majority of its site for ${duration(site.ageMs)}.` }
+  // Reports of other sites come through the leader site, and through the node that leads this one.
+  if (site !== own && isSilent(site) && (own.ageMs > silentAfter || !site.leads && !own.leads && !all.some(one => one.leads && !isSilent(one)))) {
+    return { level: 1, word: 'Not known', why: 'No reports reach this node. Open the console of another site.' }
+  }
   if (site.ageMs === undefined) return { level: 2, word: 'Silent', why: 'It has not reported since the site of this node started: it is down, or cut off.' }
-  if (!isOwn && site.ageMs > silentAfter) return { level: 2, word: 'Silent', why: `Its last report came ${duration(site.ageMs)} ago: it is down, or cut off from the leader site.` }
+  if (isSilent(site)) return { level: 2, word: 'Silent', why: `Its last report came ${duration(site.ageMs)} ago: it is down, or cut off.` }
   const missing = (site.nodes ?? 0) - (site.nodesConnected ?? 0)
   const nodes = missing > 0 ? [`${count(missing, 'node')} of ${site.nodes} cannot be reached.`] : []
   const problems = [...site.problems ?? [], ...nodes]
@@ -65,8 +73,8 @@ function card() {
     write(word, `${judgement.word}.`)
     write(why, judgement.why)
     write(age.value, site.leads ? 'never' : staleness(site) === undefined ? 'not known' : duration(staleness(site)))
-    write(behind.value, site.leads ? 'nothing' : size(site.behindBytes))
-    write(nodes.value, site.nodes ? `${site.nodesConnected ?? 0} of ${site.nodes}` : 'not known')
+    write(behind.value, site.leads ? 'nothing' : isSilent(site) ? 'not known' : size(site.behindBytes))
+    write(nodes.value, site.nodes && !isSilent(site) ? `${site.nodesConnected ?? 0} of ${site.nodes}` : 'not known')
     details.hidden = !site.stalest?.length
     write(summary, `${count(site.lateTables ?? 0, 'late table')}${site.lateTables > (site.stalest?.length ?? 0) ? ', the stalest of them' : ''}`)
     list(late, site.stalest ?? [], table => table.name, () => {
@@ -83,10 +91,9 @@ export function sites() {
   const more = element('p', { class: 'soft' })
   const cards = element('ul', { class: 'sites' })
   const refresh = async signal => {
-    const all = ((await call('regatta.v1ext.Site/Sites', {}, signal)).sites ?? []).map((site, index) => {
-      const known = { ...site, ageMs: site.ageMs === undefined ? undefined : Number(site.ageMs) }
-      return { site: known, judgement: judge(known, index === 0) }
-    })
+    const { sites: reports = [] } = await call('regatta.v1ext.Site/Sites', {}, signal)
+    const known = reports.map(site => ({ ...site, ageMs: site.ageMs === undefined ? undefined : Number(site.ageMs) }))
+    const all = known.map(site => ({ site, judgement: judge(site, known) }))
     const behind = all.filter(one => one.judgement.level > 0).sort((a, b) => b.judgement.level - a.judgement.level || (staleness(b.site) ?? Infinity) - (staleness(a.site) ?? Infinity))
     const good = all.filter(one => one.judgement.level === 0)
     write(headline, all.length === 0 ? 'No site has reported yet' : behind.length === 0 ? all.length === 1 ? 'The site is well' : `All ${all.length} sites are up to date`

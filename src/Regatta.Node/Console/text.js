@@ -22,11 +22,18 @@ export function shown(base64) {
 export function pretty(base64) {
   const text = shown(base64)
   try {
-    const value = JSON.parse(text)
-    return typeof value === 'object' ? JSON.stringify(value, null, 2) : text
+    return typeof JSON.parse(text) === 'object' ? indented(text) : text
   } catch {
     return text
   }
+}
+
+/** Changes only white space. JSON.stringify would round large numbers, and drop repeated names. */
+function indented(json) {
+  let depth = 0
+  const line = change => `\n${'  '.repeat(depth += change)}`
+  return json.match(/"(?:[^"\\]|\\.)*"|\[]|{}|\S/g).map(token =>
+    token === '{' || token === '[' ? token + line(1) : token === '}' || token === ']' ? line(-1) + token : token === ',' ? token + line(0) : token === ':' ? ': ' : token).join('')
 }
 
 export function duration(milliseconds) {
