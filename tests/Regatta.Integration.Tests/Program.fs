@@ -25,6 +25,7 @@ let main argv =
               RestoredCopyTests.tests
               SiteScaleTests.tests
               SiteHashTests.tests
+              SiteListTests.tests
               FollowerSiteTests.tests
               FollowerScaleTests.tests
               DrillTests.tests

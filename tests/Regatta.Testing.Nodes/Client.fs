@@ -178,6 +178,8 @@ type Client(port: int, table: string, patience: TimeSpan, ?certificates: Certifi
         }
 
     /// What the node says of itself and its tables.
+    member _.Sites() = Site.SiteClient(invoker).SitesAsync(SitesRequest(), options ()).ResponseAsync
+
     member client.Status() = client.Cluster.StatusAsync(StatusRequest(), options ()).ResponseAsync
 
     interface IDisposable with

@@ -33,7 +33,9 @@ public sealed record NodeOptions
     /// <summary>Percentage of calls to trace, of those for which the client has not decided.</summary>
     public long TracePercent { get; init; }
 
-    public string ClusterName { get; init; } = "default";
+    public string ClusterName { get; init; } = DefaultClusterName;
+
+    internal const string DefaultClusterName = "default";
 
     /// <summary>Empty: "node-" and the node id.</summary>
     public string NodeName { get; init; } = "";

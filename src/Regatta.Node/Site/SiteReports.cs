@@ -33,6 +33,9 @@ internal sealed class SiteReports(
     // Twice the staleness of a table that is up to date, and more.
     private const ulong LateMilliseconds = 5000;
 
+    // Five reports are missing.
+    private const ulong SilentMilliseconds = 10_000;
+
     private readonly ConcurrentDictionary<Guid, Report> _known = new();
 
     /// <summary>Reports this site until it is cancelled.</summary>
@@ -49,8 +52,9 @@ internal sealed class SiteReports(
                 sites[silent.Site] = new SiteReport { Id = CommandMessages.Id(silent.Site), Name = silent.SiteName };
         }
 
-        SitesResponse reply = new();
-        reply.Sites.AddRange(sites.OrderByDescending(site => site.Key == leadership.Site).ThenByDescending(static site => site.Value.Leads).ThenBy(static site => site.Value.Name, StringComparer.Ordinal)
+        SitesResponse reply = new() { Problems = { readiness.Reasons().Take(MostProblems) } };
+        reply.Sites.AddRange(sites.Where(site => site.Key == leadership.Site || !WasRebuilt(site.Value, sites.Values))
+            .OrderByDescending(site => site.Key == leadership.Site).ThenByDescending(static site => site.Value.Leads).ThenBy(static site => site.Value.Name, StringComparer.Ordinal)
             .Select(static site => site.Value));
         return reply;
     }
@@ -58,8 +62,7 @@ internal sealed class SiteReports(
     /// <summary>What the nodes of this site know together.</summary>
     public async Task<SitesResponse> AllAsync(CancellationToken cancellationToken)
     {
-        SitesResponse?[] others = await Task.WhenAll(link.Nodes.Where(node => node != options.RaftNodeId).Select(node => AskAsync(node, cancellationToken)));
-        foreach (SiteReport report in others.OfType<SitesResponse>().SelectMany(static other => other.Sites))
+        foreach (SiteReport report in (await AskOthersAsync(cancellationToken)).SelectMany(static other => other.Answer?.Sites ?? []))
             Hear(report);
         return Local();
     }
@@ -71,6 +74,12 @@ internal sealed class SiteReports(
         Hear(theirs);
         return AllAsync(cancellationToken);
     }
+
+    /// <summary>A site that has lost all its disks returns with a new id. The old one never reports again.</summary>
+    private static bool WasRebuilt(SiteReport site, IEnumerable<SiteReport> all) =>
+        Age(site) > SilentMilliseconds && site.Name != NodeOptions.DefaultClusterName && all.Any(other => other.Name == site.Name && Age(other) < Age(site));
+
+    private static ulong Age(SiteReport site) => site.HasAgeMs ? site.AgeMs : ulong.MaxValue;
 
     private ImmutableArray<SiteNodeRecord> Registered()
     {
@@ -136,7 +145,7 @@ internal sealed class SiteReports(
             NodesConnected = (uint)(link.Nodes.Length - link.Unreachable.Length),
             Tables = (uint)served.Snapshot.Tables.Count,
         };
-        own.Problems.AddRange(readiness.Reasons().Concat(readiness.Warnings()).Take(MostProblems));
+        own.Problems.AddRange((await ProblemsAsync(cancellationToken)).Take(MostProblems));
         FollowingResponse all = await following.AllAsync(cancellationToken);
         FollowedTable[] late = [.. all.Tables.Where(IsLate).OrderByDescending(Staleness)];
         own.LateTables = (uint)late.Length;
@@ -148,12 +157,21 @@ internal sealed class SiteReports(
         return own;
     }
 
+    /// <summary>Of all nodes that answer. One that several have is named once.</summary>
+    private async Task<IEnumerable<string>> ProblemsAsync(CancellationToken cancellationToken) =>
+        readiness.Reasons().Select(reason => (Node: options.RaftNodeId, Reason: reason))
+            .Concat((await AskOthersAsync(cancellationToken)).SelectMany(static other => (other.Answer?.Problems ?? []).Select(reason => (other.Node, Reason: reason))))
+            .DistinctBy(static problem => problem.Reason)
+            .Select(static problem => $"node {problem.Node}: {problem.Reason}")
+            .Concat(readiness.Warnings());
+
     private static bool IsLate(FollowedTable table) => table.Following.State != Following.Types.State.Following || table.Following is { HasStalenessMs: true, StalenessMs: > LateMilliseconds };
 
     private static ulong Staleness(FollowedTable table) => table.Following.HasStalenessMs ? table.Following.StalenessMs : ulong.MaxValue;
 
-    private async Task<SitesResponse?> AskAsync(long node, CancellationToken cancellationToken) =>
-        (await link.AskSoonAsync(node, new NodeRequest { Sites = new SitesRequest() }, PeerTimeout, time, cancellationToken))?.Sites;
+    private Task<(long Node, SitesResponse? Answer)[]> AskOthersAsync(CancellationToken cancellationToken) =>
+        Task.WhenAll(link.Nodes.Where(node => node != options.RaftNodeId).Select(async node =>
+            (node, (await link.AskSoonAsync(node, new NodeRequest { Sites = new SitesRequest() }, PeerTimeout, time, cancellationToken))?.Sites)));
 
     /// <param name="At">When it was true; a timestamp.</param>
     private sealed record Report(SiteReport Said, long At);
