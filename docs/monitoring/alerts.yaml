@@ -17,18 +17,25 @@ groups:
           runbook: docs/operations.md#a-site-refuses-writes
 
       - alert: RegattaSiteIsStale
-        # Only follower sites: at the leader site RegattaSiteRefusesWrites fires instead.
+        # Only follower sites: at the leader site RegattaSiteRefusesWrites fires instead, and for one node RegattaNodeNotReady.
+        # Under a leader site that runs Go Regatta the staleness is not known, only whether replication is interrupted.
         expr: >-
-          max by (site, table) (regatta_staleness_seconds{job="regatta"}) > 10
+          count by (site) (
+            (regatta_staleness_seconds{job="regatta"} > 10 and on (instance) regatta_ready{job="regatta"} == 1)
+            or (
+              regatta_replication_state{job="regatta", state=~"fenced|refused|leader_unreachable|leader_behind"} == 1
+              unless on (instance) regatta_staleness_seconds{job="regatta"}
+            )
+          )
           and on (site) max by (site) (regatta_site_leads{job="regatta"}) == 0
         for: 5m
         labels:
           severity: page
         annotations:
-          summary: "Table {{ $labels.table }} is {{ $value | humanizeDuration }} old at site {{ $labels.site }}"
+          summary: "Site {{ $labels.site }} has old data"
           description: >-
             The follower site does not keep up with the leader site. Its clients read old data, and if the leader site is unreachable,
-            their writes fail. The command `regatta site status` shows the reason.
+            their writes fail. The command `regatta site status` shows the tables and the reason.
           runbook: docs/operations.md#a-follower-site-lags
 
       - alert: RegattaNodeNotReady

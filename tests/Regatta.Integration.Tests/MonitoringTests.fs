@@ -216,4 +216,13 @@ let private schema =
         let options = "--noEmit --strict --skipLibCheck --module esnext --moduleResolution bundler --target es2022".Split ' '
         Machine.must (scratch.Sub "node_modules/.bin/tsc") (List.ofArray options @ sources) |> ignore)
 
-let tests = testList "monitoring" [ rules; monitored; schema ]
+let private tiles =
+    testCase "the tiles of the dashboards show the present, not the last value of a node that is gone" (fun () ->
+        for dashboard in dashboards () do
+            use json = JsonDocument.Parse(File.ReadAllText dashboard.FullName)
+
+            for panel in json.RootElement.GetProperty("panels").EnumerateArray() do
+                if panel.GetProperty("type").ValueEquals "stat" then
+                    Expect.stringContains (panel.GetRawText()) "\"instant\": true" "an instant query")
+
+let tests = testList "monitoring" [ rules; monitored; schema; tiles ]

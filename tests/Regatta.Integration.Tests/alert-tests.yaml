@@ -1,4 +1,4 @@
-# For `promtool test rules`: the alerts that no fault of the chaos suite fires.
+# For `promtool test rules`: the alerts and cases that no fault of the chaos suite fires.
 rule_files: [alerts.yaml]
 evaluation_interval: 1m
 tests:
@@ -44,3 +44,19 @@ tests:
       - expr: count by (file) (ALERTS{alertname="RegattaCertificateExpires", alertstate="firing"})
         eval_time: 2h10m
         exp_samples: [{ labels: '{file="node.crt"}', value: 1 }]
+
+  - interval: 1m
+    input_series:
+      - { series: 'regatta_site_leads{job="regatta", site="is cut off", instance="1"}', values: "0x20" }
+      - { series: 'regatta_ready{job="regatta", site="is cut off", instance="1"}', values: "1x20" }
+      - { series: 'regatta_staleness_seconds{job="regatta", site="is cut off", instance="1", table="a"}', values: "0+60x20" }
+      - { series: 'regatta_staleness_seconds{job="regatta", site="is cut off", instance="1", table="b"}', values: "0+60x20" }
+      - { series: 'regatta_site_leads{job="regatta", site="lacks a node", instance="2"}', values: "0x20" }
+      - { series: 'regatta_ready{job="regatta", site="lacks a node", instance="2"}', values: "0x20" }
+      - { series: 'regatta_staleness_seconds{job="regatta", site="lacks a node", instance="2", table="a"}', values: "0+60x20" }
+      - { series: 'regatta_site_leads{job="regatta", site="follows Go Regatta", instance="3"}', values: "0x20" }
+      - { series: 'regatta_replication_state{job="regatta", site="follows Go Regatta", instance="3", state="fenced"}', values: "1x20" }
+    promql_expr_test:
+      - expr: count by (site) (ALERTS{alertname="RegattaSiteIsStale", alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{ labels: '{site="is cut off"}', value: 1 }, { labels: '{site="follows Go Regatta"}', value: 1 }]
