@@ -36,6 +36,9 @@ let private oneMachine (scratch: Scratch) =
          @ [ "PAGE"
              "on here bash -l /root/page.sh"
              showsLag
+             // They run again after an upgrade that has failed.
+             "broken | on here sh -c 'cat > /tmp/broken.deb && ! dpkg -i /tmp/broken.deb'"
+             "on here timeout 120 sh -c 'until regatta kv put upgrade failed; do sleep 0.5; done'"
              // The nodes start with the machine, which has started when they are ready.
              "switch_off here"
              "boot here --private-network"

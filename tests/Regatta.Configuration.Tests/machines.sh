@@ -72,3 +72,12 @@ newer() {
   sed -i 's/^Version: .*/&+newer/' "$machines/newer/DEBIAN/control"
   dpkg-deb --root-owner-group -Zgzip -z1 --build "$machines/newer" "$machines/regatta_newer.deb" > /dev/null
 }
+
+# Prints a package whose installation fails after the old one has stopped the nodes, as on a full disk.
+broken() {
+  mkdir "$machines/broken"
+  dpkg-deb --control "$machines"/regatta_*.deb "$machines/broken/DEBIAN"
+  printf '#!/bin/sh\nexit 1\n' | install /dev/stdin "$machines/broken/DEBIAN/preinst"
+  dpkg-deb --root-owner-group --build "$machines/broken" "$machines/broken.deb" > /dev/null
+  cat "$machines/broken.deb"
+}
