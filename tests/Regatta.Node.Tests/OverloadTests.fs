@@ -93,6 +93,8 @@ let tests =
                   let! code, reasons = node.Rest "/readyz"
                   Expect.equal code 503 "not ready"
                   Expect.stringContains reasons "disk.low-water-bytes" "which option"
+                  let! code, _ = node.Rest "/readyz?exclude=disk"
+                  Expect.equal code 200 "for load balancers, which must still send it reads and deletes"
                   let! health = node.Clients.Health.CheckAsync(Grpc.Health.V1.HealthCheckRequest(Service = "t"))
                   Expect.equal health.Status Grpc.Health.V1.HealthCheckResponse.Types.ServingStatus.NotServing "the table takes no writes"
               })

@@ -18,7 +18,8 @@ internal sealed class Readiness(ServedTables served, StartProgress progress, Fun
     public bool IsStopping => served.Closed is not null;
 
     /// <summary>Reasons why the node does not accept writes to every table; empty if it does.</summary>
-    public IReadOnlyList<string> Reasons()
+    /// <param name="withDisk">False: without low disk space, with which the node still serves reads and deletes.</param>
+    public IReadOnlyList<string> Reasons(bool withDisk = true)
     {
         if (served.Closed is { } closed)
             return [closed.Message];
@@ -27,7 +28,7 @@ internal sealed class Readiness(ServedTables served, StartProgress progress, Fun
         if (groups.Membership.IsRemoved)
             return ["this node was removed from its site: stop it"];
         TableSnapshot tables = served.Snapshot;
-        string[] disk = groups.DiskShortage is { } shortage ? [$"writes that add data are refused until there is room: {shortage}"] : [];
+        string[] disk = withDisk && groups.DiskShortage is { } shortage ? [$"writes that add data are refused until there is room: {shortage}"] : [];
         return [.. disk, .. needsLeaderSite() is { } need ? [need] : Array.Empty<string>(), .. tables.Faults.Values.Select(static fault => fault.Message), .. tables.Tables.Select(Fault).OfType<string>(), .. Leaderless(tables, groups.Site)];
     }
 

@@ -39,7 +39,7 @@ internal static class RestServer
 
     private static Task Ready(HttpContext context, Readiness readiness, string stalest)
     {
-        IReadOnlyList<string> reasons = readiness.Reasons();
+        IReadOnlyList<string> reasons = readiness.Reasons(withDisk: context.Request.Query["exclude"] != "disk");
         return reasons.Count == 0
             ? Answer(context, StatusCodes.Status200OK, Lines(["ready", .. readiness.Warnings()]) + stalest)
             : Answer(context, StatusCodes.Status503ServiceUnavailable, Lines(reasons));

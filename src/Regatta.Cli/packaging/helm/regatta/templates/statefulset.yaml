@@ -80,7 +80,8 @@ spec:
             # A restart cures little: the node stops by itself when it cannot go on.
             failureThreshold: 12
           readinessProbe:
-            httpGet: { path: /readyz, port: rest, scheme: {{ $scheme }} }
+            # The volumes of a site fill together. Clients must still reach it to read, and to delete.
+            httpGet: { path: "/readyz?exclude=disk", port: rest, scheme: {{ $scheme }} }
             periodSeconds: 3
             timeoutSeconds: 3
           resources: {{- toYaml .Values.resources | nindent 12 }}
