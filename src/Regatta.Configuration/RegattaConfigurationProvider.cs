@@ -38,7 +38,7 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
         _isLoaded = true;
         if (options.CopyFile is { } file && ConfigurationCopy.Read(file, options.Table, options.Prefix) is { } copy)
         {
-            Data = new Dictionary<string, string?>(copy.Values, StringComparer.OrdinalIgnoreCase);
+            Data = copy.Values;
             Status = Status with { Revision = copy.Revision, CurrentAt = copy.CurrentAt };
             _hasRead.Set();
         }
