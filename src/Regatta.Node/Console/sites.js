@@ -96,6 +96,7 @@ export function sites() {
     const all = known.map(site => ({ site, judgement: judge(site, known) }))
     const behind = all.filter(one => one.judgement.level > 0).sort((a, b) => b.judgement.level - a.judgement.level || (staleness(b.site) ?? Infinity) - (staleness(a.site) ?? Infinity))
     const good = all.filter(one => one.judgement.level === 0)
+      .sort((a, b) => !a.site.leads - !b.site.leads || a.site.name.localeCompare(b.site.name, 'en', { numeric: true }))
     write(headline, all.length === 0 ? 'No site has reported yet' : behind.length === 0 ? all.length === 1 ? 'The site is well' : `All ${all.length} sites are up to date`
       : behind.length === 1 ? `${behind[0].site.name}: ${behind[0].judgement.word.toLowerCase()}` : `${behind.length} of ${all.length} sites need attention`)
     write(more, `${count(all[0]?.site.tables ?? 0, 'table')}. Sites report every two seconds.`)
