@@ -27,7 +27,7 @@ await measure('sites', async () => {
 })
 await measure('behind', async () => {
   process.kill(Number(pid), 'SIGSTOP')
-  await page.getByText(`site-${sites}: silent`).waitFor()
+  await page.getByText(`needs attention: site-${sites}`).waitFor()
 })
 await page.emulateMedia({ colorScheme: 'dark' })
 await page.setViewportSize({ width: 390, height: 800 })

@@ -60,7 +60,7 @@ function card() {
   const role = element('small', {}, 'leader site')
   const word = element('strong')
   const why = element('span')
-  const [age, behind, nodes] = ['Staleness', 'Lacks', 'Nodes'].map(fact)
+  const [age, behind, nodes] = ['Staleness', 'Behind by', 'Nodes'].map(fact)
   const late = element('ul')
   const summary = element('summary')
   const details = element('details', {}, summary, late)
@@ -72,9 +72,9 @@ function card() {
     word.className = levels[judgement.level]
     write(word, `${judgement.word}.`)
     write(why, judgement.why)
-    write(age.value, site.leads ? 'never' : staleness(site) === undefined ? 'not known' : duration(staleness(site)))
-    write(behind.value, site.leads ? 'nothing' : isSilent(site) ? 'not known' : size(site.behindBytes))
-    write(nodes.value, site.nodes && !isSilent(site) ? `${site.nodesConnected ?? 0} of ${site.nodes}` : 'not known')
+    write(age.value, site.leads ? 'none' : staleness(site) === undefined ? 'unknown' : duration(staleness(site)))
+    write(behind.value, isSilent(site) ? 'unknown' : size(site.behindBytes))
+    write(nodes.value, site.nodes && !isSilent(site) ? `${site.nodesConnected ?? 0} of ${site.nodes}` : 'unknown')
     details.hidden = !site.stalest?.length
     write(summary, `${count(site.lateTables ?? 0, 'late table')}${site.lateTables > (site.stalest?.length ?? 0) ? ', the stalest of them' : ''}`)
     list(late, site.stalest ?? [], table => table.name, () => {
@@ -98,7 +98,7 @@ export function sites() {
     const good = all.filter(one => one.judgement.level === 0)
       .sort((a, b) => !a.site.leads - !b.site.leads || a.site.name.localeCompare(b.site.name, 'en', { numeric: true }))
     write(headline, all.length === 0 ? 'No site has reported yet' : behind.length === 0 ? all.length === 1 ? 'The site is well' : `All ${all.length} sites are up to date`
-      : behind.length === 1 ? `${behind[0].site.name}: ${behind[0].judgement.word.toLowerCase()}` : `${behind.length} of ${all.length} sites need attention`)
+      : behind.length === 1 ? `${all.length > 1 ? `1 of ${all.length} sites` : 'The site'} needs attention: ${behind[0].site.name}` : `${behind.length} of ${all.length} sites need attention`)
     write(more, `${count(all[0]?.site.tables ?? 0, 'table')}. Sites report every two seconds.`)
     list(cards, [...behind, ...good], one => one.site.id, card)
   }
