@@ -134,8 +134,8 @@ internal sealed class WatchRunner(ChannelSet endpoints, ClientOptions options, S
             (_position.StartRevision, _position.SkipEvents, _position.ChainHash) = (revision + 1, 0, message.ChainHash);
         }
 
-        // A client that was told of a change finds it at any node.
-        if (!message.Created && _position.HistoryId.Length == HistoryIdBytes)
+        // A client that was told of a change finds it at any node. A revision before the start may not exist yet.
+        if (!message.Created && revision >= request.StartRevision && _position.HistoryId.Length == HistoryIdBytes)
             session?.Take(request.Table, new SeenTable(new Guid(_position.HistoryId.Span, bigEndian: true), (long)_position.Incarnation, (long)revision));
     }
 }

@@ -204,7 +204,10 @@ type KvService(state: State) =
             if create.Progress then
                 do!
                     stream.WriteAsync(
-                        WatchResponse(Header = ResponseHeader(Revision = uint64 state.Changes.Length), WatchId = create.WatchId)
+                        WatchResponse(
+                            Header = ResponseHeader(Revision = max (next - 1UL) (uint64 state.Changes.Length)),
+                            WatchId = create.WatchId
+                        )
                     )
 
             if not (isNull state.Ends) then do! stream.WriteAsync(WatchResponse(WatchId = create.WatchId, End = state.Ends))

@@ -108,6 +108,20 @@ let private client =
                   Expect.contains second.State.Calls "Watch 4 0 7" "not after the last event"
               })
 
+          testCaseTask "that starts in the future does not make the session wait for it" (fun () ->
+              task {
+                  use! site = start ()
+                  let session = Session.Begin()
+                  use client = new RegattaClient(ClientOptions(Endpoints = (ClientOptions.Of site.Endpoint).Endpoints, Session = session))
+
+                  let messages =
+                      client.Kv.WatchAsync(CreateWatch(everything, StartRevision = 100UL, Progress = true), none).GetAsyncEnumerator()
+
+                  let! _ = messages.MoveNextAsync()
+                  Expect.equal (messages.Current.Header.Revision, session.Token) (99UL, "") "the table does not have that revision"
+                  do! messages.DisposeAsync()
+              })
+
           testCaseTask "continues at the only node, however often it breaks" (fun () ->
               task {
                   use! site = start ()
