@@ -165,6 +165,20 @@ let private failover =
                       Expect.stringContains e.Message cause "message"
                   })
 
+          testCaseTask "a write skips a node that stops between the new connection and its first call" (fun () ->
+              task {
+                  use! site = start ()
+
+                  // .NET fails such a call in more than one way, depending on which of its threads is first.
+                  for _ in 1..20 do
+                      use stopping = new RawNode(GoesAway)
+                      use client = connect patient [ stopping.Endpoint; site.Endpoint ]
+                      let! _ = client.Kv.PutAsync(put "a" "1", none)
+                      ()
+
+                  Expect.sequenceEqual site.State.Calls (List.replicate 20 "Put") "each arrived once"
+              })
+
           testCaseTask "when the connection closes during a call, a read is repeated and a write is not" (fun () ->
               task {
                   use! site = start ()

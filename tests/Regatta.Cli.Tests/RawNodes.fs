@@ -9,6 +9,8 @@ open System.Threading.Tasks
 
 /// How a node ends the one call that it gets.
 type Ending =
+    /// Says with its first bytes that it takes no call, as a node that stops at that moment.
+    | GoesAway
     /// Accepts no byte of the request (the window is empty) and closes the connection when the call has started.
     | ClosesBeforeRequest
     /// Receives the request and closes the connection.
@@ -20,10 +22,12 @@ type Ending =
 type RawNode(ending: Ending) =
     let listener = new TcpListener(IPAddress.Loopback, 0)
     do listener.Start()
+    let endpoint = string listener.LocalEndpoint
 
-    // Frames: the length (3), the type, flags, the stream (4). Type 4 is settings, of which number 4 is the window that a call begins with; type 3 ends a stream.
+    // Frames: the length (3), the type, flags, the stream (4). Type 4 is settings, of which number 4 is the window that a call begins with; type 3 ends a stream, type 7 the connection.
     let settings = [| 0uy; 0uy; 0uy; 4uy; 0uy; 0uy; 0uy; 0uy; 0uy |]
     let noWindow = [| 0uy; 0uy; 6uy; 4uy; 0uy; 0uy; 0uy; 0uy; 0uy; 0uy; 4uy; 0uy; 0uy; 0uy; 0uy |]
+    let goAway = Array.append [| 0uy; 0uy; 8uy; 7uy |] (Array.zeroCreate 13)
     let reset (call: byte array) code = Array.concat [ [| 0uy; 0uy; 4uy; 3uy; 0uy |]; call; [| 0uy; 0uy; 0uy; code |] ]
 
     /// Reads up to a frame of a type, and says of which stream it is.
@@ -40,11 +44,21 @@ type RawNode(ending: Ending) =
         task {
             use! client = listener.AcceptSocketAsync()
             use stream = new NetworkStream(client)
-            do! stream.WriteAsync(ReadOnlyMemory(if ending = ClosesBeforeRequest then noWindow else settings))
+
+            let greeting =
+                match ending with
+                | GoesAway -> Array.append settings goAway
+                | ClosesBeforeRequest -> noWindow
+                | ClosesAfterRequest
+                | Resets _ -> settings
+
+            if ending = GoesAway then listener.Stop()
+            do! stream.WriteAsync(ReadOnlyMemory greeting)
             let preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
             do! stream.ReadExactlyAsync((Array.zeroCreate preface.Length).AsMemory())
 
             match ending with
+            | GoesAway -> do! stream.CopyToAsync Stream.Null
             | Resets code ->
                 let! call = until 0uy stream
                 do! stream.WriteAsync(ReadOnlyMemory(reset call code))
@@ -57,7 +71,7 @@ type RawNode(ending: Ending) =
                 ()
         }
 
-    member _.Endpoint = string listener.LocalEndpoint
+    member _.Endpoint = endpoint
     /// Completes when the connection is over.
     member _.Served: Task = serving
 

@@ -2,11 +2,18 @@
 module Regatta.Node.Tests.ConnectionTests
 
 open System
+open System.Net
 open System.Threading
 open System.Threading.Tasks
 open Expecto
 open Google.Protobuf
 open Grpc.Core
+open Microsoft.AspNetCore.Server.Kestrel.Core
+open Microsoft.Extensions.DependencyInjection
+open Microsoft.Extensions.Hosting
+open Microsoft.Extensions.Logging.Abstractions
+open Microsoft.Extensions.Time.Testing
+open Regatta.Node
 open Regatta.Protocol.V1
 open Regatta.Testing
 
@@ -41,10 +48,58 @@ let private retried (call: unit -> Task) =
         Expect.equal status.StatusCode StatusCode.OK $"another client's call: {status}"
     }
 
+/// Tells when somebody begins to wait for it.
+type private AwaitedClock() =
+    inherit FakeTimeProvider()
+    let awaited = TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)
+    member _.Awaited = awaited.Task
+
+    override _.CreateTimer(callback, state, dueTime, period) =
+        let timer = base.CreateTimer(callback, state, dueTime, period)
+        awaited.TrySetResult() |> ignore
+        timer
+
+/// A port stops while a client's calls are on their way. The stop ends after `finish`.
+let private lingers (finish: FakeTimeProvider -> RawClient -> unit) () =
+    task {
+        let clock, address = AwaitedClock(), ListenAddress(IPAddress.Loopback, 0)
+
+        let connections =
+            ClientConnections(ConnectionLimits(10, 1_000_000L, 10, 1000L), clock, NullLogger<ClientConnections>.Instance)
+
+        let builder = WebServer.NewBuilder(address, null, HttpProtocols.Http2, connections, NullLoggerFactory.Instance, ignore)
+
+        builder.Services.Configure<HostOptions>(fun (host: HostOptions) -> host.ShutdownTimeout <- Timeout.InfiniteTimeSpan)
+        |> ignore
+
+        use server = new WebServer("api.address", address, builder.Build())
+        do! server.StartAsync never
+        use client = new RawClient(server.Address.Port)
+        do! client.Start(65535, never)
+        do! client.ReadSettings never
+        let stopped = server.StopAsync never
+        do! client.ReadGoAway never
+        let! _ = Task.WhenAny(stopped, clock.Awaited)
+
+        // A closed socket would answer the first with a reset.
+        for _ in 1..1000 do
+            do! client.Call("/regatta.v1.KV/Range", (get "k").ToByteArray(), never)
+
+        Expect.isFalse stopped.IsCompleted "the port waits for the client"
+        finish clock client
+        do! stopped
+    }
+
 let tests =
     testList
         "connections"
-        [ Nodes.test "a client that requests more than the memory limit gets all replies, one after the other" (fun () ->
+        [ Nodes.test "a port that stops lets the client close the connection" (lingers (fun _ client -> leave [| client |]))
+
+          Nodes.test
+              "a port that stops closes the connection of a client that does not, after a second"
+              (lingers (fun clock _ -> clock.Advance(TimeSpan.FromSeconds 1.0)))
+
+          Nodes.test "a client that requests more than the memory limit gets all replies, one after the other" (fun () ->
               Nodes.using [ "tables.names", "t"; "limits.max-call-bytes", "16MiB"; "api.default-deadline", "60s" ] (fun node ->
                   task {
                       let keys = [ for number in 1..40 -> $"k{number}" ]

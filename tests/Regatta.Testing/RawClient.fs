@@ -12,7 +12,7 @@ open System.Threading.Tasks
 /// on request.
 type RawClient(port: int) =
     static let preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"B
-    static let headers, data, reset, settings, windowUpdate = 1uy, 0uy, 3uy, 4uy, 8uy
+    static let headers, data, reset, settings, goAway, windowUpdate = 1uy, 0uy, 3uy, 4uy, 7uy, 8uy
     static let endStream, endHeaders = 1uy, 4uy
     static let largestFrame = 16384
 
@@ -44,6 +44,23 @@ type RawClient(port: int) =
     let mutable allowed = 65535L
     let mutable sent = 0L
     let mutable isReading = false
+
+    /// The head and the payload of the next frame.
+    let receive (stop: CancellationToken) =
+        task {
+            use stream = new NetworkStream(socket, false)
+            let head = Array.zeroCreate<byte> 9
+            do! stream.ReadExactlyAsync(Memory head, stop)
+            let payload = Array.zeroCreate<byte>(BinaryPrimitives.ReadInt32BigEndian(ReadOnlySpan head) >>> 8)
+            do! stream.ReadExactlyAsync(Memory payload, stop)
+            return head, payload
+        }
+
+    let rec receiveUntil (kind: byte) stop : Task =
+        task {
+            let! head, _ = receive stop
+            if head[3] <> kind then do! receiveUntil kind stop
+        }
 
     /// A gRPC message in its frame.
     static member Message(bytes: byte array) =
@@ -122,18 +139,20 @@ type RawClient(port: int) =
                 return 0
         }
 
+    /// Reads until the server has answered the start.
+    member _.ReadSettings(stop: CancellationToken) = receiveUntil settings stop
+
+    /// Reads until the server says that it takes no more calls.
+    member _.ReadGoAway(stop: CancellationToken) = receiveUntil goAway stop
+
     /// Reads and drops everything until the server closes the connection.
     member _.ReadAll(stop: CancellationToken) : Task =
         task {
-            use stream = new NetworkStream(socket, false)
-            let head = Array.zeroCreate<byte> 9
             isReading <- true
 
             try
                 while true do
-                    do! stream.ReadExactlyAsync(Memory head, stop)
-                    let payload = Array.zeroCreate<byte>(BinaryPrimitives.ReadInt32BigEndian(ReadOnlySpan head) >>> 8)
-                    do! stream.ReadExactlyAsync(Memory payload, stop)
+                    let! head, payload = receive stop
 
                     if head[3] = windowUpdate && BinaryPrimitives.ReadInt32BigEndian(ReadOnlySpan(head, 5, 4)) = 0 then
                         allowed <- allowed + int64 (BinaryPrimitives.ReadInt32BigEndian(ReadOnlySpan payload))

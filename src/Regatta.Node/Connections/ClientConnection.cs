@@ -16,13 +16,13 @@ internal sealed class ClientConnection(ClientConnections all, ConnectionContext 
     /// <summary>One connection's calls and replies may use 1/Share of the port's memory.</summary>
     public const int Share = 8;
 
+    /// <summary>How long a client may take to react to the notice that its connection is closed.</summary>
+    public static readonly TimeSpan CloseTime = TimeSpan.FromSeconds(1);
+
     // Requests that do not fit are refused, not delayed.
     private const int RequestShare = 4;
 
     private const int FewCalls = 8;
-
-    // How long a client may take to react to the notice that its unused connection is closed.
-    private static readonly TimeSpan CloseTime = TimeSpan.FromSeconds(1);
 
     private readonly Lock _gate = new();
     private readonly HashSet<CallMemory> _calls = [];

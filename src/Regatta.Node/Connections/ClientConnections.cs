@@ -36,6 +36,8 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
 
     public ConnectionLimits Limits => limits;
 
+    public TimeProvider Time => time;
+
     /// <summary>Open connections.</summary>
     public int Count
     {

@@ -41,6 +41,8 @@ internal sealed class WebServer(string option, ListenAddress address, WebApplica
             {
                 listen.Protocols = protocols;
                 listen.Use(next => connection => connections.ServeAsync(connection, next));
+                if (protocols == HttpProtocols.Http2)
+                    listen.Use(next => connection => LingeringClose.ServeAsync(connection, next, connections.Time));
                 tls?.Use(listen);
             });
             limit(kestrel.Limits);

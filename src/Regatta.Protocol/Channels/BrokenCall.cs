@@ -7,13 +7,8 @@ namespace Regatta.Protocol.Channels;
 /// <summary>Classifies gRPC errors: was the call sent, did the connection break? Pure and thread-safe.</summary>
 public static class BrokenCall
 {
-    /// <summary>The request never left this process: trying another node is safe even for a write.</summary>
-    public static bool NeverSent(RpcException e) =>
-        Of(e) is HttpRequestException
-        {
-            HttpRequestError: HttpRequestError.ConnectionError or HttpRequestError.NameResolutionError or HttpRequestError.SecureConnectionError
-        }
-            or HttpRequestException { InnerException: UnansweredException };
+    /// <summary>The request never left this process, or the node has said that it has not begun it: trying another node is safe even for a write.</summary>
+    public static bool NeverSent(RpcException e) => Of(e) is HttpRequestException failure && HadNoConnection(failure);
 
     /// <summary>
     /// The connection broke, before or after the request was received. (While a connection is being established, the library reports this
@@ -34,6 +29,10 @@ public static class BrokenCall
             ObjectDisposedException => "connection closed",
             Exception other => other.Message,
         };
+
+    internal static bool HadNoConnection(HttpRequestException e) =>
+        e.HttpRequestError is HttpRequestError.ConnectionError or HttpRequestError.NameResolutionError or HttpRequestError.SecureConnectionError
+        || e.InnerException is UnansweredException;
 
     private static Exception? Of(RpcException e)
     {

@@ -78,9 +78,9 @@ public sealed class ChannelSet : IDisposable
 
     private GrpcChannel Open(Uri address) => GrpcChannel.ForAddress(address, new GrpcChannelOptions
     {
-        HttpHandler = address.Scheme == Uri.UriSchemeHttps
+        HttpHandler = new UnsentRequests(address.Scheme == Uri.UriSchemeHttps
             ? new RenewedHandler(_settings.Certificates, certificates => NewHandler(certificates.ForClient(address.IdnHost)))
-            : NewHandler(tls: null),
+            : NewHandler(tls: null)),
         DisposeHttpClient = true,
         MaxReceiveMessageSize = _settings.MaxReceiveBytes,
         MaxSendMessageSize = null,
