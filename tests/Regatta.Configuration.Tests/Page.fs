@@ -45,7 +45,17 @@ let run (scratch: Scratch) (prefix: string list) (lines: string list) =
     File.WriteAllLines(file, strict @ preamble @ lines)
     let command = prefix @ [ "bash"; file ]
     let result = Machine.run (TimeSpan.FromMinutes 30.) command.Head command.Tail
-    if result.ExitCode <> 0 then failtest $"{result.Error}\n{result.Out}"
+
+    if result.ExitCode <> 0 then
+        // The cause is at the end, and a summary of failed tests has only their first lines.
+        let last =
+            result.Error.Split('\n', StringSplitOptions.RemoveEmptyEntries)
+            |> Seq.rev
+            |> Seq.truncate 8
+            |> Seq.rev
+            |> String.concat "\n"
+
+        failtest $"{last}\n--- all errors:\n{result.Error}\n--- output:\n{result.Out}"
 
 /// Skips the test unless the long set runs, and as root.
 let slow what =
