@@ -8,10 +8,12 @@ open System.Net.Http
 open System.Threading
 open System.Threading.Tasks
 open Expecto
+open Google.Protobuf
 open Microsoft.Extensions.Configuration
 open Microsoft.Extensions.Primitives
 open Regatta.Client
 open Regatta.Configuration
+open Regatta.Protocol.V1
 open Regatta.Testing
 open Regatta.Testing.Nodes
 
@@ -52,6 +54,11 @@ let private becomes (configuration: IConfigurationRoot) (name: string) (value: s
 
 let private status (configuration: IConfigurationRoot) = Seq.exactlyOne (configuration.GetRegattaStatus())
 
+/// Waits for it.
+let private problemOf configuration =
+    Expect.isTrue (SpinWait.SpinUntil((fun () -> not (isNull (status configuration).Problem)), patience)) "there is a problem"
+    nonNull (status configuration).Problem
+
 let private follows =
     testCaseTask "settings follow the table at another site, and start from their copy when no site can be reached" (fun () ->
         AsyncDisposal.run (fun () ->
@@ -81,6 +88,18 @@ let private follows =
                 do! becomes configuration "Logging:Level" null
                 Expect.equal (status configuration).Problem null "no problem"
                 (configuration :?> IDisposable).Dispose()
+
+                // The follower site learns its age from the leader site: this read waits for that.
+                use atFollower = new Client(followerPorts.Clients, Launch.table, patience)
+
+                let bounded =
+                    RangeRequest(
+                        Table = ByteString.CopyFromUtf8 Launch.table,
+                        Key = ByteString.CopyFromUtf8 "shopping",
+                        MaxStalenessMs = 60_000UL
+                    )
+
+                let! _ = atFollower.Kv.RangeAsync(bounded).ResponseAsync
 
                 // The follower site still answers, but cannot know what was written since.
                 do! leader.Kill()
@@ -155,8 +174,7 @@ let private certificates =
                 options.IsOptional <- true)
 
         use _ = configuration :?> IDisposable
-        Expect.isTrue (SpinWait.SpinUntil((fun () -> not (isNull (status configuration).Problem)), patience)) "there is a problem"
-        Expect.stringContains (nonNull (status configuration).Problem) "/nowhere/ca.crt" "it names the file")
+        Expect.stringContains (problemOf configuration) "/nowhere/ca.crt" "it names the file")
 
 let private starts =
     testCaseTask "without a copy an application waits for a site, or starts without settings if it may" (fun () ->
@@ -176,7 +194,6 @@ let private starts =
                         error.Message
 
                 Expect.stringStarts refused "no values of table default within 1 s" "the damaged copy is none"
-                Expect.stringContains refused "no node answers at 127.0.0.1:" "why"
 
                 let configuration =
                     load ports copy (fun options ->
@@ -184,6 +201,7 @@ let private starts =
                         options.IsOptional <- true)
 
                 Expect.equal configuration["Greeting"] null "not yet"
+                Expect.stringContains (problemOf configuration) "no node answers at 127.0.0.1:" "why"
                 use! node = ready (Launch.leader (scratch.Sub "node") ports [])
                 use client = client ports
                 let! _ = client.Put("shop/Greeting", "late")

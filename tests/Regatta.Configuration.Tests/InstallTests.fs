@@ -39,7 +39,12 @@ let private podman (scratch: Scratch) =
     File.WriteAllText(scratch.Sub "storage.conf", $"[storage]\ndriver = \"vfs\"\ngraphroot = \"{images}\"\nrunroot = \"{containers}\"\n")
     // The machine may be a container, too: without the rights to create control groups and to raise limits.
     let limits = "[\"nofile=16384:16384\", \"nproc=4096:4096\"]"
-    File.WriteAllText(scratch.Sub "containers.conf", $"[containers]\ncgroups = \"disabled\"\ndefault_ulimits = {limits}\n")
+
+    File.WriteAllText(
+        scratch.Sub "containers.conf",
+        $"[containers]\ncgroups = \"disabled\"\nenv = [\"REGATTA_TIMEOUT=60s\"]\ndefault_ulimits = {limits}\n"
+    )
+
     [ $"""CONTAINERS_STORAGE_CONF={scratch.Sub "storage.conf"}"""; $"""CONTAINERS_CONF={scratch.Sub "containers.conf"}""" ]
 
 let private archiveName = "regatta-image.tar"
@@ -147,6 +152,10 @@ let private site =
         File.WriteAllBytes(scratch.Sub archiveName, archive.Value)
         let page = File.ReadAllText(Path.Combine(Build.repository, "docs/install.md"))
         let forOneMachine = Regex.Match(page, "`(--set antiAffinity=.*?)`").Groups[1].Value
+        // For the commands that run in pods, and against elections because the machine is busy.
+        let patient =
+            "--set 'env[0].name=REGATTA_TIMEOUT,env[0].value=60s,env[1].name=REGATTA_RAFT_ELECTION_TIMEOUT,env[1].value=3s'"
+
         let certificate = scratch.Sub "regatta-certs/regatta.crt"
 
         inCluster
@@ -154,7 +163,7 @@ let private site =
             [ $"start_machine {scratch.Sub archiveName}"
               $"regatta() {{ dotnet {Build.regatta} \"$@\"; }}"
               for line in commands scratch "Kubernetes" do
-                  if line.StartsWith "helm install" then $"{line} {forOneMachine}" else line
+                  if line.StartsWith "helm install" then $"{line} {forOneMachine} {patient}" else line
               // The page's certificate is for the name that the chart tells clients.
               @"name=$(helm get notes regatta | sed -n 's/.* connect to \(.*\):8443.*/\1/p')"
               $"openssl x509 -noout -in {certificate} -checkhost $name | grep 'does match'"

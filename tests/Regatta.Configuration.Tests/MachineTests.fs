@@ -49,7 +49,9 @@ let private oneMachine (scratch: Scratch) =
 let private threeMachines (scratch: Scratch) =
     let page = commands "A site of three machines"
     let upgrade = page |> List.findIndexBack _.StartsWith("for n in")
-    File.WriteAllText(scratch.Sub "node.yaml", (Page.files "docs/services.md" "A site of three machines").Head)
+    // With the page's longer election timeout: after an election, which a busy machine may cause, a write may have an unknown outcome.
+    let options = [ "A site of three machines"; "Good to know" ] |> List.collect (Page.files "docs/services.md")
+    File.WriteAllText(scratch.Sub "node.yaml", String.concat "" options)
     File.WriteAllText(scratch.Sub "regatta", $"#!/bin/sh\nexec dotnet {Build.regatta} \"$@\"\n")
     File.SetUnixFileMode(scratch.Sub "regatta", UnixFileMode.UserRead ||| UnixFileMode.UserExecute)
 

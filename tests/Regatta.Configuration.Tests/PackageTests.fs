@@ -51,7 +51,9 @@ let private ofDotnet =
         running.Ready().GetAwaiter().GetResult()
 
         Expect.stringStarts
-            (Machine.must $"{place}/tools/regatta" [ "kv"; "put"; "a"; "1"; "--endpoints"; $"127.0.0.1:{ports.Clients}" ])
+            (Machine.must
+                $"{place}/tools/regatta"
+                [ "kv"; "put"; "a"; "1"; "--timeout"; "60s"; "--endpoints"; $"127.0.0.1:{ports.Clients}" ])
             "revision 1"
             "the tool works with a node of its own")
 

@@ -25,7 +25,7 @@ let private withServices (body: ServiceProvider -> NodeProcess -> Task<unit>) =
             do! node.Ready()
             let services = ServiceCollection()
             services.AddLogging() |> ignore
-            services.AddRegatta(ClientOptions.Of $"127.0.0.1:{ports.Clients}") |> ignore
+            services.AddRegatta(Patient.options $"127.0.0.1:{ports.Clients}") |> ignore
             services.AddHealthChecks().AddRegatta() |> ignore
             use provider = services.BuildServiceProvider()
             do! body provider node

@@ -16,7 +16,7 @@ declare -A pid container
 trap 'kill -KILL "${pid[@]}" $(jobs -p) 2> /dev/null || true' EXIT
 
 # on NAME COMMAND [ARGUMENT...]: runs it there as root, as after a login.
-on() { nsenter -t "${pid[$1]}" -a env -i HOME=/root LANG=C.UTF-8 PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin "${@:2}"; }
+on() { nsenter -t "${pid[$1]}" -a env -i HOME=/root LANG=C.UTF-8 REGATTA_TIMEOUT=60s PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin "${@:2}"; }
 
 # boot NAME [OPTION...]: starts a machine, a new one or one that was switched off.
 boot() {

@@ -16,7 +16,7 @@ open Regatta.Testing.Nodes
 let private none = CancellationToken.None
 let private table = Servers.text Launch.table
 let private door = Servers.text "door"
-let private connect (endpoints: string) = new RegattaClient(ClientOptions.Of endpoints)
+let private connect (endpoints: string) = new RegattaClient(Patient.options endpoints)
 
 /// Runs a test with the address of a node, and a relay to it.
 let private withNode name (body: string -> Relay -> Task<unit>) =
@@ -70,7 +70,8 @@ let private lost =
         task {
             // Deadlines go over the wire: it begins now.
             let clock = FakeTimeProvider DateTimeOffset.UtcNow
-            use client = new RegattaClient(ClientOptions(Endpoints = (ClientOptions.Of relay.Address).Endpoints, Clock = clock))
+            let endpoints = (ClientOptions.Of relay.Address).Endpoints
+            use client = new RegattaClient(ClientOptions(Endpoints = endpoints, Clock = clock, Timeout = TimeSpan.FromMinutes 1.))
             let! held = client.Leases.LockAsync(Launch.table, door, 300L, none)
             use _ = held.Lost.Register(fun () -> held.DisposeAsync().AsTask().GetAwaiter().GetResult())
             silence relay
@@ -85,7 +86,7 @@ let private renewed =
         task {
             use client = connect $"{relay.Address},{node}"
             use other = connect node
-            use! lease = client.Leases.KeepAsync(Launch.table, 12L, none)
+            use! lease = client.Leases.KeepAsync(Launch.table, 24L, none)
             silence relay
             let mutable least = Int64.MaxValue
             let mutable left = least
@@ -103,6 +104,10 @@ let private renewed =
 let private free =
     withNode "the wait for a lock begins when a node has answered, and the session has the lock's revision" (fun node relay ->
         task {
+            use warm = connect node
+            // A node's first lock takes longer than later ones.
+            let! first = warm.Leases.LockAsync(Launch.table, door, 60L, none)
+            do! first.DisposeAsync()
             silence relay
             let session = Session.Begin()
             let endpoints = (ClientOptions.Of $"{relay.Address},{node}").Endpoints

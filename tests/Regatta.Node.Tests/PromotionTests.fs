@@ -227,6 +227,8 @@ let private planned =
               let! _ = read other.Node "t" "none" 0UL
               let! _ = promote other.Node false
               // The other site has to find it now.
+              let! written = other.Node.Put("t", "k", "first")
+              let! _ = read leader "t" "k" written
               let! _ = promote leader false
               let! revision = leader.Put("t", "k", "v")
               let! value = read other.Node "t" "k" revision
