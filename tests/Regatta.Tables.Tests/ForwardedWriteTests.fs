@@ -66,6 +66,39 @@ let private deposed =
                 Expect.equal group.Status.Applied (from.Status.Applied) "the same state"
         }
 
+let private held =
+    taskCase "that wait for a transfer of the leadership go on when a third node is elected"
+    <| fun () ->
+        task {
+            use directory = new TemporaryDirectory()
+            // No time limit ends the transfer.
+            let options = quickTransferring (TimeSpan.FromHours 1.) ConsensusEngine.Raft (TimeSpan.FromSeconds 60.)
+            use site = new Site(directory.Path, 3, [ 7L ], options)
+            do! site.Start()
+            let! leader = site.Leader(7L, site.Ids)
+            let others = List.except [ leader ] site.Ids
+            let target, third = others[0], others[1]
+            let group = site.Node(leader).Group 7L
+
+            let mute (towards: int64 list) =
+                site.Network.Decide <-
+                    fun from receiver method ->
+                        if method = PeerMethod.Frame && from = leader && List.contains receiver towards then Lost else Delivered
+
+            // The target lacks an entry, so only the third node can follow the muted leader.
+            mute [ target ]
+            let! _ = put group "before" "1"
+            let transfer = group.TransferLeadershipAsync([| target |], CancellationToken.None)
+            let write = propose group "key" "value"
+            mute others
+            let! _ = site.Leader(7L, others)
+            mute []
+            let! outcome = write
+            do! soon transfer
+            Expect.equal outcome.Failure GroupFailure.None "applied"
+            Expect.equal group.LeaderNodeId third "by the new leader"
+        }
+
 let private refused =
     taskCase "that no leader accepts are refused with the reason"
     <| fun () ->
@@ -113,4 +146,4 @@ let private stopped =
             Expect.equal outcome.Failure GroupFailure.Stopped "nothing happened: it can be asked of the next"
         }
 
-let tests = testSequenced (testList "Forwarded writes" [ deposed; refused; stopped ])
+let tests = testSequenced (testList "Forwarded writes" [ deposed; held; refused; stopped ])

@@ -20,7 +20,7 @@ open Regatta.Tables.Tests.InMemoryNetwork
 open Regatta.Tables.Tests.TraceLines
 
 /// There are no real disks here, but all nodes share this process: a short pause must not cost a leader its leadership.
-let quickOn engine (patience: TimeSpan) =
+let quickTransferring (campaign: TimeSpan) engine (patience: TimeSpan) =
     GroupOptions(
         Engine = engine,
         ElectionTimeout = TimeSpan.FromSeconds 1.5,
@@ -28,9 +28,12 @@ let quickOn engine (patience: TimeSpan) =
         HeartbeatInterval = TimeSpan.FromMilliseconds 60.,
         VoteTimeout = TimeSpan.FromMilliseconds 300.,
         AppendTimeout = TimeSpan.FromSeconds 2.,
+        CampaignTimeout = campaign,
         LeaderTimeout = patience,
         BarrierTimeout = patience
     )
+
+let quickOn engine patience = quickTransferring (GroupOptions().CampaignTimeout) engine patience
 
 let quickWith patience = quickOn ConsensusEngine.Raft patience
 

@@ -50,7 +50,7 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
         using CancellationTokenSource any = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, _context.FailStop.Token);
         try
         {
-            await WaitForLeaderAsync(_context.NodeId, any.Token).ConfigureAwait(false);
+            await WaitForLeaderAsync(leader => leader == _context.NodeId, any.Token).ConfigureAwait(false);
             return true;
         }
         catch (OperationCanceledException) when (_context.FailStop.Cause is { } cause)
@@ -101,8 +101,9 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
         using TimeLimit limit = new(_context.Options.CampaignTimeout, _context.Time, cancellationToken);
         try
         {
-            await WaitForLeaderAsync(peer.NodeId, limit.Token).ConfigureAwait(false);
-            return null;
+            // Writes are held until this returns, and other nodes wait only briefly for a former leader's answer.
+            long elected = await WaitForLeaderAsync(leader => leader != 0 && leader != _context.NodeId, limit.Token).ConfigureAwait(false);
+            return elected == peer.NodeId ? null : $"Node {elected} was elected instead of node {peer.NodeId}.";
         }
         catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)
         {
@@ -209,13 +210,13 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
         return next.Voters == core.Membership.Voters || able.IsMajorityOf(next.Voters) ? null : "too few of the new voters know their membership yet";
     }
 
-    private async Task WaitForLeaderAsync(long node, CancellationToken cancellationToken)
+    private async Task<long> WaitForLeaderAsync(Func<long, bool> isAwaited, CancellationToken cancellationToken)
     {
         while (true)
         {
             Task changed = Volatile.Read(ref _changed).Task;
-            if (LeaderNodeId == node)
-                return;
+            if (LeaderNodeId is var leader && isAwaited(leader))
+                return leader;
             await changed.WaitAsync(cancellationToken).ConfigureAwait(false);
         }
     }
