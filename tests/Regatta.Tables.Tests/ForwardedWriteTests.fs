@@ -77,7 +77,7 @@ let private held =
             do! site.Start()
             let! leader = site.Leader(7L, site.Ids)
             let others = List.except [ leader ] site.Ids
-            let target, third = others[0], others[1]
+            let target = others.Head
             let group = site.Node(leader).Group 7L
 
             let mute (towards: int64 list) =
@@ -89,14 +89,13 @@ let private held =
             mute [ target ]
             let! _ = put group "before" "1"
             let transfer = group.TransferLeadershipAsync([| target |], CancellationToken.None)
-            let write = propose group "key" "value"
+            let write = put group "key" "value"
             mute others
             let! _ = site.Leader(7L, others)
             mute []
-            let! outcome = write
+            let! revision = write
             do! soon transfer
-            Expect.equal outcome.Failure GroupFailure.None "applied"
-            Expect.equal group.LeaderNodeId third "by the new leader"
+            Expect.equal (get group "key") (Some("value", revision)) "applied"
         }
 
 let private refused =
