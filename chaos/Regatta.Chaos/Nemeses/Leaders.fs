@@ -57,7 +57,9 @@ let private move (context: FaultContext) =
             task {
                 try
                     let request = MoveLeaderRequest(Table = ByteString.CopyFromUtf8 context.Table, NodeId = uint64 (into.Node + 1))
-                    let! _ = Site.SiteClient(context.NodeConnections.To from).MoveLeaderAsync(request, deadline = soon ()).ResponseAsync
+                    // Longer than a node tries.
+                    let deadline = Nullable(DateTime.UtcNow.AddSeconds 10.0)
+                    let! _ = Site.SiteClient(context.NodeConnections.To from).MoveLeaderAsync(request, deadline = deadline).ResponseAsync
                     return Inflicted "moved"
                 with :? RpcException as e ->
                     return NotInflicted $"not moved: {e.StatusCode}"

@@ -18,7 +18,7 @@ let private temporary (context: FaultContext) =
         let kv = KV.KVClient(context.NodeConnections.To place)
         let bytes (text: string) = ByteString.CopyFromUtf8 text
         let zero = ByteString.CopyFrom 0uy
-        let mutable came = Inflicted "created, deleted, created anew"
+        let mutable came = Inflicted "created, deleted, created again"
 
         let create () =
             task {
@@ -37,12 +37,15 @@ let private temporary (context: FaultContext) =
         try
             do! create ()
 
+            let mutable last = 0UL
+
             for count in 1..5 do
-                let! _ =
+                let! put =
                     kv
                         .PutAsync(PutRequest(Table = bytes name, Key = bytes $"old/{count}", Value = bytes "old"), deadline = soon ())
                         .ResponseAsync
 
+                last <- put.Header.Revision
                 context.TemporaryTables.Note(name, There(int64 count))
 
             do! delete ()
@@ -58,13 +61,14 @@ let private temporary (context: FaultContext) =
                     .RangeAsync(RangeRequest(Table = bytes name, Key = zero, RangeEnd = zero, Linearizable = true), deadline = soon ())
                     .ResponseAsync
 
-            if first.Header.Revision <> 1UL || all.Kvs.Count <> 1 then
+            // The first put need not have revision 1: after a promotion the site epoch has that one (decision 0027).
+            if first.Header.Revision > last || all.Kvs.Count <> 1 then
                 context.Journal.Finds
-                    $"table {name} was deleted and created anew, and its first put had revision {first.Header.Revision}, and it had {all.Kvs.Count} keys"
+                    $"table {name} was deleted at revision {last} and created again; one put gave it revision {first.Header.Revision} and {all.Kvs.Count} keys"
 
             if context.Draw.Next 2 = 0 then
                 do! delete ()
-                came <- Inflicted "created, deleted, created anew, deleted"
+                came <- Inflicted "created, deleted, created again, deleted"
         with :? RpcException as e ->
             came <- NotInflicted $"left as it was when a call failed: {e.StatusCode}"
 
