@@ -56,6 +56,8 @@ type private Restorable(scratch: Scratch) =
     member _.Equal(keys: string list) =
         task {
             let! revision = site.Agree()
+            // A node that was ready may have found since that it differs.
+            do! site.Ready()
 
             for key in keys do
                 let! answers = site.Clients |> Array.map (fun client -> client.Get(key, true)) |> Task.WhenAll

@@ -6,6 +6,7 @@ open System
 open System.IO
 open System.Threading.Tasks
 open Expecto
+open Regatta.Tables
 open Regatta.Testing
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupCalls
@@ -254,7 +255,33 @@ let private laterEntries =
             Expect.equal fake.Compared [ 0L; 2L ] "what came from the leader is the leader's"
         }
 
+let private needlessFetch =
+    taskCase "a node that no longer differs when its fetch ends goes on serving the table"
+    <| fun () ->
+        task {
+            use directory = new TemporaryDirectory()
+            use operator = new Operator(directory)
+            let site = operator.Site
+            do! operator.Start all
+            let! _ = operator.Write(1L, "before", 1)
+            let! _ = operator.Agree()
+            // As if it had been elected during the fetch.
+            let! node = site.Leader(group, all)
+            let before = site.Table(node, group)
+            site.Node(node).Host.Context.NeedSnapshot.Invoke(SnapshotNeed(group, node % 3L + 1L, 0L, IsOtherHistory = true))
+
+            let restarted =
+                task {
+                    while obj.ReferenceEquals(site.Table(node, group), before) do
+                        do! Task.Delay 10
+                }
+
+            do! soon restarted
+            Expect.isNull (site.Group(node, group).Withheld) "why it is not served"
+            Expect.isEmpty (site.Node(node).Host.Replaced) "replaced states"
+        }
+
 let tests =
     testList
         "Restored older copies of data directories"
-        [ majority 1; majority 2; minority true; minority false; oneOfThree; differentMoments; laterEntries ]
+        [ majority 1; majority 2; minority true; minority false; oneOfThree; differentMoments; laterEntries; needlessFetch ]

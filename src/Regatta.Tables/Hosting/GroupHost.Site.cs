@@ -191,7 +191,7 @@ public sealed partial class GroupHost : ISiteGroups
                 if (!isReplaced)
                 {
                     fetched.Paths.Remove();
-                    return false;
+                    return group.Withheld is null;
                 }
 
                 SnapshotInstall.Run(slot.State!, _context.Log, fetched, replaced);
