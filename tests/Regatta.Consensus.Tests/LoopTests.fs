@@ -67,6 +67,35 @@ let private random seed =
     for group in site.Groups do
         Expect.equal (List.last (agree site group)) (last + 1L) $"the last entry of group {group} (seed {seed})"
 
+/// A transfer during whose election some nodes do nothing for 700 ms, as with a slow disk.
+/// <param name="slow">Selects them, given the target and the two voters.</param>
+let private slowTransfer (slow: int -> int list -> int list) =
+    let site = started 1
+    let former = leaderOf site 1
+    let term = site.Group(former, 1).View.Term
+    let target = site.Nodes |> List.except [ former ] |> List.head
+
+    let step nodes =
+        List.iter site.Step nodes
+        site.Deliver()
+
+    site.Group(former, 1).TransferLeadership target
+
+    while site.Group(target, 1).View.Term = term do
+        step site.Nodes
+
+    // The requests for votes are sent after the sync.
+    step [ target ]
+
+    for _ in 1..14 do
+        site.Clock.Advance 50L
+
+        for _ in 1..10 do
+            step (site.Nodes |> List.except (slow target (List.except [ target ] site.Nodes)))
+
+    site.Run 3000
+    Expect.equal (leaderOf site 1, site.Group(target, 1).View.Term) (target, term + 1L) "the leader and its term"
+
 let private silent node =
     { new IPeerSender with
         member _.Node = node
@@ -156,6 +185,9 @@ let tests =
               site.Delivers <- fun _ _ -> true
               site.Run 1000
               Expect.equal (leaderOf site 1) next.Value "it stays when the former one is back")
+
+          testCase "nodes that have voted wait for a slow candidate" (fun () -> slowTransfer (fun target _ -> [ target ]))
+          testCase "a candidate waits for slow voters" (fun () -> slowTransfer (fun _ voters -> voters))
 
           testCase "nodes that hear nothing know no leader, until they hear from it again" (fun () ->
               let site = started 1

@@ -80,7 +80,7 @@ internal static class TableCommands
             "adopt",
             "At a follower site: replace a fenced table by the leader site's table. A table is fenced if the leader site was restored from an older backup and has "
                 + "accepted writes since. Changes that only this site has are lost: save them with 'regatta kv dump' first. The command returns at once; 'regatta site "
-                + "status' shows the progress. Asks for confirmation in a terminal.")
+                + "status' shows the progress. If the table gets another leader before it is done, it stays fenced: repeat the command. Asks for confirmation in a terminal.")
         {
             name, yes,
         };

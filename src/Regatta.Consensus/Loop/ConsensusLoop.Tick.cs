@@ -73,13 +73,16 @@ public sealed partial class ConsensusLoop
         }
         else if (now >= group.CampaignAt)
         {
-            group.CampaignAt = After(now, Between(_options.ElectionTimeout, _options.MaxElectionTimeout));
+            AwaitElection(group, now);
             if (group.Replica.DefersElection)
                 return;
             core.Campaign();
             Activate(group);
         }
     }
+
+    private void AwaitElection(LoopGroup group, long now) =>
+        group.CampaignAt = After(now, Between(_options.ElectionTimeout, _options.MaxElectionTimeout));
 
     /// <summary>A process that has ended closes its connections at once.</summary>
     private TimeSpan PatienceWith(Peer leader) => leader.IsConnected ? _options.ElectionTimeout : _options.ElectionTimeout / 4;

@@ -258,7 +258,7 @@ public sealed partial class ConsensusLoop
             if (!_groups.TryGetValue(item.Group, out LoopGroup? group))
                 continue;
             if (item.Message is { } message)
-                Receive(group, message, item);
+                Receive(group, message, item, now);
             else
                 Meet(group, peer, now);
             Activate(group);
@@ -279,7 +279,7 @@ public sealed partial class ConsensusLoop
         Activate(group);
     }
 
-    private void Receive(LoopGroup group, Message message, in FrameItem item)
+    private void Receive(LoopGroup group, Message message, in FrameItem item, long now)
     {
         RaftCore core = group.Core;
         if (TermBound.Of(message.Term, core.Term) is var bound && bound < message.Term)
@@ -292,7 +292,11 @@ public sealed partial class ConsensusLoop
             _trace?.Counted(group.Id, core.Term, message.From, message.Index);
         bool isLeaders = message.Kind is MessageKind.Append or MessageKind.Snapshot;
         group.OwesReply |= isLeaders && item.NeedsReply;
+        HardState before = core.HardState;
         Received received = core.Receive(message, accepts: !isLeaders || !group.Replica.RefusesLeader(message.From, message.Term));
+        // A node that has voted, also for itself, gives that election time to end (Raft dissertation, figure 3.1).
+        if (!isLeaders && core.HardState != before && core.HardState.Vote != 0)
+            AwaitElection(group, now);
         WriteHardState(group);
         if (isLeaders && message.Term == core.Term)
             group.Received = (core.Term, Math.Max(message.Index + item.Contents.Length, group.Received.Term == core.Term ? group.Received.Index : 0));
