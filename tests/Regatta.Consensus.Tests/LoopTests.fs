@@ -69,7 +69,8 @@ let private random seed =
 
 /// A transfer during whose election some nodes do nothing for 700 ms, as with a slow disk.
 /// <param name="slow">Selects them, given the target and the two voters.</param>
-let private slowTransfer (slow: int -> int list -> int list) =
+/// <param name="isFormerAsked">False: the target's request for a vote does not reach the former leader.</param>
+let private slowTransfer (slow: int -> int list -> int list) isFormerAsked =
     let site = started 1
     let former = leaderOf site 1
     let term = site.Group(former, 1).View.Term
@@ -80,12 +81,13 @@ let private slowTransfer (slow: int -> int list -> int list) =
         site.Deliver()
 
     site.Group(former, 1).TransferLeadership target
-
-    while site.Group(target, 1).View.Term = term do
-        step site.Nodes
-
+    step [ former ]
+    site.Delivers <- fun from receiver -> isFormerAsked || (from, receiver) <> (target, former)
+    step [ target ]
+    Expect.equal (site.Group(target, 1).View.Term) (term + 1L) "the target's term"
     // The requests for votes are sent after the sync.
     step [ target ]
+    site.Delivers <- fun _ _ -> true
 
     for _ in 1..14 do
         site.Clock.Advance 50L
@@ -186,8 +188,10 @@ let tests =
               site.Run 1000
               Expect.equal (leaderOf site 1) next.Value "it stays when the former one is back")
 
-          testCase "nodes that have voted wait for a slow candidate" (fun () -> slowTransfer (fun target _ -> [ target ]))
-          testCase "a candidate waits for slow voters" (fun () -> slowTransfer (fun _ voters -> voters))
+          testCase "nodes that have voted wait for a slow candidate" (fun () -> slowTransfer (fun target _ -> [ target ]) true)
+          testCase "a former leader that has not voted waits for a slow candidate" (fun () ->
+              slowTransfer (fun target _ -> [ target ]) false)
+          testCase "a candidate waits for slow voters" (fun () -> slowTransfer (fun _ voters -> voters) true)
 
           testCase "nodes that hear nothing know no leader, until they hear from it again" (fun () ->
               let site = started 1

@@ -292,10 +292,11 @@ public sealed partial class ConsensusLoop
             _trace?.Counted(group.Id, core.Term, message.From, message.Index);
         bool isLeaders = message.Kind is MessageKind.Append or MessageKind.Snapshot;
         group.OwesReply |= isLeaders && item.NeedsReply;
-        HardState before = core.HardState;
+        (HardState before, bool led) = (core.HardState, core.Role == Role.Leader);
         Received received = core.Receive(message, accepts: !isLeaders || !group.Replica.RefusesLeader(message.From, message.Term));
-        // A node that has voted, also for itself, gives that election time to end (Raft dissertation, figure 3.1).
-        if (!isLeaders && core.HardState != before && core.HardState.Vote != 0)
+        // A node that has voted, also for itself, gives that election time to end (Raft dissertation, figure 3.1). So does a former
+        // leader, whose timer did not run.
+        if (!isLeaders && core.HardState != before && (core.HardState.Vote != 0 || led))
             AwaitElection(group, now);
         WriteHardState(group);
         if (isLeaders && message.Term == core.Term)
