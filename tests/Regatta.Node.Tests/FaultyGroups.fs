@@ -23,6 +23,8 @@ type Behaviour =
     | Endless
     /// Is always past the requested revision.
     | RunsAhead
+    /// Applies a proposal, and is withheld from then on. The caller learns the outcome, or that it is unknown.
+    | WithheldAfterWrite of isKnown: bool
 
 module private Endless =
     /// A real table that repeats its first record endlessly.
@@ -67,6 +69,8 @@ module private Endless =
 
 /// A real group with a changed behaviour.
 type FaultyGroup(inner: ITableGroup, behaviour: unit -> Behaviour) =
+    let mutable withheld = false
+
     let untilCancelled (token: CancellationToken) =
         task {
             let gone = TaskCompletionSource()
@@ -90,7 +94,7 @@ type FaultyGroup(inner: ITableGroup, behaviour: unit -> Behaviour) =
             | _ -> inner.LeaderNodeId
 
         member _.Fault = inner.Fault
-        member _.Withheld = inner.Withheld
+        member _.Withheld = if withheld then "a test withholds it" else inner.Withheld
         member _.Status = inner.Status
         member _.WaitForRevisionAsync(revision, token) = inner.WaitForRevisionAsync(revision, token)
         member _.DisposeAsync() = inner.DisposeAsync()
@@ -106,6 +110,7 @@ type FaultyGroup(inner: ITableGroup, behaviour: unit -> Behaviour) =
             match behaviour () with
             | Works
             | RunsAhead
+            | WithheldAfterWrite _
             | Endless -> inner.MoveLeaderAsync(nodeId, token)
             | Refuses(_, reason) -> ValueTask<string | null>(reason: string | null)
             | Leaderless
@@ -123,6 +128,14 @@ type FaultyGroup(inner: ITableGroup, behaviour: unit -> Behaviour) =
             | Works
             | RunsAhead
             | Endless -> inner.ProposeAsync(command, token)
+            | WithheldAfterWrite isKnown ->
+                ValueTask<ProposalOutcome>(
+                    task {
+                        let! outcome = inner.ProposeAsync(command, token)
+                        withheld <- true
+                        return if isKnown then outcome else ProposalOutcome.Failed(GroupFailure.Unknown, "the leader has changed")
+                    }
+                )
             | Refuses(failure, reason) -> ValueTask<ProposalOutcome>(ProposalOutcome.Failed(failure, reason))
             | Hangs ->
                 ValueTask<ProposalOutcome>(
@@ -143,6 +156,7 @@ type FaultyGroup(inner: ITableGroup, behaviour: unit -> Behaviour) =
             match behaviour () with
             | Works
             | RunsAhead
+            | WithheldAfterWrite _
             | Endless -> inner.ReadBarrierAsync token
             | Refuses(failure, reason) -> ValueTask<BarrierOutcome>(BarrierOutcome(failure, reason))
             | Leaderless

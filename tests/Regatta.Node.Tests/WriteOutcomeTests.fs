@@ -7,7 +7,9 @@ open Expecto
 open Grpc.Core
 open Grpc.Net.Client
 open Regatta.Node.Tests.Followers
+open Regatta.Protocol.Mvcc
 open Regatta.Protocol.V1
+open Regatta.Protocol.V1Ext
 open Regatta.Testing
 
 let private t = Bytes.text "t"
@@ -68,4 +70,32 @@ let private outcomes =
                   Expect.equal outcome (Some "applied") "for programs"
               })) ]
 
-let tests = testList "The outcome of a failed write" outcomes
+/// Each gets a node's channel, and a lease that has the key.
+let private writes: (string * (GrpcChannel -> int64 -> Task)) list =
+    let key = request.Key
+    let txn = TxnRequest(Table = t)
+    txn.Success.Add(RequestOp(RequestPut = RequestOp.Types.Put(Key = key)))
+
+    [ "a put", (fun channel _ -> KV.KVClient(channel).PutAsync(request).ResponseAsync)
+      "a delete", (fun channel _ -> KV.KVClient(channel).DeleteRangeAsync(DeleteRangeRequest(Table = t, Key = key)).ResponseAsync)
+      "a transaction", (fun channel _ -> KV.KVClient(channel).TxnAsync(txn).ResponseAsync)
+      "a put with a lease", (fun channel id -> KV.KVClient(channel).PutAsync(PutRequest(Table = t, Key = key, Lease = id)).ResponseAsync)
+      "a revocation", (fun channel id -> Leases.LeasesClient(channel).RevokeAsync(LeaseRequest(Table = t, Id = id)).ResponseAsync) ]
+
+/// Clients and follower sites repeat a write that ends with UNAVAILABLE. A node that begins to stop refuses tables in the same way.
+let private neverRepeated =
+    [ for name, write in writes do
+          for isForwarded, isKnown in [ false, true; true, true; true, false ] do
+              Nodes.test $"is not UNAVAILABLE if the table is withheld after {name} (forwarded: {isForwarded}, known: {isKnown})" (fun () ->
+                  using [] (fun leader _ follower ->
+                      task {
+                          let node = if isForwarded then follower else leader
+                          use channel = GrpcChannel.ForAddress(string node.Node.ApiAddress)
+                          let! lease = Leases.LeasesClient(channel).GrantAsync(GrantLeaseRequest(Table = t, TtlSeconds = 3600L))
+                          let! _ = KV.KVClient(channel).PutAsync(PutRequest(Table = t, Key = request.Key, Lease = lease.Id))
+                          leader.Host.Set("t", WithheldAfterWrite isKnown)
+                          let! status = Status.ofCall (write channel lease.Id)
+                          Expect.equal status.StatusCode (if isKnown then StatusCode.OK else StatusCode.Unknown) status.Detail
+                      })) ]
+
+let tests = testList "The outcome of a failed write" (outcomes @ neverRepeated)

@@ -3,6 +3,7 @@ using System.Collections.Immutable;
 using System.Security.Cryptography;
 using Grpc.Core;
 using Regatta.Core;
+using Regatta.Protocol.Channels;
 using Regatta.Protocol.V1Ext;
 using Regatta.Tables;
 using Wire = Regatta.Protocol.V1Ext;
@@ -145,9 +146,23 @@ internal sealed class AccessService(Catalogue catalogue, AccessGate gate, SiteLe
                 throw Failures.Proposal(outcome, deadline);
             if (changed.Succeeded)
             {
-                gate.Renew();
+                Renew();
                 return new AccessChanged { Revision = (ulong)changed.Revision };
             }
+        }
+    }
+
+    /// <summary>The change was applied: no error may say that nothing has happened.</summary>
+    private void Renew()
+    {
+        try
+        {
+            gate.Renew();
+        }
+        catch (ObjectDisposedException)
+        {
+            Status status = new(StatusCode.Unknown, "the change was applied, but this node could not read it back; do not repeat it");
+            throw new RpcException(status, WriteOutcomes.Trailers(WriteOutcome.Applied));
         }
     }
 }

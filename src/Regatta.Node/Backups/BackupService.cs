@@ -71,8 +71,10 @@ internal sealed class BackupService(
         SnapshotManifest manifest = CopyMessages.Read(table.Files ?? throw Rejection.Invalid("the copy has no files").ToException());
         using RemoteFiles files = new(requestStream, responseStream);
         long incarnation = await _restores.RecordAsync(first, context, () => restores.RestoreAsync(table.Name, table.Replace, manifest, files.ReadAsync, token));
+        // A stop of the node must not cancel this: the client would learn that nothing was written.
         await responseStream.WriteAsync(
-            new RestoreResponse { Restored = new RestoredTable { Incarnation = (ulong)incarnation, Revision = (ulong)manifest.Applied.Revision } }, token);
+            new RestoreResponse { Restored = new RestoredTable { Incarnation = (ulong)incarnation, Revision = (ulong)manifest.Applied.Revision } },
+            context.CancellationToken);
     });
 
     private static async Task<T> NextAsync<T>(IAsyncStreamReader<T> requests, CancellationToken token) =>

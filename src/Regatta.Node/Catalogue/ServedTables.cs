@@ -32,6 +32,15 @@ internal sealed class ServedTables
         throw (_closed ?? _snapshot.Fault(name.Span) ?? ErrorMessages.TableNotFound).ToException();
     }
 
+    /// <summary>
+    /// The table, for the reply to a write that may have been applied; also if it is not served any more. <see cref="Get"/> would end the
+    /// call with UNAVAILABLE, which says that the write can be repeated.
+    /// </summary>
+    /// <exception cref="RpcException">UNKNOWN: the table was deleted or has failed meanwhile.</exception>
+    public ServedTable GetAfterWrite(ByteString name) => _snapshot.TryGet(name.Span, out ServedTable? table)
+        ? table
+        : throw new Rejection(StatusCode.Unknown, $"the table was closed while the call ran: {Failures.FateUnknown}").ToException();
+
     public void Publish(TableSnapshot snapshot) => _snapshot = snapshot;
 
     /// <summary>The first reason is kept.</summary>

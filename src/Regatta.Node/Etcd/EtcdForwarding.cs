@@ -39,6 +39,8 @@ internal sealed class EtcdForwardedService(EtcdServices services, SiteLeadership
         if (FollowedState.Read(context) is { } state)
             await check.ThrowUnlessSharedAsync(call.Table, state, context);
         EtcdTable table = services.Table(call.Table.ToStringUtf8());
+        // As the call's own status, so that the other site tries the next node.
+        table.ThrowUnlessServed();
         try
         {
             EtcdReply reply = leadership.Leads ? await RunAsync(call, services.Kv(table), services.Leases(table), context) : throw new NotLeadingException();

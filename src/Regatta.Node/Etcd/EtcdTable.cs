@@ -51,10 +51,13 @@ internal sealed class EtcdTable(string name, ServedTables tables, SiteLeadership
     /// <summary>0: the table does not exist yet.</summary>
     public long Revision => tables.Snapshot.TryGet(Key.Span, out ServedTable? table) ? table.Group.Reader.Revision : 0;
 
-    /// <summary>The header for other sites, with the newest revision.</summary>
+    /// <exception cref="RpcException">It does not exist, or is not served.</exception>
+    public void ThrowUnlessServed() => Find();
+
+    /// <summary>The header for other sites, with the newest revision, after a call that may have written.</summary>
     public Protocol.V1.ResponseHeader SiteHeader()
     {
-        ServedTable table = Find();
+        ServedTable table = tables.GetAfterWrite(Key);
         return table.Header(table.Group.Reader.Revision);
     }
 
@@ -65,7 +68,7 @@ internal sealed class EtcdTable(string name, ServedTables tables, SiteLeadership
     public async Task CompactedAsync(long revision, ServerCallContext context)
     {
         using CallDeadline deadline = deadlines.Start(context);
-        while (Compacted < revision && !deadline.Token.IsCancellationRequested)
+        while (tables.GetAfterWrite(Key).Group.Reader.Compacted < revision && !deadline.Token.IsCancellationRequested)
             await Task.Delay(LookAgain, time, deadline.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
     }
 

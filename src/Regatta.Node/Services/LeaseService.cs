@@ -100,7 +100,7 @@ internal sealed class LeaseService(EtcdServices etcd, ServedTables tables, Acces
         _ => null,
     };
 
-    private V1.ResponseHeader Header(ByteString table, ResponseHeader header) => tables.Get(table).Header(header.Revision);
+    private V1.ResponseHeader Header(ByteString table, ResponseHeader header) => tables.GetAfterWrite(table).Header(header.Revision);
 
     private static Protocol.Mvcc.KeyValue Pair(KeyValue pair) => new()
     {
