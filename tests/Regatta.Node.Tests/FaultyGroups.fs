@@ -25,6 +25,10 @@ type Behaviour =
     | RunsAhead
     /// Applies a proposal, and is withheld from then on. The caller learns the outcome, or that it is unknown.
     | WithheldAfterWrite of isKnown: bool
+    /// Applies proposals, and refuses read barriers.
+    | RefusesReads
+    /// The next transactions end with these failures. `None` is applied, and so are all later ones.
+    | FailsInTurn of GroupFailure list
 
 module private Endless =
     /// A real table that repeats its first record endlessly.
@@ -70,6 +74,7 @@ module private Endless =
 /// A real group with a changed behaviour.
 type FaultyGroup(inner: ITableGroup, behaviour: unit -> Behaviour) =
     let mutable withheld = false
+    let turns = ref -1
 
     let untilCancelled (token: CancellationToken) =
         task {
@@ -111,6 +116,8 @@ type FaultyGroup(inner: ITableGroup, behaviour: unit -> Behaviour) =
             | Works
             | RunsAhead
             | WithheldAfterWrite _
+            | RefusesReads
+            | FailsInTurn _
             | Endless -> inner.MoveLeaderAsync(nodeId, token)
             | Refuses(_, reason) -> ValueTask<string | null>(reason: string | null)
             | Leaderless
@@ -127,7 +134,12 @@ type FaultyGroup(inner: ITableGroup, behaviour: unit -> Behaviour) =
             match behaviour () with
             | Works
             | RunsAhead
+            | RefusesReads
             | Endless -> inner.ProposeAsync(command, token)
+            | FailsInTurn failures ->
+                match (if command :? TxnCommand then List.tryItem (Interlocked.Increment &turns.contents) failures else None) with
+                | Some failure when failure <> GroupFailure.None -> ValueTask<ProposalOutcome>(ProposalOutcome.Failed(failure, "a test"))
+                | _ -> inner.ProposeAsync(command, token)
             | WithheldAfterWrite isKnown ->
                 ValueTask<ProposalOutcome>(
                     task {
@@ -157,7 +169,9 @@ type FaultyGroup(inner: ITableGroup, behaviour: unit -> Behaviour) =
             | Works
             | RunsAhead
             | WithheldAfterWrite _
+            | FailsInTurn _
             | Endless -> inner.ReadBarrierAsync token
+            | RefusesReads -> ValueTask<BarrierOutcome>(BarrierOutcome(GroupFailure.NoLeader, "a test refuses reads"))
             | Refuses(failure, reason) -> ValueTask<BarrierOutcome>(BarrierOutcome(failure, reason))
             | Leaderless
             | Hangs ->

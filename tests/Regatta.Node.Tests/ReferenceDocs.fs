@@ -115,6 +115,12 @@ module ReferenceDocs =
         add ""
 
         add
+            "Three calls have steps that can remain after `not-applied`; repeating them is still safe. A lock or campaign may keep its place in the queue"
+
+        add "until its lease ends. A put with `ttl_seconds` may leave a lease without keys, which expires. A promotion may be complete."
+        add ""
+
+        add
             "A write with an unknown outcome gets UNKNOWN and never UNAVAILABLE, because client libraries repeat calls after UNAVAILABLE. Calls without a deadline"
 
         add

@@ -10,6 +10,7 @@ open Regatta.Node.Tests.Followers
 open Regatta.Protocol.Mvcc
 open Regatta.Protocol.V1
 open Regatta.Protocol.V1Ext
+open Regatta.Raft
 open Regatta.Testing
 
 let private t = Bytes.text "t"
@@ -17,15 +18,17 @@ let private request = PutRequest(Table = t, Key = Bytes.text "k", Value = Bytes.
 let private soon () = Nullable(DateTime.UtcNow.AddSeconds 3.0)
 let private oneWay = TimeSpan.FromMilliseconds 50.0
 
-/// The status and the trailers that a put fails with.
-let private failed (kv: KV.KVClient) =
+/// The status that a call fails with, and the outcome in its trailers.
+let private failure (call: Task) =
     task {
         try
-            let! _ = kv.PutAsync(request, deadline = soon ())
+            do! call
             return failtest "it is done"
         with :? RpcException as e ->
             return e.Status, e.Trailers.GetValue "regatta-write-outcome" |> Option.ofObj
     }
+
+let private failed (kv: KV.KVClient) = failure (kv.PutAsync(request, deadline = soon ()).ResponseAsync)
 
 let private outcomes =
     [ Nodes.test "is reported to a client 100 ms away before the client's deadline" (fun () ->
@@ -98,4 +101,55 @@ let private neverRepeated =
                           Expect.equal status.StatusCode (if isKnown then StatusCode.OK else StatusCode.Unknown) status.Detail
                       })) ]
 
-let tests = testList "The outcome of a failed write" (outcomes @ neverRepeated)
+/// Restores a copy of an empty table.
+let private restore (node: RunningNode) =
+    task {
+        use call = Backup.BackupClient(node.Clients.Invoker).Restore()
+        let files = TableFiles(HistoryId = Bytes.ofLength 16, ChainHash = Bytes.ofLength 16)
+        do! call.RequestStream.WriteAsync(RestoreRequest(Table = RestoreTable(Name = "restored", Files = files)))
+        let! _ = call.ResponseStream.MoveNext()
+        ()
+    }
+
+/// Calls that take several steps, of which a later one fails.
+let private severalSteps =
+    [ Nodes.test "is reported as applied if the new table cannot be opened" (fun () ->
+          Nodes.using [] (fun node ->
+              task {
+                  node.Host.Damage("t", "its file is damaged")
+                  let! status, outcome = failure (node.Create "t")
+                  Expect.equal status.Detail "the table is created, but table 't' cannot be opened: its file is damaged" "in words"
+                  Expect.equal outcome (Some "applied") "for programs"
+              }))
+
+      for first, words, expected in
+          [ GroupFailure.NoLeader, "could not get its name", Some "not-applied"
+            GroupFailure.Unknown, "was restored is unknown", None ] do
+          Nodes.test $"of a restore depends on all attempts to name the table (the first: {first})" (fun () ->
+              Nodes.using [] (fun node ->
+                  task {
+                      // The first proposal begins the restore.
+                      node.Host.Set("catalogue", FailsInTurn [ GroupFailure.None; first; GroupFailure.Overloaded ])
+                      let! status, outcome = failure (restore node)
+                      Expect.stringContains status.Detail words "in words"
+                      Expect.equal outcome expected "for programs"
+                  }))
+
+      for isHolder in [ true; false ] do
+          Nodes.test $"of etcd's Lock leaves the lock as it was (the caller holds it: {isHolder})" (fun () ->
+              Nodes.using [ "tables.names", "t"; "etcd.listen", "0=t" ] (fun node ->
+                  task {
+                      use channel = GrpcChannel.ForAddress(string node.Node.EtcdAddresses["t"])
+                      let! lease = Leases.LeasesClient(node.Clients.Invoker).GrantAsync(GrantLeaseRequest(Table = t, TtlSeconds = 3600L))
+                      let request = Regatta.Protocol.Etcd.LockRequest(Name = Bytes.text "door", Lease = lease.Id)
+                      let ask () : Task = Regatta.Protocol.Etcd.Lock.LockClient(channel).LockAsync(request).ResponseAsync
+                      if isHolder then do! ask ()
+                      node.Host.Set("t", RefusesReads)
+                      let! status, _ = failure (ask ())
+                      Expect.stringContains status.Detail "a test refuses reads" "it fails after the key was written"
+                      node.Host.Set("t", Works)
+                      let! key = node.Get("t", $"door/%x{lease.Id}")
+                      Expect.equal key.IsSome isHolder "the caller's key"
+                  })) ]
+
+let tests = testList "The outcome of a failed write" (outcomes @ neverRepeated @ severalSteps)

@@ -125,7 +125,8 @@ internal sealed partial class TableRestores(
 
     private async Task NameAsync(CatalogueRestore restore, bool replaces, CancellationToken cancellationToken)
     {
-        bool isKnown = true;
+        // An attempt with an unknown outcome can still be applied after a barrier, so no later error may say that nothing was changed.
+        int unknownAttempts = 0;
         try
         {
             while (true)
@@ -135,17 +136,17 @@ internal sealed partial class TableRestores(
                 // By an earlier attempt, whose outcome was unknown.
                 if (present?.Number == restore.Number)
                     return;
-                isKnown = true;
                 if (present is not null && !replaces)
                     throw Exists.ToException();
                 // Incarnations of a name only grow, or sessions and watches would take the old table for the new one.
                 if (present?.Number > restore.Number)
                     throw IsNewer.ToException();
-                isKnown = false;
+                unknownAttempts++;
                 ProposalOutcome outcome = await catalogue.EndRestoreAsync(restore, present, cancellationToken);
                 if (outcome.Result is TxnResult { Succeeded: true })
                     return;
-                isKnown = outcome.Failure != GroupFailure.Unknown;
+                if (outcome.Failure != GroupFailure.Unknown)
+                    unknownAttempts--;
                 if (outcome.Result is NotLeadingResult)
                     throw new NotLeadingException();
                 if (outcome.Failure is not (GroupFailure.None or GroupFailure.NoLeader or GroupFailure.Unknown))
@@ -156,7 +157,7 @@ internal sealed partial class TableRestores(
                 cancellationToken.ThrowIfCancellationRequested();
             }
         }
-        catch (Exception) when (!isKnown)
+        catch (Exception) when (unknownAttempts > 0)
         {
             throw new RpcException(new Status(StatusCode.Unknown, $"whether table '{restore.Name}' was restored is unknown: read it before you repeat the restore"));
         }

@@ -22,7 +22,7 @@ internal sealed class EtcdQueue(EtcdTable table, KV.KVBase kv, Lease.LeaseBase l
     /// <param name="lease">0: a new one.</param>
     /// <param name="leavesOnFailure">
     /// As in etcd, a call that fails or is cancelled deletes its key. That is not safe for callers who repeat the call at another node: they may
-    /// have the lock by then.
+    /// have the lock by then. A key that was the first before the call is never deleted: its owner relies on it.
     /// </param>
     /// <exception cref="RpcException">The lease has ended, or a call has failed.</exception>
     public async Task<(ResponseHeader Header, LeaderKey Key)> WaitAsync(ByteString name, long lease, ByteString value, bool leavesOnFailure, ServerCallContext context)
@@ -39,17 +39,22 @@ internal sealed class EtcdQueue(EtcdTable table, KV.KVBase kv, Lease.LeaseBase l
         TxnResponse entered = await kv.Txn(enter, context);
         KeyValue? present = entered.Succeeded ? null : entered.Responses[0].ResponseRange.Kvs[0];
         LeaderKey own = new() { Name = name, Key = key, Rev = present?.CreateRevision ?? entered.Header.Revision, Lease = lease };
+        bool mayHaveBeenFirst = present is not null;
         try
         {
             if (present is not null && present.Value != value)
                 await ProclaimAsync(own, value, context);
             while (await FirstAsync(name, own.Rev - 1, context) is { } before)
+            {
+                mayHaveBeenFirst = false;
                 await table.GoneAsync(before, context.CancellationToken);
+            }
+
             // While it waited its lease may have ended.
             RangeResponse last = await kv.Range(new RangeRequest { Key = key }, context);
             return last.Kvs is [var here] && here.CreateRevision == own.Rev ? (last.Header, own) : throw Expired.ToException();
         }
-        catch (Exception) when (leavesOnFailure)
+        catch (Exception) when (leavesOnFailure && !mayHaveBeenFirst)
         {
             await GiveUpAsync(own, context);
             throw;

@@ -64,7 +64,7 @@ internal sealed class TablesService(Catalogue catalogue, TableReconciler reconci
         if (tables.Find(name) is { } table && table.Incarnation.Number == number)
             await AcceptsAsync(table.Group, deadline, fate);
         else if (tables.Faults.TryGetValue(name, out Rejection? fault))
-            throw fault.ToException();
+            throw Done($"the table is created, but {fault.Message}", fault.Code == StatusCode.Unavailable ? StatusCode.Unknown : fault.Code);
     }
 
     private static async Task AcceptsAsync(ITableGroup group, CallDeadline deadline, string fate)
@@ -92,7 +92,8 @@ internal sealed class TablesService(Catalogue catalogue, TableReconciler reconci
         }
     }
 
-    private static RpcException Done(string fate) => new(new Status(StatusCode.Unknown, fate), WriteOutcomes.Trailers(WriteOutcome.Applied));
+    private static RpcException Done(string fate, StatusCode code = StatusCode.Unknown) =>
+        new(new Status(code, fate), WriteOutcomes.Trailers(WriteOutcome.Applied));
 
     private async Task<long> DeleteAsync(string name, CallDeadline deadline)
     {
