@@ -25,10 +25,8 @@ type Behaviour =
     | RunsAhead
     /// Applies a proposal, and is withheld from then on. The caller learns the outcome, or that it is unknown.
     | WithheldAfterWrite of isKnown: bool
-    /// Applies proposals, and refuses read barriers.
-    | RefusesReads
     /// The next transactions end with these failures. `None` is applied, and so are all later ones.
-    | FailsInTurn of GroupFailure list
+    | FailsInTurn of GroupFailure list * refusesReads: bool
 
 module private Endless =
     /// A real table that repeats its first record endlessly.
@@ -116,7 +114,6 @@ type FaultyGroup(inner: ITableGroup, behaviour: unit -> Behaviour) =
             | Works
             | RunsAhead
             | WithheldAfterWrite _
-            | RefusesReads
             | FailsInTurn _
             | Endless -> inner.MoveLeaderAsync(nodeId, token)
             | Refuses(_, reason) -> ValueTask<string | null>(reason: string | null)
@@ -134,9 +131,8 @@ type FaultyGroup(inner: ITableGroup, behaviour: unit -> Behaviour) =
             match behaviour () with
             | Works
             | RunsAhead
-            | RefusesReads
             | Endless -> inner.ProposeAsync(command, token)
-            | FailsInTurn failures ->
+            | FailsInTurn(failures, _) ->
                 match (if command :? TxnCommand then List.tryItem (Interlocked.Increment &turns.contents) failures else None) with
                 | Some failure when failure <> GroupFailure.None -> ValueTask<ProposalOutcome>(ProposalOutcome.Failed(failure, "a test"))
                 | _ -> inner.ProposeAsync(command, token)
@@ -169,9 +165,9 @@ type FaultyGroup(inner: ITableGroup, behaviour: unit -> Behaviour) =
             | Works
             | RunsAhead
             | WithheldAfterWrite _
-            | FailsInTurn _
+            | FailsInTurn(_, false)
             | Endless -> inner.ReadBarrierAsync token
-            | RefusesReads -> ValueTask<BarrierOutcome>(BarrierOutcome(GroupFailure.NoLeader, "a test refuses reads"))
+            | FailsInTurn(_, true) -> ValueTask<BarrierOutcome>(BarrierOutcome(GroupFailure.NoLeader, "a test refuses reads"))
             | Refuses(failure, reason) -> ValueTask<BarrierOutcome>(BarrierOutcome(failure, reason))
             | Leaderless
             | Hangs ->

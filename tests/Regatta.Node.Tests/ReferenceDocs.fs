@@ -49,7 +49,7 @@ module ReferenceDocs =
           "Send less, or try again later."
           "UNAVAILABLE", "This node cannot serve the call now.", "no, if the trailer says so", "Try another node."
           "UNKNOWN, DEADLINE_EXCEEDED", "The outcome did not arrive in time.", "perhaps", "Read before you repeat the write."
-          "DATA_LOSS", "Files of the table are damaged.", "no", "See the node's log." ]
+          "DATA_LOSS", "Files of the table are damaged.", "no, unless the trailer says so", "See the node's log." ]
 
     let private services =
         [ "Tables", [ "Create"; "Delete"; "List" ]
@@ -114,10 +114,16 @@ module ReferenceDocs =
 
         add ""
 
-        add
-            "Three calls have steps that can remain after `not-applied`; repeating them is still safe. A lock or campaign may keep its place in the queue"
+        add "Some calls have several steps, and an earlier one can remain after an error, also after `not-applied`:"
+        add ""
 
-        add "until its lease ends. A put with `ttl_seconds` may leave a lease without keys, which expires. A promotion may be complete."
+        add
+            "* A lock or campaign may keep its key in the queue, and get its turn. Repeat the call with the same lease, or revoke the lease."
+
+        add "  After UNKNOWN or DEADLINE_EXCEEDED at an etcd port, revoke it: the failed call may still delete its key."
+        add "* A put with `ttl_seconds` may leave a lease without keys, which expires."
+        add "* A restore may keep the table's name reserved. Repeat it at the same node, or restart that node."
+        add "* A promotion or an adoption may have begun. `regatta site status` shows it."
         add ""
 
         add

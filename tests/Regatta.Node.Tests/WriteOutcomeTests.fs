@@ -129,14 +129,18 @@ let private severalSteps =
               Nodes.using [] (fun node ->
                   task {
                       // The first proposal begins the restore.
-                      node.Host.Set("catalogue", FailsInTurn [ GroupFailure.None; first; GroupFailure.Overloaded ])
+                      node.Host.Set("catalogue", FailsInTurn([ GroupFailure.None; first; GroupFailure.Overloaded ], refusesReads = false))
                       let! status, outcome = failure (restore node)
                       Expect.stringContains status.Detail words "in words"
                       Expect.equal outcome expected "for programs"
                   }))
 
-      for isHolder in [ true; false ] do
-          Nodes.test $"of etcd's Lock leaves the lock as it was (the caller holds it: {isHolder})" (fun () ->
+      // The first transaction queues the key, then a read fails, and the second transaction deletes the key.
+      for name, isHolder, deletion, code, keepsKey in
+          [ "leaves the lock as it was for its holder", true, GroupFailure.None, StatusCode.Unavailable, true
+            "leaves the lock as it was for a new caller", false, GroupFailure.None, StatusCode.Unavailable, false
+            "is unknown if its key may still be deleted", false, GroupFailure.Unknown, StatusCode.Unknown, true ] do
+          Nodes.test $"of etcd's Lock {name}" (fun () ->
               Nodes.using [ "tables.names", "t"; "etcd.listen", "0=t" ] (fun node ->
                   task {
                       use channel = GrpcChannel.ForAddress(string node.Node.EtcdAddresses["t"])
@@ -144,12 +148,12 @@ let private severalSteps =
                       let request = Regatta.Protocol.Etcd.LockRequest(Name = Bytes.text "door", Lease = lease.Id)
                       let ask () : Task = Regatta.Protocol.Etcd.Lock.LockClient(channel).LockAsync(request).ResponseAsync
                       if isHolder then do! ask ()
-                      node.Host.Set("t", RefusesReads)
+                      node.Host.Set("t", FailsInTurn([ GroupFailure.None; deletion ], refusesReads = true))
                       let! status, _ = failure (ask ())
-                      Expect.stringContains status.Detail "a test refuses reads" "it fails after the key was written"
+                      Expect.equal status.StatusCode code status.Detail
                       node.Host.Set("t", Works)
                       let! key = node.Get("t", $"door/%x{lease.Id}")
-                      Expect.equal key.IsSome isHolder "the caller's key"
+                      Expect.equal key.IsSome keepsKey "the caller's key"
                   })) ]
 
 let tests = testList "The outcome of a failed write" (outcomes @ neverRepeated @ severalSteps)

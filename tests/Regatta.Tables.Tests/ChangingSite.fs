@@ -22,7 +22,7 @@ open Regatta.Tables.Tests.HostedSite
 open Regatta.Tables.Tests.RemoteSite
 
 /// Group 1 is the catalogue's, as in a node.
-type ChangingSite(root: string, first: int64 list) =
+type ChangingSite(root: string, first: int64 list, ?leaderTimeout: TimeSpan) =
     let ports = Dictionary<int64, Ports>()
     let nodes = ConcurrentDictionary<int64, HostedNode>()
     let groups = ConcurrentDictionary<int64, unit>()
@@ -91,7 +91,7 @@ type ChangingSite(root: string, first: int64 list) =
                 GroupHostOptions(
                     Progress = progress[id],
                     Log = smallLog,
-                    Groups = quickOn ConsensusEngine.Raft (TimeSpan.FromSeconds 20.),
+                    Groups = quickOn ConsensusEngine.Raft (defaultArg leaderTimeout (TimeSpan.FromSeconds 20.)),
                     Site = others,
                     MaintenanceInterval = TimeSpan.FromMilliseconds 50.
                 )

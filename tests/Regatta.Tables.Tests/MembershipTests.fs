@@ -245,6 +245,25 @@ let private changes =
                   do! site.Add(1L, 5L)
               })
 
+      taskCase "a change that no majority confirms in time is not reported as refused"
+      <| fun () ->
+          task {
+              use directory = new TemporaryDirectory()
+              use site = new ChangingSite(directory.Path, [ 1L; 2L; 3L ], leaderTimeout = TimeSpan.FromMilliseconds 500.)
+              do! site.Begin()
+              let catalogue = site.Group(1L, 1L)
+              do! untilSo (fun () -> catalogue.LeaderNodeId <> 0L)
+              let leader = max 1L catalogue.LeaderNodeId
+
+              for id in List.except [ leader ] site.Ids do
+                  do! site.Crash id
+
+              // If it still leads, it appends the entry, which a later leader may commit.
+              let change = (site.Host leader).Membership.AddAsync(4, site.Address 4L, CancellationToken.None)
+              do! untilSo (fun () -> change.IsCompleted)
+              Expect.throwsT<TimeoutException> (fun () -> change.GetAwaiter().GetResult() |> ignore) "its outcome is unknown"
+          }
+
       taskCase "all nodes stop in the middle of a change, which goes on when they are back"
       <| fun () ->
           site [ 1L; 2L; 3L ] (fun site ->

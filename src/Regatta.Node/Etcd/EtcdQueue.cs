@@ -68,6 +68,11 @@ internal sealed class EtcdQueue(EtcdTable table, KV.KVBase kv, Lease.LeaseBase l
         {
             await LeaveAsync(own, new LastingContext(context));
         }
+        catch (RpcException e) when (e.StatusCode is StatusCode.Unknown or StatusCode.DeadlineExceeded)
+        {
+            // The key may still be deleted, also after a repeated call has got the lock with it. So no error may invite a repetition.
+            throw EtcdErrors.FateUnknown.ToException();
+        }
         catch (RpcException)
         {
             // The lease will end.

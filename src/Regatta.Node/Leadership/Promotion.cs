@@ -38,7 +38,7 @@ internal sealed partial class Promotion(
 
     /// <summary>Makes this site the leader site. Completes when it accepts writes to all tables.</summary>
     /// <param name="isForced">Do not ask the leader site.</param>
-    /// <exception cref="RpcException">FAILED_PRECONDITION, UNAVAILABLE: nothing was changed. DEADLINE_EXCEEDED: this site becomes the leader site later.</exception>
+    /// <exception cref="RpcException">This site may still become the leader site, if the leader site was asked. The call can be repeated.</exception>
     public async Task<PromoteResponse> PromoteAsync(bool isForced, CallDeadline deadline)
     {
         bool isTurn = false;

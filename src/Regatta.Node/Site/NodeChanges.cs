@@ -9,6 +9,8 @@ namespace Regatta.Node;
 /// <summary>Adds and removes nodes of the site, and lists them.</summary>
 internal sealed class NodeChanges(SiteMembership membership, SiteNodes nodes, NodeOptions options)
 {
+    private const string FateUnknown = "the change may still be made; `regatta node list` shows it, and it can be repeated";
+
     /// <exception cref="RpcException">FAILED_PRECONDITION, INVALID_ARGUMENT: nothing was changed. DEADLINE_EXCEEDED: perhaps it was.</exception>
     public async Task ChangeAsync(ChangeNodeRequest request, CallDeadline deadline)
     {
@@ -30,7 +32,11 @@ internal sealed class NodeChanges(SiteMembership membership, SiteNodes nodes, No
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {
-            throw deadline.Expired("the change may still be made; `regatta node list` shows it, and it can be repeated");
+            throw deadline.Expired(FateUnknown);
+        }
+        catch (TimeoutException e)
+        {
+            throw new RpcException(new Status(StatusCode.DeadlineExceeded, $"{e.Message.TrimEnd('.')}: {FateUnknown}"));
         }
     }
 

@@ -19,7 +19,7 @@ public sealed partial class SiteMembership
     private const int MostNodes = 7;
 
     /// <summary>A change can be repeated.</summary>
-    private static readonly Refusal LeaderChanged = new("the leader of the catalogue's group has changed; try again", MayPass: true);
+    private static readonly Refusal LeaderChanged = new("the leader of the catalogue's group has changed", MayPass: true);
 
     /// <summary>Note of members that a node assumes for a new group: no entry of its log has them yet.</summary>
     private static readonly byte[] Assumed = [0];
@@ -73,6 +73,7 @@ public sealed partial class SiteMembership
     /// <param name="address">HOST:PORT for the other nodes.</param>
     /// <returns>Null: done; a new node joins as soon as it runs. Otherwise why not, and nothing was changed.</returns>
     /// <exception cref="OperationCanceledException">The change may still be made.</exception>
+    /// <exception cref="TimeoutException">No leader has confirmed the change in time. It may still be made.</exception>
     public async Task<string?> AddAsync(int id, string address, CancellationToken cancellationToken)
     {
         string? obstacle = await AskLeaderAsync(new NodeChange(id, address), cancellationToken).ConfigureAwait(false);
@@ -85,6 +86,7 @@ public sealed partial class SiteMembership
     /// <summary>Removes a node, which may be lost. Can be called on any node, and repeated.</summary>
     /// <returns>Null: the other nodes go on without it, and <see cref="Nodes"/> shows when it has left. Otherwise why not, and nothing was changed.</returns>
     /// <exception cref="OperationCanceledException">The change may still be made.</exception>
+    /// <exception cref="TimeoutException">No leader has confirmed the change in time. It may still be made.</exception>
     public Task<string?> RemoveAsync(int id, CancellationToken cancellationToken) => AskLeaderAsync(new NodeChange(id, ""), cancellationToken);
 
     /// <summary>Serves a change that another node asks for.</summary>
@@ -131,7 +133,8 @@ public sealed partial class SiteMembership
             await Task.Delay(LookAgain, _context.Time, cancellationToken).ConfigureAwait(false);
         }
 
-        return reason;
+        // Not a refusal: the entry of an earlier attempt may still be committed.
+        throw new TimeoutException(reason);
     }
 
     private Task<Refusal?> ChangeAsync(TableGroup catalogue, NodeChange change, CancellationToken cancellationToken) =>
