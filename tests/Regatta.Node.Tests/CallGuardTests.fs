@@ -4,11 +4,13 @@ module Regatta.Node.Tests.CallGuardTests
 open System
 open System.IO
 open System.Net
+open System.Reflection
 open System.Threading
 open System.Threading.Tasks
 open Expecto
 open Grpc.Core
 open Grpc.Net.Client
+open Microsoft.AspNetCore.Http.Features
 open Microsoft.Extensions.Logging
 open Regatta.Node
 open Regatta.Node.Tests.FakeNodes
@@ -44,11 +46,38 @@ type private Left(does: IAsyncStreamReader<WatchRequest> -> IServerStreamWriter<
                 ended.SetResult()
         }
 
-/// The log messages of a call that runs this action after its client has disconnected.
-let private saidOf does () =
+/// Runs an action in the moment of its deadline: the library has completed the response, and has not cancelled the call yet.
+type private Expired(does: IServerStreamWriter<WatchResponse> -> ServerCallContext -> Task) =
+    inherit KV.KVBase()
+    let ended = TaskCompletionSource TaskCreationOptions.RunContinuationsAsynchronously
+    member _.Ended = ended.Task
+
+    override _.Watch(_, replies, context) =
+        task {
+            try
+                let http = context.GetHttpContext()
+                let action = TaskCompletionSource<Task>()
+                // The client must not cancel the call first.
+                http.RequestAborted <- CancellationToken.None
+
+                // The library resets the stream between its two steps.
+                http.Features.Set<IHttpResetFeature>
+                    { new IHttpResetFeature with
+                        member _.Reset _ = action.SetResult(task { do! does replies context }) }
+
+                // What the library's timer calls.
+                let hidden = BindingFlags.Instance ||| BindingFlags.NonPublic
+                let deadline = nonNull ((nonNull (context.GetType().GetField("DeadlineManager", hidden))).GetValue context)
+                do! nonNull ((nonNull (deadline.GetType().GetMethod("DeadlineExceededAsync", hidden))).Invoke(deadline, [||])) :?> Task
+                do! action.Task.Unwrap()
+            finally
+                ended.SetResult()
+        }
+
+/// The log messages of a call to the service.
+let private saidOf (service: KV.KVBase) (call: GrpcChannel -> Task<unit>) =
     task {
         use loggers = new RecordingLoggers()
-        let service = Left does
         let add (endpoints: ApiServer.Endpoints) = endpoints.Add<KV.KVBase>(fun binder -> KV.BindService(binder, service))
 
         use server =
@@ -78,12 +107,9 @@ let private saidOf does () =
         do!
             task {
                 use channel = GrpcChannel.ForAddress(server.Address.ToString())
-                use call = KV.KVClient(channel).Watch()
-                let! _ = call.ResponseStream.MoveNext CancellationToken.None
-                ()
+                do! call channel
             }
 
-        do! service.Ended
         do! server.StopAsync CancellationToken.None
         return logged loggers
     }
@@ -92,11 +118,36 @@ let private leaves name does expected =
     testCaseAsync
         name
         (async {
-            let! said = Async.AwaitTask(saidOf does ())
+            let service = Left does
+
+            let leave (channel: GrpcChannel) =
+                task {
+                    use call = KV.KVClient(channel).Watch()
+                    let! _ = call.ResponseStream.MoveNext CancellationToken.None
+                    channel.Dispose()
+                    do! service.Ended
+                }
+
+            let! said = Async.AwaitTask(saidOf service leave)
             Expect.equal said.Length (List.length expected) $"%A{said}"
 
             for line, part in List.zip said expected do
                 Expect.stringContains line part "of what"
+        })
+
+let private expires name does =
+    Nodes.test name (fun () ->
+        task {
+            let service = Expired does
+
+            let wait (channel: GrpcChannel) =
+                task {
+                    use _ = KV.KVClient(channel).Watch(deadline = DateTime.UtcNow.AddHours 1.0)
+                    do! service.Ended
+                }
+
+            let! said = saidOf service wait
+            Expect.isEmpty said $"%A{said}"
         })
 
 let tests =
@@ -121,6 +172,8 @@ let tests =
               "has made no mistake if it reads when the client has left"
               (fun requests _ -> requests.MoveNext CancellationToken.None :> Task)
               []
+          expires "has made no mistake if it writes at its deadline" (fun replies _ -> replies.WriteAsync(WatchResponse()))
+          expires "has made no mistake if it sends headers at its deadline" (fun _ context -> ReplyEncoding.UseAsync("gzip", context))
           leaves
               "has made one if it does what cannot be done, though the client has left"
               (fun _ _ -> Task.FromException(InvalidOperationException "there is nothing there"))

@@ -20,6 +20,7 @@ type DirectCall(deadline: DateTime, cancelled: CancellationToken) =
     override _.RequestHeadersCore = Metadata()
     override _.CancellationTokenCore = cancelled
     override _.ResponseTrailersCore = Metadata()
+    override _.UserStateCore = dict [ "__HttpContext" :> obj, Microsoft.AspNetCore.Http.DefaultHttpContext() :> obj ]
     override _.AuthContextCore = AuthContext(null, Collections.Generic.Dictionary())
 
     override _.StatusCore

@@ -34,7 +34,7 @@ internal sealed partial class CallGuard(CallStatistics statistics, ILogger<CallG
             case StorageException:
                 LogUnreadable(exception, context.Method);
                 return new RpcException(new Status(StatusCode.Internal, exception.Message));
-            case OperationCanceledException or IOException when context.CancellationToken.IsCancellationRequested:
+            case OperationCanceledException or IOException when CallEnd.HasEnded(context):
                 return new RpcException(new Status(StatusCode.Cancelled, "the call was cancelled"));
             case OperationCanceledException:
                 // Whatever it waited for, its time was over.

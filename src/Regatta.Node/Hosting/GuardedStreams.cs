@@ -26,7 +26,7 @@ internal sealed class GuardedWriter<T>(IServerStreamWriter<T> inner, ServerCallC
             else
                 await CallMemory.Of(context).SendAsync(bytes, () => inner.WriteAsync(message, cancellationToken));
         }
-        catch (InvalidOperationException e) when (context.CancellationToken.IsCancellationRequested)
+        catch (InvalidOperationException e) when (CallEnd.HasEnded(context))
         {
             throw new OperationCanceledException(e.Message, e, context.CancellationToken);
         }
@@ -51,7 +51,7 @@ internal sealed class GuardedReader<T>(IAsyncStreamReader<T> inner, ServerCallCo
         {
             throw new RpcException(status);
         }
-        catch (InvalidOperationException e) when (context.CancellationToken.IsCancellationRequested)
+        catch (InvalidOperationException e) when (CallEnd.HasEnded(context))
         {
             throw new OperationCanceledException(e.Message, e, context.CancellationToken);
         }

@@ -24,7 +24,7 @@ internal static class ReplyEncoding
 
     /// <summary>Call this before the first message is written.</summary>
     public static Task UseAsync(string encoding, ServerCallContext context) =>
-        context.WriteResponseHeadersAsync(new Metadata { { LibraryHeader, encoding } });
+        CallEnd.WriteHeadersAsync(context, new Metadata { { LibraryHeader, encoding } });
 
     private static bool Accepts(StringValues accepted, string encoding) => accepted
         .SelectMany(list => list?.Split(',', StringSplitOptions.TrimEntries) ?? [])

@@ -51,7 +51,7 @@ internal sealed class SessionCalls(ServedTables tables, TableReconciler reconcil
         Task NoteAsync(ResponseHeader header)
         {
             Note(session, table, header);
-            return context.WriteResponseHeadersAsync([session.Token.Entry]);
+            return CallEnd.WriteHeadersAsync(context, [session.Token.Entry]);
         }
     }
 
