@@ -65,7 +65,11 @@ let private random =
                     use log = new GroupFixture(directory.Path, Some gate, options, appliedAt snapshotIndex snapshotTerm)
                     Expect.equal log.Trail.LastEntryIndex (int64 model.Count) $"{name}: last"
                     Expect.equal log.Trail.Term term $"{name}: term"
-                    if term = 0L then do! soon (log.UpdateTerm 1L)
+
+                    if term = 0L then
+                        term <- 1L
+                        do! soon (log.UpdateTerm term)
+
                     // What is committed is not stored: a leader finds it out again.
                     let! _ = soonResult (log.Commit commit)
 
