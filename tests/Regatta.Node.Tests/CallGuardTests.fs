@@ -27,8 +27,8 @@ let private translated (cause: exn) isCancelled =
     let status = (guarded loggers).Translate(cause, DirectCall(DateTime.MaxValue, CancellationToken isCancelled)).Status
     status.StatusCode, logged loggers
 
-/// Waits until its client has disconnected, then runs an action.
-type private Left(does: IAsyncStreamReader<WatchRequest> -> IServerStreamWriter<WatchResponse> -> Task) =
+/// Serves one call of Watch.
+type private OneCall(serve: IAsyncStreamReader<WatchRequest> -> IServerStreamWriter<WatchResponse> -> ServerCallContext -> Task<unit>) =
     inherit KV.KVBase()
     let ended = TaskCompletionSource TaskCreationOptions.RunContinuationsAsynchronously
     member _.Ended = ended.Task
@@ -36,43 +36,41 @@ type private Left(does: IAsyncStreamReader<WatchRequest> -> IServerStreamWriter<
     override _.Watch(requests, replies, context) =
         task {
             try
-                let left = TaskCompletionSource TaskCreationOptions.RunContinuationsAsynchronously
-                use _ = context.CancellationToken.Register(fun () -> left.SetResult())
-                // The client learns that the call is here.
-                do! replies.WriteAsync(WatchResponse())
-                do! left.Task
-                do! does requests replies
+                do! serve requests replies context
             finally
                 ended.SetResult()
         }
+
+/// Waits until its client has disconnected, then runs an action.
+let private afterClientLeft (does: _ -> _ -> Task) requests (replies: IServerStreamWriter<WatchResponse>) (context: ServerCallContext) =
+    task {
+        let left = TaskCompletionSource TaskCreationOptions.RunContinuationsAsynchronously
+        use _ = context.CancellationToken.Register(fun () -> left.SetResult())
+        // The client learns that the call is here.
+        do! replies.WriteAsync(WatchResponse())
+        do! left.Task
+        do! does requests replies
+    }
 
 /// Runs an action in the moment of its deadline: the library has completed the response, and has not cancelled the call yet.
-type private Expired(does: IServerStreamWriter<WatchResponse> -> ServerCallContext -> Task) =
-    inherit KV.KVBase()
-    let ended = TaskCompletionSource TaskCreationOptions.RunContinuationsAsynchronously
-    member _.Ended = ended.Task
+let private atDeadline (does: _ -> _ -> Task) _ replies (context: ServerCallContext) =
+    task {
+        let http = context.GetHttpContext()
+        let action = TaskCompletionSource<Task>()
+        // The client must not cancel the call first.
+        http.RequestAborted <- CancellationToken.None
 
-    override _.Watch(_, replies, context) =
-        task {
-            try
-                let http = context.GetHttpContext()
-                let action = TaskCompletionSource<Task>()
-                // The client must not cancel the call first.
-                http.RequestAborted <- CancellationToken.None
+        // The library resets the stream between its two steps.
+        http.Features.Set<IHttpResetFeature>
+            { new IHttpResetFeature with
+                member _.Reset _ = action.SetResult(task { do! does replies context }) }
 
-                // The library resets the stream between its two steps.
-                http.Features.Set<IHttpResetFeature>
-                    { new IHttpResetFeature with
-                        member _.Reset _ = action.SetResult(task { do! does replies context }) }
-
-                // What the library's timer calls.
-                let hidden = BindingFlags.Instance ||| BindingFlags.NonPublic
-                let deadline = nonNull ((nonNull (context.GetType().GetField("DeadlineManager", hidden))).GetValue context)
-                do! nonNull ((nonNull (deadline.GetType().GetMethod("DeadlineExceededAsync", hidden))).Invoke(deadline, [||])) :?> Task
-                do! action.Task.Unwrap()
-            finally
-                ended.SetResult()
-        }
+        // What the library's timer calls.
+        let hidden = BindingFlags.Instance ||| BindingFlags.NonPublic
+        let deadline = nonNull ((nonNull (context.GetType().GetField("DeadlineManager", hidden))).GetValue context)
+        do! nonNull ((nonNull (deadline.GetType().GetMethod("DeadlineExceededAsync", hidden))).Invoke(deadline, [||])) :?> Task
+        do! action.Task.Unwrap()
+    }
 
 /// The log messages of a call to the service.
 let private saidOf (service: KV.KVBase) (call: GrpcChannel -> Task<unit>) =
@@ -118,7 +116,7 @@ let private leaves name does expected =
     testCaseAsync
         name
         (async {
-            let service = Left does
+            let service = OneCall(afterClientLeft does)
 
             let leave (channel: GrpcChannel) =
                 task {
@@ -138,7 +136,7 @@ let private leaves name does expected =
 let private expires name does =
     Nodes.test name (fun () ->
         task {
-            let service = Expired does
+            let service = OneCall(atDeadline does)
 
             let wait (channel: GrpcChannel) =
                 task {
