@@ -141,9 +141,11 @@ type private Site() =
             nodes[node] <- Database(Members = members)
 
     /// A node that lost its disk has voted for a leader whose term was current when it asked for terms,
-    let follow (group: Group) owes term vote =
+    let follow (group: Group) node owes term vote =
         require ComesBackInAnOlderTerm (owes.Terms.Values |> Seq.forall (fun known -> term >= known))
         require VotesForWhoDoesNotStand (group.Terms.ContainsKey term && (vote = 0L || group.Terms[term].Leader = vote))
+        // The leader has won already, so this is no second vote, whichever the lost disk had.
+        if vote <> 0L then group.VotedFor[struct (node, term)] <- vote
 
     /// and has everything that was committed at its restart.
     let comeBack (group: Group) node (one: Member) snapshot owes =
@@ -225,7 +227,7 @@ type private Site() =
 
         let hard term vote' =
             match one.Owes with
-            | Some owes -> follow group owes term vote'
+            | Some owes -> follow group node owes term vote'
             | None -> vote group node one term vote'
 
             if term > one.Now.Term then

@@ -82,7 +82,17 @@ let private walks =
 
                   Expect.isGreaterThan (sum _.Committed) (4 * count) "entries are committed"
                   Expect.isGreaterThan (sum _.Crashes) (count / 2) "nodes crash"
-                  Expect.isGreaterThan (sum _.Wipes) (count / 6) "disks are lost") ]
+                  Expect.isGreaterThan (sum _.Wipes) (count / 6) "disks are lost")
+
+          // In this walk node 5 votes for node 2 in term 12, loses its disk, and then follows node 3, which has won that term.
+          testCase "a node that lost its vote for another candidate follows the leader: accepted" (fun () ->
+              let events = List.ofSeq (tellOf (walk (bounds 5 1) (Random 853251349) 150))
+
+              for vote in [ 2L; 3L ] do
+                  let isVote (event: Event) = event.Node = 5L && event.Act = Wrote(7L, [ Hard(12L, vote, 0L, 0L) ])
+                  Expect.exists events isVote "the walk has both votes"
+
+              Expect.isOk (check events) "accepted") ]
 
 /// The models in which TableRaft is broken, and why the trace of what happens there is none of its.
 let private disasters =
