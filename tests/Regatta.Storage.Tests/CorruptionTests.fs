@@ -3,6 +3,7 @@ module Regatta.Storage.Tests.CorruptionTests
 
 open System
 open System.IO
+open System.Threading.Tasks
 open Expecto
 open Regatta.Core
 open Regatta.Storage
@@ -75,7 +76,7 @@ let private verifies directory environment =
     with :? StorageCorruptionException ->
         false
 
-let private outcome expected directory environment =
+let private read expected directory environment =
     try
         let found = readAll directory environment
 
@@ -85,6 +86,11 @@ let private outcome expected directory environment =
     with
     | :? StorageCorruptionException as e -> Refused e.Message
     | e -> Wrong(string e)
+
+/// A damaged file can send RocksDB into an endless loop. Then the test must fail and name the damage.
+let private outcome expected directory environment =
+    let reading = Task.Run(fun () -> read expected directory environment)
+    if reading.Wait(TimeSpan.FromMinutes 2.0) then reading.Result else Wrong "reading does not end"
 
 let private nameOf (file: string) = Path.GetFileName file |> string
 
@@ -241,6 +247,58 @@ let tests =
                   Directory.Delete(directory, true)
 
               Expect.isGreaterThan refusals 0 "some are refused")
+
+          testCase "a manifest with a changed record type is refused, although RocksDB would read it for ever" (fun () ->
+              use scratch = new Scratch()
+              use environment = Store.environment StorageOptions.Default
+              let sound = scratch.Path "sound"
+              build sound environment
+              let expected = readAll sound environment
+              let manifest = Directory.GetFiles(sound, "MANIFEST*") |> Array.exactlyOne
+              let bytes = File.ReadAllBytes manifest
+              // A record is [checksum u32][length u16][type u8][data]. This is the type of the second one.
+              let at = 7 + int (BitConverter.ToUInt16(bytes, 4)) + 6
+
+              for value in List.except [ bytes[at] ] [ 0uy .. 255uy ] do
+                  let directory = scratch.Path $"type-{value}"
+                  copy sound directory
+                  File.WriteAllBytes(Path.Combine(directory, nameOf manifest), Array.updateAt at value bytes)
+
+                  match outcome expected directory environment with
+                  | Refused message -> Expect.stringContains message (nameOf manifest) $"type {value}"
+                  | other -> failtestf "type %d: %A" value other
+
+                  Directory.Delete(directory, true))
+
+          testCase "a forged backup cannot hide a changed record type" (fun () ->
+              use scratch = new Scratch()
+              let record (kind: byte) = [| 0uy; 0uy; 0uy; 0uy; 1uy; 0uy; kind; 42uy |]
+
+              for trick, current, kinds in
+                  [ "a slash in CURRENT", "/MANIFEST-000005\n", [ 1uy; 5uy ]
+                    "a record of type 0", "MANIFEST-000005\n", [ 1uy; 0uy; 5uy ] ] do
+                  let directory = Directory.CreateDirectory(scratch.Path trick).FullName
+                  File.WriteAllText(Path.Combine(directory, "CURRENT"), current)
+                  File.WriteAllBytes(Path.Combine(directory, "MANIFEST-000005"), kinds |> List.map record |> Array.concat)
+                  Expect.stringContains (string (RecordHeaders.FindDamage directory)) "MANIFEST-000005" trick)
+
+          testCase "what a power loss may leave is not taken for a changed record type" (fun () ->
+              use scratch = new Scratch()
+              use environment = Store.environment StorageOptions.Default
+              let directory = scratch.Path "table"
+              build directory environment
+              let expected = readAll directory environment
+              let manifest = Directory.GetFiles(directory, "MANIFEST*") |> Array.exactlyOne
+              // Data that was never synced, and that would be a record of type 5 at any offset.
+              let unsynced = Array.create 100 5uy
+              // The page before it did not reach the disk.
+              File.AppendAllBytes(manifest, Array.append (Array.zeroCreate<byte> 4_096) unsynced)
+              // CURRENT does not name this manifest yet.
+              File.WriteAllBytes(Path.Combine(directory, "MANIFEST-000999"), unsynced)
+
+              match outcome expected directory environment with
+              | Right true -> ()
+              | other -> failtestf "%A" other)
 
           testCase "a truncated manifest is refused, although RocksDB accepts it" (fun () ->
               use scratch = new Scratch()

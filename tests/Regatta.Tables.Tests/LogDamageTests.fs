@@ -10,12 +10,12 @@ open Regatta.Testing
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.StoredEntries
 
-/// The state that is on disk before a file is damaged: 40 entries of 300 bytes in group 7.
-let private damaged (inTable: bool) (pattern: string) (name: string) (damage: string -> unit) =
+/// True if the log is refused. Before the file is damaged, group 7 has 40 entries of `size` bytes.
+let private damagedWith (size: int) (inTable: bool) (pattern: string) (name: string) (damage: string -> unit) =
     task {
         use directory = new TemporaryDirectory()
         let path = directory.Sub "log"
-        do! withStore path (fun store -> fill store 7L 40 300)
+        do! withStore path (fun store -> fill store 7L 40 size)
 
         if inTable then
             // Opening writes the write-ahead log to a table file and starts a new one.
@@ -27,34 +27,52 @@ let private damaged (inTable: bool) (pattern: string) (name: string) (damage: st
 
         try
             use failStop = new FailStop()
-            use store = openStore path failStop None
+            // A damaged file can send RocksDB into an endless loop.
+            use! store = soonResult (Task.Run(fun () -> openStore path failStop None))
             let entries = EntryLog(store, 7L)
             entries.Open nothingApplied
             let found = scan store 7L
-            Expect.equal found [ for i in 1..40 -> int64 i, 3L, payload i 300 ] $"{name}: opened, so nothing may be missing or wrong"
+            Expect.equal found [ for i in 1..40 -> int64 i, 3L, payload i size ] $"{name}: opened, so nothing may be missing or wrong"
             return false
-        with :? InvalidDataException as e ->
+        with
+        | :? InvalidDataException as e ->
             Expect.stringContains e.Message path $"{name}: the message names the directory"
             return true
+        | :? TimeoutException -> return failtest $"{name}: opening does not end"
     }
 
-let private flip (position: int64) (file: string) =
+let private damaged = damagedWith 300
+
+let private change (position: int64) (changed: byte -> byte) (file: string) =
     use stream = File.Open(file, FileMode.Open, FileAccess.ReadWrite)
     stream.Position <- position
     let value = stream.ReadByte()
     stream.Position <- position
-    stream.WriteByte(byte value ^^^ 0x10uy)
+    stream.WriteByte(changed (byte value))
 
-/// How many of so many flips, each of one byte anywhere in the file, are refused.
+let private flipBit (bit: int) (position: int64) = change position (fun value -> value ^^^ (1uy <<< bit))
+
+let private flip = flipBit 4
+
+/// A record of RocksDB is [checksum u32][length u16][type u8][data].
+let private typeOfSecondRecord (file: string) = 7L + int64 (BitConverter.ToUInt16(File.ReadAllBytes file, 4)) + 6L
+
+/// Every block of 32 KiB begins with a record.
+let private typeInThirdBlock (_: string) = 2L * 32_768L + 6L
+
+/// How many of so many flips, each of one bit anywhere in the file, are refused.
 let private refusedFlips (inTable: bool) (pattern: string) (count: int) =
     task {
         let random = Random Seed.current
         let mutable refused = 0
 
         for _ in 1..count do
-            let share = random.NextDouble()
+            let share, bit = random.NextDouble(), random.Next 8
             let at (file: string) = int64 (share * float (FileInfo(file).Length - 1L))
-            let! isRefused = damaged inTable pattern $"seed {Seed.current}, share {share}" (fun file -> flip (at file) file)
+
+            let! isRefused =
+                damaged inTable pattern $"seed {Seed.current}, share {share}, bit {bit}" (fun file -> flipBit bit (at file) file)
+
             if isRefused then refused <- refused + 1
 
         return refused
@@ -78,6 +96,29 @@ let private damage =
                   let! refused = refusedFlips true "*.sst" count
                   Expect.isGreaterThan refused (count / 2) "most flips hit something that is checked"
               }
+
+          taskCase "a flipped byte anywhere in the manifest is refused or harmless, never a shorter log"
+          <| fun () ->
+              task {
+                  let count = Scale.pick 20 500
+                  let! refused = refusedFlips true "MANIFEST-*" count
+                  Expect.isGreaterThan refused (count / 2) "most flips hit something that is checked"
+              }
+
+          for file, pattern, position in
+              [ "the manifest", "MANIFEST-*", typeOfSecondRecord
+                "the first block of the write-ahead log", "*.log", typeOfSecondRecord
+                "a later block of the write-ahead log", "*.log", typeInThirdBlock ] do
+              taskCase $"a changed record type in {file} is refused, although RocksDB would read it for ever"
+              <| fun () ->
+                  task {
+                      // Intact records have types 1 to 4. Types 5 to 8, 11 and 131 are those of recycled files.
+                      for value in List.distinct (131uy :: [ 5uy .. byte (Scale.pick 11 255) ]) do
+                          let! refused =
+                              damagedWith 3_000 false pattern $"type {value}" (fun path -> change (position path) (fun _ -> value) path)
+
+                          Expect.isTrue refused $"type {value}"
+                  }
 
           taskCase "a flipped byte in the last records of the write-ahead log is refused, also where it looks like a torn write"
           <| fun () ->

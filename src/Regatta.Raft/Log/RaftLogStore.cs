@@ -61,6 +61,8 @@ internal sealed class RaftLogStore : IDisposable
     public static RaftLogStore Open(string directory, RaftLogOptions options, FailStop failStop, Action? beforeWrite = null, GroupTrace? trace = null)
     {
         System.IO.Directory.CreateDirectory(directory);
+        if (RecordHeaders.FindDamage(directory) is { } damage)
+            throw new InvalidDataException($"The Raft log in '{directory}' is damaged: {damage}. {Advice}");
         SyncCounter syncCounter = SyncCounter.Open(directory);
         string? newest = WriteAheadLogs.Newest(directory);
         RaftLogStore? store = null;

@@ -65,6 +65,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
     /// <param name="create">True: the directory must not contain a database; false: it must contain a complete one.</param>
     internal static TableDatabase Open(string directory, StorageEnvironment environment, bool create) => environment.Share(shared =>
     {
+        if (RecordHeaders.FindDamage(directory) is { } damage) throw RocksError.Corrupt(directory, damage);
         using var options = new TableDatabaseOptions(shared, environment.Options, create);
         nint[] families = new nint[TableDatabaseOptions.FamilyNames.Length];
         nint database = Rocks.rocksdb_open_column_families(

@@ -1,0 +1,68 @@
+using System.Buffers.Binary;
+
+namespace Regatta.Storage;
+
+/// <summary>
+/// Checks the record headers of a database's MANIFEST and write-ahead logs before RocksDB reads them. RocksDB 11.12 looks at a record's
+/// type before its checksum, and never returns if the type is that of a recycled file (facebook/rocksdb#13333). We recycle no files, so
+/// such a type is damage. One flipped bit is enough. All other damage is left to RocksDB.
+/// </summary>
+/// <remarks>
+/// A file consists of blocks of 32 KiB, and each block begins with a record: <c>[checksum u32][length u16][type u8][data]</c>
+/// (RocksDB's <c>db/log_format.h</c>).
+/// </remarks>
+public static class RecordHeaders
+{
+    private const int BlockBytes = 32 << 10;
+    private const int HeaderBytes = 7;
+
+    /// <summary>Reads the files and changes nothing. Thread-safe.</summary>
+    /// <returns>What is damaged, with the file's name. Null if nothing was found, or if the files cannot be read.</returns>
+    public static string? FindDamage(string directory)
+    {
+        try
+        {
+            // A crash may leave another MANIFEST incomplete. RocksDB reads only this one, and accepts a slash before its name.
+            string current = File.ReadAllText(Path.Combine(directory, "CURRENT")).TrimStart('/').TrimEnd('\n');
+            return Directory.EnumerateFiles(directory)
+                .Where(path => Path.GetFileName(path) == current || Path.GetExtension(path) == ".log")
+                .Select(FindInFile)
+                .FirstOrDefault(static damage => damage is not null);
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            // The database is new or open elsewhere, or RocksDB will report the same error.
+            return null;
+        }
+    }
+
+    private static string? FindInFile(string path)
+    {
+        using FileStream file = new(path, FileMode.Open, FileAccess.Read, FileShare.ReadWrite, bufferSize: 0);
+        byte[] block = new byte[BlockBytes];
+        for (int length = BlockBytes; length == BlockBytes;)
+        {
+            length = file.ReadAtLeast(block, BlockBytes, throwOnEndOfStream: false);
+            if (HasRecycledType(block.AsSpan(0, length)))
+                return $"the file '{path}' has a damaged record before byte {file.Position}";
+        }
+
+        return null;
+    }
+
+    private static bool HasRecycledType(ReadOnlySpan<byte> block)
+    {
+        for (int at = 0; at + HeaderBytes <= block.Length;)
+        {
+            (int length, byte type) = (BinaryPrimitives.ReadUInt16LittleEndian(block[(at + 4)..]), block[at + 6]);
+            if (type is (>= 5 and <= 8) or 11 or 131)
+                return true;
+            // Zeros were never written. RocksDB skips the rest of the block, too.
+            if (type == 0 && length == 0)
+                break;
+            at += HeaderBytes + length;
+        }
+
+        return false;
+    }
+}
