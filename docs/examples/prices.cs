@@ -1,11 +1,11 @@
 #:sdk Microsoft.NET.Sdk.Web
-#:project ../../src/Regatta.Hosting
+#:project ../../src/Regatta.Client.Hosting
 #:property RestorePackagesWithLockFile=false
 
 // A price list that works at every site: the application of docs/tutorials/developer.md, which says how to run it.
 
 using Regatta.Client;
-using Regatta.Hosting;
+using Regatta.Client.Hosting;
 
 WebApplicationBuilder builder = WebApplication.CreateBuilder(args);
 builder.Services.AddRegatta(ClientOptions.Of(builder.Configuration["site"] ?? "127.0.0.1:8443"));

@@ -1,5 +1,5 @@
 #:sdk Microsoft.NET.Sdk.Web
-#:project ../../src/Regatta.Configuration
+#:project ../../src/Regatta.Client.Configuration
 #:property RestorePackagesWithLockFile=false
 
 // An application that reads its settings from the table `default`, keys below `shop/`. Run it with the address of a node:
@@ -7,7 +7,7 @@
 //     dotnet run docs/examples/settings.cs -- --site 127.0.0.1:8443 --urls http://127.0.0.1:5000
 
 using Regatta.Client;
-using Regatta.Configuration;
+using Regatta.Client.Configuration;
 
 WebApplicationBuilder builder = WebApplication.CreateBuilder(args);
 builder.Configuration.AddRegatta(options =>

@@ -1,5 +1,5 @@
 #:sdk Microsoft.NET.Sdk.Web
-#:project ../../src/Regatta.Hosting
+#:project ../../src/Regatta.Client.Hosting
 #:package OpenTelemetry.Exporter.OpenTelemetryProtocol
 #:package OpenTelemetry.Extensions.Hosting
 #:property RestorePackagesWithLockFile=false
@@ -12,7 +12,7 @@
 
 using OpenTelemetry;
 using Regatta.Client;
-using Regatta.Hosting;
+using Regatta.Client.Hosting;
 
 WebApplicationBuilder builder = WebApplication.CreateBuilder(args);
 builder.Services.AddRegatta(ClientOptions.Of(builder.Configuration.GetConnectionString("regatta") ?? "127.0.0.1:8443"));

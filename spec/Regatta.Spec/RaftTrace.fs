@@ -1,4 +1,4 @@
-/// The traces that nodes write of their groups (src/Regatta.Raft/Tracing): the events, and the format of the lines.
+/// The traces that nodes write of their groups (src/Regatta.RaftLog/Tracing): the events, and the format of the lines.
 module Regatta.Spec.RaftTrace
 
 open System

@@ -12,7 +12,7 @@ open Google.Protobuf
 open Microsoft.Extensions.Configuration
 open Microsoft.Extensions.Primitives
 open Regatta.Client
-open Regatta.Configuration
+open Regatta.Client.Configuration
 open Regatta.Protocol.V1
 open Regatta.Testing
 open Regatta.Testing.Nodes

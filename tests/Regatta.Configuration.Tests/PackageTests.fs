@@ -33,8 +33,8 @@ let private ofDotnet =
             (List.sort packages)
             [ "Regatta.Aspire.Hosting"
               "Regatta.Client"
-              "Regatta.Configuration"
-              "Regatta.Hosting"
+              "Regatta.Client.Configuration"
+              "Regatta.Client.Hosting"
               "Regatta.Protocol"
               "Regatta.Security"
               "Regatta.Tool" ]

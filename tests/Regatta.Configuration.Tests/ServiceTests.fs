@@ -9,7 +9,7 @@ open Medallion.Threading
 open Microsoft.Extensions.DependencyInjection
 open Microsoft.Extensions.Diagnostics.HealthChecks
 open Regatta.Client
-open Regatta.Hosting
+open Regatta.Client.Hosting
 open Regatta.Testing
 open Regatta.Testing.Nodes
 

@@ -6,7 +6,7 @@ open System.Threading
 open System.Threading.Tasks
 open Regatta.Core
 open Regatta.Node
-open Regatta.Raft
+open Regatta.RaftLog
 open Regatta.Tables
 open Regatta.Storage
 

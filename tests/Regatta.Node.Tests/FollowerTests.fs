@@ -205,7 +205,7 @@ let private writing =
       Nodes.test "returns UNAVAILABLE if a node of the leader site did, since nothing was written" (fun () ->
           using [] (fun leader _ follower ->
               task {
-                  leader.Host.Set("t", Refuses(Regatta.Raft.GroupFailure.NoLeader, "no leader is known"))
+                  leader.Host.Set("t", Refuses(Regatta.RaftLog.GroupFailure.NoLeader, "no leader is known"))
                   let! status = Status.ofCall (put follower "k" "v")
 
                   Expect.equal

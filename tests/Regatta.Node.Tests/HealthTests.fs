@@ -4,7 +4,7 @@ open Expecto
 open Grpc.Core
 open Grpc.Health.V1
 open Regatta.Protocol.V1
-open Regatta.Raft
+open Regatta.RaftLog
 
 let private serving = HealthCheckResponse.Types.ServingStatus.Serving
 let private notServing = HealthCheckResponse.Types.ServingStatus.NotServing

@@ -12,7 +12,7 @@ open Grpc.Net.Client
 open Microsoft.Extensions.Logging
 open Regatta.Node
 open Regatta.Protocol.V1
-open Regatta.Raft
+open Regatta.RaftLog
 open Regatta.Tables
 
 let private startFails (directory: string) (settings: (string * string) list) =

@@ -6,7 +6,7 @@ open System.Threading.Tasks
 open Grpc.Core
 open Regatta.Protocol.Sessions
 open Regatta.Protocol.V1
-open Regatta.Raft
+open Regatta.RaftLog
 open Regatta.Node.Tests.CallRow
 
 let private range (request: RangeRequest) (node: RunningNode) = node.Clients.Kv.RangeAsync(request).ResponseAsync :> Task

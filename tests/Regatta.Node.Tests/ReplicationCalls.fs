@@ -7,7 +7,7 @@ open System.Threading.Tasks
 open Google.Protobuf
 open Grpc.Core
 open Regatta.Protocol.Replication
-open Regatta.Raft
+open Regatta.RaftLog
 open Regatta.Node.Tests.CallRow
 
 /// Reads the stream to its end.

@@ -6,7 +6,7 @@ open System.Threading.Tasks
 open Google.Protobuf
 open Grpc.Core
 open Regatta.Protocol.V1Ext
-open Regatta.Raft
+open Regatta.RaftLog
 open Regatta.Node.Tests.CallRow
 
 let private moveLeader (request: MoveLeaderRequest) (node: RunningNode) = node.Clients.Site.MoveLeaderAsync(request).ResponseAsync :> Task

@@ -232,7 +232,7 @@ let private asking =
                   let! reply, told = answered (range node (atMost 1UL) [])
                   Expect.equal (valueOf reply) (Some "v") "the write"
                   Expect.isSome told.Staleness "found out for this read"
-                  node.Host.Set("t", Refuses(Regatta.Raft.GroupFailure.NoLeader, "the group has no leader"))
+                  node.Host.Set("t", Refuses(Regatta.RaftLog.GroupFailure.NoLeader, "the group has no leader"))
                   let! reply, _ = answered (range node (atMost 3_600_000UL) [])
                   Expect.equal (valueOf reply) (Some "v") "known well enough"
                   do! Task.Delay(TimeSpan.FromMilliseconds 5.0, TimeProvider.System)

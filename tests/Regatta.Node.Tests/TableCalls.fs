@@ -5,7 +5,7 @@ open System
 open System.Threading.Tasks
 open Grpc.Core
 open Regatta.Protocol.V1
-open Regatta.Raft
+open Regatta.RaftLog
 open Regatta.Node.Tests.CallRow
 
 let private bearer (token: string) =

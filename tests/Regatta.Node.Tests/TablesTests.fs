@@ -7,7 +7,7 @@ open Expecto
 open Grpc.Core
 open Regatta.Node
 open Regatta.Protocol.V1
-open Regatta.Raft
+open Regatta.RaftLog
 open Regatta.Tables
 open Regatta.Storage
 

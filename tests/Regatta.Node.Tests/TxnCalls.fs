@@ -6,7 +6,7 @@ open Google.Protobuf
 open Grpc.Core
 open Regatta.Protocol.Mvcc
 open Regatta.Protocol.V1
-open Regatta.Raft
+open Regatta.RaftLog
 open Regatta.Node.Tests.CallRow
 open Regatta.Node.Tests.WriteCalls
 

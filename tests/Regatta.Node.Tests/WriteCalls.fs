@@ -4,7 +4,7 @@ module Regatta.Node.Tests.WriteCalls
 open System.Threading.Tasks
 open Grpc.Core
 open Regatta.Protocol.V1
-open Regatta.Raft
+open Regatta.RaftLog
 open Regatta.Node.Tests.CallRow
 
 let private put (request: PutRequest) (node: RunningNode) = node.Clients.Kv.PutAsync(request).ResponseAsync :> Task

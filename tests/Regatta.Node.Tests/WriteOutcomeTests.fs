@@ -10,7 +10,7 @@ open Regatta.Node.Tests.Followers
 open Regatta.Protocol.Mvcc
 open Regatta.Protocol.V1
 open Regatta.Protocol.V1Ext
-open Regatta.Raft
+open Regatta.RaftLog
 open Regatta.Testing
 
 let private t = Bytes.text "t"

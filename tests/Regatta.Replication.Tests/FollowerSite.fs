@@ -6,7 +6,7 @@ open System.Threading
 open System.Threading.Tasks
 open Regatta
 open Regatta.Core
-open Regatta.Raft
+open Regatta.RaftLog
 open Regatta.Tables
 
 /// What becomes of a proposal.

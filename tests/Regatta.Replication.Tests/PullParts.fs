@@ -5,7 +5,7 @@ open System.Collections.Generic
 open System.Threading
 open System.Threading.Tasks
 open Regatta.Core
-open Regatta.Raft
+open Regatta.RaftLog
 open Regatta.Tables
 open Regatta.Replication
 open Regatta.Testing.Tables

@@ -9,8 +9,8 @@ open DotNext.Net.Cluster.Consensus.Raft
 open Expecto
 open Microsoft.Extensions.Time.Testing
 open Regatta.Transport
-open Regatta.Raft
-open Regatta.Consensus.DotNext
+open Regatta.RaftLog
+open Regatta.Raft.DotNext
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.FakePeers
 

@@ -7,7 +7,7 @@ open System.Threading.Tasks
 open Expecto
 open DotNext.Net.Cluster.Consensus.Raft
 open Regatta.Core
-open Regatta.Consensus.DotNext
+open Regatta.Raft.DotNext
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupCalls
 open Regatta.Tables.Tests.FakePeers

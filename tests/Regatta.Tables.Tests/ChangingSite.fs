@@ -11,7 +11,7 @@ open System.Threading
 open System.Threading.Tasks
 open Microsoft.Extensions.Logging.Abstractions
 open Expecto
-open Regatta.Raft
+open Regatta.RaftLog
 open Regatta.Tables
 open Regatta.Storage
 open Regatta.Testing
@@ -74,7 +74,7 @@ type ChangingSite(root: string, first: int64 list, ?leaderTimeout: TimeSpan) =
             |> nonNull
 
         let group = (site.Host id).Membership |> hidden "Catalogue" |> hidden "Consensus" |> hidden "Group"
-        (group :?> Regatta.Consensus.LoopGroup).RunAsync(fun _ -> Thread.Sleep time)
+        (group :?> Regatta.Raft.LoopGroup).RunAsync(fun _ -> Thread.Sleep time)
 
     /// With these nodes in its configuration.
     member site.StartNode(id: int64, known: int64 list, joins: bool) =

@@ -8,7 +8,7 @@ open Expecto
 open DotNext.Net.Cluster.Consensus.Raft
 open Regatta.Core
 open Regatta.Transport
-open Regatta.Consensus.DotNext
+open Regatta.Raft.DotNext
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupCalls
 open Regatta.Tables.Tests.FakePeers

@@ -11,8 +11,8 @@ open Microsoft.Extensions.Logging
 open Microsoft.Extensions.Logging.Abstractions
 open Regatta.Core
 open Regatta.Transport
-open Regatta.Raft
-open Regatta.Consensus.DotNext
+open Regatta.RaftLog
+open Regatta.Raft.DotNext
 open Regatta.Tables
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupRuns

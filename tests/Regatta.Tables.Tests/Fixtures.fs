@@ -8,8 +8,8 @@ open DotNext.IO.Log
 open DotNext.Net.Cluster
 open DotNext.Net.Cluster.Consensus.Raft
 open Regatta.Core
-open Regatta.Raft
-open Regatta.Consensus.DotNext
+open Regatta.RaftLog
+open Regatta.Raft.DotNext
 
 /// Time limit for everything that should happen at once.
 let patience = TimeSpan.FromSeconds 60.

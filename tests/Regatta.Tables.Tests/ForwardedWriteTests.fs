@@ -7,8 +7,8 @@ open System.Threading.Tasks
 open Expecto
 open Regatta.Core
 open Regatta.Transport
-open Regatta.Raft
-open Regatta.Consensus.DotNext
+open Regatta.RaftLog
+open Regatta.Raft.DotNext
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupCalls
 open Regatta.Tables.Tests.FakePeers

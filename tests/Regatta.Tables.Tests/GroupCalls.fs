@@ -6,7 +6,7 @@ open System.Text
 open System.Threading
 open Expecto
 open Regatta.Core
-open Regatta.Raft
+open Regatta.RaftLog
 open Regatta.Tables
 open Regatta.Tables.Tests.Fixtures
 

@@ -3,7 +3,7 @@ module Regatta.Tables.Tests.GroupHostCrashTests
 open System
 open System.Threading.Tasks
 open Expecto
-open Regatta.Raft
+open Regatta.RaftLog
 open Regatta.Tables
 open Regatta.Testing
 open Regatta.Tables.Tests.Fixtures

@@ -3,8 +3,8 @@ module Regatta.Tables.Tests.GroupLogCompactionTests
 
 open System
 open Expecto
-open Regatta.Raft
-open Regatta.Consensus.DotNext
+open Regatta.RaftLog
+open Regatta.Raft.DotNext
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupLogEntries
 

@@ -5,8 +5,8 @@ open System
 open System.Threading
 open DotNext.IO.Log
 open Expecto
-open Regatta.Raft
-open Regatta.Consensus.DotNext
+open Regatta.RaftLog
+open Regatta.Raft.DotNext
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupLogEntries
 

@@ -3,8 +3,8 @@ module Regatta.Tables.Tests.GroupLogModelTests
 open System
 open System.IO
 open Expecto
-open Regatta.Raft
-open Regatta.Consensus.DotNext
+open Regatta.RaftLog
+open Regatta.Raft.DotNext
 open Regatta.Testing
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupLogEntries

@@ -5,8 +5,8 @@ open System
 open System.IO
 open System.Threading
 open Expecto
-open Regatta.Raft
-open Regatta.Consensus.DotNext
+open Regatta.RaftLog
+open Regatta.Raft.DotNext
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupLogEntries
 

@@ -4,8 +4,8 @@ module Regatta.Tables.Tests.GroupLogSyncTests
 open System.IO
 open System.Threading.Tasks
 open Expecto
-open Regatta.Raft
-open Regatta.Consensus.DotNext
+open Regatta.RaftLog
+open Regatta.Raft.DotNext
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupLogEntries
 

@@ -6,7 +6,7 @@ open System.IO
 open System.Threading.Tasks
 open Microsoft.Extensions.Logging.Abstractions
 open Regatta.Core
-open Regatta.Raft
+open Regatta.RaftLog
 open Regatta.Tables
 open Regatta.Testing.Tables
 open Regatta.Tables.Tests.Fixtures

@@ -7,7 +7,7 @@ open System.Diagnostics
 open System.Threading
 open System.Threading.Tasks
 open Regatta
-open Regatta.Raft
+open Regatta.RaftLog
 open Regatta.Tables
 open Regatta.Tables.Tests.InMemorySite
 open Regatta.Tables.Tests.SafetyChecks

@@ -8,7 +8,7 @@ open System.Threading.Tasks
 open Expecto
 open Regatta.Core
 open Regatta.Transport
-open Regatta.Raft
+open Regatta.RaftLog
 open Regatta.Tables
 open Regatta.Storage
 open Regatta.Testing

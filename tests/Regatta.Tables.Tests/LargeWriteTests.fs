@@ -4,8 +4,8 @@ module Regatta.Tables.Tests.LargeWriteTests
 open System
 open System.Threading
 open Expecto
-open Regatta.Raft
-open Regatta.Consensus.DotNext
+open Regatta.RaftLog
+open Regatta.Raft.DotNext
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupCalls
 open Regatta.Tables.Tests.HostedSite

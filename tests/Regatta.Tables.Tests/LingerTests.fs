@@ -4,7 +4,7 @@ module Regatta.Tables.Tests.LingerTests
 open System
 open Expecto
 open Microsoft.Extensions.Time.Testing
-open Regatta.Raft
+open Regatta.RaftLog
 open Regatta.Tables
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.ProposalLog

@@ -3,7 +3,7 @@ module Regatta.Tables.Tests.LogFormatTests
 
 open System
 open Expecto
-open Regatta.Raft
+open Regatta.RaftLog
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.StoredEntries
 

@@ -4,7 +4,7 @@ open System
 open System.Threading.Tasks
 open Expecto
 open Regatta.Core
-open Regatta.Raft
+open Regatta.RaftLog
 open Regatta.Tables
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Testing

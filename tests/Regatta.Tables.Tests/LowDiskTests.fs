@@ -6,7 +6,7 @@ open System.Collections.Immutable
 open System.Threading
 open Expecto
 open Regatta.Core
-open Regatta.Raft
+open Regatta.RaftLog
 open Regatta.Tables
 open Regatta.Storage
 open Regatta.Tables.Tests.Fixtures

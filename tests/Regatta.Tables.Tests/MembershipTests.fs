@@ -5,8 +5,8 @@ open System.IO
 open System.Threading
 open System.Threading.Tasks
 open Expecto
-open Regatta.Consensus
 open Regatta.Raft
+open Regatta.RaftLog
 open Regatta.Tables
 open Regatta.Testing
 open Regatta.Tables.Tests.Fixtures

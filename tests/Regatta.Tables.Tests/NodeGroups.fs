@@ -7,7 +7,7 @@ open System.Threading.Tasks
 open Expecto
 open Microsoft.Extensions.Logging.Abstractions
 open Regatta.Core
-open Regatta.Raft
+open Regatta.RaftLog
 open Regatta.Tables
 open Regatta.Storage
 open Regatta.Tables.Tests.Fixtures

@@ -5,7 +5,7 @@ open System
 open System.IO
 open System.Threading
 open Expecto
-open Regatta.Raft
+open Regatta.RaftLog
 open Regatta.Tables
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupCalls

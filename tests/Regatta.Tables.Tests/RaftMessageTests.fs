@@ -5,8 +5,8 @@ open System
 open System.IO
 open DotNext.Net.Cluster.Consensus.Raft
 open Expecto
-open Regatta.Raft
-open Regatta.Consensus.DotNext
+open Regatta.RaftLog
+open Regatta.Raft.DotNext
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Testing
 

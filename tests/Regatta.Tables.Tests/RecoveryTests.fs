@@ -7,9 +7,9 @@ open System.Threading.Tasks
 open Expecto
 open Microsoft.Extensions.Logging.Abstractions
 open Regatta.Transport
-open Regatta.Raft
+open Regatta.RaftLog
 open Regatta.Tables
-open Regatta.Consensus.DotNext
+open Regatta.Raft.DotNext
 open Regatta.Storage
 open Regatta.Testing
 open Regatta.Tables.Tests.Fixtures

@@ -6,7 +6,7 @@ open System.Collections.Concurrent
 open System.Collections.Generic
 open System.Threading
 open Regatta.Core
-open Regatta.Consensus.DotNext
+open Regatta.Raft.DotNext
 open Regatta.Tables.Tests.LogContents
 
 /// A committed entry, and the lowest term in which a node is known to have held it for committed.

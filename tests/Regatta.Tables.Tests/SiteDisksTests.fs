@@ -5,9 +5,9 @@ open System
 open Expecto
 open Microsoft.Extensions.Time.Testing
 open Regatta.Transport
-open Regatta.Raft
+open Regatta.RaftLog
 open Regatta.Tables
-open Regatta.Consensus.DotNext
+open Regatta.Raft.DotNext
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.FakePeers
 

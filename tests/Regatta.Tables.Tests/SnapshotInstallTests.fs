@@ -5,7 +5,7 @@ open System
 open System.Collections.Generic
 open System.IO
 open Expecto
-open Regatta.Raft
+open Regatta.RaftLog
 open Regatta.Tables
 open Regatta.Storage
 open Regatta.Tables.Tests.Fixtures

@@ -7,8 +7,8 @@ open System.Threading
 open System.Threading.Tasks
 open Expecto
 open Microsoft.Extensions.Time.Testing
-open Regatta.Raft
-open Regatta.Consensus.DotNext
+open Regatta.RaftLog
+open Regatta.Raft.DotNext
 open Regatta.Tables
 open Regatta.Testing.Tables
 open Regatta.Tables.Tests.Fixtures

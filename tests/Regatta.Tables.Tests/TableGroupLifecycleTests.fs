@@ -5,7 +5,7 @@ open System
 open System.Text
 open Expecto
 open Regatta.Core
-open Regatta.Raft
+open Regatta.RaftLog
 open Regatta.Tables
 open Regatta.Testing.Tables
 open Regatta.Tables.Tests.Fixtures

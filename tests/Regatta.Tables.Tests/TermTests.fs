@@ -7,8 +7,8 @@ open System.Threading.Tasks
 open DotNext.Net.Cluster.Consensus.Raft
 open Expecto
 open Regatta.Transport
-open Regatta.Raft
-open Regatta.Consensus.DotNext
+open Regatta.RaftLog
+open Regatta.Raft.DotNext
 open Regatta.Tables
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupCalls

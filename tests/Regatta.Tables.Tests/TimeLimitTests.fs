@@ -5,8 +5,8 @@ open System.Threading
 open Expecto
 open Microsoft.Extensions.Time.Testing
 open Regatta.Transport
-open Regatta.Raft
-open Regatta.Consensus.DotNext
+open Regatta.RaftLog
+open Regatta.Raft.DotNext
 open Regatta.Tables.Tests.Fixtures
 
 /// Its timers fire when a test requests it, also after their disposal, as can happen with real timers.

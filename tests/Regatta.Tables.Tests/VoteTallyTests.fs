@@ -1,7 +1,7 @@
 module Regatta.Tables.Tests.VoteTallyTests
 
 open Expecto
-open Regatta.Consensus.DotNext
+open Regatta.Raft.DotNext
 
 /// Whether a vote of this many members is decided after each answer.
 let private decided members answers =

@@ -4,8 +4,8 @@ module Regatta.Tables.Tests.Watching
 open System
 open DotNext.Net.Cluster.Consensus.Raft
 open Regatta.Transport
-open Regatta.Raft
-open Regatta.Consensus.DotNext
+open Regatta.RaftLog
+open Regatta.Raft.DotNext
 open Regatta.Tables
 open Regatta.Tables.Tests.LogContents
 open Regatta.Tables.Tests.SafetyChecks

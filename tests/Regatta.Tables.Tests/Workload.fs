@@ -8,7 +8,7 @@ open System.Diagnostics
 open System.Threading
 open System.Threading.Tasks
 open Regatta.Core
-open Regatta.Raft
+open Regatta.RaftLog
 open Regatta.Tables
 open Regatta.Tables.Tests.GroupCalls
 open Regatta.Tables.Tests.InMemorySite

@@ -1,5 +1,5 @@
 #:sdk Microsoft.NET.Sdk.Web
-#:project ../../src/Regatta.Configuration
+#:project ../../src/Regatta.Client.Configuration
 #:property RestorePackagesWithLockFile=false
 #:property PublishAot=false
 
@@ -8,7 +8,7 @@
 using System.Diagnostics;
 using Microsoft.Extensions.Primitives;
 using Regatta.Client;
-using Regatta.Configuration;
+using Regatta.Client.Configuration;
 
 const int Changes = 200;
 

@@ -3,7 +3,7 @@ using Grpc.Core;
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
 using Regatta.Protocol.Channels;
-using Regatta.Raft;
+using Regatta.RaftLog;
 using Regatta.Tables;
 
 namespace Regatta.Node;

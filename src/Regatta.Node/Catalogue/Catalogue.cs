@@ -1,6 +1,6 @@
 using System.Collections.Immutable;
 using Regatta.Core;
-using Regatta.Raft;
+using Regatta.RaftLog;
 using Regatta.Tables;
 
 namespace Regatta.Node;

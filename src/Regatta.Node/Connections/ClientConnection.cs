@@ -2,7 +2,7 @@ using System.Security.Cryptography.X509Certificates;
 using Grpc.Core;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Connections.Features;
-using Regatta.Raft;
+using Regatta.RaftLog;
 using Regatta.Security;
 
 namespace Regatta.Node;

@@ -42,9 +42,9 @@ internal static class EtcdErrors
     public static RpcException Proposal(in Tables.ProposalOutcome outcome, CallDeadline deadline) => outcome switch
     {
         { Result: TxnRefusedResult refused } => Of(refused.Reason).ToException(),
-        { Failure: Raft.GroupFailure.DiskFull } => NoSpace.ToException(),
-        { Failure: Raft.GroupFailure.Overloaded } => TooManyRequests.ToException(),
-        { Failure: Raft.GroupFailure.Unknown } when !deadline.Token.IsCancellationRequested => FateUnknown.ToException(),
+        { Failure: RaftLog.GroupFailure.DiskFull } => NoSpace.ToException(),
+        { Failure: RaftLog.GroupFailure.Overloaded } => TooManyRequests.ToException(),
+        { Failure: RaftLog.GroupFailure.Unknown } when !deadline.Token.IsCancellationRequested => FateUnknown.ToException(),
         _ => Failures.Proposal(outcome, deadline),
     };
 }

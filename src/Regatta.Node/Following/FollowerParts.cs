@@ -4,7 +4,7 @@ using Grpc.Core;
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
 using Regatta.Protocol.Channels;
-using Regatta.Raft;
+using Regatta.RaftLog;
 using Regatta.Replication;
 using Regatta.Storage;
 using Regatta.Tables;

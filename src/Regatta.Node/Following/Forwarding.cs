@@ -1,7 +1,7 @@
 using Google.Protobuf;
 using Grpc.Core;
 using Microsoft.Extensions.Primitives;
-using Regatta.Raft;
+using Regatta.RaftLog;
 
 namespace Regatta.Node;
 

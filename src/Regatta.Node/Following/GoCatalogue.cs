@@ -1,7 +1,7 @@
 using System.Collections.Immutable;
 using System.Text.Json;
 using Microsoft.Extensions.Logging;
-using Regatta.Raft;
+using Regatta.RaftLog;
 using Regatta.Replication;
 using Regatta.Tables;
 

@@ -1,7 +1,7 @@
 using Google.Protobuf;
 using Microsoft.Extensions.Logging;
 using Regatta.Protocol.Peer;
-using Regatta.Raft;
+using Regatta.RaftLog;
 using Regatta.Replication;
 using Regatta.Tables;
 

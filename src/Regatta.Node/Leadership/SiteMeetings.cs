@@ -4,7 +4,7 @@ using Microsoft.Extensions.Logging;
 using Regatta.Core;
 using Regatta.Protocol.Channels;
 using Regatta.Protocol.Replication;
-using Regatta.Raft;
+using Regatta.RaftLog;
 using Regatta.Replication;
 using Metadata = Regatta.Protocol.Replication.Metadata;
 

@@ -1,5 +1,5 @@
 using System.Net;
-using Regatta.Consensus;
+using Regatta.Raft;
 
 namespace Regatta.Node;
 

@@ -1,7 +1,7 @@
 using System.Collections.Immutable;
 using System.Net;
 using Microsoft.Extensions.Logging;
-using Regatta.Raft;
+using Regatta.RaftLog;
 using Regatta.Storage;
 
 namespace Regatta.Node;

@@ -1,5 +1,5 @@
-using Regatta.Consensus.DotNext;
-using Regatta.Raft;
+using Regatta.Raft.DotNext;
+using Regatta.RaftLog;
 
 namespace Regatta.Node;
 

@@ -1,7 +1,7 @@
 using Grpc.Core;
 using Regatta.Core;
 using Regatta.Protocol.Channels;
-using Regatta.Raft;
+using Regatta.RaftLog;
 using Regatta.Tables;
 
 namespace Regatta.Node;

@@ -1,7 +1,7 @@
 using Google.Protobuf.Collections;
 using Grpc.Core;
-using Regatta.Consensus;
 using Regatta.Protocol.V1Ext;
+using Regatta.Raft;
 using Regatta.Tables;
 
 namespace Regatta.Node;

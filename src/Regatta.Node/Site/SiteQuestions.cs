@@ -1,6 +1,6 @@
 using Google.Protobuf;
 using Regatta.Protocol.Peer;
-using Regatta.Raft;
+using Regatta.RaftLog;
 using Regatta.Tables;
 
 namespace Regatta.Node;

@@ -6,7 +6,7 @@ using Regatta.Protocol.Channels;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
-using Regatta.Raft;
+using Regatta.RaftLog;
 using Regatta.Replication;
 using Regatta.Tables;
 using Metadata = Regatta.Protocol.Replication.Metadata;

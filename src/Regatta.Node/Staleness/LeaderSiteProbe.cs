@@ -2,7 +2,7 @@ using Google.Protobuf;
 using Grpc.Core;
 using Regatta.Protocol.Channels;
 using Regatta.Protocol.Replication;
-using Regatta.Raft;
+using Regatta.RaftLog;
 using Regatta.Replication;
 using Metadata = Regatta.Protocol.Replication.Metadata;
 

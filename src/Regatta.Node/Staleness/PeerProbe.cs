@@ -1,7 +1,7 @@
 using Google.Protobuf;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.Replication;
-using Regatta.Raft;
+using Regatta.RaftLog;
 using Regatta.Tables;
 
 namespace Regatta.Node;

@@ -1,5 +1,5 @@
 using System.Diagnostics;
-using Regatta.Raft;
+using Regatta.RaftLog;
 using Regatta.Replication;
 
 namespace Regatta.Node;

@@ -1,7 +1,7 @@
 using System.Diagnostics.CodeAnalysis;
 using System.Runtime.CompilerServices;
 using Regatta.Core;
-using Regatta.Raft;
+using Regatta.RaftLog;
 using Regatta.Tables;
 
 namespace Regatta.Replication;

@@ -1,7 +1,7 @@
 using System.Collections.Immutable;
 using System.Diagnostics.CodeAnalysis;
 using Regatta.Core;
-using Regatta.Raft;
+using Regatta.RaftLog;
 using Regatta.Tables;
 
 namespace Regatta.Replication;

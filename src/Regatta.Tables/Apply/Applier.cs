@@ -1,6 +1,6 @@
 using System.Runtime.InteropServices;
 using Regatta.Core;
-using Regatta.Raft;
+using Regatta.RaftLog;
 
 namespace Regatta.Tables;
 

@@ -1,6 +1,6 @@
 using System.Collections.Concurrent;
 using Regatta.Core;
-using Regatta.Raft;
+using Regatta.RaftLog;
 using Regatta.Transport;
 
 namespace Regatta.Tables;

@@ -1,5 +1,5 @@
 using Microsoft.Extensions.Logging;
-using Regatta.Raft;
+using Regatta.RaftLog;
 
 namespace Regatta.Tables;
 

@@ -1,5 +1,5 @@
 using Regatta.Core;
-using Regatta.Raft;
+using Regatta.RaftLog;
 
 namespace Regatta.Tables;
 

@@ -1,6 +1,6 @@
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
-using Regatta.Raft;
+using Regatta.RaftLog;
 
 namespace Regatta.Tables;
 

@@ -1,6 +1,6 @@
 using System.Buffers.Binary;
 using Regatta.Core;
-using Regatta.Raft;
+using Regatta.RaftLog;
 
 namespace Regatta.Tables;
 

@@ -2,7 +2,7 @@ using System.Collections.Concurrent;
 using System.Runtime.ExceptionServices;
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
-using Regatta.Raft;
+using Regatta.RaftLog;
 using Regatta.Storage;
 using Regatta.Transport;
 

@@ -2,7 +2,7 @@ using System.Collections.Concurrent;
 using System.Diagnostics.CodeAnalysis;
 using System.Globalization;
 using Microsoft.Extensions.Logging;
-using Regatta.Raft;
+using Regatta.RaftLog;
 using Regatta.Storage;
 
 namespace Regatta.Tables;

@@ -1,4 +1,4 @@
-using Regatta.Raft;
+using Regatta.RaftLog;
 using Regatta.Storage;
 
 namespace Regatta.Tables;

@@ -1,5 +1,5 @@
 using Regatta.Core;
-using Regatta.Raft;
+using Regatta.RaftLog;
 using Regatta.Transport;
 
 namespace Regatta.Tables;

@@ -1,6 +1,6 @@
 using Microsoft.Extensions.Logging;
-using Regatta.Consensus;
 using Regatta.Raft;
+using Regatta.RaftLog;
 using Regatta.Storage;
 using Regatta.Transport;
 

@@ -1,6 +1,6 @@
 using System.Collections.Immutable;
 using Microsoft.Extensions.Logging;
-using Regatta.Raft;
+using Regatta.RaftLog;
 using Regatta.Storage;
 using Regatta.Transport;
 

@@ -1,7 +1,7 @@
 using System.Collections.Immutable;
 using Microsoft.Extensions.Logging;
-using Regatta.Consensus;
 using Regatta.Raft;
+using Regatta.RaftLog;
 using Regatta.Transport;
 
 namespace Regatta.Tables;

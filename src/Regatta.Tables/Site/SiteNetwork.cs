@@ -1,8 +1,8 @@
 using System.Buffers.Binary;
 using System.Collections.Immutable;
 using Microsoft.Extensions.Logging;
-using Regatta.Consensus;
 using Regatta.Raft;
+using Regatta.RaftLog;
 using Regatta.Storage;
 using Regatta.Transport;
 

@@ -1,4 +1,4 @@
-using Regatta.Raft;
+using Regatta.RaftLog;
 
 namespace Regatta.Tables;
 

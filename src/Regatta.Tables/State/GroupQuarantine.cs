@@ -1,5 +1,5 @@
 using System.Globalization;
-using Regatta.Raft;
+using Regatta.RaftLog;
 using Regatta.Storage;
 
 namespace Regatta.Tables;

@@ -1,0 +1,59 @@
+using System.Text.Json;
+
+namespace Regatta.Client.Configuration;
+
+/// <summary>The values of a table in a file, as JSON. Without the serializer, whose first use would add 60 ms to a start.</summary>
+/// <param name="Values">By the names of the settings.</param>
+internal sealed record ConfigurationCopy(string Table, string Prefix, long Revision, DateTimeOffset? CurrentAt, Dictionary<string, string?> Values)
+{
+    private const UnixFileMode OwnerOnly = UnixFileMode.UserRead | UnixFileMode.UserWrite;
+
+    /// <returns>Null: there is none, or it is of another table, or damaged: then it is as if there was none.</returns>
+    public static ConfigurationCopy? Read(string path, string table, string prefix)
+    {
+        try
+        {
+            using JsonDocument document = JsonDocument.Parse(File.ReadAllBytes(path));
+            JsonElement json = document.RootElement;
+            if (json.GetProperty(nameof(Table)).GetString() != table || json.GetProperty(nameof(Prefix)).GetString() != prefix)
+                return null;
+            Dictionary<string, string?> values = new(StringComparer.OrdinalIgnoreCase);
+            foreach (JsonProperty value in json.GetProperty(nameof(Values)).EnumerateObject())
+                values[value.Name] = value.Value.GetString();
+            DateTimeOffset? currentAt = json.TryGetProperty(nameof(CurrentAt), out JsonElement time) ? time.GetDateTimeOffset() : null;
+            return new ConfigurationCopy(table, prefix, json.GetProperty(nameof(Revision)).GetInt64(), currentAt, values);
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException or JsonException or KeyNotFoundException or InvalidOperationException or FormatException)
+        {
+            return null;
+        }
+    }
+
+    /// <summary>Replaces the file as a whole, so that a crash leaves the former one.</summary>
+    /// <exception cref="IOException">It cannot be written.</exception>
+    /// <exception cref="UnauthorizedAccessException">It may not be written.</exception>
+    public void Write(string path)
+    {
+        string part = path + ".part";
+        FileStreamOptions options = new() { Mode = FileMode.Create, Access = FileAccess.Write, Options = FileOptions.WriteThrough };
+        if (!OperatingSystem.IsWindows())
+            options.UnixCreateMode = OwnerOnly;
+        using (FileStream file = new(part, options))
+        using (Utf8JsonWriter json = new(file))
+        {
+            json.WriteStartObject();
+            json.WriteString(nameof(Table), Table);
+            json.WriteString(nameof(Prefix), Prefix);
+            json.WriteNumber(nameof(Revision), Revision);
+            if (CurrentAt is { } time)
+                json.WriteString(nameof(CurrentAt), time);
+            json.WriteStartObject(nameof(Values));
+            foreach ((string name, string? value) in Values)
+                json.WriteString(name, value);
+            json.WriteEndObject();
+            json.WriteEndObject();
+        }
+
+        File.Move(part, path, overwrite: true);
+    }
+}

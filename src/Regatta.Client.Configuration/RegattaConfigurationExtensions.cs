@@ -1,0 +1,40 @@
+using Microsoft.Extensions.Configuration;
+
+namespace Regatta.Client.Configuration;
+
+public static class RegattaConfigurationExtensions
+{
+    /// <summary>
+    /// Adds the values of a table. Changes arrive while the application runs, as reloads. If there is a copy from an earlier run, it is used at once, and the table is read afterwards.
+    /// </summary>
+    /// <exception cref="InvalidOperationException">When the configuration is built: there is no copy, and no site has answered in time.</exception>
+    public static IConfigurationBuilder AddRegatta(this IConfigurationBuilder builder, Action<RegattaConfigurationOptions> configure)
+    {
+        ArgumentNullException.ThrowIfNull(builder);
+        ArgumentNullException.ThrowIfNull(configure);
+        RegattaConfigurationOptions options = new();
+        configure(options);
+        return builder.Add(new RegattaConfigurationSource(options));
+    }
+
+    /// <summary>How old the values of each table are, in the order in which the tables were added.</summary>
+    public static IReadOnlyList<RegattaConfigurationStatus> GetRegattaStatus(this IConfigurationRoot configuration)
+    {
+        ArgumentNullException.ThrowIfNull(configuration);
+        return [.. configuration.Providers.OfType<RegattaConfigurationProvider>().Select(static provider => provider.Status)];
+    }
+
+    private sealed class RegattaConfigurationSource(RegattaConfigurationOptions options) : IConfigurationSource
+    {
+        public IConfigurationProvider Build(IConfigurationBuilder builder) => new RegattaConfigurationProvider(options);
+    }
+}
+
+/// <summary>The values of one table.</summary>
+/// <param name="Revision">The table's revision that they show; 0: there are none yet.</param>
+/// <param name="CurrentAt">
+/// They have all writes that any site has acknowledged before this time. It advances every ten seconds, while the node can be reached and its
+/// site is up to date. Null: not known.
+/// </param>
+/// <param name="Problem">Why the table cannot be read, the copy cannot be written, or the application has refused a value; null: none is known.</param>
+public sealed record RegattaConfigurationStatus(string Table, long Revision, DateTimeOffset? CurrentAt, string? Problem);

@@ -1,0 +1,24 @@
+namespace Regatta.Client.Configuration;
+
+/// <summary>Where an application's configuration is. Set it before <see cref="RegattaConfigurationExtensions.AddRegatta"/> returns.</summary>
+public sealed class RegattaConfigurationOptions
+{
+    /// <summary>The nodes, best of the nearest site.</summary>
+    public ClientOptions Client { get; set; } = new();
+
+    public string Table { get; set; } = "default";
+
+    /// <summary>Only keys that begin so are read. It is not a part of the settings' names. In these, <c>/</c> separates sections, as <c>:</c> does.</summary>
+    public string Prefix { get; set; } = "";
+
+    /// <summary>
+    /// Keeps the last values, so that the application starts when no site can be reached. Only its owner can read it. Null: the application waits for a site at each start.
+    /// </summary>
+    public string? CopyFile { get; set; }
+
+    /// <summary>How long the start waits for a site if there is no copy.</summary>
+    public TimeSpan StartTimeout { get; set; } = TimeSpan.FromSeconds(10);
+
+    /// <summary>Start without values if there is no copy and no site answers in time; they are added when one does.</summary>
+    public bool IsOptional { get; set; }
+}

@@ -1,0 +1,193 @@
+using Google.Protobuf;
+using Microsoft.Extensions.Configuration;
+using Regatta.Protocol.Mvcc;
+using Regatta.Protocol.V1;
+using Regatta.Security;
+
+namespace Regatta.Client.Configuration;
+
+/// <summary>Reads a table, then follows its changes. The copy of an earlier run is used until the table was read.</summary>
+internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions options) : ConfigurationProvider, IDisposable
+{
+    private static readonly TimeSpan TryAgain = TimeSpan.FromSeconds(1);
+
+    /// <summary>How often the copy is written if only its age changes.</summary>
+    private static readonly TimeSpan CopyInterval = TimeSpan.FromMinutes(1);
+
+    private readonly CancellationTokenSource _stopping = new();
+    private readonly ManualResetEventSlim _hasRead = new();
+    private bool _isLoaded;
+
+    // Only FollowAsync uses these.
+    private TimeSpan? _staleness;
+    private ConfigurationCopy? _saved;
+    private string? _listenerProblem;
+
+    public RegattaConfigurationStatus Status { get; private set; } = new(options.Table, 0, CurrentAt: null, Problem: null);
+
+    private ByteString Table => ByteString.CopyFromUtf8(options.Table);
+
+    private (ByteString First, ByteString AfterLast) Keys => KeyRanges.OfPrefix(options.Prefix);
+
+    /// <summary>Blocks only if there is no copy. Later calls change nothing: the values are always the latest ones.</summary>
+    public override void Load()
+    {
+        if (_isLoaded)
+            return;
+        _isLoaded = true;
+        if (options.CopyFile is { } file && ConfigurationCopy.Read(file, options.Table, options.Prefix) is { } copy)
+        {
+            Data = copy.Values;
+            Status = Status with { Revision = copy.Revision, CurrentAt = copy.CurrentAt };
+            _hasRead.Set();
+        }
+
+        _ = Task.Run(() => FollowAsync(_stopping.Token));
+        if (_hasRead.Wait(options.StartTimeout) || options.IsOptional)
+            return;
+        Dispose();
+        throw new InvalidOperationException(
+            $"no values of table {options.Table} within {options.StartTimeout.TotalSeconds} s, and there is no copy of them: {Status.Problem ?? "no node has answered"}. Set {nameof(options.CopyFile)} "
+            + $"to start without a site from the second time on, or {nameof(options.IsOptional)}.");
+    }
+
+    public void Dispose()
+    {
+        // What still runs sees the cancellation, and needs neither of them after it.
+        _stopping.Cancel();
+        _stopping.Dispose();
+        _hasRead.Dispose();
+    }
+
+    private async Task FollowAsync(CancellationToken stopping)
+    {
+        RegattaClient? client = null;
+        while (!stopping.IsCancellationRequested)
+        {
+            try
+            {
+                client ??= new RegattaClient(options.Client with { Answered = options.Client.Answered + (answer => _staleness = answer.Staleness) });
+                await ReadAndWatchAsync(client, stopping);
+            }
+            catch (Exception e) when (e is RegattaException or CertificateException)
+            {
+                Status = Status with { Problem = e.Message };
+            }
+            catch (OperationCanceledException) when (stopping.IsCancellationRequested)
+            {
+                break;
+            }
+
+            await Task.Delay(TryAgain, options.Client.Clock, stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+
+        client?.Dispose();
+    }
+
+    /// <summary>Ends with an error if changes were lost, for example because the table was created again. Then it has to be read again.</summary>
+    private async Task ReadAndWatchAsync(RegattaClient client, CancellationToken stopping)
+    {
+        Watermark watermark = await ReadWatermarkAsync(client, stopping);
+        SortedDictionary<string, string> pairs = new(StringComparer.Ordinal);
+        ulong revision = 0;
+        await foreach (RangeResponse page in client.Kv.IterateAsync(new RangeRequest { Table = Table, Key = Keys.First, RangeEnd = Keys.AfterLast }, stopping))
+        {
+            revision = page.Header.Revision;
+            foreach (KeyValue pair in page.Kvs)
+                pairs[pair.Key.ToStringUtf8()] = pair.Value.ToStringUtf8();
+        }
+
+        Publish(pairs, revision, watermark.TimeOf(revision));
+        CreateWatch request = new() { Table = Table, Key = Keys.First, RangeEnd = Keys.AfterLast, StartRevision = revision + 1, Progress = true };
+        await foreach (WatchResponse message in client.Kv.WatchAsync(request, stopping))
+        {
+            foreach (WatchEvent change in message.Events)
+            {
+                if (change.Type == WatchEvent.Types.Type.Delete)
+                    pairs.Remove(change.Kv.Key.ToStringUtf8());
+                else
+                    pairs[change.Kv.Key.ToStringUtf8()] = change.Kv.Value.ToStringUtf8();
+            }
+
+            if (message.More)
+                continue;
+            revision = message.Header.Revision;
+            DateTimeOffset? currentAt = watermark.TimeOf(revision) ?? Status.CurrentAt;
+            if (message.Events.Count == 0)
+                watermark = await ReadWatermarkAsync(client, stopping);
+            Publish(pairs, revision, watermark.TimeOf(revision) ?? currentAt);
+        }
+    }
+
+    /// <summary>A node answers, and its watches go on, also while its site is cut off. Only the staleness of a read tells how old it is.</summary>
+    private async Task<Watermark> ReadWatermarkAsync(RegattaClient client, CancellationToken stopping)
+    {
+        DateTimeOffset asked = options.Client.Clock.GetUtcNow();
+        _staleness = null;
+        RangeResponse answer = await client.Kv.RangeAsync(new RangeRequest { Table = Table, Key = Keys.First, CountOnly = true }, stopping);
+        return new Watermark(answer.Header.Revision, asked - _staleness);
+    }
+
+    private string NameOf(string key) => key[options.Prefix.Length..].Trim('/').Replace("/", ConfigurationPath.KeyDelimiter, StringComparison.Ordinal);
+
+    private void Publish(SortedDictionary<string, string> pairs, ulong revision, DateTimeOffset? currentAt)
+    {
+        // Several keys can have the same name, which has no case. The last one counts, in whatever order they were written.
+        Dictionary<string, string?> values = new(StringComparer.OrdinalIgnoreCase);
+        foreach ((string key, string value) in pairs)
+            values[NameOf(key)] = value;
+        bool isChanged = !AreEqual(Data, values);
+        string? copyProblem = Save(new ConfigurationCopy(options.Table, options.Prefix, (long)revision, currentAt, values));
+        Data = values;
+        Status = new RegattaConfigurationStatus(options.Table, (long)revision, currentAt, copyProblem ?? (isChanged ? null : _listenerProblem));
+        if (!_stopping.IsCancellationRequested)
+            _hasRead.Set();
+        if (isChanged && (_listenerProblem = TellListeners()) is { } problem)
+            Status = Status with { Problem = problem };
+    }
+
+    /// <summary>Listeners throw if they cannot use a value, such as a mistyped log level. Its correction must still arrive.</summary>
+    /// <returns>What one has thrown; null: nothing.</returns>
+    private string? TellListeners()
+    {
+        try
+        {
+            OnReload();
+            return null;
+        }
+        catch (AggregateException e)
+        {
+            return $"the application has refused the settings: {e.GetBaseException().Message}";
+        }
+    }
+
+    /// <returns>Why the copy could not be written; null: it was, or need not be.</returns>
+    private string? Save(ConfigurationCopy copy)
+    {
+        if (options.CopyFile is not { } file || (_saved is not null && AreEqual(_saved.Values, copy.Values) && !IsMuchLater(copy.CurrentAt, _saved.CurrentAt)))
+            return null;
+        try
+        {
+            copy.Write(file);
+            _saved = copy;
+            return null;
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            return $"the copy cannot be written: {e.Message}";
+        }
+    }
+
+    private static bool IsMuchLater(DateTimeOffset? time, DateTimeOffset? before) => time - (before ?? DateTimeOffset.MinValue) >= CopyInterval;
+
+    private static bool AreEqual(IDictionary<string, string?> one, Dictionary<string, string?> other) =>
+        one.Count == other.Count && other.All(value => one.TryGetValue(value.Key, out string? same) && same == value.Value);
+
+    /// <summary>A freshness watermark: <paramref name="Revision"/> has all writes that were acknowledged before <paramref name="Time"/>.</summary>
+    /// <param name="Time">Null: the node does not know its staleness.</param>
+    private readonly record struct Watermark(ulong Revision, DateTimeOffset? Time)
+    {
+        /// <summary>Until when a revision was the latest, at least; null: this watermark does not say.</summary>
+        public DateTimeOffset? TimeOf(ulong revision) => revision >= Revision ? Time : null;
+    }
+}

@@ -1,0 +1,31 @@
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Diagnostics.HealthChecks;
+using Regatta.Protocol.V1;
+
+namespace Regatta.Client.Hosting;
+
+public static class RegattaHealthCheckExtensions
+{
+    /// <summary>Adds a check that asks the nodes of the application's client whether one of them answers.</summary>
+    public static IHealthChecksBuilder AddRegatta(this IHealthChecksBuilder builder, string name = "regatta")
+    {
+        ArgumentNullException.ThrowIfNull(builder);
+        return builder.AddCheck<SiteCheck>(name);
+    }
+
+    private sealed class SiteCheck(RegattaClient client) : IHealthCheck
+    {
+        public async Task<HealthCheckResult> CheckHealthAsync(HealthCheckContext context, CancellationToken cancellationToken = default)
+        {
+            try
+            {
+                MemberListResponse site = await client.Cluster.MembersAsync(cancellationToken);
+                return HealthCheckResult.Healthy($"site {site.Cluster} answers");
+            }
+            catch (RegattaException e)
+            {
+                return new HealthCheckResult(context.Registration.FailureStatus, e.Message, e);
+            }
+        }
+    }
+}

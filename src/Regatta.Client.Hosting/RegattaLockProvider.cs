@@ -1,0 +1,51 @@
+using System.Diagnostics.CodeAnalysis;
+using Google.Protobuf;
+using Medallion.Threading;
+
+namespace Regatta.Client.Hosting;
+
+/// <summary>Locks of a table, for programs that use DistributedLock. They are those of <c>regatta lock</c> and of etcd's API. Thread-safe.</summary>
+/// <param name="ttl">If a holder fails, others get its locks after this time, in seconds. At least 2.</param>
+public sealed class RegattaLockProvider(RegattaClient client, string table, long ttl = 30) : IDistributedLockProvider
+{
+    public IDistributedLock CreateLock(string name) => new TableLock(client, table, name, ttl);
+
+    private sealed class TableLock(RegattaClient client, string table, string name, long ttl) : IDistributedLock
+    {
+        public string Name => name;
+
+        public async ValueTask<IDistributedSynchronizationHandle?> TryAcquireAsync(TimeSpan timeout = default, CancellationToken cancellationToken = default)
+        {
+            // Even a free lock needs a moment.
+            TimeSpan wait = timeout < ShortestWait && timeout != Timeout.InfiniteTimeSpan ? ShortestWait : timeout;
+            return await client.Leases.TryLockAsync(table, ByteString.CopyFromUtf8(name), ttl, wait, cancellationToken) is { } held ? new Handle(held) : null;
+        }
+
+        public async ValueTask<IDistributedSynchronizationHandle> AcquireAsync(TimeSpan? timeout = null, CancellationToken cancellationToken = default) =>
+            await TryAcquireAsync(timeout ?? Timeout.InfiniteTimeSpan, cancellationToken) ?? throw new TimeoutException($"others have the lock {name}");
+
+        public IDistributedSynchronizationHandle? TryAcquire(TimeSpan timeout = default, CancellationToken cancellationToken = default) =>
+            Wait(() => TryAcquireAsync(timeout, cancellationToken).AsTask());
+
+        public IDistributedSynchronizationHandle Acquire(TimeSpan? timeout = null, CancellationToken cancellationToken = default) => Wait(() => AcquireAsync(timeout, cancellationToken).AsTask());
+    }
+
+    private static readonly TimeSpan ShortestWait = TimeSpan.FromSeconds(1);
+
+    [SuppressMessage("Usage", "VSTHRD002", Justification = "The interface has calls that block.")]
+    [SuppressMessage("ApiDesign", "RS0030", Justification = "As above.")]
+    private static T Wait<T>(Func<Task<T>> call) => Task.Run(call).GetAwaiter().GetResult();
+
+    private sealed class Handle(HeldLock held) : IDistributedSynchronizationHandle
+    {
+        public CancellationToken HandleLostToken => held.Lost;
+
+        public ValueTask DisposeAsync() => held.DisposeAsync();
+
+        public void Dispose() => Wait(async () =>
+        {
+            await held.DisposeAsync();
+            return true;
+        });
+    }
+}

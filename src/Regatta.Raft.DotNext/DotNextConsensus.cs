@@ -1,0 +1,242 @@
+using System.Diagnostics;
+using System.Globalization;
+using DotNext.Net.Cluster.Consensus.Raft;
+using Microsoft.Extensions.Logging;
+using Regatta.RaftLog;
+using Regatta.Transport;
+
+namespace Regatta.Raft.DotNext;
+
+/// <summary>A group replicated by DotNext's Raft.</summary>
+internal sealed class DotNextConsensus : IConsensus
+{
+    private readonly long _groupId;
+    private readonly EngineContext _context;
+    private readonly DotNextNode _node;
+    private readonly GroupReplica _replica;
+    private readonly EntryLog _entries;
+    private readonly GroupLog _log;
+    private readonly ConsensusGroup _group;
+    private readonly StallDetector _stall;
+    private readonly CancellationTokenSource _stopping = new();
+    private readonly CancellationToken _stopToken;
+    private int _isHandlingHeartbeat;
+
+    public DotNextConsensus(EngineContext context, DotNextNode node, GroupReplica replica)
+    {
+        (_context, _node, _replica, _groupId, _entries) = (context, node, replica, replica.GroupId, replica.Log);
+        _stopToken = _stopping.Token;
+        _log = new GroupLog(Path.Combine(context.ScratchPath, _groupId.ToString(CultureInfo.InvariantCulture)), _entries, replica.Progress, replica.Flushed);
+        _group = new ConsensusGroup(_log, context, replica, new ConsensusLogger(context.Loggers.CreateLogger<ConsensusGroup>(), _groupId));
+        _group.LeaderChanged += (_, leader) => LeaderChanged?.Invoke(leader?.NodeId ?? 0);
+        _stall = new StallDetector(_entries, context.Options.StallTimeout, context.Time);
+    }
+
+    /// <summary>The group's log.</summary>
+    public EntryLog Log => _entries;
+
+    public event Action<long>? LeaderChanged;
+
+    public long LeaderNodeId => _group.LeaderNodeId;
+
+    public bool Leads
+    {
+        get
+        {
+            try
+            {
+                return _group.Leads;
+            }
+            catch (UnreachableException)
+            {
+                // The consensus has failed. FindFault() reports it.
+                return false;
+            }
+        }
+    }
+
+    /// <inheritdoc/>
+    /// <remarks>DotNext stops replicating after an internal error, and callers would wait for ever.</remarks>
+    public string? FindFault()
+    {
+        try
+        {
+            return _group.Leads && _stall.IsStalled(_group.LastBroadcast) ? "commits nothing although its log is synced; restart the node." : null;
+        }
+        catch (Exception e)
+        {
+            return $"is broken; restart the node. {e.Message}";
+        }
+    }
+
+    public async Task<bool> StartAsync(CancellationToken cancellationToken)
+    {
+        await _log.CloseShellAsync().ConfigureAwait(false);
+        await _group.StartAsync(cancellationToken).ConfigureAwait(false);
+        _node.Add(_groupId, this);
+        return _context.Members.IsAlone;
+    }
+
+    public Task<string?> ChangeMembersAsync(GroupMembers next, CancellationToken cancellationToken) =>
+        throw new NotSupportedException("A group of this engine keeps its members.");
+
+    public async ValueTask DisposeAsync()
+    {
+        _node.Remove(_groupId, this);
+        await _stopping.CancelAsync().ConfigureAwait(false);
+        await _group.StopAsync(CancellationToken.None).ConfigureAwait(false);
+        await _group.DisposeAsync().ConfigureAwait(false);
+        _stopping.Dispose();
+    }
+
+    public void Schedule(IThreadPoolWorkItem batcher) => ThreadPool.UnsafeQueueUserWorkItem(batcher, preferLocal: false);
+
+    public async Task ReplicateAsync(ReadOnlyMemory<byte> payload, IProposalWaiters callers)
+    {
+        // A single member leads from its start, in the term of its log and without an entry of its own.
+        ProposedEntry proposal = new(callers);
+        CallersEntry entry = new(_context.Members.IsAlone ? _entries.Term : _log.LeaderTerm, payload, proposal);
+        try
+        {
+            await _group.ReplicateAsync(entry, _stopToken).ConfigureAwait(false);
+        }
+        catch (OperationCanceledException) when (proposal.IsInLog && _stopToken.IsCancellationRequested)
+        {
+            // The group is stopping. The callers get their result from the applier, or an error when the group has stopped.
+        }
+        catch (Exception e)
+        {
+            if (proposal.IsInLog)
+                callers.Lost(e is NotLeaderException ? "this node lost the leadership" : e.Message);
+            else if (_context.FailStop.Cause is not null || _stopToken.IsCancellationRequested)
+                callers.Fail(GroupFailure.Stopped, "The table's group has stopped; nothing was written.");
+            else
+                callers.Fail(GroupFailure.NoLeader, $"This node is not the table's leader; nothing was written. {e.Message}");
+        }
+    }
+
+    /// <summary>Sends the commit index. Otherwise the followers would learn it from the next heartbeat.</summary>
+    public void TellCommit()
+    {
+        if (_context.Members.IsAlone || !Leads)
+            return;
+        // The commit index must be read before the term: committed entries are in the log of every later leader, but not the reverse.
+        long commit = _entries.Commit;
+        _node.Notices.Tell(new CommitNotice(_groupId, _entries.Term, commit));
+    }
+
+    public async ValueTask<bool> ConfirmLeadershipAsync(CancellationToken cancellationToken)
+    {
+        try
+        {
+            await _group.ConfirmLeadershipAsync(cancellationToken).ConfigureAwait(false);
+            return true;
+        }
+        catch (NotLeaderException)
+        {
+            return false;
+        }
+    }
+
+    public long? LastQuorumContact() => Leads ? _group.LastQuorumContact() : null;
+
+    public async Task<string?> HandOverAsync(IPeer peer, CancellationToken cancellationToken)
+    {
+        ReadOnlyMemory<byte> reply = await peer.CallAsync(_groupId, PeerMethod.Campaign, default, cancellationToken)
+            .WaitAsync(2 * _context.Options.CampaignTimeout, _context.Time, cancellationToken).ConfigureAwait(false);
+        return PeerMessages.DecodeNumber(reply) == 1 ? null : $"Node {peer.NodeId} was not elected: it may lag.";
+    }
+
+    public long AcknowledgedIn(long term) => _entries.MatchedIn(term);
+
+    public Task CompactAsync(long flushed, long retainBytes) => _entries.CompactAsync(flushed, retainBytes);
+
+    public async ValueTask<ReadOnlyMemory<byte>> HandleAsync(long from, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
+    {
+        switch (method)
+        {
+            case PeerMethod.Append:
+                return RaftMessages.Encode(await AppendAsync(from, RaftMessages.DecodeAppend(request), cancellationToken).ConfigureAwait(false));
+            case PeerMethod.Vote:
+                return await _group.OnVoteAsync(from, RaftMessages.DecodeVote(request), cancellationToken).ConfigureAwait(false);
+            case PeerMethod.PreVote:
+                return await _group.OnPreVoteAsync(from, RaftMessages.DecodeVote(request), cancellationToken).ConfigureAwait(false);
+            case PeerMethod.InstallSnapshot:
+                return RaftMessages.Encode(await OnSnapshotAsync(from, RaftMessages.DecodeSnapshot(request), cancellationToken).ConfigureAwait(false));
+            case PeerMethod.Campaign:
+                bool leads = await _group.CampaignAsync(_context.Options.CampaignTimeout, cancellationToken).ConfigureAwait(false);
+                return PeerMessages.Numbers(leads ? 1 : 0);
+            default:
+                throw new NotSupportedException($"A group does not serve {method}.");
+        }
+    }
+
+    /// <summary>The heartbeat for another node, see <see cref="Heartbeats"/>.</summary>
+    /// <param name="now">A time stamp.</param>
+    /// <returns>Null: this node is not the leader, or the other node needs no heartbeat now.</returns>
+    public Heartbeat? HeartbeatFor(long node, long now) =>
+        _group.IsDue(node, now) && _log.LeaderTerm is var term && _entries.EndIn(term) is { } end ? new Heartbeat(_groupId, term, end.Last, end.Commit) : null;
+
+    /// <summary>Periodic work of a leader: starts an AppendEntries broadcast if one is due.</summary>
+    /// <param name="now">A time stamp.</param>
+    /// <returns>True if heartbeats may be sent: this node leads and its replication works.</returns>
+    public bool Tick(long now)
+    {
+        try
+        {
+            return _group.Tick(now);
+        }
+        catch (UnreachableException)
+        {
+            // The consensus has failed. FindFault() reports it, and another node may become the leader.
+            return false;
+        }
+    }
+
+    /// <summary>Handles the answer to a heartbeat.</summary>
+    /// <param name="sentAt">A time stamp from before it was sent.</param>
+    public void OnHeartbeatReply(long node, Heartbeat heartbeat, HeartbeatReply reply, long sentAt) => _group.OnHeartbeatReply(node, heartbeat.Term, reply, sentAt);
+
+    /// <summary>While a heartbeat is still being processed, further ones get an empty answer.</summary>
+    public async ValueTask<HeartbeatReply> OnHeartbeatAsync(long from, Heartbeat heartbeat, CancellationToken cancellationToken)
+    {
+        if (Interlocked.Exchange(ref _isHandlingHeartbeat, 1) != 0)
+            return default;
+        try
+        {
+            return HeartbeatReply.Of(await AppendAsync(from, heartbeat.ToRequest(), cancellationToken).ConfigureAwait(false));
+        }
+        finally
+        {
+            Volatile.Write(ref _isHandlingHeartbeat, 0);
+        }
+    }
+
+    private async ValueTask<AppendReply> AppendAsync(long from, AppendRequest request, CancellationToken cancellationToken)
+    {
+        if (!_replica.Leaders.Refuses(from, request.Term) && !_entries.IsContradictedBy(request.Term, request.PreviousIndex, request.PreviousTerm, request.Entries.Select(static entry => entry.Content)))
+            return await _group.OnAppendAsync(from, request, cancellationToken).ConfigureAwait(false);
+        _replica.Leaders.OnContradiction(from, request.Term);
+        await FollowAsync(from, request.Term, cancellationToken).ConfigureAwait(false);
+        throw new IOException("this node has committed entries that its leader does not have; it is fetching the leader's state");
+    }
+
+    /// <summary>Accepts the sender as the leader and ignores the rest of its message.</summary>
+    private ValueTask<AppendReply> FollowAsync(long from, long term, CancellationToken cancellationToken) =>
+        _group.OnAppendAsync(from, new AppendRequest(term, 0, 0, 0, []), cancellationToken);
+
+    /// <summary>
+    /// The leader has compacted entries that this node needs. The leader repeats this message until the node has a snapshot, which it
+    /// fetches itself. Until then the node accepts no entries, but counts the message as a heartbeat.
+    /// </summary>
+    private async ValueTask<AppendReply> OnSnapshotAsync(long from, SnapshotNotice notice, CancellationToken cancellationToken)
+    {
+        AppendReply heartbeat = await FollowAsync(from, notice.Term, cancellationToken).ConfigureAwait(false);
+        if (heartbeat.Result == HeartbeatResult.Rejected)
+            return heartbeat;
+        if (_entries.Commit >= notice.Index)
+            return new AppendReply(heartbeat.Term, HeartbeatResult.Replicated, notice.Index);
+        _replica.NeedSnapshot(from, notice.Index);
+        throw new IOException("a snapshot is being fetched");
+    }
+}

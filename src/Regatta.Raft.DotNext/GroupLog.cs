@@ -1,0 +1,185 @@
+using DotNext.Buffers;
+using DotNext.IO;
+using DotNext.IO.Log;
+using DotNext.Net.Cluster;
+using DotNext.Net.Cluster.Consensus.Raft;
+using DotNext.Net.Cluster.Consensus.Raft.StateMachine;
+using Regatta.RaftLog;
+
+namespace Regatta.Raft.DotNext;
+
+/// <summary>
+/// Adapts a group's log to DotNext. <see cref="IPersistentState"/> has a member with an internal setter, so it can only be implemented by
+/// deriving from DotNext's own log and implementing every member again. The base is an empty log in the scratch directory, closed before
+/// the group starts: it acknowledges entries before they are on disk.
+/// </summary>
+/// <param name="shellDirectory">Directory of the empty base log; may be deleted between runs.</param>
+/// <param name="flushed">The flushed index of the table's state, read back from disk.</param>
+internal sealed class GroupLog(string shellDirectory, EntryLog entries, AppliedProgress progress, Func<long> flushed)
+    : WriteAheadLog(new Options { Location = shellDirectory }, NoStateMachine.Instance), IPersistentState
+{
+    private long _leaderTerm;
+
+    public EntryLog Entries => entries;
+
+    /// <summary>Closes and deletes the base log, which would cost four files and two background tasks per table.</summary>
+    public async ValueTask CloseShellAsync()
+    {
+        await DisposeAsync().ConfigureAwait(false);
+        try
+        {
+            Directory.Delete(shellDirectory, recursive: true);
+        }
+        catch (IOException)
+        {
+            // The directory is empty, and scratch is cleared at the next start.
+        }
+    }
+
+    /// <summary>
+    /// The term in which this node leads or last led. Not the log's term: that may already be another leader's before DotNext steps down,
+    /// and an entry proposed in that term would be taken for that leader's entry.
+    /// </summary>
+    public long LeaderTerm => Volatile.Read(ref _leaderTerm);
+
+    bool IAuditTrail.IsLogEntryLengthAlwaysPresented => true;
+
+    long IAuditTrail.LastCommittedEntryIndex => entries.Commit;
+
+    long IAuditTrail.LastEntryIndex => entries.Last;
+
+    long IPersistentState.Term => entries.Term;
+
+    /// <summary>The log was loaded and checked before DotNext got it.</summary>
+    Task IAuditTrail.InitializeAsync(CancellationToken token) => Task.CompletedTask;
+
+    bool IPersistentState.IsVotedFor(in ClusterMemberId id) => entries.MayVoteFor(GroupMember.NodeOf(id));
+
+    async ValueTask<long> IPersistentState.IncrementTermAsync(ClusterMemberId member, CancellationToken token)
+    {
+        long vote = GroupMember.NodeOf(member);
+        return (await entries.SetTermAsync(hard => hard with { Term = hard.Term + 1, Vote = vote }).ConfigureAwait(false)).Term;
+    }
+
+    async ValueTask IPersistentState.UpdateTermAsync(long term, bool resetLastVote, CancellationToken token) =>
+        await entries.SetTermAsync(hard => hard with { Term = term, Vote = resetLastVote ? 0 : hard.Vote }).ConfigureAwait(false);
+
+    async ValueTask IPersistentState.UpdateVotedForAsync(ClusterMemberId member, CancellationToken token)
+    {
+        long vote = GroupMember.NodeOf(member);
+        await entries.SetTermAsync(hard => hard with { Vote = vote }).ConfigureAwait(false);
+    }
+
+    /// <summary>
+    /// Appends an entry of this leader. Replication may start before the sync, because <see cref="IAuditTrail.CommitAsync"/> waits for it.
+    /// </summary>
+    async ValueTask<long> IAuditTrail<IRaftLogEntry>.AppendAsync<TEntry>(TEntry entry, CancellationToken token)
+    {
+        byte[] record = await ToRecordAsync(entry, token).ConfigureAwait(false);
+        await entries.ReserveAsync(record.Length, token).ConfigureAwait(false);
+        ProposedEntry? proposal = (entry as CallersEntry)?.Proposal;
+        if (proposal is null)
+            entries.Trace?.Won(entries.Group, entry.Term);
+        long index = entries.Append(record, proposal);
+        // After its election a leader first appends one entry of its own, in the term of the votes.
+        if (proposal is null)
+            Volatile.Write(ref _leaderTerm, entry.Term);
+        return index;
+    }
+
+    /// <summary>Appends one entry from a leader, or continues the log after a snapshot up to <paramref name="startIndex"/>.</summary>
+    async ValueTask IAuditTrail<IRaftLogEntry>.AppendAsync<TEntry>(TEntry entry, long startIndex, CancellationToken token)
+    {
+        if (entry.IsSnapshot)
+        {
+            // Snapshot files are transferred separately. The log skips entries only if the state on disk contains them.
+            if (flushed() < startIndex)
+                throw new InvalidOperationException($"Group {entries.Group}: the snapshot up to {startIndex} is not on this node's disk yet.");
+            if (startIndex > entries.Snapshot.Index)
+                await entries.SwitchAsync(new StateSwitch(State: null, startIndex, entry.Term)).ConfigureAwait(false);
+            return;
+        }
+
+        byte[] record = await ToRecordAsync(entry, token).ConfigureAwait(false);
+        await entries.ReserveAsync(record.Length, token).ConfigureAwait(false);
+        await entries.AppendFromLeader([record], startIndex).ConfigureAwait(false);
+    }
+
+    /// <summary>
+    /// Appends entries of a leader. Returns when everything that this acknowledges is synced. That includes the entry before the first,
+    /// which a message without entries acknowledges, too.
+    /// </summary>
+    async ValueTask IAuditTrail<IRaftLogEntry>.AppendAsync<TEntry>(
+        ILogEntryProducer<TEntry> producer, long startIndex, bool skipCommitted, CancellationToken token)
+    {
+        if (!skipCommitted && startIndex <= entries.Commit)
+            throw new InvalidOperationException($"Group {entries.Group}: entry {startIndex} is committed and cannot be replaced.");
+        byte[][] records = new byte[checked((int)producer.RemainingCount)][];
+        int count = 0;
+        long bytes = 0;
+        while (count < records.Length && await producer.MoveNextAsync().ConfigureAwait(false))
+        {
+            byte[] record = await ToRecordAsync(producer.Current, token).ConfigureAwait(false);
+            records[count++] = record;
+            bytes += record.Length;
+        }
+
+        // Reserved in one step: messages that hold a part and wait for more would block each other.
+        if (count > 0)
+            await entries.ReserveAsync(bytes, token).ConfigureAwait(false);
+        Task durable = count == 0 ? entries.DurableAt(startIndex - 1) : entries.AppendFromLeader(records.AsSpan(0, count), startIndex);
+        await durable.WaitAsync(token).ConfigureAwait(false);
+    }
+
+    ValueTask<long> IAuditTrail.CommitAsync(long endIndex, CancellationToken token) => entries.CommitAsync(endIndex, token);
+
+    /// <summary>Waits until the entry is applied, as DotNext expects.</summary>
+    ValueTask IAuditTrail.WaitForApplyAsync(long index, CancellationToken token) => progress.WaitForIndexAsync(index, token);
+
+    ValueTask IAuditTrail.WaitForApplyAsync(CancellationToken token) => progress.WaitForNextAsync(token);
+
+    /// <summary>
+    /// Passes entries to DotNext: an empty list for an empty range, one snapshot entry if the range was compacted, else what
+    /// <see cref="EntryLog.Read"/> returns.
+    /// </summary>
+    public ValueTask<TResult> ReadEntriesAsync<TResult>(ILogEntryConsumer<IRaftLogEntry, TResult> reader, long startIndex, long endIndex, CancellationToken token)
+    {
+        LogRead read = entries.Read(startIndex, endIndex, isExact: reader.LogEntryMetadataOnly);
+        return read.Entries is { } found
+            ? reader.ReadAsync<LoggedEntry, EntryBatch>(new EntryBatch(found, startIndex, endIndex), null, token)
+            : reader.ReadAsync<SnapshotEntry, SnapshotEntry[]>([new SnapshotEntry(read.SnapshotTerm)], read.SnapshotIndex, token);
+    }
+
+    ValueTask<TResult> IAuditTrail<IRaftLogEntry>.ReadAsync<TResult>(
+        ILogEntryConsumer<IRaftLogEntry, TResult> reader, long startIndex, long endIndex, CancellationToken token) =>
+        ReadEntriesAsync(reader, startIndex, endIndex, token);
+
+    ValueTask<TResult> IAuditTrail.ReadAsync<TResult>(
+        ILogEntryConsumer<ILogEntry, TResult> reader, long startIndex, long endIndex, CancellationToken token) =>
+        ReadEntriesAsync(reader, startIndex, endIndex, token);
+
+    private static ValueTask<byte[]> ToRecordAsync<TEntry>(TEntry entry, CancellationToken token)
+        where TEntry : IRaftLogEntry =>
+        entry.TryGetMemory(out ReadOnlyMemory<byte> payload)
+            ? new ValueTask<byte[]>(LogRecord.New(entry.Term, entry.IsConfiguration, payload.Span))
+            : CopyAsync(entry, token);
+
+    private static async ValueTask<byte[]> CopyAsync<TEntry>(TEntry entry, CancellationToken token)
+        where TEntry : IRaftLogEntry
+    {
+        using MemoryOwner<byte> copy = await entry.ToMemoryAsync(token: token).ConfigureAwait(false);
+        return LogRecord.New(entry.Term, entry.IsConfiguration, copy.Span);
+    }
+
+    /// <summary>For the unused base log. The applier feeds the table.</summary>
+    private sealed class NoStateMachine : IStateMachine
+    {
+        public static readonly NoStateMachine Instance = new();
+
+        public ISnapshot? Snapshot => null;
+
+        public ValueTask ReclaimGarbageAsync(long watermark, CancellationToken token) => default;
+
+        public ValueTask<long> ApplyAsync(LogEntry entry, CancellationToken token) => new(entry.Index);
+    }
+}

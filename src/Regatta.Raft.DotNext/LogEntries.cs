@@ -1,0 +1,94 @@
+using System.Collections;
+using DotNext.IO;
+using DotNext.IO.Log;
+using DotNext.Net.Cluster.Consensus.Raft;
+using Regatta.RaftLog;
+
+namespace Regatta.Raft.DotNext;
+
+/// <summary>An entry of the log as DotNext reads it.</summary>
+internal readonly struct LoggedEntry(in StoredEntry entry) : IRaftLogEntry
+{
+    private readonly StoredEntry _entry = entry;
+
+    public long Term => _entry.Term;
+
+    public bool IsConfiguration => _entry.IsConfiguration;
+
+    bool IDataTransferObject.IsReusable => true;
+
+    long? IDataTransferObject.Length => _entry.Payload.Length;
+
+    public bool TryGetMemory(out ReadOnlyMemory<byte> memory)
+    {
+        memory = _entry.Payload;
+        return true;
+    }
+
+    public ValueTask WriteToAsync<TWriter>(TWriter writer, CancellationToken token)
+        where TWriter : IAsyncBinaryWriter => writer.Invoke(_entry.Payload, token);
+}
+
+/// <summary>The result of one read of the log.</summary>
+/// <param name="from">Index of the first entry.</param>
+/// <param name="to">The last requested index; below the first if the range was empty.</param>
+internal sealed class EntryBatch(List<StoredEntry> entries, long from, long to) : IReadOnlyList<LoggedEntry>
+{
+    public long End => to;
+
+    /// <summary>The range has further entries: a read returns a limited number of bytes.</summary>
+    public bool IsShort => from + entries.Count <= to;
+
+    public int Count => entries.Count;
+
+    public LoggedEntry this[int index] => new(entries[index]);
+
+    public IEnumerator<LoggedEntry> GetEnumerator() => entries.Select(static entry => new LoggedEntry(entry)).GetEnumerator();
+
+    IEnumerator IEnumerable.GetEnumerator() => GetEnumerator();
+}
+
+/// <summary>Stands for all compacted entries when a follower needs them. The snapshot itself is transferred separately.</summary>
+/// <param name="term">Term of the last compacted entry.</param>
+internal readonly struct SnapshotEntry(long term) : IRaftLogEntry
+{
+    public long Term => term;
+
+    bool ILogEntry.IsSnapshot => true;
+
+    bool IDataTransferObject.IsReusable => true;
+
+    long? IDataTransferObject.Length => 0;
+
+    public bool TryGetMemory(out ReadOnlyMemory<byte> memory)
+    {
+        memory = default;
+        return true;
+    }
+
+    public ValueTask WriteToAsync<TWriter>(TWriter writer, CancellationToken token)
+        where TWriter : IAsyncBinaryWriter => default;
+}
+
+/// <summary>An entry on its way from a caller of this node to the log.</summary>
+/// <param name="term">The term in which this node assumes to lead.</param>
+internal sealed class CallersEntry(long term, ReadOnlyMemory<byte> payload, ProposedEntry proposal) : IRaftLogEntry
+{
+    public long Term => term;
+
+    /// <summary>Kept by the log, so that the applier finds the callers.</summary>
+    public ProposedEntry Proposal => proposal;
+
+    bool IDataTransferObject.IsReusable => true;
+
+    long? IDataTransferObject.Length => payload.Length;
+
+    public bool TryGetMemory(out ReadOnlyMemory<byte> memory)
+    {
+        memory = payload;
+        return true;
+    }
+
+    public ValueTask WriteToAsync<TWriter>(TWriter writer, CancellationToken token)
+        where TWriter : IAsyncBinaryWriter => writer.Invoke(payload, token);
+}

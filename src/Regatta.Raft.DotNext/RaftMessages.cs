@@ -1,0 +1,133 @@
+using System.Buffers.Binary;
+using DotNext.Net.Cluster.Consensus.Raft;
+using Regatta.RaftLog;
+
+namespace Regatta.Raft.DotNext;
+
+/// <summary>A candidate's question, for votes and for preliminary votes. In Raft's words: term, lastLogIndex, lastLogTerm.</summary>
+/// <param name="IsTransfer">The leader has asked for this election, so nodes that still hear from it vote, too.</param>
+internal readonly record struct VoteRequest(long Term, long LastIndex, long LastTerm, bool IsTransfer);
+
+/// <summary>A leader's entries, or none. In Raft's words: term, prevLogIndex, prevLogTerm, entries[], leaderCommit.</summary>
+internal readonly record struct AppendRequest(long Term, long PreviousIndex, long PreviousTerm, long Commit, ReceivedEntry[] Entries);
+
+/// <summary>A leader has cut what the member needs: it must get the state up to this index, by other means.</summary>
+internal readonly record struct SnapshotNotice(long Term, long Index, long IndexTerm);
+
+/// <param name="LastIndex">Last index that the member has and the leader need not send; for a refusal where it may try.</param>
+internal readonly record struct AppendReply(long Term, HeartbeatResult Result, long LastIndex);
+
+/// <summary>
+/// Raft's messages as bytes: <c>[format u8 = 1]</c>, then the fields as i64 LE in the order of the types above. Entries follow as <c>[length u32][record
+/// without its checksum]</c>, see <see cref="LogRecord"/>: a checksum depends on nothing that the receiver does not know. Malformed bytes are an
+/// <see cref="InvalidDataException"/>.
+/// </summary>
+internal static class RaftMessages
+{
+    private const byte Format = 1;
+    private const int EntryOverhead = sizeof(uint);
+
+    public static byte[] Encode(in VoteRequest vote) => PeerMessages.Numbers(vote.Term, vote.LastIndex, vote.LastTerm, vote.IsTransfer ? 1 : 0);
+
+    public static VoteRequest DecodeVote(ReadOnlyMemory<byte> message)
+    {
+        ReadOnlySpan<byte> body = PeerMessages.Whole(message, 4);
+        return new VoteRequest(TermBound.Checked(PeerMessages.At(body, 0)), PeerMessages.At(body, 1), PeerMessages.At(body, 2), PeerMessages.At(body, 3) == 1);
+    }
+
+    public static byte[] Encode(in SnapshotNotice notice) => PeerMessages.Numbers(notice.Term, notice.Index, notice.IndexTerm);
+
+    public static SnapshotNotice DecodeSnapshot(ReadOnlyMemory<byte> message)
+    {
+        ReadOnlySpan<byte> body = PeerMessages.Whole(message, 3);
+        return new SnapshotNotice(TermBound.Checked(PeerMessages.At(body, 0)), PeerMessages.At(body, 1), PeerMessages.At(body, 2));
+    }
+
+    public static byte[] Encode(in AppendReply reply) => PeerMessages.Numbers(reply.Term, (long)reply.Result, reply.LastIndex);
+
+    public static AppendReply DecodeAppendReply(ReadOnlyMemory<byte> message)
+    {
+        ReadOnlySpan<byte> body = PeerMessages.Whole(message, 3);
+        return new AppendReply(TermBound.Checked(PeerMessages.At(body, 0)), Outcome(PeerMessages.At(body, 1)), PeerMessages.At(body, 2));
+    }
+
+    /// <summary>Answers a vote (0 or 1) or a preliminary vote (<see cref="PreVoteResult"/>).</summary>
+    public static byte[] EncodeVoteReply(long term, long answer) => PeerMessages.Numbers(term, answer);
+
+    public static (long Term, long Answer) DecodeVoteReply(ReadOnlyMemory<byte> message)
+    {
+        (long term, long answer) = PeerMessages.DecodePair(message);
+        return (TermBound.Checked(term), answer);
+    }
+
+    public static byte[] EncodeAppend<TEntry, TList>(long term, TList entries, long previousIndex, long previousTerm, long commit)
+        where TEntry : IRaftLogEntry
+        where TList : IReadOnlyList<TEntry>
+    {
+        int length = 1 + (5 * sizeof(long));
+        for (int i = 0; i < entries.Count; i++)
+            length += EntryOverhead + LogRecord.BytesWithoutChecksum(PayloadOf(entries[i]).Length);
+        byte[] message = GC.AllocateUninitializedArray<byte>(length);
+        message[0] = Format;
+        Span<byte> rest = message.AsSpan(1);
+        foreach (long number in (ReadOnlySpan<long>)[term, previousIndex, previousTerm, commit, entries.Count])
+        {
+            BinaryPrimitives.WriteInt64LittleEndian(rest, number);
+            rest = rest[sizeof(long)..];
+        }
+
+        for (int i = 0; i < entries.Count; i++)
+        {
+            TEntry entry = entries[i];
+            ReadOnlySpan<byte> payload = PayloadOf(entry).Span;
+            int bytes = LogRecord.BytesWithoutChecksum(payload.Length);
+            BinaryPrimitives.WriteUInt32LittleEndian(rest, (uint)bytes);
+            LogRecord.WriteWithoutChecksum(rest.Slice(EntryOverhead, bytes), entry.Term, entry.IsConfiguration, payload);
+            rest = rest[(EntryOverhead + bytes)..];
+        }
+
+        return message;
+    }
+
+    public static AppendRequest DecodeAppend(ReadOnlyMemory<byte> message)
+    {
+        const int Head = 1 + (5 * sizeof(long));
+        ReadOnlySpan<byte> head = message.Length >= Head ? PeerMessages.Checked(message.Span) : throw PeerMessages.Malformed("it is too short");
+        long count = PeerMessages.At(head, 4);
+        if (count < 0 || count > (message.Length - Head) / (EntryOverhead + LogRecord.BytesWithoutChecksum(0)))
+            throw PeerMessages.Malformed($"{count} entries are announced in {message.Length} bytes");
+        long term = TermBound.Checked(PeerMessages.At(head, 0));
+        ReceivedEntry[] entries = new ReceivedEntry[count];
+        int offset = Head;
+        for (int i = 0; i < entries.Length; i++)
+        {
+            entries[i] = ReadEntry(message, ref offset);
+            if (entries[i].Term > term)
+                throw PeerMessages.Malformed($"the leader of term {term} sends an entry of term {entries[i].Term}");
+        }
+
+        if (offset != message.Length)
+            throw PeerMessages.Malformed($"{message.Length - offset} bytes are left after the last entry");
+        return new AppendRequest(term, PeerMessages.At(head, 1), PeerMessages.At(head, 2), PeerMessages.At(head, 3), entries);
+    }
+
+    private static ReadOnlyMemory<byte> PayloadOf<TEntry>(TEntry entry)
+        where TEntry : IRaftLogEntry =>
+        entry.TryGetMemory(out ReadOnlyMemory<byte> payload) ? payload : throw new InvalidOperationException("An entry of the log has no bytes.");
+
+    private static ReceivedEntry ReadEntry(ReadOnlyMemory<byte> message, ref int offset)
+    {
+        if (message.Length - offset < EntryOverhead)
+            throw PeerMessages.Malformed("an entry is truncated");
+        uint bytes = BinaryPrimitives.ReadUInt32LittleEndian(message.Span[offset..]);
+        offset += EntryOverhead;
+        if (bytes > message.Length - offset || bytes < LogRecord.BytesWithoutChecksum(0))
+            throw PeerMessages.Malformed("an entry is truncated");
+        ReadOnlyMemory<byte> record = message.Slice(offset, (int)bytes);
+        offset += (int)bytes;
+        return LogRecord.HasKnownFormat(record.Span) ? new ReceivedEntry(record) : throw PeerMessages.Malformed("an entry has an unknown format");
+    }
+
+    private static HeartbeatResult Outcome(long number) =>
+        number is >= 0 and <= byte.MaxValue && Enum.IsDefined((HeartbeatResult)number) ? (HeartbeatResult)number : throw PeerMessages.Malformed($"result {number} is unknown");
+}

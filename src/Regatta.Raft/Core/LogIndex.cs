@@ -1,0 +1,121 @@
+using System.Collections.Immutable;
+
+namespace Regatta.Raft;
+
+/// <summary>
+/// The headers of a group's log: from <see cref="Start"/> (the snapshot's last entry, 0: none) to <see cref="Last"/>. Terms are kept as runs, so that a log of any length takes a
+/// few bytes. Not thread-safe.
+/// </summary>
+public sealed class LogIndex
+{
+    /// <summary>The first index of each term; the first run begins at <see cref="Start"/>.</summary>
+    private readonly List<(long First, long Term)> _runs;
+
+    /// <summary>The first one is that of the snapshot.</summary>
+    private readonly List<(long Index, Membership Membership)> _memberships;
+
+    /// <param name="start">Index of the last entry that the snapshot covers.</param>
+    /// <param name="term">Its term; 0 if there is none.</param>
+    /// <param name="membership">As of that entry, see <see cref="EntryHeader"/>; empty for a node that has received none yet.</param>
+    /// <param name="headers">Of the entries after it.</param>
+    public LogIndex(long start, long term, Membership membership, params IEnumerable<EntryHeader> headers)
+    {
+        ArgumentNullException.ThrowIfNull(headers);
+        Start = Last = start;
+        _runs = [(start, term)];
+        _memberships = [(start, membership)];
+        foreach (EntryHeader header in headers)
+            Append(header);
+    }
+
+    public LogIndex(LogIndex other)
+    {
+        Start = other.Start;
+        Last = other.Last;
+        _runs = [.. other._runs];
+        _memberships = [.. other._memberships];
+    }
+
+    public long Start { get; private set; }
+
+    public long Last { get; private set; }
+
+    public long LastTerm => _runs[^1].Term;
+
+    /// <summary>The newest one in the log, committed or not.</summary>
+    public Membership Membership => _memberships[^1].Membership;
+
+    /// <summary>Index of the entry that brought <see cref="Membership"/>.</summary>
+    public long MembershipIndex => _memberships[^1].Index;
+
+    /// <exception cref="ArgumentOutOfRangeException">The index is before the start or after the end.</exception>
+    public long TermAt(long index)
+    {
+        ArgumentOutOfRangeException.ThrowIfLessThan(index, Start);
+        ArgumentOutOfRangeException.ThrowIfGreaterThan(index, Last);
+        int at = _runs.Count - 1;
+        while (_runs[at].First > index)
+            at--;
+        return _runs[at].Term;
+    }
+
+    public Membership MembershipAt(long index)
+    {
+        ArgumentOutOfRangeException.ThrowIfLessThan(index, Start);
+        return _memberships.FindLast(change => change.Index <= index).Membership;
+    }
+
+    /// <summary>Of the entries from <paramref name="first"/> to <paramref name="last"/>; none if there are none between them.</summary>
+    public ImmutableArray<EntryHeader> Headers(long first, long last)
+    {
+        if (last < first)
+            return [];
+        ImmutableArray<EntryHeader>.Builder headers = ImmutableArray.CreateBuilder<EntryHeader>((int)(last - first + 1));
+        for (long index = first; index <= last; index++)
+            headers.Add(new EntryHeader(TermAt(index), _memberships.Find(change => change.Index == index).Membership));
+        return headers.MoveToImmutable();
+    }
+
+    /// <exception cref="ArgumentOutOfRangeException">Terms never decrease in a log.</exception>
+    internal void Append(EntryHeader header)
+    {
+        ArgumentOutOfRangeException.ThrowIfLessThan(header.Term, Math.Max(LastTerm, 1));
+        Last++;
+        if (header.Term > LastTerm)
+            _runs.Add((Last, header.Term));
+        if (!header.Membership.IsEmpty)
+            _memberships.Add((Last, header.Membership));
+    }
+
+    /// <summary>Removes the entry at <paramref name="index"/> and all after it.</summary>
+    internal void TruncateFrom(long index)
+    {
+        ArgumentOutOfRangeException.ThrowIfLessThanOrEqual(index, Start);
+        Last = Math.Min(Last, index - 1);
+        _runs.RemoveAll(run => run.First >= index);
+        _memberships.RemoveAll(change => change.Index >= index);
+    }
+
+    /// <summary>The entries up to <paramref name="index"/> are gone; its term and membership stay known.</summary>
+    internal void CompactTo(long index)
+    {
+        if (index <= Start)
+            return;
+        (long term, Membership membership) = (TermAt(index), MembershipAt(index));
+        Start = index;
+        _runs.RemoveAll(run => run.First <= index);
+        _runs.Insert(0, (index, term));
+        _memberships.RemoveAll(change => change.Index <= index);
+        _memberships.Insert(0, (index, membership));
+    }
+
+    /// <summary>Nothing of the log stays: it continues after a snapshot.</summary>
+    internal void Restart(long start, long term, Membership membership)
+    {
+        Start = Last = start;
+        _runs.Clear();
+        _runs.Add((start, term));
+        _memberships.Clear();
+        _memberships.Add((start, membership));
+    }
+}

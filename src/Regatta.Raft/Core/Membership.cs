@@ -1,0 +1,35 @@
+namespace Regatta.Raft;
+
+/// <summary>
+/// Who takes part in a group. Voters elect leaders and count for commits; learners receive the log. A node uses the newest membership of its log, committed or not
+/// (Raft dissertation, section 4.1).
+/// </summary>
+public readonly record struct Membership(NodeSet Voters, NodeSet Learners)
+{
+    public Membership(NodeSet voters) : this(voters, NodeSet.Empty)
+    {
+    }
+
+    /// <summary>No membership: of an entry that does not change it, or of a node that has not received one yet.</summary>
+    public bool IsEmpty => Voters.Count == 0;
+
+    public NodeSet All => Voters.Union(Learners);
+
+    /// <summary>
+    /// Why <paramref name="next"/> cannot follow this membership in one step; null if it can. Any majority of the old voters and any of the new ones must share a node, so at
+    /// most one voter is added or removed.
+    /// </summary>
+    public string? Obstacle(Membership next)
+    {
+        if (next.Voters.Count == 0)
+            return "a group needs a voter";
+        if (next.Voters.Intersect(next.Learners).Count > 0)
+            return "a node is either a voter or a learner";
+        NodeSet added = next.Voters.Except(Voters);
+        if (added.Count + Voters.Except(next.Voters).Count > 1)
+            return "only one voter can be added or removed at a time";
+        return added.Except(Learners).Count > 0 ? "a node must be a learner before it becomes a voter" : null;
+    }
+
+    public override string ToString() => Learners.Count == 0 ? $"voters {Voters}" : $"voters {Voters}, learners {Learners}";
+}

@@ -1,0 +1,204 @@
+namespace Regatta.Raft;
+
+public enum Role
+{
+    Follower = 1,
+
+    /// <summary>Asks whether an election would succeed; a follower in all other respects.</summary>
+    PreCandidate,
+    Candidate,
+    Leader,
+}
+
+/// <summary>
+/// One group's Raft on one node as a deterministic state machine: no I/O, clock, thread or random number. An input is a call; the outputs are <see cref="TakeMessages"/>, what the call
+/// returns, and the properties that have changed. The rules are those of Ongaro's dissertation, with pre-votes, learners and changes of one member at a time. tla/RaftCore.tla specifies
+/// the same steps. Not thread-safe.
+/// </summary>
+/// <remarks>
+/// The caller keeps the order on disk: <see cref="HardState"/> is durable before entries of its term are, and before any message leaves; a leader's <see cref="MessageKind.Append"/> need
+/// not wait for its own entries. It applies entries up to the lower of <see cref="Commit"/> and <see cref="Durable"/>. The invariants are <c>Log.Start &lt;= Commit &lt;= Log.Last</c> and <c>Durable &lt;= Log.Last</c>.
+/// </remarks>
+public sealed partial class RaftCore
+{
+    private readonly CoreOptions _options;
+    private readonly List<Message> _messages = [];
+    private long _truncations;
+
+    /// <summary>A node that starts: a follower with what is on its disk.</summary>
+    /// <param name="log">Taken over. All of it is durable.</param>
+    /// <param name="commit">Up to where the table's state on disk has the log applied.</param>
+    /// <exception cref="ArgumentOutOfRangeException">The parts contradict each other.</exception>
+    public RaftCore(int id, HardState hardState, LogIndex log, long commit, CoreOptions options)
+    {
+        ArgumentNullException.ThrowIfNull(log);
+        ArgumentOutOfRangeException.ThrowIfLessThan(hardState.Term, log.LastTerm);
+        ArgumentOutOfRangeException.ThrowIfLessThan(commit, log.Start);
+        ArgumentOutOfRangeException.ThrowIfGreaterThan(commit, log.Last);
+        _options = options;
+        Id = id;
+        HardState = hardState;
+        Log = log;
+        Durable = log.Last;
+        Commit = commit;
+    }
+
+    /// <summary>A copy that goes its own way, for simulation. Messages that were not taken stay with the original.</summary>
+    public RaftCore(RaftCore other)
+    {
+        ArgumentNullException.ThrowIfNull(other);
+        _options = other._options;
+        _truncations = other._truncations;
+        _progress = [.. other._progress];
+        Id = other.Id;
+        HardState = other.HardState;
+        Log = new LogIndex(other.Log);
+        Role = other.Role;
+        Leader = other.Leader;
+        IsLeaderSilent = other.IsLeaderSilent;
+        Votes = other.Votes;
+        Successor = other.Successor;
+        Commit = other.Commit;
+        Durable = other.Durable;
+        Matched = other.Matched;
+    }
+
+    public int Id { get; }
+
+    public HardState HardState { get; private set; }
+
+    public long Term => HardState.Term;
+
+    public LogIndex Log { get; }
+
+    public Membership Membership => Log.Membership;
+
+    public Role Role { get; private set; } = Role.Follower;
+
+    /// <summary>The leader of this term; 0: none is known.</summary>
+    public int Leader { get; private set; }
+
+    /// <summary>The leader was not heard of for the shortest election time-out: this node would vote for another one.</summary>
+    public bool IsLeaderSilent { get; private set; }
+
+    /// <summary>Entries up to here will never change, on no node.</summary>
+    public long Commit { get; private set; }
+
+    /// <summary>Entries up to here are on this node's disk.</summary>
+    public long Durable { get; private set; }
+
+    /// <summary>To be remembered when a write to the log begins, and handed to <see cref="Persisted"/> when it is synced.</summary>
+    public LogExtent Extent => new(Log.Last, _truncations);
+
+    /// <summary>Takes the messages that are due. Entries that were proposed since the last call share one message.</summary>
+    public void TakeMessages(List<Message> target)
+    {
+        ArgumentNullException.ThrowIfNull(target);
+        if (Role == Role.Leader)
+            Replicate();
+        target.AddRange(_messages);
+        _messages.Clear();
+    }
+
+    /// <summary>Entries of the log are synced.</summary>
+    public void Persisted(LogExtent extent)
+    {
+        // What was replaced meanwhile is written again.
+        if (extent.Truncations != _truncations || extent.Last <= Durable)
+            return;
+        Durable = extent.Last;
+        if (Role == Role.Leader)
+            AdvanceCommit();
+        else if (Leader != 0 && Matched > 0)
+            Acknowledge();
+    }
+
+    /// <param name="accepts">False: the committed entries of this node are known to differ from those of the leader that sends the message. Nothing is accepted or acknowledged.</param>
+    public Received Receive(Message message, bool accepts = true)
+    {
+        ArgumentNullException.ThrowIfNull(message);
+        if (message.Term > Term)
+            BeginTerm(message.Term, vote: 0);
+        bool isCurrent = message.Term == Term;
+        switch (message.Kind)
+        {
+            case MessageKind.PreVote:
+                // A leader would not ask, and a follower would know this leader.
+                if (isCurrent && Leader == message.From)
+                    Follow(leader: 0);
+                if (isCurrent && Role == Role.Leader)
+                    Reconnect(message.From);
+                Reply(message, MessageKind.PreVoteReply, isCurrent && (Leader == 0 || IsLeaderSilent) && CanVoteFor(message));
+                break;
+            case MessageKind.Vote:
+                OnVote(message, isCurrent);
+                break;
+            case MessageKind.PreVoteReply when isCurrent && message.IsGranted && Role == Role.PreCandidate:
+            case MessageKind.VoteReply when isCurrent && message.IsGranted && Role == Role.Candidate:
+                Count(message.From);
+                break;
+            case MessageKind.Append or MessageKind.Snapshot when isCurrent && Role == Role.Leader:
+                // Only a disk that was put back to an older state can cause two leaders in one term. A new term decides.
+                BeginTerm(Term + 1, vote: 0);
+                break;
+            case MessageKind.Append when isCurrent:
+                return OnAppend(message, accepts);
+            case MessageKind.Snapshot when isCurrent:
+                return OnSnapshot(message, accepts);
+            case MessageKind.Append or MessageKind.Snapshot:
+                // A leader of a former term learns that it is none any more.
+                Reply(message, MessageKind.NewTerm, isGranted: false);
+                break;
+            case MessageKind.AppendReply when isCurrent && Role == Role.Leader:
+                OnAppendReply(message);
+                break;
+            case MessageKind.AppendReply when isCurrent:
+                // It has led this term, and will not again.
+                Reply(message, MessageKind.NotLeading, isGranted: false);
+                break;
+            case MessageKind.Campaign when isCurrent && Role != Role.Leader:
+                Stand();
+                break;
+            case MessageKind.NotLeading when isCurrent && Leader == message.From:
+                Follow(leader: 0);
+                break;
+        }
+
+        return default;
+    }
+
+    /// <summary>
+    /// Who relied on this node in the former term hears of the new one at once: idle groups exchange no messages, so a leader would not notice that a follower has left, nor a follower
+    /// that its leader has.
+    /// </summary>
+    private void BeginTerm(long term, int vote)
+    {
+        int former = Leader;
+        HardState = new HardState(term, vote);
+        Matched = 0;
+        Follow(leader: 0);
+        if (former == Id)
+            TellOthers(MessageKind.NewTerm);
+        else if (former != 0)
+            _messages.Add(new Message(MessageKind.NewTerm, Id, former, Term));
+    }
+
+    private void Follow(int leader)
+    {
+        Role = Role.Follower;
+        Leader = leader;
+        IsLeaderSilent = false;
+        Votes = NodeSet.Empty;
+        Successor = 0;
+        _progress = [];
+    }
+
+    private void TellOthers(MessageKind kind)
+    {
+        foreach (int node in Membership.All.Without(Id))
+            _messages.Add(new Message(kind, Id, node, Term));
+    }
+
+    private void Reply(Message to, MessageKind kind, bool isGranted) =>
+        _messages.Add(new Message(kind, Id, to.From, Term) { IsGranted = isGranted });
+}

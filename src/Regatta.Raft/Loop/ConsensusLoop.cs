@@ -1,0 +1,326 @@
+using System.Runtime.InteropServices;
+
+namespace Regatta.Raft;
+
+/// <summary>
+/// Steps the <see cref="RaftCore"/>s of all groups of a node. One thread, which also writes the log, calls <see cref="Step"/>, then writes and syncs what all groups have queued, then calls
+/// <see cref="Synced"/>. So any number of groups share one sync, one frame to each node, and one set of heartbeats. All other public members are thread-safe.
+/// </summary>
+/// <remarks>
+/// A node answers frames only after it has processed them, and says that it leaves a leader before it answers anything later. So an answer to a frame proves, for all groups at once, that the node still
+/// followed this one when the frame was sent: that is all that read barriers and check-quorum need.
+/// </remarks>
+public sealed partial class ConsensusLoop
+{
+    internal const int MaxFrameBytes = 1 << 20;
+
+    private readonly Lock _gate = new();
+    private readonly int _node;
+    private readonly ConsensusLoopOptions _options;
+    private readonly TimeProvider _time;
+    private readonly Action _wake;
+    private readonly IConsensusTrace? _trace;
+    private readonly TaskCompletionSource _ended = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly Dictionary<long, LoopGroup> _groups = [];
+    private readonly List<Message> _messages = [];
+    private readonly List<ReadOnlyMemory<byte>> _contents = [];
+    private readonly List<LoopGroup> _confirming = [];
+
+    /// <summary>Replaced as a whole, by the loop's thread.</summary>
+    private volatile Peer[] _peers;
+
+    private List<Input> _inputs = [];
+    private List<Input> _taken = [];
+    private List<LoopGroup> _active = [];
+    private List<LoopGroup> _settling = [];
+    private List<LoopGroup> _writing = [];
+    private List<LoopGroup> _written = [];
+    private long _nextTick;
+
+    /// <summary>When members that need a snapshot are told again.</summary>
+    private long _nextOffer;
+
+    /// <param name="wake">Called when there is work for <see cref="Step"/>.</param>
+    public ConsensusLoop(int node, IEnumerable<IPeerSender> peers, ConsensusLoopOptions options, TimeProvider time, Action wake, IConsensusTrace? trace = null)
+    {
+        ArgumentNullException.ThrowIfNull(peers);
+        _node = node;
+        (_options, _time, _wake, _trace) = (options, time, wake, trace);
+        _peers = [.. peers.Select(static peer => new Peer(peer))];
+    }
+
+    /// <summary>Time until <see cref="Step"/> is due although nothing has happened.</summary>
+    public TimeSpan UntilTick => _time.GetElapsedTime(_time.GetTimestamp(), _nextTick) is var left && left > TimeSpan.Zero ? left : TimeSpan.Zero;
+
+    public CoreOptions CoreOptions => _options.Core;
+
+    /// <summary>Starts a group on this node.</summary>
+    public LoopGroup Add(long id, RaftCore core, IReplica replica)
+    {
+        LoopGroup group = new(this, id, core, replica);
+        Add(new Input(null, default, group, () => Begin(group)));
+        return group;
+    }
+
+    /// <summary>Talks with these other nodes from now on.</summary>
+    public void SetPeers(IEnumerable<IPeerSender> peers)
+    {
+        IPeerSender[] next = [.. peers];
+        Add(new Input(null, null, null, () => ReplacePeers(next)));
+    }
+
+    /// <summary>Takes a frame of another node. Frames must be passed in the order in which they arrive.</summary>
+    /// <exception cref="InvalidDataException">The frame is malformed. The next one makes up for it.</exception>
+    public void Receive(int from, ReadOnlyMemory<byte> frame)
+    {
+        // It is new, or has left the site. It learns that the frame is lost.
+        if (PeerOf(from) is not { } peer)
+            return;
+        Frame read = Frame.Read(from, _node, frame);
+        foreach (FrameItem item in read.Items)
+        {
+            for (int i = 0; i < item.Contents.Length; i++)
+            {
+                // Later nothing could refuse it: the log would fail, and the node with it.
+                if (!_options.IsEntry(item.Message!.Entries[i].Term, item.Contents[i]))
+                    throw new InvalidDataException($"Entry {item.Message.Index + 1 + i} of group {item.Group} cannot be read; a newer version may have sent it.");
+            }
+        }
+
+        Add(new Input(peer, read, null, null));
+    }
+
+    /// <summary>Processes everything that has arrived: queues writes to the log, and sends what need not wait for their sync.</summary>
+    public void Step()
+    {
+        lock (_gate)
+            (_inputs, _taken) = (_taken, _inputs);
+        long now = _time.GetTimestamp();
+        foreach (ref readonly Input input in CollectionsMarshal.AsSpan(_taken))
+            Process(input, now);
+        _taken.Clear();
+        if (now >= _nextTick)
+            Tick(now);
+        Settle();
+    }
+
+    /// <summary>Everything that was queued before the last sync began is on disk.</summary>
+    public void Synced()
+    {
+        (_writing, _written) = (_written, _writing);
+        foreach (LoopGroup group in _written)
+        {
+            (group.IsWriting, group.IsHeld) = (false, false);
+            group.Core.Persisted(group.Extent);
+            Activate(group);
+        }
+
+        _written.Clear();
+        Settle();
+    }
+
+    /// <summary>There will be no further step.</summary>
+    public void End() => _ended.TrySetResult();
+
+    internal void RequestTurn(LoopGroup group) => Add(new Input(null, null, group, null));
+
+    internal void Post(LoopGroup group, Action action) => Add(new Input(null, null, group, action));
+
+    internal Task RunAsync(LoopGroup group, Action action)
+    {
+        TaskCompletionSource done = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        Post(group, () =>
+        {
+            try
+            {
+                action();
+                done.SetResult();
+            }
+            catch (Exception e)
+            {
+                done.SetException(e);
+            }
+        });
+        return Task.WhenAny(done.Task, _ended.Task).Unwrap();
+    }
+
+    internal Task RemoveAsync(LoopGroup group) => RunAsync(group, () =>
+    {
+        if (IsRunning(group))
+        {
+            // The node goes on, so the others would wait for this leader.
+            group.Core.StepDown();
+            Settle(group);
+            _groups.Remove(group.Id);
+        }
+
+        FailConfirmations(group);
+    });
+
+    internal Task<bool> ConfirmAsync(LoopGroup group)
+    {
+        TaskCompletionSource<bool> confirmed = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        Post(group, () =>
+        {
+            if (!group.View.IsReady || !IsRunning(group))
+            {
+                confirmed.SetResult(false);
+                return;
+            }
+
+            if (group.Confirmations.Count == 0)
+                _confirming.Add(group);
+            group.Confirmations.Add((confirmed, _time.GetTimestamp()));
+            foreach (Peer peer in _peers)
+                peer.Asks = true;
+        });
+        return confirmed.Task;
+    }
+
+    /// <summary>When a majority has certainly followed this leader last.</summary>
+    /// <returns>A time stamp; 0: never.</returns>
+    internal long ContactOf(GroupView view)
+    {
+        Span<long> contacts = stackalloc long[NodeSet.MaxNodeId];
+        int count = 0;
+        foreach (int voter in view.Voters)
+            contacts[count++] = voter == _node ? long.MaxValue : view.Following.Contains(voter) && PeerOf(voter) is { } peer ? peer.Contact : 0;
+        contacts = contacts[..count];
+        contacts.Sort();
+        long contact = count == 0 ? 0 : contacts[(count - 1) / 2];
+        return contact == long.MaxValue ? _time.GetTimestamp() : contact;
+    }
+
+    private void Add(in Input input)
+    {
+        bool isFirst;
+        lock (_gate)
+        {
+            isFirst = _inputs.Count == 0;
+            _inputs.Add(input);
+        }
+
+        if (isFirst)
+            _wake();
+    }
+
+    private void Process(in Input input, long now)
+    {
+        if (input.Frame is { } frame)
+        {
+            Receive(input.Peer!, frame, now);
+            return;
+        }
+
+        if (input.Action is { } action)
+            action();
+        else
+            input.Group!.WantsTurn = true;
+        if (input.Group is { } group)
+            Activate(group);
+    }
+
+    private void ReplacePeers(IPeerSender[] next)
+    {
+        Peer[] former = _peers;
+        _peers = [.. next.Select(sender => Array.Find(former, peer => peer.Node == sender.Node) ?? new Peer(sender))];
+        foreach (Peer peer in _peers.Except(former))
+        {
+            foreach (LoopGroup group in _groups.Values)
+            {
+                peer.AddStart(group.Id);
+                Reconnect(group, peer);
+            }
+        }
+    }
+
+    private void Begin(LoopGroup group)
+    {
+        _groups[group.Id] = group;
+        foreach (Peer peer in _peers)
+            peer.AddStart(group.Id);
+        if (group.Core.Membership.Voters == NodeSet.Of(_node))
+            group.Core.Campaign();
+    }
+
+    private void Receive(Peer peer, Frame frame, long now)
+    {
+        if (!peer.TryAccept(frame.Header, now, out bool areLost))
+            return;
+        if (areLost)
+        {
+            foreach (LoopGroup group in _groups.Values)
+                Reconnect(group, peer);
+        }
+
+        foreach (FrameItem item in frame.Items)
+        {
+            if (!_groups.TryGetValue(item.Group, out LoopGroup? group))
+                continue;
+            if (item.Message is { } message)
+                Receive(group, message, item, now);
+            else
+                Meet(group, peer, now);
+            Activate(group);
+        }
+    }
+
+    /// <summary>The group has started on that node. If it is the second one, there can be an election now.</summary>
+    private void Meet(LoopGroup group, Peer peer, long now)
+    {
+        Reconnect(group, peer);
+        if (group.Core.Leader == 0 && group.CampaignAt != 0)
+            group.CampaignAt = Math.Min(group.CampaignAt, After(now, Delay(group)));
+    }
+
+    private void Reconnect(LoopGroup group, Peer peer)
+    {
+        group.Core.Reconnect(peer.Node);
+        Activate(group);
+    }
+
+    private void Receive(LoopGroup group, Message message, in FrameItem item, long now)
+    {
+        RaftCore core = group.Core;
+        if (TermBound.Of(message.Term, core.Term) is var bound && bound < message.Term)
+        {
+            core.Receive(new Message(MessageKind.NewTerm, message.From, _node, bound));
+            return;
+        }
+
+        if (message is { Kind: MessageKind.AppendReply, IsGranted: true } && core.Role == Role.Leader && message.Term == core.Term)
+            _trace?.Counted(group.Id, core.Term, message.From, message.Index);
+        bool isLeaders = message.Kind is MessageKind.Append or MessageKind.Snapshot;
+        group.OwesReply |= isLeaders && item.NeedsReply;
+        (HardState before, bool led) = (core.HardState, core.Role == Role.Leader);
+        Received received = core.Receive(message, accepts: !isLeaders || !group.Replica.RefusesLeader(message.From, message.Term));
+        // A node that has voted, also for itself, gives that election time to end (Raft dissertation, figure 3.1). So does a former
+        // leader, whose timer did not run.
+        if (!isLeaders && core.HardState != before && (core.HardState.Vote != 0 || led))
+            AwaitElection(group, now);
+        WriteHardState(group);
+        if (isLeaders && message.Term == core.Term)
+            group.Received = (core.Term, Math.Max(message.Index + item.Contents.Length, group.Received.Term == core.Term ? group.Received.Index : 0));
+        if (received.IsContradiction)
+            group.Replica.OnContradiction(message.From, message.Term);
+        else if (received.AppendFrom > 0)
+            group.Replica.Write(received.AppendFrom, item.Contents.AsSpan((int)(received.AppendFrom - message.Index - 1)));
+        else if (received.SnapshotIndex > 0)
+            group.Replica.NeedSnapshot(message.From, received.SnapshotIndex);
+    }
+
+    private void Activate(LoopGroup group)
+    {
+        if (group.IsActive)
+            return;
+        group.IsActive = true;
+        _active.Add(group);
+    }
+
+    private bool IsRunning(LoopGroup group) => _groups.TryGetValue(group.Id, out LoopGroup? running) && running == group;
+
+    private Peer? PeerOf(int node) => Array.Find(_peers, peer => peer.Node == node);
+
+    /// <summary>One of: a frame of a node; an action, perhaps for a group; a request for a group's turn.</summary>
+    private readonly record struct Input(Peer? Peer, Frame? Frame, LoopGroup? Group, Action? Action);
+}

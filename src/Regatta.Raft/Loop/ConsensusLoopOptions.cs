@@ -1,0 +1,21 @@
+namespace Regatta.Raft;
+
+public sealed record ConsensusLoopOptions
+{
+    /// <summary>A node that was silent for this long does not lead any more; a leader that no majority has answered for this long steps down.</summary>
+    public required TimeSpan ElectionTimeout { get; init; }
+
+    /// <summary>Maximum time until a node stands for election. Nodes choose at random, so that they rarely do so at the same time.</summary>
+    public required TimeSpan MaxElectionTimeout { get; init; }
+
+    /// <summary>How often nodes ask each other whether they are alive. Once for all groups.</summary>
+    public required TimeSpan HeartbeatInterval { get; init; }
+
+    /// <summary>Entries are not sent to a node that has more than this many bytes to confirm.</summary>
+    public long MaxBytesUnderWay { get; init; } = 16 << 20;
+
+    /// <summary>Whether bytes from another node are the content of an entry of that term. Called for every entry, on any thread.</summary>
+    public Func<long, ReadOnlyMemory<byte>, bool> IsEntry { get; init; } = static (_, _) => true;
+
+    public CoreOptions Core { get; init; } = new(MaxEntriesPerMessage: 256, MaxEntriesInFlight: 1024);
+}

@@ -1,0 +1,187 @@
+using System.Buffers;
+using System.Buffers.Binary;
+using System.Collections.Immutable;
+
+namespace Regatta.Raft;
+
+[Flags]
+internal enum FrameFlags : byte
+{
+    None = 0,
+
+    /// <summary>The sender waits for an answer: the receiver sends its next frame at once.</summary>
+    Asks = 1,
+
+    /// <summary>Frames of the receiver did not arrive.</summary>
+    Misses = 2,
+}
+
+/// <param name="Session">Identifies the run of the sender's process.</param>
+/// <param name="Number">Ascending by one, so that the receiver notices lost frames.</param>
+/// <param name="AnsweredSession">The receiver's session, as the sender knows it; 0: it has heard nothing of the receiver yet.</param>
+/// <param name="Answered">The last frame of the receiver that the sender has processed.</param>
+internal readonly record struct FrameHeader(FrameFlags Flags, ulong Session, long Number, ulong AnsweredSession, long Answered)
+{
+    public const int Bytes = 2 + (4 * sizeof(long));
+}
+
+/// <summary>A message of one group with the contents of its entries.</summary>
+/// <param name="Message">Null: the group has started on the sender, and messages that it got before are lost.</param>
+/// <param name="NeedsReply">False: the leader tells only what is committed, and knows how far the receiver is.</param>
+internal readonly record struct FrameItem(long Group, Message? Message, ReadOnlyMemory<byte>[] Contents, bool NeedsReply);
+
+/// <summary>
+/// What one node tells another in one go, for all groups: <c>[format u8 = 1][flags u8][4 numbers]</c>, then the items as
+/// <c>[group][kind u8]</c> and, but for a start, <c>[flags u8][term][index][log term][commit][count u32]</c> with <c>[term][length u32][content]</c> per entry.
+/// An entry with a membership has the highest bit of its length set, and two sets before its content. Numbers are little-endian, 64 bits unless it says otherwise.
+/// </summary>
+internal sealed record Frame(FrameHeader Header, FrameItem[] Items)
+{
+    private const byte Format = 1;
+    private const byte Started = 0;
+    private const uint MembershipFlag = 1u << 31;
+    private const byte GrantedFlag = 1;
+    private const byte MemberFlag = 2;
+    private const byte NoReplyFlag = 4;
+
+    public static void WriteHeader(Span<byte> target, in FrameHeader header)
+    {
+        target[0] = Format;
+        target[1] = (byte)header.Flags;
+        BinaryPrimitives.WriteUInt64LittleEndian(target[2..], header.Session);
+        BinaryPrimitives.WriteInt64LittleEndian(target[10..], header.Number);
+        BinaryPrimitives.WriteUInt64LittleEndian(target[18..], header.AnsweredSession);
+        BinaryPrimitives.WriteInt64LittleEndian(target[26..], header.Answered);
+    }
+
+    public static void WriteStart(IBufferWriter<byte> target, long group)
+    {
+        Write(target, group);
+        Write(target, Started);
+    }
+
+    /// <param name="contents">Of the message's entries.</param>
+    /// <param name="needsReply">See <see cref="FrameItem"/>.</param>
+    public static void WriteMessage(IBufferWriter<byte> target, long group, Message message, ReadOnlySpan<ReadOnlyMemory<byte>> contents, bool needsReply = true)
+    {
+        Write(target, group);
+        Write(target, (byte)message.Kind);
+        Write(target, (byte)((message.IsGranted ? GrantedFlag : 0) | (message.IsMember ? MemberFlag : 0) | (needsReply ? 0 : NoReplyFlag)));
+        Write(target, message.Term);
+        Write(target, message.Index);
+        Write(target, message.LogTerm);
+        Write(target, message.Commit);
+        Write(target, (uint)contents.Length);
+        for (int i = 0; i < contents.Length; i++)
+        {
+            EntryHeader header = message.Entries[i];
+            Write(target, header.Term);
+            Write(target, (uint)contents[i].Length | (header.Membership.IsEmpty ? 0 : MembershipFlag));
+            if (!header.Membership.IsEmpty)
+            {
+                Write(target, (long)header.Membership.Voters.Bits);
+                Write(target, (long)header.Membership.Learners.Bits);
+            }
+
+            target.Write(contents[i].Span);
+        }
+    }
+
+    /// <exception cref="InvalidDataException">The frame is malformed.</exception>
+    public static Frame Read(int from, int to, ReadOnlyMemory<byte> bytes)
+    {
+        Reader reader = new(bytes);
+        if (reader.Byte() != Format)
+            throw new InvalidDataException("A message between nodes has an unknown format; a newer version may have sent it.");
+        FrameHeader header = new((FrameFlags)reader.Byte(), (ulong)reader.Number(), reader.Number(), (ulong)reader.Number(), reader.Number());
+        List<FrameItem> items = [];
+        while (!reader.IsAtEnd)
+            items.Add(ReadItem(ref reader, from, to));
+        return new Frame(header, [.. items]);
+    }
+
+    private static FrameItem ReadItem(ref Reader reader, int from, int to)
+    {
+        long group = reader.Number();
+        byte kind = reader.Byte();
+        if (kind == Started)
+            return new FrameItem(group, null, [], NeedsReply: true);
+        if (!Enum.IsDefined((MessageKind)kind))
+            throw new InvalidDataException($"A message between nodes has the unknown kind {kind}; a newer version may have sent it.");
+        byte flags = reader.Byte();
+        bool needsReply = (flags & NoReplyFlag) == 0;
+        Message message = new((MessageKind)kind, from, to, TermBound.Checked(reader.Number()))
+        {
+            IsGranted = (flags & GrantedFlag) != 0,
+            IsMember = (flags & MemberFlag) != 0,
+            Index = reader.Index(),
+            LogTerm = TermBound.Checked(reader.Number()),
+            Commit = reader.Index(),
+        };
+        uint count = reader.UInt();
+        if (count == 0)
+            return new FrameItem(group, message, [], needsReply);
+        ImmutableArray<EntryHeader>.Builder headers = ImmutableArray.CreateBuilder<EntryHeader>();
+        List<ReadOnlyMemory<byte>> contents = [];
+        long previous = message.LogTerm;
+        for (uint i = 0; i < count; i++)
+        {
+            long term = reader.Number();
+            if (term < previous || term < 1 || term > message.Term)
+                throw new InvalidDataException($"The leader of term {message.Term} sends an entry of term {term} after one of term {previous}.");
+            previous = term;
+            uint length = reader.UInt();
+            Membership membership = (length & MembershipFlag) == 0 ? default : new(new NodeSet((ulong)reader.Number()), new NodeSet((ulong)reader.Number()));
+            headers.Add(new EntryHeader(term, membership));
+            contents.Add(reader.Take((int)(length & ~MembershipFlag)));
+        }
+
+        return new FrameItem(group, message with { Entries = headers.ToImmutable() }, [.. contents], needsReply);
+    }
+
+    private static void Write(IBufferWriter<byte> target, byte value)
+    {
+        target.GetSpan(1)[0] = value;
+        target.Advance(1);
+    }
+
+    private static void Write(IBufferWriter<byte> target, uint value)
+    {
+        BinaryPrimitives.WriteUInt32LittleEndian(target.GetSpan(sizeof(uint)), value);
+        target.Advance(sizeof(uint));
+    }
+
+    private static void Write(IBufferWriter<byte> target, long value)
+    {
+        BinaryPrimitives.WriteInt64LittleEndian(target.GetSpan(sizeof(long)), value);
+        target.Advance(sizeof(long));
+    }
+
+    private ref struct Reader(ReadOnlyMemory<byte> rest)
+    {
+        private ReadOnlyMemory<byte> _rest = rest;
+
+        public readonly bool IsAtEnd => _rest.IsEmpty;
+
+        public ReadOnlyMemory<byte> Take(int length)
+        {
+            if (length > _rest.Length)
+                throw new InvalidDataException("A message between nodes is cut short.");
+            ReadOnlyMemory<byte> taken = _rest[..length];
+            _rest = _rest[length..];
+            return taken;
+        }
+
+        public byte Byte() => Take(1).Span[0];
+
+        public uint UInt() => BinaryPrimitives.ReadUInt32LittleEndian(Take(sizeof(uint)).Span);
+
+        public long Number() => BinaryPrimitives.ReadInt64LittleEndian(Take(sizeof(long)).Span);
+
+        public long Index()
+        {
+            long index = Number();
+            return index >= 0 ? index : throw new InvalidDataException($"A message between nodes has the index {index}.");
+        }
+    }
+}

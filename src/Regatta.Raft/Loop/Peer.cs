@@ -1,0 +1,158 @@
+using System.Buffers;
+using System.Security.Cryptography;
+
+namespace Regatta.Raft;
+
+/// <summary>
+/// Another node as the loop sees it: what is to be sent to it, and when it was heard of. One frame in each direction tells for all groups that both nodes are alive. Used by the loop's thread, except
+/// <see cref="Contact"/>.
+/// </summary>
+internal sealed class Peer(IPeerSender sender)
+{
+    private const int SessionsKept = 8;
+
+    /// <summary>A node that is down answers nothing.</summary>
+    private const int MaxUnanswered = 4096;
+
+    /// <summary>Identifies this run to the other node; not 0.</summary>
+    private readonly ulong _own = BitConverter.ToUInt64(RandomNumberGenerator.GetBytes(sizeof(ulong))) | 1;
+
+    private readonly Queue<(long Number, long At, int Bytes)> _unanswered = new();
+    private readonly Queue<ulong> _formerSessions = new();
+    private readonly HashSet<LoopGroup> _starved = [];
+    private ArrayBufferWriter<byte> _frame = NewFrame();
+    private long _sent;
+    private ulong _session;
+    private long _received;
+    private bool _misses;
+    private long _answeredAt;
+    private long _contact;
+    private long _askedAt;
+    private long _unansweredBytes;
+
+    /// <summary>Part of <see cref="_unansweredBytes"/>: of frames that are no longer waited for one by one.</summary>
+    private long _forgottenBytes;
+
+    public int Node => sender.Node;
+
+    public bool IsConnected => sender.IsConnected;
+
+    /// <summary>Time stamp of the last frame from the node; 0: there was none.</summary>
+    public long HeardAt { get; private set; }
+
+    /// <summary>The node waits for a frame.</summary>
+    public bool OwesAnswer { get; private set; }
+
+    /// <summary>A frame from this node is to be answered at once.</summary>
+    public bool Asks { get; set; }
+
+    /// <summary>Time stamp of the latest frame that the node has certainly processed; 0: none. From any thread.</summary>
+    public long Contact => Volatile.Read(ref _contact);
+
+    /// <summary>Makes the latest answer visible as <see cref="Contact"/>; after everything that came with it.</summary>
+    public void PublishContact() => Volatile.Write(ref _contact, _answeredAt);
+
+    public bool IsAskedSince(long at) => _askedAt >= at;
+
+    /// <summary>Takes the header of a frame.</summary>
+    /// <param name="areLost">Messages between the two nodes were lost, in one direction or the other.</param>
+    /// <returns>False: the frame was overtaken by later ones and must be ignored.</returns>
+    public bool TryAccept(in FrameHeader header, long now, out bool areLost)
+    {
+        areLost = false;
+        if (header.Session == _session ? header.Number <= _received : _formerSessions.Contains(header.Session))
+            return false;
+        bool isGap = header.Session != _session || header.Number != _received + 1;
+        if (header.Session != _session)
+            BeginSession(header.Session);
+        _received = header.Number;
+        _misses |= isGap;
+        areLost = isGap || (header.Flags & FrameFlags.Misses) != 0;
+        HeardAt = now;
+        OwesAnswer |= isGap || (header.Flags & FrameFlags.Asks) != 0;
+        if (header.AnsweredSession == _own)
+        {
+            while (_unanswered.TryPeek(out (long Number, long At, int Bytes) oldest) && oldest.Number <= header.Answered)
+            {
+                _answeredAt = oldest.At;
+                _unansweredBytes -= _unanswered.Dequeue().Bytes + _forgottenBytes;
+                _forgottenBytes = 0;
+            }
+        }
+
+        return true;
+    }
+
+    public void Add(long group, Message message, ReadOnlySpan<ReadOnlyMemory<byte>> contents, bool needsReply = true) =>
+        Frame.WriteMessage(Body(), group, message, contents, needsReply);
+
+    public void AddStart(long group) => Frame.WriteStart(Body(), group);
+
+    public int FrameBytes => _frame.WrittenCount;
+
+    /// <summary>The node is slow: entries of this group are not sent until it has caught up.</summary>
+    public bool Starves(LoopGroup group, long maxBytes)
+    {
+        if (_unansweredBytes + _frame.WrittenCount <= maxBytes)
+            return false;
+        _starved.Add(group);
+        return true;
+    }
+
+    /// <summary>Groups whose entries can be sent again.</summary>
+    public LoopGroup[] TakeStarved(long maxBytes)
+    {
+        if (_starved.Count == 0 || _unansweredBytes > maxBytes / 2)
+            return [];
+        LoopGroup[] groups = [.. _starved];
+        _starved.Clear();
+        return groups;
+    }
+
+    /// <summary>Sends what was added since the last call, or an empty frame if one is due.</summary>
+    public void Flush(long now)
+    {
+        if (_frame.WrittenCount == 0 && !OwesAnswer && !Asks)
+            return;
+        FrameFlags flags = (Asks ? FrameFlags.Asks : 0) | (_misses ? FrameFlags.Misses : 0);
+        ArrayBufferWriter<byte> frame = Body();
+        byte[] bytes = frame.WrittenSpan.ToArray();
+        Frame.WriteHeader(bytes, new FrameHeader(flags, _own, ++_sent, _session, _received));
+        // Without a connection the frame is lost, and the gap in the numbers shows it.
+        int length = sender.IsConnected ? bytes.Length : 0;
+        _unanswered.Enqueue((_sent, now, length));
+        _unansweredBytes += length;
+        if (_unanswered.Count > MaxUnanswered)
+            _forgottenBytes += _unanswered.Dequeue().Bytes;
+        if (Asks)
+            _askedAt = now;
+        (OwesAnswer, Asks, _misses) = (false, false, false);
+        if (frame.Capacity > ConsensusLoop.MaxFrameBytes)
+            _frame = NewFrame();
+        else
+            frame.ResetWrittenCount();
+        sender.Send(bytes);
+    }
+
+    private static ArrayBufferWriter<byte> NewFrame() => new(1024);
+
+    /// <summary>The frame with room for its header.</summary>
+    private ArrayBufferWriter<byte> Body()
+    {
+        if (_frame.WrittenCount == 0)
+        {
+            _frame.GetSpan(FrameHeader.Bytes);
+            _frame.Advance(FrameHeader.Bytes);
+        }
+
+        return _frame;
+    }
+
+    private void BeginSession(ulong next)
+    {
+        _formerSessions.Enqueue(_session);
+        if (_formerSessions.Count > SessionsKept)
+            _formerSessions.Dequeue();
+        _session = next;
+    }
+}

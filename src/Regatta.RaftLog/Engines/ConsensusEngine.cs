@@ -1,0 +1,74 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Transport;
+
+namespace Regatta.RaftLog;
+
+/// <summary>What replicates the logs of tables between the nodes of a site. All nodes of a site must have the same.</summary>
+public abstract class ConsensusEngine
+{
+    /// <summary>Regatta's own, see <see cref="Raft.RaftCore"/>.</summary>
+    public static ConsensusEngine Raft { get; } = new LoopEngine();
+
+    /// <summary>As in the option <c>raft.engine</c>.</summary>
+    public abstract string Name { get; }
+
+    /// <summary>The members of a group can change.</summary>
+    public virtual bool ChangesMembers => false;
+
+    public override string ToString() => Name;
+
+    /// <summary>Starts the engine on a node, for all its groups.</summary>
+    internal abstract INodeConsensus Start(EngineContext node);
+}
+
+/// <summary>A consensus engine on this node, for all its groups. Thread-safe.</summary>
+internal interface INodeConsensus
+{
+    /// <summary>The consensus of a group. It takes part after <see cref="IConsensus.StartAsync"/>.</summary>
+    IConsensus Create(GroupReplica group);
+
+    /// <summary>Called at every heartbeat interval; returns at once.</summary>
+    void Tick();
+
+    /// <summary>Serves a call of the same engine on another node that concerns several groups.</summary>
+    /// <exception cref="InvalidDataException">The request is malformed.</exception>
+    /// <exception cref="NotSupportedException">The engine has no such call.</exception>
+    ValueTask<ReadOnlyMemory<byte>> HandleAsync(long fromNode, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken);
+
+    /// <inheritdoc cref="IPeerHandler.Receive"/>
+    void Receive(long fromNode, PeerMethod method, ReadOnlyMemory<byte> message);
+}
+
+/// <summary>What an engine needs of its node.</summary>
+/// <param name="ScratchPath">A directory that is emptied at every start.</param>
+internal sealed record EngineContext(
+    long NodeId, SiteMembers Members, RaftLogStore Log, string ScratchPath, FailStop FailStop, GroupOptions Options, ILoggerFactory Loggers, TimeProvider Time);
+
+/// <summary>What an engine needs of a group on this node.</summary>
+/// <param name="Log">Opened.</param>
+internal sealed record GroupReplica(long GroupId, EntryLog Log, AppliedProgress Progress)
+{
+    /// <summary>The flushed index of the table's state, read back from disk.</summary>
+    public required Func<long> Flushed { get; init; }
+
+    public required ILeaderCheck Leaders { get; init; }
+
+    /// <summary>Asked before this node stands for election: it had better not now.</summary>
+    public required Func<bool> DefersElection { get; init; }
+
+    /// <summary>
+    /// The leader (first argument) has compacted its log past this node's last entry. This node needs a snapshot at the given index (second) or
+    /// later. May be called repeatedly.
+    /// </summary>
+    public required Action<long, long> NeedSnapshot { get; init; }
+}
+
+/// <summary>Whether this node and a leader have the same history. Members are cheap.</summary>
+internal interface ILeaderCheck
+{
+    /// <summary>Whether messages of that leader must be refused, because this node's committed entries are known not to be the leader's.</summary>
+    bool Refuses(long leader, long term);
+
+    /// <summary>A message of that leader contradicts this node's committed entries.</summary>
+    void OnContradiction(long leader, long term);
+}

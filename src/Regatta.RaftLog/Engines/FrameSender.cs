@@ -1,0 +1,14 @@
+using Regatta.Raft;
+using Regatta.Transport;
+
+namespace Regatta.RaftLog;
+
+/// <summary>Sends the loop's frames to another node.</summary>
+internal sealed class FrameSender(IPeer peer) : IPeerSender
+{
+    public int Node => (int)peer.NodeId;
+
+    public bool IsConnected => peer.IsConnected;
+
+    public void Send(ReadOnlyMemory<byte> frame) => peer.Post(PeerMethod.Frame, frame);
+}

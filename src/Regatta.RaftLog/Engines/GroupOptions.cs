@@ -1,0 +1,79 @@
+namespace Regatta.RaftLog;
+
+/// <summary>Options of a table's group; the same for all groups of a node.</summary>
+public sealed record GroupOptions
+{
+    /// <summary>The same on all nodes of a site.</summary>
+    public ConsensusEngine Engine { get; init; } = ConsensusEngine.Raft;
+
+    /// <summary>
+    /// Approximate maximum bytes of commands in an entry. Smaller entries need more syncs under load; larger ones delay all callers with
+    /// one large message. A larger single command has its own entry.
+    /// </summary>
+    public int EntryBytes { get; init; } = 1 << 20;
+
+    /// <summary>Maximum number of commands in an entry.</summary>
+    public int EntryCommands { get; init; } = 4096;
+
+    /// <summary>Maximum writes that wait for one table, including proposed ones. Further ones fail with "overloaded" at once.</summary>
+    public int MaxWaiting { get; init; } = 16_384;
+
+    /// <summary>Maximum bytes of those writes.</summary>
+    public long MaxWaitingBytes { get; init; } = 64L << 20;
+
+    /// <summary>About this many bytes of entries are applied as one atomic write; readers see them together.</summary>
+    public long ApplyBytes { get; init; } = 4L << 20;
+
+    /// <summary>Minimum election timeout. A group of one member leads at once.</summary>
+    public TimeSpan ElectionTimeout { get; init; } = TimeSpan.FromSeconds(1);
+
+    /// <summary>Maximum election timeout. Members choose at random, so that they rarely start elections at the same time.</summary>
+    public TimeSpan MaxElectionTimeout { get; init; } = TimeSpan.FromSeconds(1.5);
+
+    /// <summary>Heartbeat interval. Must be below half of <see cref="ElectionTimeout"/>.</summary>
+    public TimeSpan HeartbeatInterval { get; init; } = TimeSpan.FromMilliseconds(200);
+
+    /// <summary>
+    /// How often an idle leader sends a full AppendEntries broadcast, to verify that replication works. If it does not, the leader stops
+    /// sending heartbeats one election timeout later. The heartbeats in between are cheaper.
+    /// </summary>
+    public TimeSpan BroadcastInterval => 5 * ElectionTimeout;
+
+    /// <summary>Timeout of a vote request.</summary>
+    public TimeSpan VoteTimeout { get; init; } = TimeSpan.FromSeconds(1);
+
+    /// <summary>
+    /// Timeout of one AppendEntries, including the follower's sync. A follower that needs longer for 4 MiB counts as unavailable. Must be
+    /// below <see cref="StallTimeout"/>.
+    /// </summary>
+    public TimeSpan AppendTimeout { get; init; } = TimeSpan.FromSeconds(5);
+
+    /// <summary>How long a node may take to win an election after the leader has asked it to stand. Writes wait for about this long at most.</summary>
+    public TimeSpan CampaignTimeout { get; init; } = TimeSpan.FromSeconds(1.5);
+
+    /// <summary>How long a request waits for a leader before it fails.</summary>
+    public TimeSpan LeaderTimeout { get; init; } = TimeSpan.FromSeconds(5);
+
+    /// <summary>Time after which a read barrier without an answer fails.</summary>
+    public TimeSpan BarrierTimeout { get; init; } = TimeSpan.FromSeconds(5);
+
+    /// <summary>
+    /// A leader that commits nothing for this long although its log is synced is reported as broken, and its callers get an error.
+    /// </summary>
+    public TimeSpan StallTimeout { get; init; } = TimeSpan.FromSeconds(10);
+
+    /// <summary>
+    /// Flushes a table when this many bytes of its log are not flushed. Limits the log's size and the replay after a crash.
+    /// </summary>
+    public long FlushBytes { get; init; } = 64L << 20;
+
+    /// <summary>
+    /// Flushes a table after this time even if it has few writes; otherwise the log of an idle table could never be compacted.
+    /// </summary>
+    public TimeSpan FlushInterval { get; init; } = TimeSpan.FromMinutes(5);
+
+    /// <summary>
+    /// Bytes of flushed entries to keep in the log, so that followers that lag need no snapshot. A site of one node keeps none.
+    /// </summary>
+    public long RetainedLogBytes { get; init; }
+}

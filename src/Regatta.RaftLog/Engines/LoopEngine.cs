@@ -1,0 +1,53 @@
+using Regatta.Raft;
+using Regatta.Transport;
+
+namespace Regatta.RaftLog;
+
+/// <summary>Runs a node's <see cref="ConsensusLoop"/> on the thread that writes its log.</summary>
+internal sealed class LoopEngine : ConsensusEngine
+{
+    public override string Name => "raft";
+
+    public override bool ChangesMembers => true;
+
+    internal override INodeConsensus Start(EngineContext node)
+    {
+        ConsensusLoopOptions options = new()
+        {
+            ElectionTimeout = node.Options.ElectionTimeout,
+            MaxElectionTimeout = node.Options.MaxElectionTimeout,
+            HeartbeatInterval = node.Options.HeartbeatInterval,
+            IsEntry = static (term, content) => LogRecord.IsContent(term, content.Span),
+        };
+        IEnumerable<FrameSender> Others() => node.Members.Others.Select(static peer => new FrameSender(peer));
+        ConsensusLoop loop = new((int)node.NodeId, Others(), options, node.Time, node.Log.Wake, node.Log.Trace);
+        node.Log.Host(loop);
+        node.Members.Changed += () => loop.SetPeers(Others());
+        return new NodeLoop(node, loop);
+    }
+
+    private sealed class NodeLoop(EngineContext node, ConsensusLoop loop) : INodeConsensus
+    {
+        public IConsensus Create(GroupReplica group) => new LoopConsensus(node, loop, group);
+
+        public void Tick()
+        {
+            // The loop has its own clock.
+        }
+
+        public ValueTask<ReadOnlyMemory<byte>> HandleAsync(long fromNode, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken) =>
+            throw new NotSupportedException($"This node does not serve {method}: node {fromNode} runs another consensus engine.");
+
+        public void Receive(long fromNode, PeerMethod method, ReadOnlyMemory<byte> message)
+        {
+            try
+            {
+                loop.Receive((int)fromNode, message);
+            }
+            catch (InvalidDataException e)
+            {
+                throw new MalformedFrameException($"it sent a frame that cannot be read: {e.Message}");
+            }
+        }
+    }
+}

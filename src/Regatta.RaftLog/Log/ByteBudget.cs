@@ -1,0 +1,102 @@
+namespace Regatta.RaftLog;
+
+/// <summary>
+/// A limit on bytes in use, granted in the order of requests. A request that is larger than the whole limit is granted when nothing else is
+/// in use. Thread-safe.
+/// </summary>
+public sealed class ByteBudget(long limit)
+{
+    private readonly Lock _gate = new();
+    private readonly LinkedList<Waiter> _waiters = new();
+    private long _taken;
+    private int _waiting;
+
+    public long Taken => Volatile.Read(ref _taken);
+
+    /// <summary>True if a request is waiting.</summary>
+    public bool IsWaitedFor => Volatile.Read(ref _waiting) > 0;
+
+    /// <summary>Takes the bytes if they are available and no request is waiting.</summary>
+    public bool TryTake(long bytes)
+    {
+        lock (_gate)
+        {
+            if (_waiters.Count > 0 || !Fits(bytes))
+                return false;
+            _taken += bytes;
+            return true;
+        }
+    }
+
+    /// <summary>Takes the bytes although they may exceed the limit, because the taker cannot wait.</summary>
+    public void Take(long bytes)
+    {
+        lock (_gate)
+            _taken += bytes;
+    }
+
+    /// <summary>Completes when the bytes are taken; the taker gives them back with <see cref="Release"/>.</summary>
+    public ValueTask TakeAsync(long bytes, CancellationToken cancellationToken)
+    {
+        Waiter waiter;
+        lock (_gate)
+        {
+            if (TryTake(bytes))
+                return default;
+            waiter = new Waiter(bytes);
+            _waiters.AddLast(waiter);
+            _waiting = _waiters.Count;
+        }
+
+        return new ValueTask(AwaitAsync(waiter, cancellationToken));
+    }
+
+    public void Release(long bytes)
+    {
+        lock (_gate)
+        {
+            _taken -= bytes;
+            Grant();
+        }
+    }
+
+    private async Task AwaitAsync(Waiter waiter, CancellationToken cancellationToken)
+    {
+        await using CancellationTokenRegistration registration = cancellationToken.UnsafeRegister(_ => Cancel(waiter, cancellationToken), null);
+        await waiter.Completion.Task.ConfigureAwait(false);
+    }
+
+    private void Cancel(Waiter waiter, CancellationToken cancellationToken)
+    {
+        lock (_gate)
+        {
+            // Granted in the meantime: the bytes are the caller's and it will give them back.
+            if (!_waiters.Remove(waiter))
+                return;
+            _waiting = _waiters.Count;
+            Grant();
+        }
+
+        waiter.Completion.TrySetCanceled(cancellationToken);
+    }
+
+    private void Grant()
+    {
+        while (_waiters.First is { } first && Fits(first.Value.Bytes))
+        {
+            _taken += first.Value.Bytes;
+            _waiters.RemoveFirst();
+            _waiting = _waiters.Count;
+            first.Value.Completion.TrySetResult();
+        }
+    }
+
+    private bool Fits(long bytes) => _taken == 0 || _taken + bytes <= limit;
+
+    private sealed class Waiter(long bytes)
+    {
+        public long Bytes { get; } = bytes;
+
+        public TaskCompletionSource Completion { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    }
+}

@@ -1,0 +1,241 @@
+using System.Runtime.InteropServices;
+
+namespace Regatta.RaftLog;
+
+/// <summary>Appends entries: proposed here, sent by a leader, or replaced by a snapshot.</summary>
+internal sealed partial class EntryLog
+{
+    /// <summary>
+    /// Appends as the leader. The entry is in the log at once and is synced later; <see cref="CommitAsync"/> waits for the sync.
+    /// </summary>
+    /// <param name="record">Unsealed. Its length must be reserved, see <see cref="ReserveAsync"/>.</param>
+    /// <returns>The entry's index.</returns>
+    /// <exception cref="StaleTermException">This node is no longer the leader in that term; nothing was appended.</exception>
+    /// <exception cref="IOException">The log has failed: the entry is not in it, and may be on the disk.</exception>
+    public long Append(byte[] record, ProposedEntry? proposal)
+    {
+        long index;
+        string? abandoned;
+        lock (_gate)
+        {
+            long term = LogRecord.Term(record);
+            if (term != _hard.Term || term < 1)
+            {
+                store.Budget.Release(record.Length);
+                throw new StaleTermException(group, term, _hard.Term);
+            }
+
+            index = _last + 1;
+            LogRecord.Seal(record, group, index);
+            Task durable = MustMarkMembers([record])
+                ? store.Enqueue(LogOp.Put(group, _hard), LogOp.Put(group, index, record))
+                : store.Enqueue(LogOp.Put(group, index, record));
+            // Even if the group commit fails, the entry may be on disk.
+            if (proposal is not null)
+                proposal.IsInLog = true;
+            // Otherwise the followers would get an entry that this node does not have.
+            if (durable.IsFaulted)
+                durable.GetAwaiter().GetResult();
+            Push(record, durable, proposal);
+            abandoned = _abandoned;
+        }
+
+        if (abandoned is not null)
+            proposal?.Waiters.Lost(abandoned);
+        return index;
+    }
+
+    /// <summary>
+    /// Appends entries sent by a leader. Entries that the log already has (same index and term) stay: a late or repeated message must not
+    /// truncate committed entries. The first different entry and all after it are deleted in the same group commit that writes their
+    /// replacement.
+    /// </summary>
+    /// <param name="records">Unsealed. Their lengths must be reserved, see <see cref="ReserveAsync"/>.</param>
+    /// <returns>Completes when all of them are synced, including those that the log already had.</returns>
+    public Task AppendFromLeader(ReadOnlySpan<byte[]> records, long start)
+    {
+        List<StoredEntry>? replaced = null;
+        Task durable;
+        lock (_gate)
+        {
+            int known = Check(records, start);
+            Release(records[..known]);
+            durable = known == records.Length
+                ? DurableAtCore(start + known - 1)
+                : Replace(records[known..], start + known, out replaced);
+        }
+
+        Lose(replaced);
+        return durable;
+    }
+
+    /// <summary>
+    /// Makes a snapshot the table's state, and continues the log after it, in one write: a crash leaves the former state with its log, or the
+    /// new one with its. Later entries stay only if this log has the snapshot's last entry with the same term; otherwise they are part of another
+    /// history. Completes when the write is synced.
+    /// </summary>
+    /// <exception cref="InvalidOperationException">The log starts after the snapshot, or has committed another entry at its index. Nothing was changed.</exception>
+    public Task SwitchAsync(in StateSwitch next)
+    {
+        List<StoredEntry>? replaced = null;
+        Task durable;
+        lock (_gate)
+        {
+            bool keep = !next.IsOtherHistory && ThrowUnlessItFits(next);
+            LogOp delete = LogOp.Delete(group, next.IsOtherHistory ? 1 : _hard.SnapshotIndex + 1, keep ? next.Index : Math.Max(_last, next.Index));
+            if (next.LeaderTerm > _hard.Term)
+                _hard = _hard with { Term = next.LeaderTerm, Vote = next.Vote };
+            _hard = _hard with { SnapshotIndex = next.Index, SnapshotTerm = next.Term, State = next.State ?? _hard.State };
+            if (!keep)
+                _members.Clear();
+            SetFirstMembers(next.Index, keep ? MembersAtCore(next.Index) : next.Members);
+            durable = store.Enqueue(delete, LogOp.Put(group, _hard));
+            if (keep)
+                KeepAfter(next.Index);
+            else
+                replaced = RestartAt(next.Index);
+            if (_commit < next.Index || next.IsOtherHistory)
+                Volatile.Write(ref _commit, next.Index);
+        }
+
+        Lose(replaced);
+        return durable;
+    }
+
+    /// <summary>Makes another state the table's, whose last entry is a committed one of this log. Completes when that is synced.</summary>
+    /// <param name="state">Its name.</param>
+    public Task SwitchAsync(UInt128 state)
+    {
+        lock (_gate)
+        {
+            _hard = _hard with { State = state };
+            return store.Enqueue(LogOp.Put(group, _hard));
+        }
+    }
+
+    /// <summary>
+    /// Reserves the length of a record in the limit that all groups share: a slow disk delays proposals instead of filling the memory.
+    /// </summary>
+    public ValueTask ReserveAsync(long bytes, CancellationToken cancellationToken) => store.Budget.TakeAsync(bytes, cancellationToken);
+
+    /// <returns>True: the entries after the snapshot stay.</returns>
+    private bool ThrowUnlessItFits(in StateSwitch next)
+    {
+        if (next.Index < _hard.SnapshotIndex)
+            throw new InvalidOperationException($"Group {group}: the snapshot is at {next.Index}, but the log starts after {_hard.SnapshotIndex}; a newer snapshot is needed.");
+        if (next.Index <= _last && TermAtCore(next.Index) == next.Term)
+            return true;
+        return next.Index > _commit ? false : throw new InvalidOperationException($"Group {group}: a snapshot at {next.Index} disagrees with a committed entry.");
+    }
+
+    /// <summary>Throws if the records cannot follow this log. Nothing is changed then.</summary>
+    /// <returns>How many of the records the log already has.</returns>
+    private int Check(ReadOnlySpan<byte[]> records, long start)
+    {
+        try
+        {
+            int known = CountKnown(records, start);
+            if (known < records.Length)
+                CheckTerms(records[known..], start + known);
+            return known;
+        }
+        catch
+        {
+            Release(records);
+            throw;
+        }
+    }
+
+    private int CountKnown(ReadOnlySpan<byte[]> records, long start)
+    {
+        if (start > _last + 1)
+            throw new ArgumentOutOfRangeException(nameof(start), start, $"Group {group}: the log ends at {_last}; entries must follow it without a gap.");
+        int known = 0;
+        for (; known < records.Length && start + known <= _last; known++)
+        {
+            long index = start + known;
+            if (index > _commit && TermAtCore(index) != LogRecord.Term(records[known]))
+                break;
+        }
+
+        return known;
+    }
+
+    private Task Replace(ReadOnlySpan<byte[]> records, long start, out List<StoredEntry>? replaced)
+    {
+        replaced = null;
+        List<LogOp> ops = new(records.Length + 2);
+        if (MustMarkMembers(records))
+            ops.Add(LogOp.Put(group, _hard));
+        if (start <= _last)
+        {
+            ops.Add(LogOp.Delete(group, start, _last));
+            replaced = _tail.RemoveFrom(start);
+            _sizes.Truncate(start - 1, replaced.Sum(entry => (long)entry.Record.Length));
+            _members.RemoveAll(change => change.Index >= start);
+            Volatile.Write(ref _last, start - 1);
+        }
+
+        for (int i = 0; i < records.Length; i++)
+        {
+            LogRecord.Seal(records[i], group, start + i);
+            ops.Add(LogOp.Put(group, start + i, records[i]));
+        }
+
+        Task durable = store.Enqueue(CollectionsMarshal.AsSpan(ops));
+        foreach (byte[] record in records)
+            Push(record, durable, null);
+        return durable;
+    }
+
+    private void CheckTerms(ReadOnlySpan<byte[]> records, long start)
+    {
+        long previous = TermAtCore(start - 1);
+        foreach (byte[] record in records)
+        {
+            long term = LogRecord.Term(record);
+            if (term < Math.Max(previous, 1) || term > _hard.Term)
+                throw new InvalidOperationException($"Group {group}: an entry of term {term} cannot follow one of term {previous} in term {_hard.Term}.");
+            previous = term;
+        }
+    }
+
+    private void Push(byte[] record, Task durable, ProposedEntry? proposal)
+    {
+        _tail.Add(new StoredEntry(record, durable, proposal));
+        _sizes.Append(_last + 1, record.Length);
+        NoteMembers(_last + 1, record);
+        Volatile.Write(ref _last, _last + 1);
+    }
+
+    private void KeepAfter(long index)
+    {
+        _tail.DropThrough(index);
+        _sizes.Compact(index);
+    }
+
+    private List<StoredEntry> RestartAt(long index)
+    {
+        List<StoredEntry> replaced = _tail.RemoveFrom(_tail.First);
+        _tail.Restart(index + 1);
+        _sizes.Restart(index);
+        Volatile.Write(ref _last, index);
+        return replaced;
+    }
+
+    private void Release(ReadOnlySpan<byte[]> records)
+    {
+        foreach (byte[] record in records)
+            store.Budget.Release(record.Length);
+    }
+
+    private static void Lose(List<StoredEntry>? replaced)
+    {
+        foreach (StoredEntry entry in replaced ?? [])
+            entry.Proposal?.Waiters.Lost("another node became the leader before the write was committed");
+    }
+}
+
+/// <summary>An entry was proposed in an old term.</summary>
+internal sealed class StaleTermException(long group, long term, long current)
+    : InvalidOperationException($"Group {group}: term {term} is over, the current one is {current}.");

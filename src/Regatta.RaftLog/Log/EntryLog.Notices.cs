@@ -1,0 +1,53 @@
+namespace Regatta.RaftLog;
+
+/// <summary>
+/// Advances a follower's commit index by notices that the leader sends between its AppendEntries. An index is
+/// committed here if the leader of a term has committed it and this log is known to equal that leader's up to it. The two facts arrive in
+/// any order.
+/// </summary>
+internal sealed partial class EntryLog
+{
+    private Position _leaderCommit;
+    private Position _matched;
+
+    /// <summary>The leader of that term has committed up to <paramref name="index"/>.</summary>
+    public ValueTask OnLeaderCommitAsync(long term, long index) => LearnAsync(ref _leaderCommit, new Position(term, index));
+
+    /// <summary>The log equals the log of that term's leader up to <paramref name="index"/>, and is synced that far.</summary>
+    public ValueTask OnMatchedAsync(long term, long index) => LearnAsync(ref _matched, new Position(term, index));
+
+    /// <summary>The index up to which this node has acknowledged the leader of that term; 0: none.</summary>
+    public long MatchedIn(long term)
+    {
+        lock (_gate)
+            return _matched.Term == term ? _matched.Index : 0;
+    }
+
+    private ValueTask LearnAsync(ref Position known, Position news)
+    {
+        long end;
+        long term;
+        Task durable;
+        lock (_gate)
+        {
+            // A notice of a term that never began must not block later ones.
+            if (news.CompareTo(known) > 0 || known.Term > _hard.Term)
+                known = news;
+            end = Math.Min(_leaderCommit.Index, _matched.Index);
+            if (_leaderCommit.Term != _matched.Term || _hard.Term != _matched.Term || end <= _commit)
+                return default;
+            term = TermAtCore(end);
+            durable = DurableAtCore(end);
+        }
+
+        return FinishAsync(end, term, durable);
+    }
+
+    private async ValueTask FinishAsync(long end, long term, Task durable) => await CommitDurableAsync(end, term, durable, CancellationToken.None).ConfigureAwait(false);
+
+    /// <summary>An index of the leader of a term. A later term outweighs a greater index.</summary>
+    private readonly record struct Position(long Term, long Index)
+    {
+        public int CompareTo(Position other) => Term != other.Term ? Term.CompareTo(other.Term) : Index.CompareTo(other.Index);
+    }
+}

@@ -1,0 +1,171 @@
+using Regatta.Core;
+
+namespace Regatta.RaftLog;
+
+/// <summary>Reads entries: at start, for a follower, for the applier.</summary>
+internal sealed partial class EntryLog
+{
+    /// <summary>
+    /// Maximum bytes of one read. A leader sends one read per message; a message that exceeds its timeout is sent again from its start.
+    /// </summary>
+    public const long MaxReadBytes = 4 << 20;
+
+    /// <summary>Loads the log and checks each entry: no gap, no damage, ascending terms, and consistent with the table's state.</summary>
+    /// <param name="applied">The state that the table has on disk.</param>
+    /// <exception cref="InvalidDataException">Names directory, group and index, and says what to do.</exception>
+    public void Open(AppliedState applied)
+    {
+        lock (_gate)
+        {
+            Load();
+            CheckAgainst(applied);
+            _commit = Math.Max(_hard.SnapshotIndex, applied.Index);
+            Trace?.Opened(group, _hard, _last, TermAtCore(_last), _commit);
+        }
+    }
+
+    /// <summary>
+    /// Loads the log of a stopped group to switch to another state, see <see cref="SwitchAsync(in StateSwitch)"/>. After that it must be
+    /// opened again.
+    /// </summary>
+    /// <exception cref="InvalidDataException">Names directory, group and index, and says what to do.</exception>
+    public void OpenForSwitch()
+    {
+        lock (_gate)
+        {
+            Load();
+            _commit = _hard.SnapshotIndex;
+        }
+    }
+
+    /// <summary>
+    /// Reads entries, at most <see cref="MaxReadBytes"/>; none for an empty range. May include entries after the range: a follower that lags
+    /// by many broadcasts then gets them in one message, with one sync.
+    /// </summary>
+    /// <param name="isExact">No entries after the range.</param>
+    public LogRead Read(long from, long to, bool isExact)
+    {
+        while (true)
+        {
+            LogRead read;
+            lock (_gate)
+            {
+                read = new LogRead(null, _hard.SnapshotIndex, _hard.SnapshotTerm);
+                if (from > to)
+                    return read with { Entries = [] };
+                if (to > _last)
+                    throw new ArgumentOutOfRangeException(nameof(to), to, $"Group {group}: the log ends at {_last}.");
+                if (_tail.Contains(from))
+                    return read with { Entries = FromTail(from, isExact ? to : _last, MaxReadBytes) };
+            }
+
+            if (from <= read.SnapshotIndex)
+                return read;
+            // Without the lock, because reading the disk takes time. If the log was compacted or truncated meanwhile, try again.
+            if (TryReadStore(from, to, MaxReadBytes) is { } entries)
+                return read with { Entries = entries };
+        }
+    }
+
+    /// <summary>Committed entries from <paramref name="from"/> on, at least one if there is any and at most about <paramref name="maxBytes"/>. For the applier.</summary>
+    public List<StoredEntry> ReadCommitted(long from, long maxBytes)
+    {
+        long to;
+        lock (_gate)
+        {
+            to = _commit;
+            if (from > to)
+                return [];
+            if (_tail.Contains(from))
+                return FromTail(from, to, maxBytes);
+        }
+
+        // Committed entries that are not applied are neither compacted nor truncated.
+        return TryReadStore(from, to, maxBytes) ?? throw store.Damaged(group, $"entry {from}", "it is missing");
+    }
+
+    private List<StoredEntry> FromTail(long from, long to, long maxBytes)
+    {
+        List<StoredEntry> entries = [];
+        long bytes = 0;
+        for (long index = from; index <= Math.Min(to, _tail.Last); index++)
+        {
+            StoredEntry entry = _tail[index];
+            bytes += entry.Record.Length;
+            if (bytes > maxBytes && entries.Count > 0)
+                break;
+            entries.Add(entry);
+        }
+
+        return entries;
+    }
+
+    private List<StoredEntry>? TryReadStore(long from, long to, long maxBytes)
+    {
+        List<StoredEntry> entries = [];
+        long bytes = 0;
+        store.Scan(group, from, to, (index, record) =>
+        {
+            bytes += record.Length;
+            if (index != from + entries.Count || (bytes > maxBytes && entries.Count > 0))
+                return false;
+            entries.Add(new StoredEntry(record, Task.CompletedTask, null));
+            return true;
+        });
+        return entries.Count == 0 ? null : entries;
+    }
+
+    private void Load()
+    {
+        HardState? stored = store.ReadHardState(group);
+        _hard = stored ?? default;
+        _terms.Clear();
+        _members.Clear();
+        if (_hard.Members is { Length: > 0 } members)
+            _members.Add((_hard.SnapshotIndex, GroupMembers.Decode(members)));
+        _term = _hard.Term;
+        _vote = _hard.Vote;
+        _last = _hard.SnapshotIndex;
+        _tail.Restart(_hard.SnapshotIndex + 1);
+        _sizes.Restart(_hard.SnapshotIndex);
+        long previous = _hard.SnapshotTerm;
+        store.Scan(group, _hard.SnapshotIndex + 1, long.MaxValue - 1, (index, record) => Load(index, record, stored is not null, ref previous));
+    }
+
+    private bool Load(long index, byte[] record, bool isKnown, ref long previousTerm)
+    {
+        if (!isKnown)
+            throw store.Damaged(group, $"entry {index}", "the group has entries, but no record of its term and snapshot index");
+        if (index != _last + 1)
+            throw store.Damaged(group, $"entry {_last + 1}", $"it is missing; the next one there is {index}");
+        long term = LogRecord.Term(record);
+        if (term < previousTerm)
+            throw store.Damaged(group, $"entry {index}", $"its term {term} is lower than its predecessor's, {previousTerm}");
+        if (term > _hard.Term)
+            throw store.Damaged(group, $"entry {index}", $"its term {term} is higher than the group's, {_hard.Term}");
+        if (_terms.Count == 0 || term > _terms[^1].Term)
+            _terms.Add((index, term));
+        previousTerm = term;
+        Push(record, Task.CompletedTask, null);
+        while (_tail.Bytes > store.Options.TailCacheBytes && _tail.Count > 1)
+            _tail.DropFirst();
+        return true;
+    }
+
+    private void CheckAgainst(in AppliedState applied)
+    {
+        if (applied.Index < _hard.SnapshotIndex)
+            throw store.Damaged(group, $"entry {applied.Index + 1}", $"the table's state on disk needs it, but the log starts after {_hard.SnapshotIndex}");
+        if (applied.Index > _last)
+            throw store.Damaged(group, $"entry {_last + 1}", $"it is missing; the table's state on disk is already at {applied.Index}");
+        long term = TermAtCore(applied.Index);
+        if (applied.Index > 0 && term != applied.Term)
+            throw store.Damaged(group, $"entry {applied.Index}", $"its term is {term}, but the table applied it in term {applied.Term}");
+    }
+}
+
+/// <summary>The result of one read of a log.</summary>
+/// <param name="Entries">Null: the first requested entry was compacted.</param>
+/// <param name="SnapshotIndex">Last compacted entry.</param>
+/// <param name="SnapshotTerm">Term of that entry.</param>
+internal readonly record struct LogRead(List<StoredEntry>? Entries, long SnapshotIndex, long SnapshotTerm);

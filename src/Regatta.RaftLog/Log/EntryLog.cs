@@ -1,0 +1,270 @@
+using System.Diagnostics;
+
+namespace Regatta.RaftLog;
+
+/// <summary>
+/// One group's log on this node: its bounds, term, vote, and newest entries in memory. All else is in <see cref="RaftLogStore"/>. Changes
+/// reach the disk in the order in which they are made under <see cref="_gate"/>. Thread-safe.
+/// </summary>
+internal sealed partial class EntryLog(RaftLogStore store, long group)
+{
+    private readonly Lock _gate = new();
+    private readonly LogTail _tail = new();
+    private readonly LogSizes _sizes = new();
+
+    /// <summary>
+    /// The state as queued for the disk. <see cref="_term"/> and <see cref="_vote"/>, which the protocol sees, follow when it is synced.
+    /// </summary>
+    private HardState _hard;
+
+    private long _vote;
+    private long _term;
+    private long _last;
+    private long _commit;
+
+    /// <summary>Why no further entry will be applied; null: the group works.</summary>
+    private string? _abandoned;
+
+    /// <summary>Called, without locks, whenever the commit index has moved. Set before the log is used.</summary>
+    public Action? OnCommit { get; set; }
+
+    public long Group => group;
+
+    /// <summary>Null: no trace is written.</summary>
+    public GroupTrace? Trace => store.Trace;
+
+    public long Term => Volatile.Read(ref _term);
+
+    public long Last => Volatile.Read(ref _last);
+
+    public long Commit => Volatile.Read(ref _commit);
+
+    /// <summary>Index and term of the last entry that was compacted.</summary>
+    public (long Index, long Term) Snapshot
+    {
+        get
+        {
+            lock (_gate)
+                return (_hard.SnapshotIndex, _hard.SnapshotTerm);
+        }
+    }
+
+    public LogBounds Bounds
+    {
+        get
+        {
+            lock (_gate)
+                return new LogBounds(_hard.SnapshotIndex + 1, _last, _commit, _sizes.Bytes);
+        }
+    }
+
+    /// <summary>This node has not voted in its term, or for that candidate.</summary>
+    public bool MayVoteFor(long candidate)
+    {
+        lock (_gate)
+            return _vote == 0 || _vote == candidate;
+    }
+
+    /// <summary>Last entry and commit index, if the log is in that term.</summary>
+    /// <returns>Null: the term is over.</returns>
+    public (long Last, long Commit)? EndIn(long term)
+    {
+        // Only that term's leader changes the log during its term.
+        lock (_gate)
+            return _hard.Term == term ? (_last, _commit) : null;
+    }
+
+    /// <summary>Raft's election restriction: the candidate's last entry is not older than this log's.</summary>
+    public bool IsUpToDate(long lastIndex, long lastTerm)
+    {
+        lock (_gate)
+        {
+            long term = TermAtCore(_last);
+            return lastTerm > term || (lastTerm == term && lastIndex >= _last);
+        }
+    }
+
+    /// <summary>Changes term and vote. They become visible when they are synced; returns after that.</summary>
+    public async ValueTask<HardState> SetTermAsync(Func<HardState, HardState> change)
+    {
+        HardState next;
+        Task durable;
+        lock (_gate)
+        {
+            next = change(_hard);
+            if (next.Term < _hard.Term)
+                throw new InvalidOperationException($"Group {group}: the term would go back from {_hard.Term} to {next.Term}.");
+            _hard = next;
+            durable = store.Enqueue(LogOp.Put(group, next));
+        }
+
+        // Not cancellable: a queued change reaches the disk, and the visible state must follow.
+        await durable.ConfigureAwait(false);
+        lock (_gate)
+        {
+            if (next.Term >= _term)
+            {
+                _vote = next.Vote;
+                Volatile.Write(ref _term, next.Term);
+            }
+        }
+
+        return next;
+    }
+
+    /// <summary>Completes when the entry is synced. Already completed for entries that are no longer in memory.</summary>
+    public Task DurableAt(long index)
+    {
+        lock (_gate)
+            return DurableAtCore(index);
+    }
+
+    /// <summary>
+    /// Advances the commit index after the entries up to it are synced here. DotNext counts this node's own entries before they are synced.
+    /// </summary>
+    /// <returns>The number of entries that this call committed.</returns>
+    public async ValueTask<long> CommitAsync(long end, CancellationToken cancellationToken)
+    {
+        long term;
+        Task durable;
+        lock (_gate)
+        {
+            end = Math.Min(end, _last);
+            if (end <= _commit)
+                return 0;
+            term = TermAtCore(end);
+            durable = DurableAtCore(end);
+        }
+
+        return await CommitDurableAsync(end, term, durable, cancellationToken).ConfigureAwait(false);
+    }
+
+    private async ValueTask<long> CommitDurableAsync(long end, long term, Task durable, CancellationToken cancellationToken)
+    {
+        if (!durable.IsCompletedSuccessfully)
+            await durable.WaitAsync(cancellationToken).ConfigureAwait(false);
+        long count = Advance(end, term, out List<ProposedEntry>? committed);
+        if (count == 0)
+            return 0;
+        OnCommit?.Invoke();
+        foreach (ProposedEntry entry in committed ?? [])
+            entry.Waiters.Committed();
+        return count;
+    }
+
+    /// <summary>Releases the proposals of applied entries.</summary>
+    public void ForgetProposals(long from, long to)
+    {
+        lock (_gate)
+        {
+            for (long index = Math.Max(from, _tail.First); index <= Math.Min(to, _tail.Last); index++)
+            {
+                if (_tail[index].Proposal is not null)
+                    _tail.ForgetProposal(index);
+            }
+        }
+    }
+
+    /// <summary>No further entry will be applied: the outcome of all writes in the log is unknown, also of those that are appended later.</summary>
+    public void Abandon(string reason)
+    {
+        lock (_gate)
+            _abandoned = reason;
+        foreach (ProposedEntry entry in TakeProposals())
+            entry.Waiters.Lost(reason);
+    }
+
+    /// <summary>Removes and returns the proposals that are not applied, to tell their callers that the outcome is unknown.</summary>
+    /// <param name="uncommitted">Only those that may never be applied.</param>
+    public List<ProposedEntry> TakeProposals(bool uncommitted = false)
+    {
+        List<ProposedEntry> taken = [];
+        lock (_gate)
+        {
+            for (long index = uncommitted ? Math.Max(_tail.First, _commit + 1) : _tail.First; index <= _tail.Last; index++)
+            {
+                if (_tail[index].Proposal is not { } proposal)
+                    continue;
+                taken.Add(proposal);
+                _tail.ForgetProposal(index);
+            }
+        }
+
+        return taken;
+    }
+
+    /// <summary>Approximate bytes of the entries after <paramref name="index"/>; 0 only if there are none.</summary>
+    public long BytesAfter(long index)
+    {
+        lock (_gate)
+            return _sizes.BytesAfter(index);
+    }
+
+    /// <summary>
+    /// Compacts the log: deletes entries that the state on disk contains, except the newest <paramref name="retainBytes"/>, so that
+    /// followers that lag need no snapshot. The task completes when the deletion is synced.
+    /// </summary>
+    /// <param name="flushed">Must be read back from disk: a compacted entry cannot be recovered.</param>
+    public Task CompactAsync(long flushed, long retainBytes)
+    {
+        lock (_gate)
+        {
+            if (flushed > _commit)
+                throw new InvalidOperationException($"Group {group}: compacting up to {flushed} would pass the commit index {_commit}.");
+            long through = _sizes.IndexLeaving(retainBytes, flushed);
+            if (through <= _hard.SnapshotIndex)
+                return Task.CompletedTask;
+            long from = _hard.SnapshotIndex + 1;
+            _hard = _hard with { SnapshotIndex = through, SnapshotTerm = TermAtCore(through) };
+            SetFirstMembers(through, MembersAtCore(through));
+            _tail.DropThrough(through);
+            _sizes.Compact(through);
+            return store.Enqueue(LogOp.Delete(group, from, through), LogOp.Put(group, _hard));
+        }
+    }
+
+    private long Advance(long end, long term, out List<ProposedEntry>? committed)
+    {
+        committed = null;
+        lock (_gate)
+        {
+            // During the wait another leader may have replaced the entry.
+            if (end > _last || TermAtCore(end) != term)
+                return 0;
+            long count = end - _commit;
+            if (count <= 0)
+                return 0;
+            for (long index = Math.Max(_commit + 1, _tail.First); index <= end; index++)
+            {
+                if (_tail[index].Proposal is { } proposal)
+                    (committed ??= []).Add(proposal);
+            }
+
+            Trace?.Committed(group, end);
+            Volatile.Write(ref _commit, end);
+            Evict();
+            return count;
+        }
+    }
+
+    /// <summary>Limits the entries in memory. Entries with a waiting proposal stay; there are only a few.</summary>
+    private void Evict()
+    {
+        while (_tail.Bytes > store.Options.TailCacheBytes && _tail.First <= _commit && _tail[_tail.First].Proposal is null)
+            _tail.DropFirst();
+    }
+
+    private Task DurableAtCore(long index) => _tail.Contains(index) ? _tail[index].Durable : Task.CompletedTask;
+
+    private long TermAtCore(long index)
+    {
+        Debug.Assert(index >= _hard.SnapshotIndex && index <= _last, "The term of an entry that is not in the log was asked for.");
+        if (index == _hard.SnapshotIndex)
+            return _hard.SnapshotTerm;
+        return _tail.Contains(index) ? _tail[index].Term : LogRecord.Term(store.ReadEntry(group, index));
+    }
+}
+
+/// <param name="First">First entry still in the log.</param>
+/// <param name="Bytes">Bytes of records in the log, within 64 KiB.</param>
+internal readonly record struct LogBounds(long First, long Last, long Commit, long Bytes);

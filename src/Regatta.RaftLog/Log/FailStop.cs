@@ -1,0 +1,58 @@
+namespace Regatta.RaftLog;
+
+/// <summary>
+/// Stops the node after a failure that makes acknowledgements unsafe: a failed write or sync of the log, or a failed table database. The
+/// first cause is kept. Thread-safe.
+/// </summary>
+internal sealed class FailStop : IDisposable
+{
+    private readonly TaskCompletionSource<string> _failure = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly CancellationTokenSource _stop = new();
+    private volatile string? _cause;
+
+    public FailStop() => Token = _stop.Token;
+
+    /// <summary>Completes with an error message for the operator; never otherwise.</summary>
+    public Task<string> Failure => _failure.Task;
+
+    /// <summary>Cancelled on failure, to end waits that could never complete.</summary>
+    public CancellationToken Token { get; }
+
+    /// <summary>Null if there was no failure. Cheap: read before every write.</summary>
+    public string? Cause => _cause;
+
+    public void Trigger(string cause)
+    {
+        lock (_failure)
+        {
+            if (_cause is not null)
+                return;
+            _cause = cause;
+        }
+
+        _failure.SetResult(cause);
+        // Cancels on another thread: the caller may hold locks.
+        ThreadPool.UnsafeQueueUserWorkItem(static self => self.Cancel(), this, preferLocal: false);
+    }
+
+    public void Dispose()
+    {
+        lock (_stop)
+            _stop.Dispose();
+    }
+
+    private void Cancel()
+    {
+        lock (_stop)
+        {
+            try
+            {
+                _stop.Cancel();
+            }
+            catch (ObjectDisposedException)
+            {
+                // The host was closed meanwhile.
+            }
+        }
+    }
+}

@@ -1,0 +1,33 @@
+using System.Buffers.Binary;
+using Regatta.Raft;
+
+namespace Regatta.RaftLog;
+
+/// <summary>Who takes part in a group, as an entry of its log says: <c>[format u8 = 1][voters u64 LE][learners u64 LE][note]</c>.</summary>
+/// <param name="Membership">Empty: this node has to learn it from a leader.</param>
+/// <param name="Note">Of the layer above. Every later entry with members repeats or replaces it.</param>
+internal sealed record GroupMembers(Membership Membership, ReadOnlyMemory<byte> Note)
+{
+    private const byte Format = 1;
+    private const int NoteAt = 1 + (2 * sizeof(ulong));
+
+    public byte[] Encode()
+    {
+        byte[] bytes = new byte[NoteAt + Note.Length];
+        bytes[0] = Format;
+        BinaryPrimitives.WriteUInt64LittleEndian(bytes.AsSpan(1), Membership.Voters.Bits);
+        BinaryPrimitives.WriteUInt64LittleEndian(bytes.AsSpan(1 + sizeof(ulong)), Membership.Learners.Bits);
+        Note.CopyTo(bytes.AsMemory(NoteAt));
+        return bytes;
+    }
+
+    /// <summary>Whether <see cref="Decode"/> can read them.</summary>
+    public static bool IsKnown(ReadOnlySpan<byte> bytes) => bytes.Length >= NoteAt && bytes[0] == Format;
+
+    /// <exception cref="InvalidDataException">They are no members.</exception>
+    public static GroupMembers Decode(ReadOnlyMemory<byte> bytes) => IsKnown(bytes.Span)
+        ? new GroupMembers(
+            new Membership(new NodeSet(BinaryPrimitives.ReadUInt64LittleEndian(bytes.Span[1..])), new NodeSet(BinaryPrimitives.ReadUInt64LittleEndian(bytes.Span[(1 + sizeof(ulong))..]))),
+            bytes[NoteAt..])
+        : throw new InvalidDataException("A list of a group's members has an unknown format; a newer version may have written it.");
+}

@@ -1,0 +1,140 @@
+using System.Diagnostics;
+using System.Globalization;
+using System.Text;
+using Regatta.Core;
+using Regatta.Raft;
+
+namespace Regatta.RaftLog;
+
+/// <summary>
+/// Writes the events of a node's groups to a trace, to check them against the specification (spec/Regatta.Spec/RaftTrace.fs explains the
+/// events). One line per event: <c>[time] [node] [number] [event] [group] [numbers]</c>. Times are of the machine's monotonic clock in
+/// nanoseconds, so traces of several processes can be merged; numbers count the lines since the node's start. A line is written before
+/// other nodes can see the event; only readers of a table may see it slightly earlier. The last line may be incomplete after a kill.
+/// Thread-safe.
+/// </summary>
+/// <param name="members">Nodes of the site, this one included.</param>
+/// <param name="output">Writes a line, including its line end.</param>
+internal sealed class GroupTrace(long node, int members, Stream output) : IConsensusTrace, IDisposable
+{
+    private readonly Lock _gate = new();
+    private readonly StringBuilder _line = new();
+    private long _number;
+    private bool _ended;
+
+    /// <summary>Creates a new file for this run of the node.</summary>
+    /// <exception cref="IOException">The file cannot be created.</exception>
+    public static GroupTrace Open(string directory, long node, int members)
+    {
+        Directory.CreateDirectory(directory);
+        string name = string.Create(CultureInfo.InvariantCulture, $"node-{node}-{Stopwatch.GetTimestamp():D20}.trace");
+        FileStream file = new(Path.Combine(directory, name), FileMode.CreateNew, FileAccess.Write, FileShare.Read, bufferSize: 0);
+        return new GroupTrace(node, members, file);
+    }
+
+    /// <summary>The node's log is open and contains this many group commits.</summary>
+    public void Began(long groupCommits) => Write("began", members, groupCommits);
+
+    /// <summary>A group's log is loaded. Its applied entries are committed.</summary>
+    public void Opened(long group, in HardState hard, long last, long lastTerm, long commit) =>
+        Write("opened", group, hard.Term, hard.Vote, hard.SnapshotIndex, hard.SnapshotTerm, last, lastTerm, commit);
+
+    /// <summary>Operations are queued for the next group commit. They are in the log now, and on disk with that group commit.</summary>
+    public void Wrote(ReadOnlySpan<LogOp> ops)
+    {
+        lock (_gate)
+        {
+            Begin("wrote").Append(CultureInfo.InvariantCulture, $" {ops[0].Group}");
+            foreach (ref readonly LogOp op in ops)
+                Append(op);
+            End();
+        }
+    }
+
+    /// <summary>The group commit is being written. Later operations belong to the next one.</summary>
+    public void Taken(long groupCommit) => Write("taken", groupCommit);
+
+    public void Synced(long groupCommit) => Write("synced", groupCommit);
+
+    /// <summary>The node has the votes of a majority.</summary>
+    public void Won(long group, long term) => Write("won", group, term);
+
+    /// <summary>The node is about to acknowledge to the leader of that term that its log matches up to this index and is on disk.</summary>
+    public void Matched(long group, long term, long index) => Write("matched", group, term, index);
+
+    /// <summary>The leader of that term has received that acknowledgement.</summary>
+    public void Counted(long group, long term, long member, long index) => Write("counted", group, term, member, index);
+
+    public void Committed(long group, long index) => Write("committed", group, index);
+
+    /// <param name="states">
+    /// Revisions with chain hashes: first the table's current one, then those in between, as far as the changelog has them.
+    /// </param>
+    public void Applied(long group, long index, ReadOnlySpan<(long Revision, ChainHash Chain)> states)
+    {
+        lock (_gate)
+        {
+            Begin("applied").Append(CultureInfo.InvariantCulture, $" {group} {index}");
+            foreach ((long revision, ChainHash chain) in states)
+                _line.Append(CultureInfo.InvariantCulture, $" {revision} {chain}");
+            End();
+        }
+    }
+
+    /// <summary>Later events are ignored.</summary>
+    public void Dispose()
+    {
+        lock (_gate)
+        {
+            _ended = true;
+            output.Dispose();
+        }
+    }
+
+    private void Write(string what, params ReadOnlySpan<long> numbers)
+    {
+        lock (_gate)
+        {
+            Begin(what);
+            foreach (long number in numbers)
+                _line.Append(CultureInfo.InvariantCulture, $" {number}");
+            End();
+        }
+    }
+
+    private StringBuilder Begin(string what) =>
+        _line.Clear().Append(CultureInfo.InvariantCulture, $"{Stopwatch.GetTimestamp()} {node} {++_number} {what}");
+
+    private void Append(in LogOp op)
+    {
+        if (op.Record is null)
+        {
+            _line.Append(CultureInfo.InvariantCulture, $" delete {op.Index} {op.End - 1}");
+        }
+        else if (op.Index != LogKey.HardState)
+        {
+            _line.Append(CultureInfo.InvariantCulture, $" put {op.Index} {LogRecord.Term(op.Record)} {LogRecord.ChecksumOf(op.Record)}");
+        }
+        else
+        {
+            if (HardState.Decode(op.Record, op.Group, out HardState hard) is { } fault)
+                throw new InvalidDataException($"Group {op.Group}: a record of term and vote is being written, and {fault}.");
+            _line.Append(CultureInfo.InvariantCulture, $" hard {hard.Term} {hard.Vote} {hard.SnapshotIndex} {hard.SnapshotTerm}");
+        }
+    }
+
+    private void End()
+    {
+        if (_ended)
+            return;
+        try
+        {
+            output.Write(Encoding.ASCII.GetBytes(_line.Append('\n').ToString()));
+        }
+        catch (IOException)
+        {
+            // A failed trace does not stop the node. The trace ends here.
+            _ended = true;
+        }
+    }
+}

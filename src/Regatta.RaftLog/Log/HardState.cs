@@ -1,0 +1,70 @@
+using System.Buffers.Binary;
+
+namespace Regatta.RaftLog;
+
+/// <summary>
+/// Term, vote, snapshot index and state of a group: one record, so that all of it changes in one write. Stored under index 0 as <c>[checksum
+/// u64 LE][format u8 = 2][term i64 LE][snapshot index i64 LE][snapshot term i64 LE][state u128 LE][vote i64 LE]</c>, in format 3 followed by <see cref="Members"/>.
+/// </summary>
+/// <param name="Term">Raft's currentTerm.</param>
+/// <param name="Vote">Raft's votedFor in that term, a node id; 0: none.</param>
+/// <param name="SnapshotIndex">Last compacted entry: the log starts after it. 0: nothing was compacted.</param>
+/// <param name="SnapshotTerm">Term of that entry, needed to match the next one.</param>
+internal readonly record struct HardState(long Term, long Vote, long SnapshotIndex, long SnapshotTerm)
+{
+    private const byte Format = 2;
+    private const byte FormatWithMembers = 3;
+    private const int FormatAt = sizeof(ulong);
+    private const int TermAt = FormatAt + 1;
+    private const int SnapshotIndexAt = TermAt + sizeof(long);
+    private const int SnapshotTermAt = SnapshotIndexAt + sizeof(long);
+    private const int StateAt = SnapshotTermAt + sizeof(long);
+    private const int VoteAt = StateAt + 16;
+    private const int Length = VoteAt + sizeof(long);
+
+    /// <summary>The name of the table's state, see <see cref="Storage.TableStates"/>.</summary>
+    public UInt128 State { get; init; }
+
+    /// <summary>
+    /// The group's <see cref="GroupMembers"/> as of the snapshot index, if its log says who they are there. Null: nor does any later entry. Otherwise older versions must not open the group:
+    /// they would believe that it still has its first members.
+    /// </summary>
+    public byte[]? Members { get; init; }
+
+    public byte[] Encode(long group)
+    {
+        byte[] record = new byte[Length + (Members?.Length ?? 0)];
+        record[FormatAt] = Members is null ? Format : FormatWithMembers;
+        BinaryPrimitives.WriteInt64LittleEndian(record.AsSpan(TermAt), Term);
+        BinaryPrimitives.WriteInt64LittleEndian(record.AsSpan(SnapshotIndexAt), SnapshotIndex);
+        BinaryPrimitives.WriteInt64LittleEndian(record.AsSpan(SnapshotTermAt), SnapshotTerm);
+        BinaryPrimitives.WriteUInt128LittleEndian(record.AsSpan(StateAt), State);
+        BinaryPrimitives.WriteInt64LittleEndian(record.AsSpan(VoteAt), Vote);
+        Members?.CopyTo(record, Length);
+        LogRecord.Seal(record, group, LogKey.HardState);
+        return record;
+    }
+
+    /// <summary>Null when the record is sound, else what is wrong with it.</summary>
+    public static string? Decode(ReadOnlySpan<byte> record, long group, out HardState state)
+    {
+        state = default;
+        if (record.Length <= FormatAt || BinaryPrimitives.ReadUInt64LittleEndian(record) != LogRecord.Checksum(record, group, LogKey.HardState))
+            return "its checksum does not match";
+        bool hasMembers = record[FormatAt] == FormatWithMembers;
+        if (record[FormatAt] != Format && !hasMembers)
+            return $"its format {record[FormatAt]} is not known to this version";
+        if (record.Length < Length || (record.Length > Length && !hasMembers))
+            return "its length is wrong";
+        state = new HardState(
+            BinaryPrimitives.ReadInt64LittleEndian(record[TermAt..]),
+            BinaryPrimitives.ReadInt64LittleEndian(record[VoteAt..]),
+            BinaryPrimitives.ReadInt64LittleEndian(record[SnapshotIndexAt..]),
+            BinaryPrimitives.ReadInt64LittleEndian(record[SnapshotTermAt..]))
+        {
+            State = BinaryPrimitives.ReadUInt128LittleEndian(record[StateAt..]),
+            Members = hasMembers ? record[Length..].ToArray() : null,
+        };
+        return null;
+    }
+}

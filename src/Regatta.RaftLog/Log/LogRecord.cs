@@ -1,0 +1,113 @@
+using System.Buffers.Binary;
+using System.IO.Hashing;
+
+namespace Regatta.RaftLog;
+
+/// <summary>
+/// One entry as stored: <c>[checksum u64 LE][format u8 = 1][flags u8][term i64 LE][payload]</c>. The checksum (XXH3) covers all following
+/// bytes and the key, so that misplaced records are detected, too.
+/// </summary>
+internal static class LogRecord
+{
+    public const int HeaderBytes = FlagsAt + 1 + sizeof(long);
+
+    private const byte Format = 1;
+    private const byte ConfigurationFlag = 1;
+
+    /// <summary>Set together with <see cref="ConfigurationFlag"/>, by which older versions know that the payload is no command.</summary>
+    private const byte MembersFlag = 2;
+    private const int FormatAt = sizeof(ulong);
+    private const int FlagsAt = FormatAt + 1;
+    private const int TermAt = FlagsAt + 1;
+
+    /// <summary>A record without its checksum: that needs the key and is set by <see cref="Seal"/> when the index is known.</summary>
+    public static byte[] New(long term, bool isConfiguration, ReadOnlySpan<byte> payload)
+    {
+        byte[] record = GC.AllocateUninitializedArray<byte>(HeaderBytes + payload.Length);
+        record[FormatAt] = Format;
+        record[FlagsAt] = isConfiguration ? ConfigurationFlag : (byte)0;
+        BinaryPrimitives.WriteInt64LittleEndian(record.AsSpan(TermAt), term);
+        payload.CopyTo(record.AsSpan(HeaderBytes));
+        return record;
+    }
+
+    /// <summary>The record of an entry that says who the group's members are.</summary>
+    public static byte[] New(long term, GroupMembers members)
+    {
+        byte[] record = New(term, isConfiguration: true, members.Encode());
+        record[FlagsAt] |= MembersFlag;
+        return record;
+    }
+
+    /// <summary>Null: the entry does not change the members.</summary>
+    public static GroupMembers? Members(byte[] record) => (record[FlagsAt] & MembersFlag) != 0 ? GroupMembers.Decode(Payload(record)) : null;
+
+    public static void Seal(Span<byte> record, long group, long index) =>
+        BinaryPrimitives.WriteUInt64LittleEndian(record, Checksum(record, group, index));
+
+    /// <summary>Null when the record is sound, else what is wrong with it.</summary>
+    public static string? Fault(ReadOnlySpan<byte> record, long group, long index)
+    {
+        if (record.Length < sizeof(ulong) || BinaryPrimitives.ReadUInt64LittleEndian(record) != Checksum(record, group, index))
+            return "its checksum does not match";
+        if (record.Length < HeaderBytes)
+            return "it is too short";
+        return record[FormatAt] == Format ? null : $"its format {record[FormatAt]} is not known to this version";
+    }
+
+    public static long Term(ReadOnlySpan<byte> record) => BinaryPrimitives.ReadInt64LittleEndian(record[TermAt..]);
+
+    /// <summary>Of a sealed record.</summary>
+    public static ulong ChecksumOf(ReadOnlySpan<byte> record) => BinaryPrimitives.ReadUInt64LittleEndian(record);
+
+    public static bool IsConfiguration(ReadOnlySpan<byte> record) => (record[FlagsAt] & ConfigurationFlag) != 0;
+
+    /// <summary>A sealed record as it is sent to other nodes: without its checksum, which depends on nothing that the receiver does not know.</summary>
+    public static ReadOnlyMemory<byte> Content(byte[] record) => record.AsMemory(FormatAt);
+
+    /// <summary>Whether bytes from another node are the content of an entry of that term.</summary>
+    public static bool IsContent(long term, ReadOnlySpan<byte> content) =>
+        content.Length >= HeaderBytes - FormatAt && HasKnownFormat(content) && TermWithoutChecksum(content) == term
+            && ((content[FlagsAt - FormatAt] & MembersFlag) == 0 || GroupMembers.IsKnown(content[(HeaderBytes - FormatAt)..]));
+
+    /// <summary>The opposite of <see cref="Content"/>: a record without its checksum, see <see cref="Seal"/>.</summary>
+    /// <exception cref="InvalidDataException">The content has an unknown format.</exception>
+    public static byte[] FromContent(ReadOnlySpan<byte> content)
+    {
+        if (content.Length < HeaderBytes - FormatAt || content[0] != Format)
+            throw new InvalidDataException("An entry from another node has an unknown format; a newer version may have sent it.");
+        byte[] record = GC.AllocateUninitializedArray<byte>(FormatAt + content.Length);
+        content.CopyTo(record.AsSpan(FormatAt));
+        return record;
+    }
+
+    /// <summary>Bytes of a record on its way to another node, which makes the checksum itself.</summary>
+    public static int BytesWithoutChecksum(int payload) => HeaderBytes - FormatAt + payload;
+
+    public static ReadOnlySpan<byte> WithoutChecksum(ReadOnlySpan<byte> record) => record[FormatAt..];
+
+    public static void WriteWithoutChecksum(Span<byte> target, long term, bool isConfiguration, ReadOnlySpan<byte> payload)
+    {
+        target[0] = Format;
+        target[FlagsAt - FormatAt] = isConfiguration ? ConfigurationFlag : (byte)0;
+        BinaryPrimitives.WriteInt64LittleEndian(target[(TermAt - FormatAt)..], term);
+        payload.CopyTo(target[(HeaderBytes - FormatAt)..]);
+    }
+
+    public static bool HasKnownFormat(ReadOnlySpan<byte> withoutChecksum) => withoutChecksum[0] == Format;
+
+    public static long TermWithoutChecksum(ReadOnlySpan<byte> record) => BinaryPrimitives.ReadInt64LittleEndian(record[(TermAt - FormatAt)..]);
+
+    public static bool IsConfigurationWithoutChecksum(ReadOnlySpan<byte> record) => (record[FlagsAt - FormatAt] & ConfigurationFlag) != 0;
+
+    public static ReadOnlyMemory<byte> Payload(byte[] record) => record.AsMemory(HeaderBytes);
+
+    /// <summary>XXH3 over the key and the hash of the bytes after the checksum. Also protects the hard state.</summary>
+    public static ulong Checksum(ReadOnlySpan<byte> record, long group, long index)
+    {
+        Span<byte> bound = stackalloc byte[LogKey.Bytes + sizeof(ulong)];
+        LogKey.Write(bound, group, index);
+        BinaryPrimitives.WriteUInt64LittleEndian(bound[LogKey.Bytes..], XxHash3.HashToUInt64(record[sizeof(ulong)..]));
+        return XxHash3.HashToUInt64(bound);
+    }
+}

@@ -1,0 +1,268 @@
+using System.Buffers.Binary;
+using System.Diagnostics;
+using System.Runtime.InteropServices;
+using Regatta.Raft;
+using RocksDbSharp;
+
+namespace Regatta.RaftLog;
+
+/// <summary>
+/// The only thread that writes the log. It takes the queued operations of all groups, writes them as one batch with one sync (group
+/// commit), and completes their tasks. After the first failure all pending and later writes fail, and the node stops. The same thread steps the
+/// groups' consensus before each group commit and after it, see <see cref="ConsensusLoop"/>.
+/// </summary>
+/// <param name="beforeWrite">Tests delay or fail a group commit here; null in production.</param>
+internal sealed class RaftLogWriter(
+    RocksDb database, string directory, SyncCounter syncCounter, ByteBudget budget, FailStop failStop, Action? beforeWrite, GroupTrace? trace) : IDisposable
+{
+    /// <summary>The batch's buffer is reused unless it is larger than this.</summary>
+    private const int BatchBytesKept = 4 << 20;
+
+    /// <summary>A monitor, not a semaphore: the writer sleeps here, and SemaphoreSlim.Wait spins before it does (decision 0008).</summary>
+    private readonly object _gate = new();
+    private readonly WriteOptions _synced = new WriteOptions().SetSync(true);
+    private List<LogOp> _ops = [];
+    private List<LogOp> _spare = [];
+    private TaskCompletionSource _groupCommit = NewGroupCommit();
+    private Task _taken = Task.CompletedTask;
+    private Exception? _failure;
+    private long _groupCommits;
+    private bool _stopping;
+    private bool _isWoken;
+    private Thread? _thread;
+    private ConsensusLoop? _loop;
+
+    /// <param name="groupCommits">Number of group commits that are on disk.</param>
+    public void Start(long groupCommits)
+    {
+        _groupCommits = groupCommits;
+        _thread = new Thread(Run) { IsBackground = true, Name = "raft log" };
+        _thread.Start();
+    }
+
+    /// <summary>
+    /// Queues operations for the next group commit. They reach the disk in the order of calls, all or none of one group commit. The task
+    /// completes when they are synced, or with the failure. Continuations do not run on the writer's thread.
+    /// </summary>
+    public Task Enqueue(ReadOnlySpan<LogOp> ops)
+    {
+        ArgumentOutOfRangeException.ThrowIfZero(ops.Length);
+        lock (_gate)
+        {
+            if (_failure is null && !_stopping)
+            {
+                if (_ops.Count == 0)
+                    Monitor.Pulse(_gate);
+                trace?.Wrote(ops);
+                foreach (ref readonly LogOp op in ops)
+                    _ops.Add(op);
+                return _groupCommit.Task;
+            }
+        }
+
+        budget.Release(BudgetedBytes(ops));
+        return Task.FromException(_failure ?? new ObjectDisposedException(directory, "The log is closed."));
+    }
+
+    /// <summary>Completes when everything that was queued before is synced, with the failure if it cannot be.</summary>
+    public Task Settled()
+    {
+        lock (_gate)
+            return _ops.Count > 0 ? _groupCommit.Task : _taken;
+    }
+
+    /// <summary>From now on this thread steps the loop.</summary>
+    public void Host(ConsensusLoop loop)
+    {
+        Volatile.Write(ref _loop, loop);
+        Wake();
+    }
+
+    /// <summary>The loop has work.</summary>
+    public void Wake()
+    {
+        lock (_gate)
+        {
+            _isWoken = true;
+            Monitor.Pulse(_gate);
+        }
+    }
+
+    /// <summary>Writes what is queued, then ends the thread. Nothing can be queued any more.</summary>
+    public void Dispose()
+    {
+        lock (_gate)
+        {
+            if (_stopping)
+                return;
+            _stopping = true;
+            Monitor.Pulse(_gate);
+        }
+
+        _thread?.Join();
+    }
+
+    private static TaskCompletionSource NewGroupCommit() => new(TaskCreationOptions.RunContinuationsAsynchronously);
+
+    private static long BudgetedBytes(ReadOnlySpan<LogOp> ops)
+    {
+        long bytes = 0;
+        foreach (ref readonly LogOp op in ops)
+        {
+            if (op.Record is not null && op.Index != LogKey.HardState)
+                bytes += op.Record.Length;
+        }
+
+        return bytes;
+    }
+
+    private void Run()
+    {
+        WriteBatch batch = new();
+        try
+        {
+            while (WaitForWork())
+            {
+                ConsensusLoop? loop = Volatile.Read(ref _loop);
+                loop?.Step();
+                if (TakeGroupCommit() is not (List<LogOp> ops, TaskCompletionSource groupCommit))
+                    continue;
+                if (!TryWrite(batch, ops, groupCommit))
+                    return;
+                ops.Clear();
+                batch = Emptied(batch);
+                loop?.Synced();
+            }
+        }
+        catch (Exception e)
+        {
+            failStop.Trigger($"Consensus failed on this node, which is a bug: {e}");
+            Fail(e, NewGroupCommit());
+        }
+        finally
+        {
+            batch.Dispose();
+            Volatile.Read(ref _loop)?.End();
+        }
+    }
+
+    /// <returns>False: the writer is stopping and everything is written.</returns>
+    private bool WaitForWork()
+    {
+        // Rounded up: a wait for less than a millisecond returns at once, and the thread would spin until the tick.
+        int milliseconds = Volatile.Read(ref _loop) is { } loop ? (int)Math.Ceiling(loop.UntilTick.TotalMilliseconds) : Timeout.Infinite;
+        lock (_gate)
+        {
+            while (_ops.Count == 0 && !_stopping && !_isWoken)
+            {
+                if (!Monitor.Wait(_gate, milliseconds))
+                    break;
+            }
+
+            _isWoken = false;
+            return _ops.Count > 0 || !_stopping;
+        }
+    }
+
+    /// <returns>Operations that no other thread can add to any more; null: none are queued.</returns>
+    private (List<LogOp> Ops, TaskCompletionSource GroupCommit)? TakeGroupCommit()
+    {
+        lock (_gate)
+        {
+            if (_ops.Count == 0)
+                return null;
+            (List<LogOp> ops, TaskCompletionSource groupCommit) = (_ops, _groupCommit);
+            _ops = _spare;
+            _spare = ops;
+            _groupCommit = NewGroupCommit();
+            _taken = groupCommit.Task;
+            trace?.Taken(_groupCommits + 1);
+            return (ops, groupCommit);
+        }
+    }
+
+    private bool TryWrite(WriteBatch batch, List<LogOp> ops, TaskCompletionSource groupCommit)
+    {
+        ReadOnlySpan<LogOp> span = CollectionsMarshal.AsSpan(ops);
+        long bytes = BudgetedBytes(span);
+        try
+        {
+            int entries = Fill(batch, span, _groupCommits + 1);
+            beforeWrite?.Invoke();
+            long started = Stopwatch.GetTimestamp();
+            database.Write(batch, _synced);
+            syncCounter.Advance(++_groupCommits);
+            trace?.Synced(_groupCommits);
+            RaftMetrics.SyncSeconds.Record(Stopwatch.GetElapsedTime(started).TotalSeconds);
+            RaftMetrics.Syncs.Add(1);
+            RaftMetrics.LogEntries.Add(entries);
+            RaftMetrics.LogBytes.Add(bytes);
+        }
+        catch (Exception e)
+        {
+            budget.Release(bytes);
+            Fail(e, groupCommit);
+            return false;
+        }
+
+        // Release the reservation first: who waits for this commit may reserve again at once.
+        budget.Release(bytes);
+        groupCommit.SetResult();
+        return true;
+    }
+
+    private void Fail(Exception cause, TaskCompletionSource groupCommit)
+    {
+        IOException failure = new($"Writing or syncing the Raft log in '{directory}' failed: {cause.Message}", cause);
+        // Trigger the fail-stop first: who sees the failure must find the node stopping.
+        failStop.Trigger(
+            $"{failure.Message} Nothing was acknowledged after it. Check the disk (space, kernel log), then start the node again.");
+        long queued;
+        TaskCompletionSource next;
+        lock (_gate)
+        {
+            _failure = failure;
+            next = _groupCommit;
+            queued = BudgetedBytes(CollectionsMarshal.AsSpan(_ops));
+            _ops.Clear();
+        }
+
+        budget.Release(queued);
+        groupCommit.SetException(failure);
+        next.SetException(failure);
+    }
+
+    private static unsafe int Fill(WriteBatch batch, ReadOnlySpan<LogOp> ops, long groupCommit)
+    {
+        Span<byte> key = stackalloc byte[LogKey.Bytes];
+        Span<byte> end = stackalloc byte[LogKey.Bytes];
+        LogKey.Write(key, LogKey.GroupCommits, 0);
+        BinaryPrimitives.WriteInt64LittleEndian(end, groupCommit);
+        batch.Put(key, end[..sizeof(long)]);
+        int entries = 0;
+        foreach (ref readonly LogOp op in ops)
+        {
+            LogKey.Write(key, op.Group, op.Index);
+            if (op.Record is not null)
+            {
+                batch.Put(key, op.Record);
+                entries += op.Index == LogKey.HardState ? 0 : 1;
+                continue;
+            }
+
+            LogKey.Write(end, op.Group, op.End);
+            fixed (byte* from = key, to = end)
+                batch.DeleteRange(from, LogKey.Bytes, to, LogKey.Bytes);
+        }
+
+        return entries;
+    }
+
+    private static WriteBatch Emptied(WriteBatch batch)
+    {
+        if (batch.AsSpan().Length <= BatchBytesKept)
+            return batch.Clear();
+        batch.Dispose();
+        return new WriteBatch();
+    }
+}

@@ -1,0 +1,20 @@
+namespace Regatta.RaftLog;
+
+/// <summary>A snapshot becomes a table's state, and the log continues after it.</summary>
+/// <param name="State">The new state's name, see <see cref="Storage.TableStates"/>; null: the same as before.</param>
+/// <param name="Index">The last entry that the snapshot contains.</param>
+/// <param name="Term">The term of that entry.</param>
+internal readonly record struct StateSwitch(UInt128? State, long Index, long Term)
+{
+    /// <summary>The group has reached at least this term.</summary>
+    public long LeaderTerm { get; init; }
+
+    /// <summary>This node's vote if that term is new to it; 0: none.</summary>
+    public long Vote { get; init; }
+
+    /// <summary>The group's members as of the snapshot, or later committed ones; null: those that the site was founded with.</summary>
+    public GroupMembers? Members { get; init; }
+
+    /// <summary>The former state differed from the leader's history, so nothing of its log stays.</summary>
+    public bool IsOtherHistory { get; init; }
+}

@@ -1,0 +1,20 @@
+namespace Regatta.RaftLog;
+
+/// <summary>An entry of the log: its sealed record, its sync, and its proposal if it was proposed on this node.</summary>
+/// <param name="record">See <see cref="LogRecord"/>.</param>
+/// <param name="durable">Completes when the record is synced.</param>
+/// <param name="proposal">The proposal of this node; null for entries of other leaders.</param>
+internal readonly struct StoredEntry(byte[] record, Task durable, ProposedEntry? proposal)
+{
+    public byte[] Record => record;
+
+    public Task Durable => durable;
+
+    public ProposedEntry? Proposal => proposal;
+
+    public long Term => LogRecord.Term(record);
+
+    public bool IsConfiguration => LogRecord.IsConfiguration(record);
+
+    public ReadOnlyMemory<byte> Payload => LogRecord.Payload(record);
+}

@@ -1,0 +1,33 @@
+namespace Regatta.RaftLog;
+
+/// <summary>
+/// Finds the damaged write-ahead log. RocksDB names the file of a damaged table, but not that of a damaged write-ahead log.
+/// </summary>
+internal static class WriteAheadLogs
+{
+    private const string Dropping = ": dropping ";
+
+    /// <summary>
+    /// The newest write-ahead log that is not empty; null if there is none. Call it before the database is opened, which replaces the file.
+    /// </summary>
+    public static string? Newest(string directory) => new DirectoryInfo(directory)
+        .EnumerateFiles("*.log")
+        .Where(file => file.Length > 0)
+        .MaxBy(file => file.Name, StringComparer.Ordinal)?
+        .FullName;
+
+    /// <summary>
+    /// The write-ahead log at which the last attempt to open the database failed, from RocksDB's own LOG file; null if there was none.
+    /// </summary>
+    public static string? GivenUp(string directory)
+    {
+        string journal = Path.Combine(directory, "LOG");
+        // Each attempt starts a new LOG file, so it is short.
+        string? line = File.Exists(journal) ? File.ReadLines(journal).LastOrDefault(line => line.Contains(Dropping, StringComparison.Ordinal)) : null;
+        if (line is null)
+            return null;
+        int end = line.IndexOf(Dropping, StringComparison.Ordinal);
+        int start = line.LastIndexOf("] ", end, StringComparison.Ordinal);
+        return start < 0 ? null : line[(start + 2)..end];
+    }
+}

@@ -1,0 +1,275 @@
+namespace Regatta.Raft.Tests
+
+open System
+open System.Collections.Generic
+open System.Collections.Immutable
+open Regatta.Raft
+
+/// Cores with a network that keeps the order and a disk each, driven by the commands of a scenario. Says what happens.
+type Cluster() =
+    let options = CoreOptions(MaxEntriesPerMessage = 4, MaxEntriesInFlight = 8)
+    let nodes = SortedDictionary<int, RaftCore>()
+    /// What the disk of a node has: the snapshot's index and term, and the entries after it.
+    let disks = Dictionary<int, LogIndex>()
+    let network = List<Message>()
+    /// Messages from and to these nodes are lost.
+    let mutable isolated = NodeSet.Empty
+    /// How often a node has got a new disk, and what that number was for each member when the membership of an entry was proposed.
+    let disksOf = Dictionary<int, int>()
+    let joined = Dictionary<int64 * int64, Map<int, int>>()
+    let output = List<string>()
+    /// By the command that runs. No scenario needs that many, so nodes that answer each other for ever fail the test.
+    let mutable received = 0
+    let maxReceived = 1000
+    let say (text: string) = output.Add text
+    let number (text: string) = Int32.Parse text
+    let set (ids: string seq) = NodeSet.Of(Seq.map number ids)
+    let entry index term = if index = 0L then "the start" else $"{index} (term {term})"
+
+
+    /// Entries of one term together.
+    let describeEntries first (headers: EntryHeader seq) =
+        let add (runs: (int64 * int64 * int64 * string) list) (index, header: EntryHeader) =
+            match runs with
+            | (start, _, term, "") :: earlier when term = header.Term && header.Membership.IsEmpty -> (start, index, term, "") :: earlier
+            | _ -> (index, index, header.Term, (if header.Membership.IsEmpty then "" else $": {header.Membership}")) :: runs
+
+        headers
+        |> Seq.mapi (fun at header -> first + int64 at, header)
+        |> Seq.fold add []
+        |> List.rev
+        |> List.map (fun (start, last, term, members) ->
+            if start = last then $"{start} (term {term}{members})" else $"{start} to {last} (term {term})")
+        |> String.concat ", "
+
+    let describe (message: Message) =
+        let what =
+            match message.Kind with
+            | MessageKind.PreVote -> $"would you vote for me? My log ends with {entry message.Index message.LogTerm}"
+            | MessageKind.Vote -> $"vote for me; my log ends with {entry message.Index message.LogTerm}"
+            | MessageKind.PreVoteReply -> if message.IsGranted then "I would" else "I would not"
+            | MessageKind.VoteReply -> if message.IsGranted then "you have my vote" else "no vote"
+            | MessageKind.Append when message.Entries.IsEmpty ->
+                $"nothing after {entry message.Index message.LogTerm}; committed {message.Commit}"
+            | MessageKind.Append ->
+                let entries = describeEntries (message.Index + 1L) message.Entries
+                $"after {entry message.Index message.LogTerm} append {entries}; committed {message.Commit}"
+            | MessageKind.AppendReply when message.IsGranted ->
+                $"durable up to {message.Index}" + (if message.IsMember then "" else "; I am no member")
+            | MessageKind.AppendReply -> $"I have no such entry {message.Index}; go on after {message.Commit}"
+            | MessageKind.Snapshot -> $"fetch a snapshot of {message.Index} or later"
+            | MessageKind.Campaign -> "take over"
+            | MessageKind.NotLeading -> "I do not lead"
+            | MessageKind.NewTerm -> "a new term has begun"
+            | kind -> invalidOp $"unknown message {kind}"
+
+        $"{message.From} -> {message.To}, term {message.Term}: {what}"
+
+    let headers (log: LogIndex) = log.Headers(log.Start + 1L, log.Last)
+    let isWritten id = headers disks[id] |> Seq.length = (headers nodes[id].Log |> Seq.length) && nodes[id].Durable = nodes[id].Log.Last
+
+    /// What of a node others can see, line by line.
+    let aspects id =
+        let core = nodes[id]
+
+        let role =
+            match core.Role with
+            | Role.Leader -> "leads"
+            | Role.Candidate -> "is a candidate"
+            | Role.PreCandidate -> "asks whether it would be elected"
+            | _ when core.Leader <> 0 -> $"follows {core.Leader}"
+            | _ -> "follows nobody"
+
+        let entries =
+            if core.Log.Last = core.Log.Start then
+                []
+            else
+                [ describeEntries (core.Log.Start + 1L) (headers core.Log |> Seq.map (fun header -> EntryHeader header.Term)) ]
+
+        let start =
+            if core.Log.Start = 0L then [] else [ $"a snapshot up to {entry core.Log.Start (core.Log.TermAt core.Log.Start)}" ]
+
+        [ $"{role} in term {core.Term}"
+          (match start @ entries with
+           | [] -> "has an empty log"
+           | parts -> "has " + String.concat ", then " parts)
+          $"has committed {core.Commit}"
+          (if core.Membership.IsEmpty then "knows no members" else $"knows the members: {core.Membership}") ]
+
+    let sayChanges id before =
+        for was, is in List.zip before (aspects id) do
+            if was <> is then say $"    {id} {is}"
+
+    let act id (change: RaftCore -> unit) =
+        let before = aspects id
+        change nodes[id]
+        sayChanges id before
+        nodes[id].TakeMessages network
+        network.RemoveAll(fun message -> isolated.Contains message.From || isolated.Contains message.To) |> ignore
+
+    /// The membership of an entry as that node has to read it: it is no member if it has got a new disk since it was added.
+    let readBy id (disks: Map<int, int>) (members: Membership) =
+        if Map.tryFind id disks = Some disksOf[id] then
+            members
+        else
+            Membership(members.Voters.Without id, members.Learners.Without id)
+
+    /// The disks that the members had when they were added, by the newest change in a log up to that index.
+    let disksAt (log: LogIndex) last =
+        let isInLog index term = index <= last && (index < log.Start || log.TermAt index = term)
+
+        match joined |> Seq.filter (fun change -> isInLog (fst change.Key) (snd change.Key)) |> List.ofSeq with
+        | [] -> Map [ for id in disksOf.Keys -> id, 1 ]
+        | changes -> (changes |> List.maxBy _.Key).Value
+
+    let read (message: Message) =
+        let headers =
+            message.Entries
+            |> Seq.mapi (fun at header ->
+                match joined.TryGetValue((message.Index + 1L + int64 at, header.Term)) with
+                | true, disks -> EntryHeader(header.Term, readBy message.To disks header.Membership)
+                | _ -> header)
+
+        Message(
+            message.Kind,
+            message.From,
+            message.To,
+            message.Term,
+            Index = message.Index,
+            LogTerm = message.LogTerm,
+            Commit = message.Commit,
+            IsGranted = message.IsGranted,
+            IsMember = message.IsMember,
+            Entries = ImmutableArray.CreateRange headers
+        )
+
+    let receive (message: Message) =
+        say (describe message)
+        received <- received + 1
+        if received > maxReceived then failwith $"more than {maxReceived} messages, the last one: {describe message}"
+
+        act message.To (fun core ->
+            let received = core.Receive(read message)
+            if received.IsContradiction then say $"    {message.To} has committed entries that node {message.From} contradicts"
+
+            if received.SnapshotIndex > 0L then
+                let source = nodes[message.From].Log
+                let index = nodes[message.From].Commit
+                let members = readBy message.To (disksAt source index) (source.MembershipAt index)
+                core.Restore(index, source.TermAt index, members, nodes[message.From].Term) |> ignore)
+
+    let sync id =
+        act id (fun core ->
+            disks[id] <- LogIndex core.Log
+            core.Persisted core.Extent)
+
+    let start id membership =
+        disksOf[id] <-
+            1
+            + (match disksOf.TryGetValue id with
+               | true, count -> count
+               | _ -> 0)
+
+        disks[id] <- LogIndex(0L, 0L, membership, [])
+        nodes[id] <- RaftCore(id, HardState(0L, 0), LogIndex disks[id], 0L, options)
+
+    let restart id =
+        let core = nodes[id]
+        network.RemoveAll(fun message -> message.From = id || message.To = id) |> ignore
+        nodes[id] <- RaftCore(id, core.HardState, LogIndex disks[id], disks[id].Start, options)
+
+        for line in aspects id do
+            say $"    {id} {line}"
+
+    let deliver (isWanted: Message -> bool) =
+        let rec go () =
+            match network.FindIndex(fun message -> isWanted message) with
+            | -1 -> ()
+            | at ->
+                let message = network[at]
+                network.RemoveAt at
+                receive message
+                go ()
+
+        go ()
+
+    /// Until nothing is on its way and every disk has its node's log.
+    let settle () =
+        while network.Count > 0 || Seq.exists (isWritten >> not) nodes.Keys do
+            deliver (fun _ -> true)
+
+            for id in List.ofSeq nodes.Keys do
+                if not (isWritten id) then sync id
+
+    let propose (core: RaftCore) members =
+        let former = core.Membership.All
+        let disks = disksAt core.Log core.Log.Last
+
+        match core.ProposeMembership members with
+        | null ->
+            joined[(core.Log.Last, core.Term)] <-
+                Map
+                    [ for id in disksOf.Keys do
+                          if members.All.Contains id then id, (if former.Contains id then disks[id] else disksOf[id]) ]
+        | obstacle -> say $"    refused: {obstacle}"
+
+    let membership (words: string list) =
+        match List.tryFindIndex ((=) "learners") words with
+        | Some at -> Membership(set words[.. at - 1], set words[at + 1 ..])
+        | None -> Membership(set words)
+
+    /// Runs one line.
+    member _.Run(line: string) =
+        output.Clear()
+        received <- 0
+
+        match List.ofArray (line.Split(' ', StringSplitOptions.RemoveEmptyEntries)) with
+        | "nodes" :: ids ->
+            for id in ids do
+                start (number id) (Membership(set ids))
+        | [ "elect"; id ] ->
+            // As in the first scenario.
+            for other in nodes.Keys do
+                nodes[other].MissLeader()
+
+            act (number id) _.Campaign()
+            settle ()
+            act (number id) (fun core -> core.Propose() |> ignore)
+            settle ()
+            output.Clear()
+
+            for line in aspects (number id) do
+                say $"    {id} {line}"
+        | [ "new-node"; id ] -> start (number id) (Membership())
+        | [ "campaign"; id ] -> act (number id) _.Campaign()
+        | [ "propose"; id ] -> act (number id) (fun core -> if core.Propose() = 0L then say "    refused")
+        | [ "sync"; id ] -> sync (number id)
+        | [ "deliver" ] -> deliver (fun _ -> true)
+        | [ "deliver"; "to"; id ] -> deliver (fun message -> message.To = number id)
+        | [ "deliver"; "from"; id ] -> deliver (fun message -> message.From = number id)
+        | [ "isolate"; id ] ->
+            isolated <- isolated.With(number id)
+            network.RemoveAll(fun message -> isolated.Contains message.From || isolated.Contains message.To) |> ignore
+        | [ "connect"; id ] ->
+            isolated <- isolated.Without(number id)
+
+            for other in List.ofSeq nodes.Keys do
+                act other _.Reconnect(number id)
+                act (number id) _.Reconnect(other)
+        | [ "settle" ] -> settle ()
+        | [ "restart"; id ] -> restart (number id)
+        | "miss-leader" :: ids ->
+            for id in ids do
+                act (number id) _.MissLeader()
+        | [ "step-down"; id ] -> act (number id) _.StepDown()
+        | [ "transfer"; id; successor ] -> act (number id) _.TransferLeadership(number successor)
+        | [ "compact"; id; index ] ->
+            act (number id) _.Compact(int64 index)
+            disks[number id] <- LogIndex nodes[number id].Log
+        | "members" :: id :: "voters" :: members -> act (number id) (fun core -> propose core (membership members))
+        | [ "show"; id ] ->
+            for line in aspects (number id) do
+                say $"    {id} {line}"
+        | _ -> invalidArg (nameof line) $"unknown command: {line}"
+
+        List.ofSeq output

@@ -1,0 +1,278 @@
+/// What the loop makes of many cores: shared syncs, frames and heartbeats, time-outs, and repaired losses.
+module Regatta.Raft.Tests.LoopTests
+
+open System
+open System.Buffers
+open System.Collections.Immutable
+open Expecto
+open Regatta.Raft
+open Regatta.Testing
+open Regatta.Raft.Tests.LoopSite
+
+let private started count =
+    let site = LoopSite count
+    site.Run 3000
+
+    for group in site.Groups do
+        Expect.isSome (site.Leader(group, site.Nodes)) $"a leader of group {group}"
+
+    site
+
+let private leaderOf (site: LoopSite) group = site.Leader(group, site.Nodes) |> Option.get
+
+let private propose (site: LoopSite) group number =
+    let leader = leaderOf site group
+    site.Replica(leader, group).Propose number
+    site.Group(leader, group).RequestTurn()
+
+/// All nodes have the same entries, and all of them are committed.
+let private agree (site: LoopSite) group =
+    let logs = [ for node in site.Nodes -> site.Replica(node, group).Entries ]
+    Expect.hasLength (List.distinct logs) 1 $"logs of group {group}"
+
+    for node in site.Nodes do
+        Expect.equal (site.Replica(node, group).Committed) (int64 logs.Head.Length) $"commit index of node {node}"
+
+    logs.Head
+
+let private random seed =
+    let draw = Random(seed: int)
+    let site = started 5
+    let mutable last = 0L
+
+    for _ in 1 .. Scale.pick 400 20_000 do
+        match draw.Next 20 with
+        | 0 ->
+            let gone = draw.Next 4
+            site.Delivers <- fun from target -> from <> gone && target <> gone
+        | 1 ->
+            let percent = draw.Next 60
+            site.Delivers <- fun _ _ -> draw.Next 100 >= percent
+        | 2 -> site.Run(draw.Next 3000)
+        | _ ->
+            let node, group = draw.Next 3 + 1, draw.Next 5 + 1
+            last <- last + 1L
+            site.Replica(node, group).Propose last
+            site.Group(node, group).RequestTurn()
+            if draw.Next 2 = 0 then site.Step node else site.Settle()
+
+    site.Delivers <- fun _ _ -> true
+    site.Run 10_000
+
+    for group in site.Groups do
+        propose site group (last + 1L)
+
+    site.Run 1000
+
+    for group in site.Groups do
+        Expect.equal (List.last (agree site group)) (last + 1L) $"the last entry of group {group} (seed {seed})"
+
+/// A transfer during whose election some nodes do nothing for 700 ms, as with a slow disk.
+/// <param name="slow">Selects them, given the target and the two voters.</param>
+/// <param name="isFormerAsked">False: the target's request for a vote does not reach the former leader.</param>
+let private slowTransfer (slow: int -> int list -> int list) isFormerAsked =
+    let site = started 1
+    let former = leaderOf site 1
+    let term = site.Group(former, 1).View.Term
+    let target = site.Nodes |> List.except [ former ] |> List.head
+
+    let step nodes =
+        List.iter site.Step nodes
+        site.Deliver()
+
+    site.Group(former, 1).TransferLeadership target
+    step [ former ]
+    site.Delivers <- fun from receiver -> isFormerAsked || (from, receiver) <> (target, former)
+    step [ target ]
+    Expect.equal (site.Group(target, 1).View.Term) (term + 1L) "the target's term"
+    // The requests for votes are sent after the sync.
+    step [ target ]
+    site.Delivers <- fun _ _ -> true
+
+    for _ in 1..14 do
+        site.Clock.Advance 50L
+
+        for _ in 1..10 do
+            step (site.Nodes |> List.except (slow target (List.except [ target ] site.Nodes)))
+
+    site.Run 3000
+    Expect.equal (leaderOf site 1, site.Group(target, 1).View.Term) (target, term + 1L) "the leader and its term"
+
+let private silent node =
+    { new IPeerSender with
+        member _.Node = node
+        member _.IsConnected = true
+        member _.Send _ = () }
+
+/// A frame of group 1.
+let private frameWith number message (contents: ReadOnlyMemory<byte> array) =
+    let body = ArrayBufferWriter<byte>()
+    body.Write(ReadOnlySpan(Array.zeroCreate<byte> FrameHeader.Bytes))
+    Frame.WriteMessage(body, 1L, message, ReadOnlySpan contents)
+    let bytes = body.WrittenSpan.ToArray()
+    let header = FrameHeader(FrameFlags.None, 5UL, number, 0UL, 0L)
+    Frame.WriteHeader(Span bytes, &header)
+    ReadOnlyMemory bytes
+
+let private frame number message = frameWith number message [||]
+
+let tests =
+    testList
+        "loop"
+        [ testCase "leaders are spread over the nodes" (fun () ->
+              let site = started 30
+              let led = site.Groups |> List.countBy (leaderOf site) |> List.map snd
+              Expect.equal led.Length 3 "nodes that lead"
+              Expect.all led (fun count -> count >= 5) $"groups of each: {led}")
+
+          testCase "entries of all groups share a sync and a frame" (fun () ->
+              let site = started 100
+              let led = site.Groups |> List.filter (fun group -> leaderOf site group = 1)
+
+              for group in led do
+                  propose site group 7L
+
+              let syncs, frames = site.Syncs, site.Frames
+              site.Step 1
+              Expect.equal (site.Syncs - syncs) 1 $"syncs for {led.Length} entries"
+              site.Deliver()
+              Expect.isLessThanOrEqual (site.Frames - frames) 4 "frames to two nodes, before and after the sync"
+              site.Settle()
+
+              for group in led do
+                  Expect.equal (agree site group) [ 0L; 7L ] "the log")
+
+          testCase "a write takes six frames: its entry, two acknowledgements, and its commit" (fun () ->
+              let site = started 1
+              site.Settle()
+              let frames = site.Frames
+              propose site 1 7L
+              site.Settle()
+              Expect.equal (site.Frames - frames) 6 "frames"
+              Expect.equal (agree site 1) [ 0L; 7L ] "the log")
+
+          testCase "an idle site sends the same frames for one group and for a hundred" (fun () ->
+              let idle count =
+                  let site = started count
+                  site.Run 1000
+                  let frames, syncs = site.Frames, site.Syncs
+                  site.Run 10_000
+                  Expect.equal site.Syncs syncs "nothing is written"
+                  site.Frames - frames
+
+              Expect.equal (idle 100) (idle 1) "frames in ten seconds")
+
+          testCase "one round confirms the leadership of all groups" (fun () ->
+              let site = started 100
+              let led = site.Groups |> List.filter (fun group -> leaderOf site group = 1)
+              let waiting = [ for group in led -> site.Group(1, group).ConfirmAsync() ]
+              let frames = site.Frames
+              site.Step 1
+              Expect.all waiting (fun one -> not one.IsCompleted) "nobody has answered yet"
+              site.Settle()
+              Expect.all waiting (fun one -> one.IsCompletedSuccessfully && one.Result) "confirmed"
+              Expect.isLessThanOrEqual (site.Frames - frames) 6 "frames")
+
+          testCase "a leader that is cut off confirms nothing and steps down, and the others elect another one" (fun () ->
+              let site = started 1
+              let former = leaderOf site 1
+              let others = site.Nodes |> List.except [ former ]
+              site.Delivers <- fun from target -> from <> former && target <> former
+              let reading = site.Group(former, 1).ConfirmAsync()
+              site.Run 4000
+              Expect.isTrue (reading.IsCompletedSuccessfully && not reading.Result) "the read is refused"
+              Expect.isFalse (site.Group(former, 1).View.IsReady) "it does not lead"
+              let next = site.Leader(1, others)
+              Expect.isTrue (next.IsSome && next <> Some former) "the next leader"
+              site.Delivers <- fun _ _ -> true
+              site.Run 1000
+              Expect.equal (leaderOf site 1) next.Value "it stays when the former one is back")
+
+          testCase "nodes that have voted wait for a slow candidate" (fun () -> slowTransfer (fun target _ -> [ target ]) true)
+          testCase "a former leader that has not voted waits for a slow candidate" (fun () ->
+              slowTransfer (fun target _ -> [ target ]) false)
+          testCase "a candidate waits for slow voters" (fun () -> slowTransfer (fun _ voters -> voters) true)
+
+          testCase "nodes that hear nothing know no leader, until they hear from it again" (fun () ->
+              let site = started 1
+              let leader = leaderOf site 1
+              site.Delivers <- fun _ _ -> false
+              site.Run 4000
+              Expect.all site.Nodes (fun node -> site.Group(node, 1).View.Leader = 0) "nobody leads"
+              site.Delivers <- fun _ _ -> true
+              site.Run 4000
+              let next = leaderOf site 1
+              Expect.all site.Nodes (fun node -> site.Group(node, 1).View.Leader = next) $"the leader, which was {leader}")
+
+          testCase "a message with the maximum term moves a group's term only a little" (fun () ->
+              let loop = ConsensusLoop(1, [ silent 2; silent 3 ], options, Clock(), ignore)
+              let core = RaftCore(1, HardState(1L, 0), LogIndex(0L, 0L, Membership(NodeSet.Of [ 1; 2; 3 ]), []), 0L, loop.CoreOptions)
+              let group = loop.Add(1L, core, Replica(1, 1L))
+
+              for number in 1L .. 3L do
+                  loop.Receive(2, frame number (Message(MessageKind.Vote, 2, 1, TermBound.Greatest)))
+                  loop.Step()
+                  Expect.equal group.View.Term (1L + number * TermBound.Step) "the term")
+
+          testCase "a member that needs a snapshot is told again, because it may have failed to fetch one" (fun () ->
+              let site = started 1
+              let leader = leaderOf site 1
+              let away = site.Nodes |> List.except [ leader ] |> List.head
+              site.Delivers <- fun from target -> from <> away && target <> away
+
+              for number in 1L .. 5L do
+                  propose site 1 number
+                  site.Settle()
+
+              let compacting = site.Group(leader, 1).RunAsync(fun core -> core.Compact core.Commit)
+              site.Settle()
+              compacting.GetAwaiter().GetResult()
+              site.Delivers <- fun _ _ -> true
+              site.Run 5000
+              Expect.isGreaterThan (site.Replica(away, 1).Offers) 2 "offers in five seconds"
+              Expect.equal (leaderOf site 1) leader "it leads all the time")
+
+          testCase "a leader's group that stops has a successor, although its node goes on" (fun () ->
+              let site = started 1
+              let former = leaderOf site 1
+              let stopping = site.Group(former, 1).RemoveAsync()
+              site.Run 3000
+              stopping.GetAwaiter().GetResult()
+              let next = site.Leader(1, List.except [ former ] site.Nodes)
+              Expect.isTrue (next.IsSome && next <> Some former) $"the next leader: {next}")
+
+          testCase "leaders stay while other nodes are too slow for the entries of all groups" (fun () ->
+              let site = LoopSite(60, optionsWith 500L true)
+              site.Run 3000
+              let terms () = [ for group in site.Groups -> site.Group(1, group).View.Term ]
+              let before = terms ()
+
+              for number in 1L .. 100L do
+                  for group in site.Groups do
+                      propose site group number
+
+                  site.Run 50
+
+              Expect.equal (terms ()) before "no election"
+              site.Run 5000
+
+              for group in site.Groups do
+                  Expect.equal (List.last (agree site group)) 100L "the last entry")
+
+          testCase "a frame with an entry that cannot be read is refused" (fun () ->
+              let message = Message(MessageKind.Append, 2, 1, 1L, Entries = ImmutableArray.Create(EntryHeader 1L))
+              let whole = frameWith 1L message [| ReadOnlyMemory [| 1uy |] |]
+              let loopWith isEntry = ConsensusLoop(1, [ silent 2 ], optionsWith 1000L isEntry, Clock(), ignore)
+              (loopWith true).Receive(2, whole)
+              Expect.throwsT<IO.InvalidDataException> (fun () -> (loopWith false).Receive(2, whole)) "refused")
+
+          testCase "malformed frames are refused" (fun () ->
+              let loop = ConsensusLoop(1, [ silent 2 ], options, Clock(), ignore)
+              let whole = (frame 1L (Message(MessageKind.Vote, 2, 1, 5L))).ToArray()
+
+              for bytes in
+                  [ [||]; [| 9uy |]; Array.truncate 20 whole; Array.truncate (whole.Length - 1) whole; Array.append whole [| 1uy |] ] do
+                  Expect.throwsT<IO.InvalidDataException> (fun () -> loop.Receive(2, ReadOnlyMemory bytes)) $"{bytes.Length} bytes")
+
+          for number in 1 .. Scale.pick 8 200 do
+              testCase $"after losses, cuts and pauses all nodes agree ({number})" (fun () -> random (Seed.current + number)) ]

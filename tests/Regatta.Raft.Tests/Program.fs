@@ -1,0 +1,19 @@
+module Program
+
+open Expecto
+open Regatta.Testing
+open Regatta.Raft.Tests
+
+let private all =
+    testList
+        "consensus"
+        [ LogIndexTests.tests
+          CommitTests.tests
+          VoteTests.tests
+          PersistedTests.tests
+          ScenarioTests.tests
+          SimulationTests.tests
+          LoopTests.tests ]
+
+[<EntryPoint>]
+let main argv = TestEntry.run all argv

@@ -1,0 +1,27 @@
+/// Random inputs. `Simulation(seed, settings, printfn "%s").Run()` tells what happens with a seed.
+module Regatta.Raft.Tests.SimulationTests
+
+open Expecto
+open Regatta.Raft.Tests.Simulation
+
+let private test name isOrderly losesDisks beginsApart =
+    testCase name (fun () ->
+        for seed in 1..1000 do
+            let settings =
+                { IsOrderly = isOrderly
+                  LosesDisks = losesDisks
+                  BeginsApart = beginsApart
+                  Steps = 30 + 37 * seed % 1000 }
+
+            try
+                Simulation(seed, settings, ignore).Run()
+            with error ->
+                failtest $"seed {seed}: {error}")
+
+let tests =
+    testList
+        "random inputs"
+        [ test "connections and nodes fail" true false false
+          test "messages are reordered and repeated" false false false
+          test "disks are lost" true true false
+          test "nodes begin with members that differ by one" true false true ]
