@@ -1,6 +1,6 @@
 -------------------------- MODULE TableRaftRestored --------------------------
 (* The Raft group of one table when an older copy of a node's disk is put back. The node has then forgotten votes and entries that it
-   acknowledged, which Raft does not allow. There are two cases (docs/decisions/0017):
+   acknowledged, which Raft does not allow. There are two cases (docs/design/decisions/0017):
 
    - The node notices the copy. It drops its data and recovers as after the loss of its disk, and nothing is lost.
    - The copy is an image of the whole volume, which no node can notice. Then committed entries can be lost and histories can differ. So

@@ -77,7 +77,7 @@ let private runCommand () =
     let workloads = option "--workload" "workloads by name, with commas between them" "all"
     let seed = option "--seed" "what is random follows from it; 0: a new one" 0
     let output = option "--output" "the directory for the report" "chaos-report"
-    let planted = option "--planted" "a bug of docs/planted-bugs.md that the nodes are built with" ""
+    let planted = option "--planted" "a bug of docs/design/planted-bugs.md that the nodes are built with" ""
     let quiet = option "--quiet" "only the verdict" false
     let command = Command("run", "Runs nodes, clients and faults, checks all that was seen, and writes a report.")
 

@@ -2,9 +2,9 @@ import { readFileSync } from 'node:fs'
 import { anchor } from './anchor.mjs'
 import { sections, unlisted } from './sections.mjs'
 
-const item = (file, text) => ({ text, link: '/' + file.replace(/(README)?\.md$/, '') })
+const item = (file, text) => ({ text, link: '/' + file.replace(/(readme)?\.md$/i, '') })
 const titled = (file) => item(file, readFileSync(file, 'utf8').match(/^# (.*)$/m)[1].replaceAll('`', ''))
-const isDecision = (file) => file.startsWith('docs/decisions/')
+const isDecision = (file) => file.startsWith('docs/design/decisions/')
 
 const sidebar = Object.entries(sections).map(([text, files]) => ({
   text,
@@ -24,10 +24,10 @@ export default {
   markdown: { html: false, anchor: { slugify: anchor } },
   themeConfig: {
     nav: [
-      { text: 'Quickstart', link: '/docs/quickstart' },
-      { text: 'Guarantees', link: '/docs/GUARANTEES' },
-      { text: 'Operations', link: '/docs/operations' },
-      { text: 'Commands', link: '/docs/cli' },
+      { text: 'Quickstart', link: '/docs/tutorials/quickstart' },
+      { text: 'Guarantees', link: '/docs/reference/guarantees' },
+      { text: 'Operations', link: '/docs/how-to/operations' },
+      { text: 'Commands', link: '/docs/reference/cli' },
     ],
     outline: [2, 3],
     search: { provider: 'local' },

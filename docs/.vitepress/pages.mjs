@@ -17,7 +17,7 @@ const waiting = new Set(documents)
 
 /** Where the page of a file or directory is. */
 function pageOf(path) {
-  if (basename(path) === 'README.md') return join(dirname(path), 'index.md')
+  if (basename(path).toLowerCase() === 'readme.md') return join(dirname(path), 'index.md')
   if (statSync(path).isDirectory()) return join(path, 'index.md')
   return path.endsWith('.md') ? path : `${path}.md`
 }
@@ -29,7 +29,7 @@ function hasHeading(path, id) {
 function withLinksToPages(path) {
   return readFileSync(path, 'utf8').replace(link, (text, target, id) => {
     let found = target === '' ? path : join(dirname(path), target)
-    if (existsSync(join(found, 'README.md'))) found = join(found, 'README.md')
+    found = ['README.md', 'readme.md'].map((name) => join(found, name)).find(existsSync) ?? found
     if (!existsSync(found) || (id && !hasHeading(found, id))) {
       errors.push(`${path}: the link ${text.slice(1)} leads nowhere`)
       return text

@@ -14,7 +14,7 @@ groups:
           description: >-
             No node of the site accepts writes to all tables. Clients there get errors for writes, and old data or errors for reads.
             If this is the leader site, nobody can write. Ask each node for the reason: GET /readyz.
-          runbook: docs/operations.md#a-site-refuses-writes
+          runbook: docs/how-to/operations.md#a-site-refuses-writes
 
       - alert: RegattaSiteIsStale
         # Only follower sites: at the leader site RegattaSiteRefusesWrites fires instead, and for one node RegattaNodeNotReady.
@@ -36,7 +36,7 @@ groups:
           description: >-
             The follower site does not keep up with the leader site. Its clients read old data, and if the leader site is unreachable,
             their writes fail. The command `regatta site status` shows the tables and the reason.
-          runbook: docs/operations.md#a-follower-site-lags
+          runbook: docs/how-to/operations.md#a-follower-site-lags
 
       - alert: RegattaNodeNotReady
         expr: (regatta_ready{job="regatta"} or up{job="regatta"} * 0) == 0
@@ -48,7 +48,7 @@ groups:
           description: >-
             The other nodes go on, but a site of three nodes stops when it loses another one. The node's log and GET /readyz show the
             reason. Start the node again, or replace it.
-          runbook: docs/operations.md#a-node-is-not-ready
+          runbook: docs/how-to/operations.md#a-node-is-not-ready
 
       - alert: RegattaNodesDisconnected
         # If one of them is down or has no leader, RegattaNodeNotReady fires instead.
@@ -63,7 +63,7 @@ groups:
           description: >-
             The site may go on, but can lose its majority when one more node or connection fails. Look for a firewall, a
             wrong address or an expired certificate. The command `regatta node list` shows all nodes and addresses.
-          runbook: docs/operations.md#a-node-is-not-ready
+          runbook: docs/how-to/operations.md#a-node-is-not-ready
 
       - alert: RegattaNodeRestarts
         expr: changes(process_start_time_seconds{job="regatta"}[15m]) > 2
@@ -74,7 +74,7 @@ groups:
           description: >-
             The node starts, and ends again. Meanwhile the site has one node less. The end of the node's log shows the reason; if there is
             none, the system has killed it, usually for its memory.
-          runbook: docs/operations.md#a-node-is-not-ready
+          runbook: docs/how-to/operations.md#a-node-is-not-ready
 
       - alert: RegattaDiskLow
         expr: max by (site, node) (regatta_disk_low{job="regatta"}) == 1
@@ -86,7 +86,7 @@ groups:
           description: >-
             The node has less free space than disk.low-water-bytes. When a majority of the site's nodes is low, the site refuses writes that
             add data. Make space, or give the node a larger disk.
-          runbook: docs/operations.md#a-disk-fills-up
+          runbook: docs/how-to/operations.md#a-disk-fills-up
 
       - alert: RegattaDiskSlow
         expr: >-
@@ -100,7 +100,7 @@ groups:
           description: >-
             Every write waits until a majority of the nodes has synced it, so writes are slow when this node leads or another one is down.
             A healthy SSD needs less than 10 ms. Check the disk's health, and what else uses it.
-          runbook: docs/operations.md#a-disk-is-slow
+          runbook: docs/how-to/operations.md#a-disk-is-slow
 
       - alert: RegattaBackupIsOld
         # Twice the default of backup.interval.
@@ -112,7 +112,7 @@ groups:
           summary: "The newest backup of site {{ $labels.site }} is {{ $value | humanizeDuration }} old"
           description: >-
             If all sites are lost now, all writes since then are lost, too. The node's log says why backups fail.
-          runbook: docs/backup.md#back-up-regularly
+          runbook: docs/how-to/backup.md#back-up-regularly
 
       - alert: RegattaCertificateExpires
         expr: regatta_certificate_not_after_seconds{job="regatta"} - time() < 7 * 24 * 3600
@@ -123,4 +123,4 @@ groups:
           summary: "The certificate {{ $labels.file }} of node {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: >-
             Then clients and other nodes refuse to connect. Replace the files of the certificate; the node reads them again by itself.
-          runbook: docs/security.md#renew-certificates
+          runbook: docs/how-to/security.md#renew-certificates

@@ -1,4 +1,4 @@
-# Prometheus for the nodes of `regatta dev --sites 2`, which have the same ports as those of docs/quickstart.md.
+# Prometheus for the nodes of `regatta dev --sites 2`, which have the same ports as those of docs/tutorials/quickstart.md.
 global:
   scrape_interval: 15s
 rule_files: [alerts.yaml]

@@ -7,7 +7,7 @@ using Regatta.Protocol.Channels;
 namespace Regatta.Client;
 
 /// <summary>
-/// The traces and metrics <c>Regatta.Client</c>. Names and units follow OpenTelemetry's conventions for database clients; docs/dotnet.md lists them.
+/// The traces and metrics <c>Regatta.Client</c>. Names and units follow OpenTelemetry's conventions for database clients; docs/how-to/dotnet.md lists them.
 /// </summary>
 internal static class ClientTelemetry
 {

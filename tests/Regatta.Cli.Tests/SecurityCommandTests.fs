@@ -1,4 +1,4 @@
-/// `regatta certs` and `regatta context`. The commands for access rules are part of docs/security.md, which is tested as a whole.
+/// `regatta certs` and `regatta context`. The commands for access rules are part of docs/how-to/security.md, which is tested as a whole.
 module SecurityCommandTests
 
 open System

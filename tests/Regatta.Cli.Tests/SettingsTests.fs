@@ -92,14 +92,16 @@ let private files =
                       "tables": {"names": ["a", "b"]}, "raft": {"initial-members": {"1": "h:1", "2": "h:2"}}}"""
               |> fun layer -> Expect.equal (found layer, List.ofSeq layer.Errors) (expected, []) "JSON")
 
-          testCase "from docs/services.md is valid for a node of a site of three" (fun () ->
+          testCase "from docs/how-to/services.md is valid for a node of a site of three" (fun () ->
               let rec repository (directory: DirectoryInfo) =
                   if File.Exists(Path.Combine(directory.FullName, "Regatta.sln")) then
                       directory.FullName
                   else
                       repository (nonNull directory.Parent)
 
-              let text = File.ReadAllText(Path.Combine(repository (DirectoryInfo AppContext.BaseDirectory), "docs", "services.md"))
+              let text =
+                  File.ReadAllText(Path.Combine(repository (DirectoryInfo AppContext.BaseDirectory), "docs", "how-to", "services.md"))
+
               let examples = Regex.Matches(text, "```yaml\n(.*?)```", RegexOptions.Singleline)
               let examples = [ for example in examples -> example.Groups[1].Value ]
               Expect.hasLength examples 3 "a node of the leader site, what replaces its tables at a follower site, and further options"

@@ -11,7 +11,7 @@ let rec private repository (directory: DirectoryInfo) =
     else
         repository (nonNull directory.Parent)
 
-let private docs = Path.Combine(repository (DirectoryInfo AppContext.BaseDirectory), "docs", "cli.md")
+let private docs = Path.Combine(repository (DirectoryInfo AppContext.BaseDirectory), "docs", "reference", "cli.md")
 
 let private expectUsage (site: FakeSite.Site) (part: string) (arguments: string list) =
     task {
@@ -118,11 +118,11 @@ let private help =
         })
 
 let private reference =
-    testCaseTask "docs/cli.md is what `regatta docs` prints" (fun () ->
+    testCaseTask "docs/reference/cli.md is what `regatta docs` prints" (fun () ->
         task {
             let! result = Run.withSetup { Run.plain with Environment = [ "REGATTA_TABLE", "other" ] } [ "docs" ]
             Expect.equal result.Code ExitCode.Ok result.Errors
-            Expect.equal (File.ReadAllText docs) result.Output "run: dotnet run --project src/Regatta.Cli -- docs > docs/cli.md"
+            Expect.equal (File.ReadAllText docs) result.Output "run: dotnet run --project src/Regatta.Cli -- docs > docs/reference/cli.md"
         })
 
 let private version =

@@ -1,4 +1,4 @@
-/// The ways to install a node: the commands of docs/install.md, and the Helm chart.
+/// The ways to install a node: the commands of docs/how-to/install.md, and the Helm chart.
 module Regatta.Configuration.Tests.InstallTests
 
 open System
@@ -13,7 +13,7 @@ let private here = "tests/Regatta.Configuration.Tests"
 
 /// The page's commands. What it keeps in /tmp is in the scratch directory.
 let private commands (scratch: Scratch) heading =
-    [ for line in Page.commands "docs/install.md" heading -> line.Replace("/tmp/", scratch.Path + "/") ]
+    [ for line in Page.commands "docs/how-to/install.md" heading -> line.Replace("/tmp/", scratch.Path + "/") ]
 
 /// Runs a section's commands but the first, which has made what they use. They have a network of their own, because they use default ports.
 let private useMade scratch (setup: string list) heading =
@@ -150,7 +150,7 @@ let private site =
 
         use scratch = new Scratch()
         File.WriteAllBytes(scratch.Sub archiveName, archive.Value)
-        let page = File.ReadAllText(Path.Combine(Build.repository, "docs/install.md"))
+        let page = File.ReadAllText(Path.Combine(Build.repository, "docs/how-to/install.md"))
         let forOneMachine = Regex.Match(page, "`(--set antiAffinity=.*?)`").Groups[1].Value
         // For the commands that run in pods, and against elections because the machine is busy.
         let patient =

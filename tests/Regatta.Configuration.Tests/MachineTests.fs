@@ -1,4 +1,4 @@
-/// docs/services.md, on machines with Debian and systemd.
+/// docs/how-to/services.md, on machines with Debian and systemd.
 module Regatta.Configuration.Tests.MachineTests
 
 open System
@@ -7,7 +7,7 @@ open Expecto
 open Regatta.Testing
 open Regatta.Testing.Nodes
 
-let private commands = Page.commands "docs/services.md"
+let private commands = Page.commands "docs/how-to/services.md"
 let private start = "tests/Regatta.Configuration.Tests/machines.sh"
 
 /// What the dashboard for sites asks Prometheus for, repeated until it has asked the nodes.
@@ -50,7 +50,7 @@ let private threeMachines (scratch: Scratch) =
     let page = commands "A site of three machines"
     let upgrade = page |> List.findIndexBack _.StartsWith("for n in")
     // With the page's longer election timeout: after an election, which a busy machine may cause, a write may have an unknown outcome.
-    let options = [ "A site of three machines"; "Good to know" ] |> List.collect (Page.files "docs/services.md")
+    let options = [ "A site of three machines"; "Good to know" ] |> List.collect (Page.files "docs/how-to/services.md")
     File.WriteAllText(scratch.Sub "node.yaml", String.concat "" options)
     File.WriteAllText(scratch.Sub "regatta", $"#!/bin/sh\nexec dotnet {Build.regatta} \"$@\"\n")
     File.SetUnixFileMode(scratch.Sub "regatta", UnixFileMode.UserRead ||| UnixFileMode.UserExecute)
@@ -74,19 +74,21 @@ let private threeMachines (scratch: Scratch) =
              "shows \"$(grep -c revision writes)\" regatta kv get --linearizable last" ])
 
 let private services =
-    testCase "the commands of docs/services.md install nodes on machines with systemd, and upgrade them while clients write" (fun () ->
-        Page.slow "machines with systemd"
+    testCase
+        "the commands of docs/how-to/services.md install nodes on machines with systemd, and upgrade them while clients write"
+        (fun () ->
+            Page.slow "machines with systemd"
 
-        for name in [ "systemd-nspawn"; "debootstrap"; "dpkg-deb"; "curl" ] do
-            Machine.needsCommand "machines with systemd" name
+            for name in [ "systemd-nspawn"; "debootstrap"; "dpkg-deb"; "curl" ] do
+                Machine.needsCommand "machines with systemd" name
 
-        use scratch = new Scratch()
-        let make = (commands "# Nodes as services, with systemd").Head.Replace("/tmp", scratch.Path)
-        Page.run scratch [] [ make; $"{start} {scratch.Path}" ]
-        let trial = $"cd '{Build.repository}'; machines={scratch.Path}; . {start}; boot trial --private-network"
-        let started = Machine.run (TimeSpan.FromMinutes 3.) "unshare" [ "-mn"; "bash"; "-c"; trial ]
-        if started.ExitCode <> 0 then skiptest $"left out: systemd does not start in a container here: {started.Error}"
-        oneMachine scratch
-        threeMachines scratch)
+            use scratch = new Scratch()
+            let make = (commands "# Nodes as services, with systemd").Head.Replace("/tmp", scratch.Path)
+            Page.run scratch [] [ make; $"{start} {scratch.Path}" ]
+            let trial = $"cd '{Build.repository}'; machines={scratch.Path}; . {start}; boot trial --private-network"
+            let started = Machine.run (TimeSpan.FromMinutes 3.) "unshare" [ "-mn"; "bash"; "-c"; trial ]
+            if started.ExitCode <> 0 then skiptest $"left out: systemd does not start in a container here: {started.Error}"
+            oneMachine scratch
+            threeMachines scratch)
 
 let tests = testList "installation on machines" [ services ]

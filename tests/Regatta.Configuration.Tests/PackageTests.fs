@@ -1,4 +1,4 @@
-/// The packages that docs/dotnet.md makes.
+/// The packages that docs/how-to/dotnet.md makes.
 module Regatta.Configuration.Tests.PackageTests
 
 open System
@@ -8,12 +8,12 @@ open Regatta.Testing
 open Regatta.Testing.Nodes
 
 let private commands =
-    File.ReadAllLines(Path.Combine(Build.repository, "docs/dotnet.md"))
+    File.ReadAllLines(Path.Combine(Build.repository, "docs/how-to/dotnet.md"))
     |> Array.filter (fun line -> line.StartsWith "dotnet pack" || line.StartsWith "dotnet tool")
     |> List.ofArray
 
 let private ofDotnet =
-    testCase "the commands of docs/dotnet.md make all packages, and install the command regatta" (fun () ->
+    testCase "the commands of docs/how-to/dotnet.md make all packages, and install the command regatta" (fun () ->
         use scratch = new Scratch()
         let place = scratch.Sub "made"
         Expect.hasLength commands 2 "the build was done before"

@@ -1,4 +1,4 @@
-# Machines with Debian and systemd, for the commands of docs/services.md: containers of systemd-nspawn. Needs root, systemd-nspawn and debootstrap.
+# Machines with Debian and systemd, for the commands of docs/how-to/services.md: containers of systemd-nspawn. Needs root, systemd-nspawn and debootstrap.
 #
 #   machines.sh DIRECTORY    makes an empty Debian in DIRECTORY/debian. Packages that the page installs are only in the cache of apt.
 #

@@ -1,4 +1,4 @@
-/// Two apiservers of Kubernetes, one at the leader site and one at a follower site, share their objects. Needs a binary, see docs/testing.md.
+/// Two apiservers of Kubernetes, one at the leader site and one at a follower site, share their objects. Needs a binary, see docs/how-to/testing.md.
 module Regatta.Etcd.Tests.KubernetesTests
 
 open System

@@ -99,7 +99,7 @@ let private replaced =
                       serve site index own 10 stop.Token
                       serve site index own Int32.MaxValue stop.Token ]
 
-            // As docs/security.md says: first trust both, then replace, then trust the next one only.
+            // As docs/how-to/security.md says: first trust both, then replace, then trust the next one only.
             issued.Trust("trusted", [ "former"; "next" ])
             do! untilAll site (issued.Store(Some "early", "trusted")) true
             issued.Issue("next", "node", [ "127.0.0.1" ])

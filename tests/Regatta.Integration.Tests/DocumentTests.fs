@@ -97,21 +97,24 @@ let private withExampleNodes name page =
 
 let private quickstart =
     withExampleNodes
-        "the commands of docs/quickstart.md start, break and repair a site of three nodes, and add a follower site"
-        "docs/quickstart.md"
+        "the commands of docs/tutorials/quickstart.md start, break and repair a site of three nodes, and add a follower site"
+        "docs/tutorials/quickstart.md"
 
 let private security =
-    withExampleNodes "the commands of docs/security.md start two sites with TLS, and say who may do what" "docs/security.md"
+    withExampleNodes "the commands of docs/how-to/security.md start two sites with TLS, and say who may do what" "docs/how-to/security.md"
 
 let private backups =
-    withExampleNodes "the commands of docs/backup.md back up a site of three nodes, and restore it from nothing" "docs/backup.md"
+    withExampleNodes
+        "the commands of docs/how-to/backup.md back up a site of three nodes, and restore it from nothing"
+        "docs/how-to/backup.md"
 
 let private operations =
-    withExampleNodes "the commands of docs/operations.md replace nodes, and let a follower site lead" "docs/operations.md"
+    withExampleNodes "the commands of docs/how-to/operations.md replace nodes, and let a follower site lead" "docs/how-to/operations.md"
 
-let private undo = withExampleNodes "the commands of docs/undo.md find a mistake and take it back" "docs/undo.md"
+let private undo =
+    withExampleNodes "the commands of docs/how-to/undo.md find a mistake and take it back" "docs/how-to/undo.md"
 
-let private etcd = withExampleNodes "the commands of docs/etcd.md use etcdctl at two sites" "docs/etcd.md"
+let private etcd = withExampleNodes "the commands of docs/how-to/etcd.md use etcdctl at two sites" "docs/how-to/etcd.md"
 
 let private operator =
     withExampleNodes
@@ -124,7 +127,7 @@ let private evaluator =
         "docs/tutorials/evaluator.md"
 
 let private copies =
-    withExampleNodes "the commands of docs/backup-by-copy.md copy and restore a site of three nodes" "docs/backup-by-copy.md"
+    withExampleNodes "the commands of docs/how-to/backup-by-copy.md copy and restore a site of three nodes" "docs/how-to/backup-by-copy.md"
 
 /// As in the address of a heading on GitHub.
 let private anchor (heading: string) = Regex.Replace(heading.ToLowerInvariant(), @"[^\w\- ]", "").Trim().Replace(' ', '-')
@@ -176,7 +179,7 @@ let startDev (scratch: Scratch) (command: string) =
     }
 
 let private readme =
-    Case.ofTask "the commands of README.md and docs/GUARANTEES.md work with `regatta dev`" (fun () ->
+    Case.ofTask "the commands of README.md and docs/reference/guarantees.md work with `regatta dev`" (fun () ->
         task {
             use scratch = new Scratch()
             let lines = shellLines (read "README.md")
@@ -188,8 +191,8 @@ let private readme =
             run "README.md" (List.updateAt start "" lines) endpoint scratch adapt
             // The alias is the README's.
             let alias = lines |> List.find _.StartsWith("alias ", StringComparison.Ordinal)
-            let guarantees = shellLines (read "docs/GUARANTEES.md")
-            run "docs/GUARANTEES.md" (List.updateAt 1 alias guarantees) endpoint scratch adapt
+            let guarantees = shellLines (read "docs/reference/guarantees.md")
+            run "docs/reference/guarantees.md" (List.updateAt 1 alias guarantees) endpoint scratch adapt
         })
 
 let private developer =

@@ -72,7 +72,7 @@ let private reference (texts: string list) =
           ""
           "# Metrics of a node"
           ""
-          "At `/metrics` on the port `rest.address`, in Prometheus' text format. [Monitoring](../monitoring.md) has alerts and dashboards"
+          "At `/metrics` on the port `rest.address`, in Prometheus' text format. [Monitoring](../how-to/monitoring.md) has alerts and dashboards"
           "that use them. Metrics of backups, certificates and replication are there if the node has any."
           ""
           "| metric | type | labels | meaning |"
@@ -88,7 +88,7 @@ let private expressions (dashboard: FileInfo) (instance: string) =
           if text <> "prometheus" then
               Regex.Replace(text, @"^label_values\((.*), \w+\)$", "$1").Replace("$instance", instance).Replace("$__rate_interval", "30s") ]
 
-/// The row of docs/monitoring.md that must be there for an alert.
+/// The row of docs/how-to/monitoring.md that must be there for an alert.
 let private rowOf (rule: JsonElement) =
     let text (name: string) (from: JsonElement) = string ((from.GetProperty name).GetString())
 
@@ -108,11 +108,11 @@ let private checkRules (prometheus: Prometheus) =
             [ for group in (data.GetProperty "groups").EnumerateArray() do
                   yield! (group.GetProperty "rules").EnumerateArray() ]
 
-        let page = read "docs/monitoring.md"
+        let page = read "docs/how-to/monitoring.md"
         Expect.isNonEmpty rules "rules"
 
         for rule in rules do
-            Expect.isTrue ((rowOf rule).IsMatch page) $"docs/monitoring.md has the row {rowOf rule}"
+            Expect.isTrue ((rowOf rule).IsMatch page) $"docs/how-to/monitoring.md has the row {rowOf rule}"
             let runbook = string (((rule.GetProperty "annotations").GetProperty "runbook").GetString())
             let parts = runbook.Split '#'
             Expect.isTrue (DocumentTests.leadsSomewhere (file parts[0]) parts[1]) $"a page and its heading: {runbook}"
@@ -148,7 +148,7 @@ let private monitored =
 
             // The documented command, with the ports of these nodes, and more often than every 15 seconds.
             Expect.stringContains
-                (read "docs/monitoring.md")
+                (read "docs/how-to/monitoring.md")
                 "\nprometheus --config.file=docs/monitoring/prometheus.yml --storage.tsdb.path="
                 "the command"
 

@@ -166,7 +166,7 @@ let private lowDisk =
                     $"site, one full disk: another node led {moving.TotalSeconds:f1} s after it was low, writes went on {gap.TotalSeconds:f2} s after it was full; {load.Text}"
             })
 
-/// As docs/operations.md says: the node is stopped, and another machine starts it with an empty disk.
+/// As docs/how-to/operations.md says: the node is stopped, and another machine starts it with an empty disk.
 let private replacements =
     Case.ofTask "every node in turn is replaced by one with an empty disk, under load: no acknowledged write is lost" (fun () ->
         task {

@@ -22,7 +22,7 @@ let private built =
             |> List.filter (fun path -> not (path.StartsWith '.'))
 
         let page (path: string) =
-            Path.Combine(repository.FullName, "artifacts/site/dist/docs", path.Replace("README.md", "index.md").Replace(".md", ".html"))
+            Path.Combine(repository.FullName, "artifacts/site/dist/docs", path.Replace("readme.md", "index.md").Replace(".md", ".html"))
 
         Expect.isNonEmpty documents "there are documents"
         Expect.isEmpty (documents |> List.filter (fun path -> not (File.Exists(page path)))) "documents without a page")
@@ -36,14 +36,14 @@ let private refused =
             if entry.Name <> "docs" then File.CreateSymbolicLink(scratch.Sub entry.Name, entry.FullName) |> ignore
 
         Machine.must "cp" [ "-r"; Path.Combine(repository.FullName, "docs"); scratch.Path ] |> ignore
-        File.AppendAllText(scratch.Sub "docs/undo.md", "[a](backup.md) [b](nothing.md) [c](backup.md#nothing)\n")
+        File.AppendAllText(scratch.Sub "docs/how-to/undo.md", "[a](backup.md) [b](nothing.md) [c](backup.md#nothing)\n")
 
         let result =
             Machine.run (TimeSpan.FromMinutes 1.) "sh" [ "-c"; $"cd {scratch.Path} && node docs/.vitepress/pages.mjs pages" ]
 
         Expect.equal
             (result.ExitCode, result.Error)
-            (1, "docs/undo.md: the link (nothing.md) leads nowhere\ndocs/undo.md: the link (backup.md#nothing) leads nowhere\n")
+            (1, "docs/how-to/undo.md: the link (nothing.md) leads nowhere\ndocs/undo.md: the link (backup.md#nothing) leads nowhere\n")
             "both are named")
 
 let tests = testList "website" [ built; refused ]

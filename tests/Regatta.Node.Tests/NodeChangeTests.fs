@@ -1,4 +1,4 @@
-/// What a node says to changes of its site's nodes. That they work is tested in Regatta.Tables.Tests, and by the commands of docs/operations.md.
+/// What a node says to changes of its site's nodes. That they work is tested in Regatta.Tables.Tests, and by the commands of docs/how-to/operations.md.
 module Regatta.Node.Tests.NodeChangeTests
 
 open Expecto

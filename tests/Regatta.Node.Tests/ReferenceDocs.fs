@@ -95,7 +95,7 @@ module ReferenceDocs =
         add
             "Every row is a test (`tests/Regatta.Node.Tests/CallCatalogue.fs`). `...` in a message stands for a part that varies. Calls are checked in the order"
 
-        add "of the rows: the first error is returned. A *group* is a table's Raft group ([glossary](../glossary.md))."
+        add "of the rows: the first error is returned. A *group* is a table's Raft group ([glossary](glossary.md))."
 
         add ""
         add "| status | meaning | was a write applied? | what to do |"

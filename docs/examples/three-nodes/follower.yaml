@@ -1,4 +1,4 @@
-# The only node of a follower site, see docs/quickstart.md.
+# The only node of a follower site, see docs/tutorials/quickstart.md.
 data-dir: /tmp/regatta/follower
 log-level: WARN
 memberlist.cluster-name: tokyo

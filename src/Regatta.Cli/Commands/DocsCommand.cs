@@ -2,7 +2,7 @@ using System.CommandLine;
 
 namespace Regatta.Cli;
 
-/// <summary>The hidden command <c>regatta docs</c> generates docs/cli.md from the command tree.</summary>
+/// <summary>The hidden command <c>regatta docs</c> generates docs/reference/cli.md from the command tree.</summary>
 internal static class DocsCommand
 {
     public static Command Create(CommandContext context)

@@ -7,7 +7,7 @@ namespace Regatta.Cli;
 
 internal static class KvTxnCommand
 {
-    /// <summary>Shown by --help and in docs/cli.md; a test parses it.</summary>
+    /// <summary>Shown by --help and in docs/reference/cli.md; a test parses it.</summary>
     public const string Example = """
         # Take the lock if nobody has it, else say who has.
         compares:

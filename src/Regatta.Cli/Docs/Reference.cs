@@ -5,7 +5,7 @@ using System.Text;
 namespace Regatta.Cli;
 
 /// <summary>
-/// Generates docs/cli.md: all commands, arguments and options from the command tree, and the chapters of <see cref="ReferenceSections"/>.
+/// Generates docs/reference/cli.md: all commands, arguments and options from the command tree, and the chapters of <see cref="ReferenceSections"/>.
 /// </summary>
 internal static class Reference
 {
@@ -13,7 +13,7 @@ internal static class Reference
     {
         StringBuilder text = new();
         text.Append("# The `regatta` command\n\n");
-        text.Append("Made by `regatta docs > docs/cli.md`; a test fails when it is out of date. Do not edit it by hand.\n");
+        text.Append("Made by `regatta docs > docs/reference/cli.md`; a test fails when it is out of date. Do not edit it by hand.\n");
         text.Append(ReferenceSections.Before);
         foreach (Command command in root.Subcommands)
             Append(text, command, "regatta " + command.Name);

@@ -1,6 +1,6 @@
 namespace Regatta.Cli;
 
-/// <summary>The chapters of docs/cli.md besides the commands.</summary>
+/// <summary>The chapters of docs/reference/cli.md besides the commands.</summary>
 internal static class ReferenceSections
 {
     public static string Before { get; } = $"""

@@ -1,6 +1,6 @@
 namespace Regatta.Cli;
 
-/// <summary>Exit codes for scripts. Documented in docs/cli.md, which is generated from <see cref="Meanings"/>.</summary>
+/// <summary>Exit codes for scripts. Documented in docs/reference/cli.md, which is generated from <see cref="Meanings"/>.</summary>
 internal static class ExitCode
 {
     public const int Ok = 0;

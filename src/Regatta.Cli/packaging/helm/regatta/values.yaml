@@ -1,9 +1,9 @@
-# One release is one site. docs/install.md has the steps; `helm show values` prints this file.
+# One release is one site. docs/how-to/install.md has the steps; `helm show values` prints this file.
 
 # leader or follower. A follower site needs replication.leader-address in config.
 role: leader
 
-# Number of nodes: 1, 3 or 5. To change it later, see docs/install.md.
+# Number of nodes: 1, 3 or 5. To change it later, see docs/how-to/install.md.
 replicas: 3
 # Ids of the nodes in the order of their pods. Empty: 1, 2, 3 and so on. The id of a removed node is never used again.
 nodeIds: []
