@@ -230,4 +230,18 @@ let private closing =
                 do! soon (Task.WhenAll readers)
         }
 
-let tests = testList "RaftLogStore" [ rounds; failing; closing ]
+let private fileCount =
+    taskCase "ascending entries that are flushed at each of 40 restarts leave fewer than 20 data files"
+    <| fun () ->
+        task {
+            use directory = new TemporaryDirectory()
+
+            for index in 1L .. 40L do
+                do!
+                    withStore directory.Path (fun store ->
+                        task { do! soon (enqueue store [ LogOp.Put(5L, index, sealedRecord 5L index 3L [||]) ]) })
+
+            Expect.isLessThan (Directory.GetFiles(directory.Path, "*.sst").Length) 20 "data files"
+        }
+
+let tests = testList "RaftLogStore" [ rounds; failing; closing; fileCount ]

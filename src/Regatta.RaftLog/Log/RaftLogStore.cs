@@ -203,6 +203,9 @@ internal sealed class RaftLogStore : IDisposable
             .SetMaxOpenFiles(options.OpenFiles)
             .SetInfoLogLevel(InfoLogLevel.Warn)
             .SetKeepLogFileNum(2)
+            // By default LOG grows without limit, and MANIFEST up to 1 GiB.
+            .SetMaxLogFileSize(1 << 20)
+            .SetMaxManifestFileSize(4 << 20)
             .SetStatsDumpPeriodSec(0)
             // PointInTime, the default, would silently drop all records after a flipped byte.
             .SetWalRecoveryMode(Recovery.TolerateCorruptedTailRecords)
