@@ -4,7 +4,7 @@ using Microsoft.Win32.SafeHandles;
 namespace Regatta.Storage;
 
 /// <summary>
-/// Writes files so that they survive a power loss. .NET's flush calls ignore fsync errors (docs/TRACK_RECORD.md); these methods throw
+/// Writes files so that they survive a power loss. .NET's flush calls ignore fsync errors (docs/design/track-record.md); these methods throw
 /// <see cref="SyncFailedException"/>. After a failed sync the kernel may have dropped the data, and a second sync could succeed without it.
 /// So callers must not retry but stop. All members are thread-safe.
 /// </summary>

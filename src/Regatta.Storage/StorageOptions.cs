@@ -36,8 +36,8 @@ public sealed record StorageOptions
     /// <summary>Threads that flush, shared likewise. 1 to 64.</summary>
     public int FlushThreads { get; init; } = 1;
 
-    /// <summary>Files that RocksDB keeps open for one table, 20 or more; -1: all, which is faster. See <see cref="OpenFileLimit"/>.</summary>
-    public int FilesPerTable { get; init; } = -1;
+    /// <summary>The node's limit of open files. Tables keep all their files open as long as it allows that.</summary>
+    public OpenFileLimit OpenFiles { get; init; } = OpenFileLimit.OfProcess();
 
     /// <summary>Bytes of changelog between two marks, at which it can be compacted by bytes or age. 1 KiB to 1 GiB.</summary>
     public long ChangelogMarkBytes { get; init; } = MiB;

@@ -35,6 +35,9 @@ public sealed class TableStore : ITableStore, IDisposable
     private long _savesBefore;
     private long _leaseChanges;
 
+    // The version of the files in which MergeSmallFiles last found nothing to do.
+    private long _mergedVersion = -1;
+
     private TableStore(TableDatabase database, Changelog changelog, Durability durability, in AppliedState applied)
     {
         _database = database;
@@ -429,6 +432,25 @@ public sealed class TableStore : ITableStore, IDisposable
             _changelog.Marked(mark);
             return OldestRevision;
         }
+    }
+
+    /// <summary>
+    /// Merges some small files, so that their number follows from the table's size, and adjusts the table's limit of open files. Call it
+    /// after flushes, from one thread at a time. It is cheap if no file has changed.
+    /// </summary>
+    /// <returns>True: there may be more to merge.</returns>
+    /// <exception cref="StorageException">It failed: the node must stop.</exception>
+    public bool MergeSmallFiles()
+    {
+        using DatabaseLease lease = _database.Lease();
+        long version = _database.FilesVersion;
+        if (version == _mergedVersion) return false;
+        List<LiveFile> files = _database.Files();
+        LiveFile[][] runs = [.. SmallFiles.Pick(files)];
+        int saved = runs.Sum(run => _database.TryMerge(run) ? run.Length - 1 : 0);
+        _database.ReserveOpenFiles(files.Count - saved);
+        if (runs.Length == 0) _mergedVersion = version;
+        return runs.Length > 0;
     }
 
     /// <summary>

@@ -10,6 +10,7 @@ let private all =
         [ TableStoreTests.tests
           DeletionTests.tests
           MemoryTests.tests
+          FileCountTests.tests
           GoldenTests.tests
           ChangelogTests.tests
           PastTests.tests

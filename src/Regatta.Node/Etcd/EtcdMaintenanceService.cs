@@ -109,7 +109,7 @@ internal sealed class EtcdClusterService(EtcdTable table, SiteNodes site, CallDe
     }
 }
 
-/// <summary>etcd's Auth service: certificates and tokens identify callers here, see docs/security.md.</summary>
+/// <summary>etcd's Auth service: certificates and tokens identify callers here, see docs/how-to/security.md.</summary>
 internal sealed class EtcdAuthService : Auth.AuthBase
 {
     public override Task<AuthStatusResponse> AuthStatus(AuthStatusRequest request, ServerCallContext context) => Task.FromResult(new AuthStatusResponse { Header = new ResponseHeader() });

@@ -38,7 +38,7 @@ internal static class GroupHosting
             NewHistory = options.RaftJoin ? null : newHistory,
         },
         SnapshotBytesPerSecond = options.RaftRateLimitBytes,
-        Storage = options.Storage with { FilesPerTable = options.OpenFiles.FilesPerTable },
+        Storage = options.Storage with { OpenFiles = options.OpenFiles },
         TracePath = options.RaftTraceDirectory.Length > 0 ? options.RaftTraceDirectory : null,
         Changelog = new ChangelogLimits(
             options.ChangelogMaxCount == 0 ? null : options.ChangelogMaxCount,

@@ -18,6 +18,7 @@ internal sealed class SharedResources : SafeHandle
 
     internal SharedResources(StorageOptions options) : base(0, ownsHandle: true)
     {
+        OpenFiles = new OpenFileBudget(options.OpenFiles);
         LibC.ReturnBlocksFrom(LargeBlockBytes);
         SetHandle(Rocks.rocksdb_cache_create_hyper_clock((nuint)options.BlockCacheBytes, 0));
         // For measuring, and as a last resort: RocksDB flushes the table that writes next. Never stalls writers.
@@ -34,6 +35,8 @@ internal sealed class SharedResources : SafeHandle
     internal nint WriteBuffers { get; }
 
     internal nint Env { get; }
+
+    internal OpenFileBudget OpenFiles { get; }
 
     internal long BlockCacheUsage => (long)Rocks.rocksdb_cache_get_usage(BlockCache);
 

@@ -1,4 +1,5 @@
 using System.Diagnostics.CodeAnalysis;
+using System.Globalization;
 using System.Runtime.InteropServices;
 using RocksDbSharp;
 
@@ -20,6 +21,7 @@ internal enum Family
 internal sealed unsafe class TableDatabase : SafeHandle
 {
     private const int PersistedTier = 2;
+    private const int CompressionOfLevel = 0xff;
     private static readonly Native Rocks = Native.Instance;
     private readonly nint[] _families;
     private readonly nint _writeOptions;
@@ -27,11 +29,24 @@ internal sealed unsafe class TableDatabase : SafeHandle
     private readonly nint _persistedOptions;
     private readonly CancellationTokenSource _ending = new();
     private readonly TaskCompletionSource _released = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly OpenFileBudget _openFiles;
+    private int _maxOpenFiles;
     private volatile bool _isDisposed;
 
-    private TableDatabase(nint database, nint[] families, string directory) : base(0, ownsHandle: true)
+    private TableDatabase(string directory, SharedResources shared, StorageOptions wanted, bool create) : base(0, ownsHandle: true)
     {
-        _families = families;
+        _families = new nint[TableDatabaseOptions.FamilyNames.Length];
+        _openFiles = shared.OpenFiles;
+        _maxOpenFiles = _openFiles.Reserve(this, create ? 0 : System.IO.Directory.GetFiles(directory, "*.sst").Length);
+        using var options = new TableDatabaseOptions(shared, wanted, create, _maxOpenFiles);
+        nint database = Rocks.rocksdb_open_column_families(
+            options.Database, directory, _families.Length, TableDatabaseOptions.FamilyNames, options.Families, _families, out nint error);
+        if (error != 0)
+        {
+            _openFiles.Release(this);
+            throw RocksError.OfOpen(RocksError.Text(error), directory);
+        }
+
         Directory = directory;
         PointOptions = Rocks.rocksdb_readoptions_create();
         _persistedOptions = Rocks.rocksdb_readoptions_create();
@@ -66,12 +81,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
     internal static TableDatabase Open(string directory, StorageEnvironment environment, bool create) => environment.Share(shared =>
     {
         if (RecordHeaders.FindDamage(directory) is { } damage) throw RocksError.Corrupt(directory, damage);
-        using var options = new TableDatabaseOptions(shared, environment.Options, create);
-        nint[] families = new nint[TableDatabaseOptions.FamilyNames.Length];
-        nint database = Rocks.rocksdb_open_column_families(
-            options.Database, directory, families.Length, TableDatabaseOptions.FamilyNames, options.Families, families, out nint error);
-        if (error != 0) throw RocksError.OfOpen(RocksError.Text(error), directory);
-        return new TableDatabase(database, families, directory);
+        return new TableDatabase(directory, shared, environment.Options, create);
     });
 
     /// <summary>Keeps the database open until disposed.</summary>
@@ -88,7 +98,8 @@ internal sealed unsafe class TableDatabase : SafeHandle
     /// <exception cref="ObjectDisposedException"><see cref="EndViews"/> was called.</exception>
     internal void ThrowIfEnding()
     {
-        if (_ending.IsCancellationRequested) throw new ObjectDisposedException(nameof(TableStore), $"The table store in {Directory} is being closed.");
+        if (_ending.IsCancellationRequested)
+            throw new ObjectDisposedException(nameof(TableStore), $"The table store in {Directory} is being closed.");
     }
 
     /// <summary>As <see cref="Lease"/>, for references that outlive a method; ended by <see cref="SafeHandle.DangerousRelease"/>.</summary>
@@ -158,13 +169,49 @@ internal sealed unsafe class TableDatabase : SafeHandle
         fixed (byte* first = start)
         fixed (byte* limit = end)
         {
-            Rocks.rocksdb_delete_file_in_range_cf(handle, Handle(family), first, (nuint)start.Length, limit, (nuint)end.Length, out nint error);
+            Rocks.rocksdb_delete_file_in_range_cf(
+                handle, Handle(family), first, (nuint)start.Length, limit, (nuint)end.Length, out nint error);
             if (error != 0) RocksError.Throw(error, Directory);
         }
     }
 
     /// <summary>As <see cref="DeletedKeys.Compact"/>. Needs a reference.</summary>
-    internal void CompactDeleted(Family family, ReadOnlySpan<byte> first, ReadOnlySpan<byte> last) => DeletedKeys.Compact(handle, Handle(family), first, last);
+    internal void CompactDeleted(Family family, ReadOnlySpan<byte> first, ReadOnlySpan<byte> last) =>
+        DeletedKeys.Compact(handle, Handle(family), first, last);
+
+    /// <summary>Grows with every flush and compaction. Needs a reference.</summary>
+    internal long FilesVersion => Enum.GetValues<Family>().Sum(family => Property(family, "rocksdb.current-super-version-number"));
+
+    /// <summary>As <see cref="SmallFiles.List"/>. Needs a reference.</summary>
+    internal List<LiveFile> Files() => SmallFiles.List(handle);
+
+    /// <summary>Rewrites adjacent files of one level as one file, on this thread. Needs a reference.</summary>
+    /// <returns>False: a background compaction has taken one of the files, and nothing was done.</returns>
+    internal bool TryMerge(LiveFile[] run)
+    {
+        nint options = Rocks.rocksdb_compaction_options_create();
+        Rocks.rocksdb_compaction_options_set_compression(options, CompressionOfLevel);
+        string[] names = [.. run.Select(static file => file.Name)];
+        Rocks.rocksdb_compact_files_cf(
+            handle, Handle(run[0].Family), options, names, (nuint)names.Length, run[0].Level, 0, 0, 0, 0, out nint error);
+        Rocks.rocksdb_compaction_options_destroy(options);
+        if (error == 0) return true;
+        string text = RocksError.Text(error);
+        // The C API has no status codes. Aborted: a file is being compacted. Invalid argument: it is gone, or at another level.
+        if (text.StartsWith("Operation aborted", StringComparison.Ordinal) || text.StartsWith("Invalid argument", StringComparison.Ordinal))
+            return false;
+        throw RocksError.Of(text, Directory);
+    }
+
+    /// <summary>Adjusts the limit of open files to the number of data files. One thread at a time. Needs a reference.</summary>
+    internal void ReserveOpenFiles(int files)
+    {
+        int limit = _openFiles.Reserve(this, files);
+        if (limit == _maxOpenFiles) return;
+        Rocks.rocksdb_set_db_options(handle, 1, ["max_open_files"], [limit.ToString(CultureInfo.InvariantCulture)], out nint error);
+        if (error != 0) RocksError.Throw(error, Directory);
+        _maxOpenFiles = limit;
+    }
 
     /// <summary>Reads every block of every file. Needs a reference.</summary>
     internal void VerifyChecksums()
@@ -205,6 +252,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
     {
         foreach (nint family in _families) Rocks.rocksdb_column_family_handle_destroy(family);
         Rocks.rocksdb_close(handle);
+        _openFiles.Release(this);
         Rocks.rocksdb_readoptions_destroy(PointOptions);
         Rocks.rocksdb_readoptions_destroy(_persistedOptions);
         Rocks.rocksdb_writeoptions_destroy(_writeOptions);

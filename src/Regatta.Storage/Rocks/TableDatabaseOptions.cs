@@ -23,11 +23,11 @@ internal sealed class TableDatabaseOptions : IDisposable
     private readonly SharedResources _shared;
     private readonly StorageOptions _wanted;
 
-    internal TableDatabaseOptions(SharedResources shared, StorageOptions options, bool create)
+    internal TableDatabaseOptions(SharedResources shared, StorageOptions options, bool create, int maxOpenFiles)
     {
         _shared = shared;
         _wanted = options;
-        Database = DatabaseWide(create);
+        Database = DatabaseWide(create, maxOpenFiles);
         Families = [Data(), Changelog(), Meta()];
     }
 
@@ -41,7 +41,7 @@ internal sealed class TableDatabaseOptions : IDisposable
         Rocks.rocksdb_options_destroy(Database);
     }
 
-    private nint DatabaseWide(bool create)
+    private nint DatabaseWide(bool create, int maxOpenFiles)
     {
         nint options = Rocks.rocksdb_options_create();
         // Never on a directory that exists: a lost CURRENT file must not look like a new table.
@@ -58,11 +58,9 @@ internal sealed class TableDatabaseOptions : IDisposable
         Rocks.rocksdb_options_set_verify_sst_unique_id_in_manifest(options, 1);
         // A failed flush or compaction stops the node, so RocksDB must not resume by itself.
         Rocks.rocksdb_options_set_max_bgerror_resume_count(options, 0);
-        // With all files open, damaged or missing files are detected at start, and reads of a dropped table continue.
-        Rocks.rocksdb_options_set_max_open_files(options, _wanted.FilesPerTable);
+        Rocks.rocksdb_options_set_max_open_files(options, maxOpenFiles);
         // Each shard of the cache of open files keeps at least one: with the usual 64 a table would have more open than it may.
-        if (_wanted.FilesPerTable != -1)
-            Rocks.rocksdb_options_set_table_cache_numshardbits(options, 0);
+        Rocks.rocksdb_options_set_table_cache_numshardbits(options, 0);
         // One writer per table.
         Rocks.rocksdb_options_set_allow_concurrent_memtable_write(options, 0);
         Rocks.rocksdb_options_set_max_background_jobs(options, _wanted.CompactionThreads + _wanted.FlushThreads);

@@ -116,6 +116,7 @@ internal sealed class StoredGroupState : IGroupState
             _releasedAt = _environment.Clock.GetTimestamp();
         }
 
+        _store.Use(static store => store.MergeSmallFiles());
         Sweep();
     }
 
