@@ -5,7 +5,7 @@ using Regatta.Transport;
 namespace Regatta.Raft.DotNext;
 
 /// <summary>Raft as DotNext.Net.Cluster implements it, with our log and transport: a second implementation to compare with.</summary>
-/// <remarks>docs/decisions/0007-appendix.md lists what had to be worked around.</remarks>
+/// <remarks>docs/design/decisions/0007-appendix.md lists what had to be worked around.</remarks>
 public sealed class DotNextEngine : ConsensusEngine
 {
     private DotNextEngine()

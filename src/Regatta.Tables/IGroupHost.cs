@@ -7,6 +7,12 @@ namespace Regatta.Tables;
 /// <summary>All groups of one node: starts, stops and drops them, and reports when the node must stop.</summary>
 public interface IGroupHost : IAsyncDisposable
 {
+    /// <summary>
+    /// Raised with a group's id after its <see cref="ITableGroup.LeaderNodeId"/> may have changed, and after it was started or restarted.
+    /// Handlers run on the consensus thread: they must only set a signal.
+    /// </summary>
+    event Action<long>? LeaderChanged;
+
     /// <summary>The nodes of the site.</summary>
     ISiteLink Site { get; }
 

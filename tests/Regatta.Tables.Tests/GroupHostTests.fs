@@ -60,6 +60,40 @@ let private basics =
                   Expect.equal revision 51L "revisions go on"
               }
 
+          taskCase "maintenance merges the files of a table that is flushed after every put"
+          <| fun () ->
+              task {
+                  use directory = new TemporaryDirectory()
+                  let everyPut = GroupOptions(FlushBytes = 1L)
+                  use node = new Node(directory.Path, GroupHostOptions(Log = smallLog, Groups = everyPut))
+                  let! group = node.Start 10001L
+
+                  for i in 100..139 do
+                      let! _ = put group $"key{i}" "value"
+                      do! soon (node.Host.MaintainAsync())
+
+                  Expect.equal group.Status.FlushedIndex group.Status.LastIndex "all is flushed"
+                  let files = Directory.GetFiles(directory.Sub "tables", "*.sst", SearchOption.AllDirectories)
+                  Expect.isLessThan files.Length 40 "data files; without merges two for each put"
+              }
+
+          taskCase "LeaderChanged is raised when a group that has elected this node can be found"
+          <| fun () ->
+              task {
+                  use directory = new TemporaryDirectory()
+                  use node = new Node(directory.Path)
+                  let led = TaskCompletionSource<int64>(TaskCreationOptions.RunContinuationsAsynchronously)
+
+                  node.Host.add_LeaderChanged (fun id ->
+                      match node.Host.TryGet id with
+                      | true, NonNull group when group.LeaderNodeId = 1L -> led.TrySetResult id |> ignore
+                      | _ -> ())
+
+                  let! _ = node.Start 10001L
+                  let! id = soonResult led.Task
+                  Expect.equal id 10001L "the group"
+              }
+
           taskCase "a dropped group and its directory are deleted"
           <| fun () ->
               task {

@@ -29,6 +29,9 @@ internal sealed record GroupContext(
     /// be cheap.
     /// </summary>
     public Action<SnapshotNeed> NeedSnapshot { get; init; } = static _ => { };
+
+    /// <summary>Called with a group's id after its leader has changed. From any thread; must be cheap.</summary>
+    public Action<long> LeaderChanged { get; init; } = static _ => { };
 }
 
 /// <summary>A group needs a snapshot with at least this index.</summary>

@@ -68,6 +68,7 @@ internal sealed partial class TableGroup : ITableGroup
         _siteBarrier = new ReadBarrier(CatchUpAsync);
         LeadershipToken leadership = new();
         _consensus.LeaderChanged += leadership.Begin;
+        _consensus.LeaderChanged += _ => context.LeaderChanged(spec.GroupId);
         _leader = new LeaderCalls(spec.GroupId, context, () => LeaderNodeId, leadership, _progress, _stopToken);
         _transfer = new LeaderTransfer(context, _consensus, spec.GroupId, _batcher);
         HistoryVerifier judge = new(state.Store, term => LeaderNodeId == context.NodeId && entries.Term == term, _leaderBarrier, () => _applier.Installed);

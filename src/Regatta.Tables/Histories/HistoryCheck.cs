@@ -11,7 +11,7 @@ namespace Regatta.Tables;
 /// start, with every new leader, and periodically. If it differs, the node does not serve the table and acknowledges no entries until it
 /// has the leader's state. Thread-safe.
 /// </summary>
-/// <remarks>See docs/decisions/0017.</remarks>
+/// <remarks>See docs/design/decisions/0017.</remarks>
 /// <param name="leads">Whether this node is the group's leader; then its history is the group's.</param>
 /// <param name="acknowledgedIn">The last index that this node has acknowledged in a term.</param>
 /// <param name="differs">

@@ -320,6 +320,7 @@ public sealed partial class GroupHost : ISiteGroups
                 // Without this group the node would serve only a part of its tables.
                 e => _context.FailStop.Trigger($"Group {slot.Spec?.GroupId} could not be started again: {(refused ?? e).Message}")).ConfigureAwait(false);
             AbortIfFailed(group);
+            LeaderChanged?.Invoke(group.GroupId);
         }
         finally
         {

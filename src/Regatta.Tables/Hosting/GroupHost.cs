@@ -40,7 +40,7 @@ public sealed partial class GroupHost : IGroupHost
         _environment = environment;
         _network = network;
         Site = network ?? (ISiteLink)new SingleNodeSite(context.NodeId);
-        _context = context with { NeedSnapshot = NeedSnapshot, Site = () => directory.Identity.Site };
+        _context = context with { NeedSnapshot = NeedSnapshot, Site = () => directory.Identity.Site, LeaderChanged = id => LeaderChanged?.Invoke(id) };
         Membership = new SiteMembership(_context, network, () => directory.Identity.Store, RunningGroups);
         _logger = context.Loggers.CreateLogger<GroupHost>();
         _fetches = new SemaphoreSlim(options.Site?.SnapshotFetches ?? 1);
@@ -60,6 +60,8 @@ public sealed partial class GroupHost : IGroupHost
         _membersLoop = network is null ? Task.CompletedTask : RunAsync(options.Groups.HeartbeatInterval, ChangeMembersAsync, _stopping.Token);
         _heartbeatLoop = network is null ? Task.CompletedTask : RunAsync(options.Groups.HeartbeatInterval, SendHeartbeatsAsync, _silent.Token);
     }
+
+    public event Action<long>? LeaderChanged;
 
     public ISiteLink Site { get; }
 
@@ -141,6 +143,7 @@ public sealed partial class GroupHost : IGroupHost
             // On the thread pool: opening reads and checks the group's whole log, and many groups are opened in parallel.
             slot.Group = new HostedGroup(await Task.Run(() => OpenGroupAsync(slot, spec, cancellationToken), cancellationToken).ConfigureAwait(false));
             AbortIfFailed(slot.Group);
+            LeaderChanged?.Invoke(spec.GroupId);
             return slot.Group;
         }
         catch (StorageCorruptionException e)

@@ -7,7 +7,7 @@ namespace Regatta.Tables;
 /// Decides what becomes of a data directory that is a copy. It may be older than what its node has acknowledged, and the other nodes may count on that: if they have everything,
 /// the node begins as with a new disk.
 /// </summary>
-/// <remarks>See docs/decisions/0017.</remarks>
+/// <remarks>See docs/design/decisions/0017.</remarks>
 internal static partial class CopiedDirectory
 {
     /// <summary>Completes when the directory may be opened; waits for other nodes as long as it takes. Nothing in it may be open.</summary>

@@ -12,7 +12,7 @@ namespace Regatta.Tables;
 /// it confirms that it leads, and what that leader has applied after that is the least that this node must have before it takes part again. It has voted for that leader.
 /// </summary>
 /// <param name="meet">Connects to the nodes in these lists.</param>
-/// <remarks>See docs/decisions/0007.</remarks>
+/// <remarks>See docs/design/decisions/0007.</remarks>
 internal sealed partial class GroupRecovery(
     NodeDirectory directory, RaftLogStore log, SiteMembers members, GroupOptions options, StartProgress progress, Func<NodeList[], CancellationToken, Task> meet, TimeProvider time,
     ILoggerFactory loggers)

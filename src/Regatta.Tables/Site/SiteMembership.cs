@@ -10,7 +10,7 @@ namespace Regatta.Tables;
 /// Which nodes the site has, and how that changes while it runs. An operator changes a list in the log of the catalogue's group; then the leader of each group brings its members to that list, one voter at a
 /// time: a new node gets the log first, and votes when it has caught up. The catalogue's group comes last, because new tables begin with its members. Thread-safe.
 /// </summary>
-/// <remarks>See docs/decisions/0028.</remarks>
+/// <remarks>See docs/design/decisions/0028.</remarks>
 public sealed partial class SiteMembership
 {
     /// <summary>The Raft group of the catalogue.</summary>
