@@ -87,6 +87,14 @@ public static class CommandMessages
     /// <exception cref="InvalidDataException">It does not have 16 bytes.</exception>
     public static Guid Id(ByteString id) => id.Length == 16 ? new Guid(id.Span, bigEndian: true) : throw new InvalidDataException("an id in a message of another site does not have 16 bytes");
 
+    /// <summary>The range end of a request, the inverse of <see cref="KeyRange.FromWire"/>.</summary>
+    public static ByteString End(KeyRange range) => range.Kind switch
+    {
+        KeyRangeKind.Single => ByteString.Empty,
+        KeyRangeKind.From => FromHereOn,
+        _ => Bytes(range.End),
+    };
+
     // Unlike in requests, a range end makes it a range if the field is present, even if empty.
     private static KeyRange Range(ByteString key, Command message) =>
         !message.HasRangeEnd ? KeyRange.Single(key.Memory)
@@ -112,13 +120,6 @@ public static class CommandMessages
         TxnOp.Put put => new RequestOp { RequestPut = new RequestOp.Types.Put { Key = Bytes(put.Key), Value = Bytes(put.Value), Lease = put.Lease, LeaseTtl = put.LeaseTtl } },
         TxnOp.DeleteRange delete => new RequestOp { RequestDeleteRange = new RequestOp.Types.DeleteRange { Key = Bytes(delete.Keys.Start), RangeEnd = End(delete.Keys) } },
         _ => throw new ArgumentException($"A changelog has no {operation.GetType().Name}.", nameof(operation)),
-    };
-
-    private static ByteString End(KeyRange range) => range.Kind switch
-    {
-        KeyRangeKind.Single => ByteString.Empty,
-        KeyRangeKind.From => FromHereOn,
-        _ => Bytes(range.End),
     };
 
     private static ByteString Bytes(ReadOnlyMemory<byte> bytes) => UnsafeByteOperations.UnsafeWrap(bytes);

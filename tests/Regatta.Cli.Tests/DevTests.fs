@@ -11,6 +11,9 @@ open Expecto
 open Microsoft.Extensions.Logging.Abstractions
 open Regatta.Cli
 open Regatta.Node
+open Regatta.Node.Options
+open Regatta.Node.Startup
+open Regatta.Server.Options
 open Regatta.Storage
 
 let private optionsOf nodes sites port = DevCommand.Options("/data", DevSize(nodes, sites), port, "ERROR") |> List.ofArray

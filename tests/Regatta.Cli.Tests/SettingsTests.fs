@@ -6,7 +6,7 @@ open System.IO
 open System.Text.RegularExpressions
 open Expecto
 open Regatta.Cli
-open Regatta.Node
+open Regatta.Node.Options
 open Regatta.Storage
 
 let private environment (pairs: (string * string) list) =

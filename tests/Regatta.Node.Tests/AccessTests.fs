@@ -11,7 +11,7 @@ open Google.Protobuf
 open Google.Protobuf.Reflection
 open Grpc.Core
 open Microsoft.Extensions.Logging.Abstractions
-open Regatta.Node
+open Regatta.Server.Access
 open Regatta.Protocol.V1
 open Regatta.Protocol.V1Ext
 open Regatta.Testing
@@ -41,7 +41,7 @@ let private identify (node: RunningNode) headers who =
 
 /// A node with the identities root, reader, writer and nobody, and rules for table t.
 let private withRules (body: RunningNode -> Map<string, Metadata> -> Task<unit>) =
-    Nodes.using [ "tables.names", "t" ] (fun node ->
+    Nodes.using [ "tables.names", "t"; "etcd.listen", "0=t" ] (fun node ->
         task {
             let! root = identify node (Metadata()) "root"
             let! _ = (access node).GrantAsync(rule "root" "*" [ "admin" ], root)
@@ -102,6 +102,45 @@ let private least =
           "Health.List", ""
           "ServerReflection.ServerReflectionInfo", "" ]
 
+/// The same for the port of etcd's clients.
+let private leastOfEtcd =
+    Map
+        [ "KV.Range", "read"
+          "KV.Put", "write"
+          "KV.DeleteRange", "write"
+          "KV.Txn", "write"
+          "KV.Compact", "admin"
+          "Watch.Watch", "read"
+          "Lease.LeaseGrant", "write"
+          "Lease.LeaseRevoke", "write"
+          "Lease.LeaseKeepAlive", "write"
+          "Lease.LeaseTimeToLive", "read"
+          "Lease.LeaseLeases", "read"
+          "Lock.Lock", "read and write"
+          "Lock.Unlock", "write"
+          "Election.Campaign", "read and write"
+          "Election.Proclaim", "read and write"
+          "Election.Leader", "read"
+          "Election.Observe", "read"
+          "Election.Resign", "read and write"
+          "Cluster.MemberList", ""
+          "Maintenance.Status", ""
+          "Maintenance.Alarm", ""
+          "Maintenance.Defragment", ""
+          "Maintenance.Hash", "read"
+          "Maintenance.HashKV", "read"
+          "Maintenance.Snapshot", "read"
+          "Maintenance.MoveLeader", "admin"
+          "Auth.AuthStatus", ""
+          "Auth.Authenticate", "" ]
+
+let private servedForEtcd =
+    [ for file in
+          [ Regatta.Protocol.Etcd.KV.Descriptor.File
+            Regatta.Protocol.Etcd.Lock.Descriptor.File
+            Regatta.Protocol.Etcd.Election.Descriptor.File ] do
+          yield! file.Services ]
+
 let private served =
     [ KV.Descriptor
       Cluster.Descriptor
@@ -121,7 +160,15 @@ let private request (message: MessageDescriptor) : IMessage =
     for field in message.Fields.InDeclarationOrder() do
         match field.FieldType, field.Name with
         | FieldType.Bytes, "table" -> field.Accessor.SetValue(filled, Bytes.text "t")
-        | FieldType.Bytes, "key" -> field.Accessor.SetValue(filled, Bytes.text "a")
+        | FieldType.Int64, "ttl_seconds" when message.Name = "GrantLeaseRequest" -> field.Accessor.SetValue(filled, 60L)
+        | FieldType.Int64, "lease" when message.Name = "LockRequest" -> field.Accessor.SetValue(filled, 1L)
+        | FieldType.Message, "leader" -> field.Accessor.SetValue(filled, Regatta.Protocol.Etcd.LeaderKey(Key = Bytes.text "a"))
+        | FieldType.Message, "create_request" ->
+            field.Accessor.SetValue(filled, Regatta.Protocol.Etcd.WatchCreateRequest(Key = Bytes.text "a"))
+        | FieldType.Message, "success" when message.File.Package = "etcdserverpb" ->
+            (filled :?> Regatta.Protocol.Etcd.TxnRequest)
+                .Success.Add(Regatta.Protocol.Etcd.RequestOp(RequestPut = Regatta.Protocol.Etcd.PutRequest(Key = Bytes.text "a")))
+        | FieldType.Bytes, ("key" | "name") -> field.Accessor.SetValue(filled, Bytes.text "a")
         | FieldType.String, ("name" | "who") when message.Name <> "HealthCheckRequest" -> field.Accessor.SetValue(filled, "t")
         | FieldType.String, ("tables" | "table") -> field.Accessor.SetValue(filled, "t")
         | FieldType.Message, "create" ->
@@ -137,7 +184,7 @@ let private request (message: MessageDescriptor) : IMessage =
 let private bytes = Marshallers.Create<byte array>(id, id)
 
 /// The status of a call's first answer.
-let private statusOf (node: RunningNode) (method: MethodDescriptor) (headers: Metadata) =
+let private statusOf (port: CallInvoker) (method: MethodDescriptor) (headers: Metadata) =
     task {
         use ending = new CancellationTokenSource()
         let options = CallOptions(headers, cancellationToken = ending.Token)
@@ -148,21 +195,28 @@ let private statusOf (node: RunningNode) (method: MethodDescriptor) (headers: Me
             Status.ofCall (
                 task {
                     if method.IsClientStreaming then
-                        use call = node.Clients.Invoker.AsyncDuplexStreamingCall(raw MethodType.DuplexStreaming, null, options)
+                        use call = port.AsyncDuplexStreamingCall(raw MethodType.DuplexStreaming, null, options)
                         do! call.RequestStream.WriteAsync body
                         let! _ = call.ResponseStream.MoveNext CancellationToken.None
 
                         // A refused watch ends alone: its stream goes on.
-                        if method.Name = "Watch" then
+                        if method.FullName = "etcdserverpb.Watch.Watch" then
+                            // etcd has no code for it, only a text.
+                            match Regatta.Protocol.Etcd.WatchResponse.Parser.ParseFrom(call.ResponseStream.Current).CancelReason with
+                            | "" -> ()
+                            | reason when reason.Contains "identify yourself" ->
+                                raise (RpcException(Status(StatusCode.Unauthenticated, reason)))
+                            | reason -> raise (RpcException(Status(StatusCode.PermissionDenied, reason)))
+                        elif method.Name = "Watch" then
                             match WatchResponse.Parser.ParseFrom(call.ResponseStream.Current).End with
                             | null -> ()
                             | refused -> raise (RpcException(Status(enum<StatusCode> refused.Code, refused.Reason)))
                     elif method.IsServerStreaming then
-                        use call = node.Clients.Invoker.AsyncServerStreamingCall(raw MethodType.ServerStreaming, null, options, body)
+                        use call = port.AsyncServerStreamingCall(raw MethodType.ServerStreaming, null, options, body)
                         let! _ = call.ResponseStream.MoveNext CancellationToken.None
                         ()
                     else
-                        use call = node.Clients.Invoker.AsyncUnaryCall(raw MethodType.Unary, null, options, body)
+                        use call = port.AsyncUnaryCall(raw MethodType.Unary, null, options, body)
                         let! _ = call.ResponseAsync
                         ()
                 }
@@ -181,13 +235,20 @@ let private rights =
             task {
                 let mutable wrong = []
 
+                // Election.Observe answers when there is a leader.
+                let! _ = node.Clients.Kv.PutAsync(PutRequest(Table = Bytes.text "t", Key = Bytes.text "a/1"), headers["root"])
+
+                let ports =
+                    [ for service in served -> node.Clients.Invoker, least, service
+                      for service in servedForEtcd -> node.Clients.Etcd, leastOfEtcd, service ]
+
                 // Administrators come last, because they change things.
                 for who, has in [ "unknown", []; "nobody", []; "reader", [ "read" ]; "writer", [ "write" ] ] do
-                    for service in served do
+                    for port, least, service in ports do
                         for method in service.Methods do
                             let name = $"{service.Name}.{method.Name}"
                             let needed = Expect.wantSome (least.TryFind name) $"{name} is missing in this table"
-                            let! status = statusOf node method headers[who]
+                            let! status = statusOf port method headers[who]
 
                             if isForbidden status <> (needed <> "" && not (List.contains needed has)) then
                                 wrong <- $"{name} by {who}: {status.StatusCode} {status.Detail}" :: wrong
@@ -206,7 +267,7 @@ let private administrators =
                     for method in service.Methods do
                         // It would end the others' rights.
                         if method.Name <> "DeleteTokens" then
-                            let! status = statusOf node method headers["root"]
+                            let! status = statusOf node.Clients.Invoker method headers["root"]
                             Expect.isFalse (isForbidden status) $"{service.Name}.{method.Name}: {status.Detail}"
             }))
 
@@ -343,7 +404,7 @@ let private watches =
 let private prefixes =
     test "a rule with a prefix covers the ranges whose keys all begin with it" {
         let covers (prefix: byte array) (key: byte array) (rangeEnd: byte array) =
-            Regatta.Node
+            Regatta.Server.Access
                 .AccessRule("a", "t", ByteString.CopyFrom prefix, AccessRights.Read)
                 .Allows(RequiredAccess(AccessRights.Read, "t", Regatta.Core.KeyRange.FromWire(ReadOnlyMemory key, ReadOnlyMemory rangeEnd)))
 

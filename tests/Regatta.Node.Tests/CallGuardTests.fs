@@ -12,20 +12,22 @@ open Grpc.Core
 open Grpc.Net.Client
 open Microsoft.AspNetCore.Http.Features
 open Microsoft.Extensions.Logging
-open Regatta.Node
+open Regatta.Api.Messages
+open Regatta.Api.Transport
+open Regatta.Node.Options
+open Regatta.Server.Options
 open Regatta.Node.Tests.FakeNodes
 open Regatta.Protocol.V1
 
-let private guarded (loggers: RecordingLoggers) =
-    CallGuard(CallStatistics TimeProvider.System, (loggers :> ILoggerFactory).CreateLogger<CallGuard>())
+let private guarded (loggers: RecordingLoggers) = CallGuard(CallStatistics(), (loggers :> ILoggerFactory).CreateLogger<CallGuard>())
 
 let private logged (loggers: RecordingLoggers) = [ for entry in loggers.AtLeast LogLevel.Error -> entry.Message ]
 
 /// The status, and the node's log messages.
 let private translated (cause: exn) isCancelled =
     use loggers = new RecordingLoggers()
-    let status = (guarded loggers).Translate(cause, DirectCall(DateTime.MaxValue, CancellationToken isCancelled)).Status
-    status.StatusCode, logged loggers
+    let status = (guarded loggers).Translate(cause, DirectCall(DateTime.MaxValue, CancellationToken isCancelled)).Error
+    (V1Errors.StatusOf status).StatusCode, logged loggers
 
 /// Serves one call of Watch.
 type private OneCall(serve: IAsyncStreamReader<WatchRequest> -> IServerStreamWriter<WatchResponse> -> ServerCallContext -> Task<unit>) =
@@ -76,27 +78,24 @@ let private atDeadline (does: _ -> _ -> Task) _ replies (context: ServerCallCont
 let private saidOf (service: KV.KVBase) (call: GrpcChannel -> Task<unit>) =
     task {
         use loggers = new RecordingLoggers()
-        let add (endpoints: ApiServer.Endpoints) = endpoints.Add<KV.KVBase>(fun binder -> KV.BindService(binder, service))
+        let add (endpoints: IServicePort) = endpoints.Add<KV.KVBase>(fun binder -> KV.BindService(binder, service))
 
         use server =
-            let options = NodeOptions()
 
             let connections =
                 ClientConnections(
-                    ConnectionLimits.OfClients options,
+                    ConnectionLimits(100, 1L <<< 30, 100, 4L <<< 20),
                     TimeProvider.System,
                     (loggers :> ILoggerFactory).CreateLogger<ClientConnections>()
                 )
 
-            ApiServer.Build(
+            GrpcServer.Build(
                 "api.address",
                 ListenAddress(IPAddress.Loopback, 0),
                 null,
-                options,
+                Port(guarded loggers, Func<_, _> V1Errors.StatusOf),
                 add,
                 connections,
-                guarded loggers,
-                withoutRules,
                 loggers
             )
 

@@ -4,7 +4,7 @@ open System
 open System.IO
 open System.Text
 open Expecto
-open Regatta.Node
+open Regatta.Server.Catalogue
 
 let private golden (name: string) = File.ReadAllText(Path.Combine(__SOURCE_DIRECTORY__, "golden", name)).TrimEnd()
 let private moment = DateTimeOffset(2026, 11, 23, 6, 30, 0, TimeSpan.Zero)

@@ -13,7 +13,8 @@ open Microsoft.Extensions.DependencyInjection
 open Microsoft.Extensions.Hosting
 open Microsoft.Extensions.Logging.Abstractions
 open Microsoft.Extensions.Time.Testing
-open Regatta.Node
+open Regatta.Api.Transport
+open Regatta.Server.Options
 open Regatta.Protocol.V1
 open Regatta.Testing
 

@@ -7,12 +7,20 @@ open System.Threading
 open System.Threading.Tasks
 open Expecto
 open Grpc.Core
+open Microsoft.Extensions.Logging.Abstractions
+open Microsoft.Extensions.Primitives
+open Regatta.Api.Messages
+open Regatta.Api.Transport
+open Regatta.Api.V1
+open Regatta.Server
+open Regatta.Server.Admin
+open Regatta.Server.Members
 open Regatta.Core
-open Regatta.Node
 
 /// A call that came without a connection.
 type DirectCall(deadline: DateTime, cancelled: CancellationToken) =
     inherit ServerCallContext()
+    let state = dict [ "__HttpContext" :> obj, Microsoft.AspNetCore.Http.DefaultHttpContext() :> obj ]
     override _.MethodCore = "/regatta.v1ext.Site/Direct"
     override _.HostCore = "localhost"
     override _.PeerCore = "nobody"
@@ -20,7 +28,7 @@ type DirectCall(deadline: DateTime, cancelled: CancellationToken) =
     override _.RequestHeadersCore = Metadata()
     override _.CancellationTokenCore = cancelled
     override _.ResponseTrailersCore = Metadata()
-    override _.UserStateCore = dict [ "__HttpContext" :> obj, Microsoft.AspNetCore.Http.DefaultHttpContext() :> obj ]
+    override _.UserStateCore = state
     override _.AuthContextCore = AuthContext(null, Collections.Generic.Dictionary())
 
     override _.StatusCore
@@ -34,12 +42,22 @@ type DirectCall(deadline: DateTime, cancelled: CancellationToken) =
     override _.WriteResponseHeadersAsyncCore _ = Task.CompletedTask
     override _.CreatePropagationTokenCore _ = failtest "not asked for"
 
-let direct () = DirectCall(DateTime.MaxValue, CancellationToken.None)
+/// A call with a token that identifies nobody, as a port begins it. It is allowed while there are no rules.
+let directUntil deadline =
+    let context = DirectCall(deadline, CancellationToken.None)
+    context.GetHttpContext().Request.Headers.Authorization <- StringValues "bearer none"
+
+    GrpcCall(Port(CallGuard(CallStatistics(), NullLogger<CallGuard>.Instance), Func<_, _> V1Errors.StatusOf), context)
+    |> ignore
+
+    context
+
+let direct () = directUntil DateTime.MaxValue
 
 type Hashing = int64 -> int64 -> CancellationToken -> Task<NodeHashes>
 
 /// Three fake nodes with configurable answers.
-type ThreeNodes(hash: Hashing, chain: Hashing, move: int64 -> CancellationToken -> Task<Rejection | null>) =
+type ThreeNodes(hash: Hashing, chain: Hashing, move: int64 -> CancellationToken -> Task<ServerError | null>) =
     interface ISiteCalls with
         member _.RevisionAtAsync(_, _, _, _) = raise (NotSupportedException())
         member _.Members = ImmutableArray.Create(1L, 2L, 3L)
@@ -49,27 +67,10 @@ type ThreeNodes(hash: Hashing, chain: Hashing, move: int64 -> CancellationToken 
         member _.DescribeAsync(_, _) = failtest "not asked for"
         member _.MostTablesAsync(_, _) = failtest "not asked for"
 
-/// For parts that are not asked for a decision: it has no catalogue.
-let withoutRules =
-    let logger = Microsoft.Extensions.Logging.Abstractions.NullLogger<AccessControl>.Instance
-    AccessGate(AccessControl(Unchecked.defaultof<Catalogue>, null, (fun () -> true), logger), false, null, "", TimeProvider.System)
+let serviceOf (site: ISiteCalls) (node: RunningNode) =
+    node.PartWith<SiteService>(node.PartWith<TableMaintenance>(site, TableComparison(site, TimeProvider.System)))
 
-let serviceOf site (node: RunningNode) =
-    SiteService(
-        site,
-        TableComparison(site, TimeProvider.System),
-        node.Node.Following,
-        Unchecked.defaultof<Promotion>,
-        Unchecked.defaultof<NodeChanges>,
-        Unchecked.defaultof<SiteReports>,
-        (fun _ -> failtest "not asked for"),
-        Unchecked.defaultof<Regatta.Tables.IGroupHost>,
-        node.Node.Served,
-        BearerToken("", withoutRules),
-        CallDeadlines(TimeSpan.FromSeconds 30.0, TimeProvider.System)
-    )
-
-let noMove _ _ : Task<Rejection | null> = failtest "not asked for"
+let noMove _ _ : Task<ServerError | null> = failtest "not asked for"
 let noHash _ _ _ : Task<NodeHashes> = failtest "not asked for"
 let service hash move = serviceOf (ThreeNodes(hash, noHash, move))
 let hashing hash chain = serviceOf (ThreeNodes(hash, chain, noMove))

@@ -5,7 +5,6 @@ open System.Collections.Concurrent
 open System.Threading
 open System.Threading.Tasks
 open Regatta.Core
-open Regatta.Node
 open Regatta.RaftLog
 open Regatta.Tables
 open Regatta.Storage

@@ -6,7 +6,6 @@ open System.IO
 open System.Threading
 open System.Threading.Tasks
 open Expecto
-open Regatta.Node
 open Regatta.Node.Tests.Followers
 open Regatta.Protocol.V1
 open Regatta.Protocol.V1Ext

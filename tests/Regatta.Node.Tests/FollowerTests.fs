@@ -5,7 +5,6 @@ open System
 open System.Threading.Tasks
 open Expecto
 open Grpc.Core
-open Regatta.Node
 open Regatta.Node.Tests.Followers
 open Regatta.Protocol.Mvcc
 open Regatta.Protocol.V1
@@ -66,7 +65,7 @@ let private pulling =
                   let! group =
                       until (fun () ->
                           task {
-                              let found = follower.Node.Served.Snapshot.Find "other" |> Option.ofObj
+                              let found = follower.Served.Snapshot.Find "other" |> Option.ofObj
                               return found |> Option.map _.Group.GroupId |> Option.filter (fun group -> group <> first)
                           })
 

@@ -6,10 +6,12 @@ open System.Collections.Generic
 open System.Threading.Tasks
 open Expecto
 open FsCheck.FSharp
+open Regatta.Server
 open Regatta.Core
-open Regatta.Node
+open Regatta.Server.Calls
+open Regatta.Server.Catalogue
+open Regatta.Server.Staleness
 open Regatta.Protocol.Replication
-open Regatta.Protocol.V1
 open Regatta.Tables
 open Regatta.Replication
 open Regatta.Testing
@@ -68,7 +70,7 @@ let private group (table: Table) =
 type private Node(clock: Clock) =
     static let history = Guid.Parse "0f0e0d0c-0b0a-0908-0706-050403020100"
     let table = Table()
-    let served = ServedTable("t", Incarnation(history, 3L), group table, 1UL)
+    let served = ServedTable("t", Incarnation(history, 3L), group table, 1L)
 
     let tables =
         let all = ServedTables()
@@ -233,7 +235,7 @@ let private stopped =
         let node = Node clock
         let own = FreshnessWatermark(0L, ChainHash(), clock.Now - 20_000L)
         node.Freshness.Confirm &own
-        let freshness = Freshness((fun _ -> true), (fun () -> null), true, StalenessTrailers("here", clock), clock)
+        let freshness = Freshness((fun _ -> true), (fun () -> null), true, clock)
         use deadline = new CallDeadline(CallDeadlines(TimeSpan.FromMinutes 1.0, TimeProvider.System))
         let mutable reads = 0
 
@@ -242,10 +244,10 @@ let private stopped =
             if reads = 1 then clock.Now <- clock.Now + 10_000_000L
             ValueTask<int> reads
 
-        let request = RangeRequest(MaxStalenessMs = 50UL)
-        let result = freshness.ReadAsync(request, node.Served, deadline, read).AsTask().GetAwaiter().GetResult()
-        Expect.equal result.What 2 "read again"
-        Expect.isLessThanOrEqual result.Staleness.Value (TimeSpan.FromMilliseconds 50.0) "and recent enough then")
+        let request = Recency(ReadConsistency.Local, 0L, 50UL)
+        let struct (answer, staleness) = freshness.ReadAsync(request, node.Served, deadline, read).AsTask().GetAwaiter().GetResult()
+        Expect.equal answer 2 "read again"
+        Expect.isLessThanOrEqual staleness.Value (TimeSpan.FromMilliseconds 50.0) "and recent enough then")
 
 /// The catalogue says already that this site leads, and the table lacks the last writes of the former leader site.
 let private notAccepted =
@@ -255,12 +257,15 @@ let private notAccepted =
         use deadline = new CallDeadline(CallDeadlines(TimeSpan.FromMinutes 1.0, TimeProvider.System))
 
         let read accepts consistency =
-            let freshness = Freshness((fun _ -> accepts), (fun () -> null), true, StalenessTrailers("here", clock), clock)
-            freshness.AwaitAsync(RangeRequest(Consistency = consistency), node.Served, deadline).AsTask().GetAwaiter().GetResult()
+            let freshness = Freshness((fun _ -> accepts), (fun () -> null), true, clock)
+            freshness.WaitAsync(Recency(consistency, 0L, 0UL), node.Served, deadline).AsTask().GetAwaiter().GetResult()
 
-        Expect.throwsT<NotLeadingException> (fun () -> read false Consistency.Global |> ignore) "another site may have newer writes"
-        Expect.equal (read false Consistency.Site) TableFreshness.Unknown "linearizable in this site, and no more"
-        Expect.equal (read true Consistency.Global) clock.Now "it has everything")
+        let refused =
+            Expect.throwsC (fun () -> read false ReadConsistency.Global |> ignore) (fun e -> (e :?> ServerException).Error.Kind)
+
+        Expect.equal refused ErrorKind.NotLeaderSite "another site may have newer writes"
+        Expect.equal (read false ReadConsistency.Site) TableFreshness.Unknown "linearizable in this site, and no more"
+        Expect.equal (read true ReadConsistency.Global) clock.Now "it has everything")
 
 let tests =
     testList

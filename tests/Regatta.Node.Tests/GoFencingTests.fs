@@ -6,7 +6,8 @@ open System.Threading.Tasks
 open Expecto
 open Google.Protobuf
 open Grpc.Core
-open Regatta.Node
+open Regatta.Node.Startup
+open Regatta.Server
 open Regatta.Node.Tests.Followers
 open Regatta.Node.Tests.GoSites
 open Regatta.Protocol.V1
@@ -128,7 +129,7 @@ let private fencing =
                       relay.LeadTo port
                       use! follower = start directory.Path relay.Address often
                       let! _ = untilState follower LeaderSiteTables.Catalogue State.Fenced
-                      Expect.isEmpty follower.Node.Served.Snapshot.Tables "nothing is taken"
+                      Expect.isEmpty follower.Served.Snapshot.Tables "nothing is taken"
                       relay.Break()
               }))
 

@@ -179,10 +179,7 @@ let private writing =
                   Expect.equal (unknown.StatusCode, unknown.Detail) (StatusCode.NotFound, "leader error: table not found") "no table"
                   let! unset = Status.ofCall (follower.Put("", "k", "v"))
 
-                  Expect.equal
-                      (unset.StatusCode, unset.Detail)
-                      (StatusCode.InvalidArgument, "leader error: table must be set")
-                      "none named"
+                  Expect.equal (unset.StatusCode, unset.Detail) (StatusCode.InvalidArgument, "table must be set") "none named"
 
                   let odd = leader.State.Add "no/table"
                   let! never = Status.ofCall (follower.Put("no/table", "k", "v"))

@@ -4,12 +4,15 @@ module Regatta.Node.Tests.HotKeysTests
 open System
 open Expecto
 open Microsoft.Extensions.Time.Testing
-open Regatta.Node
-open Regatta.Protocol.V1
+open Regatta.Core
+open Regatta.Server.Calls
+open Regatta.Server.Monitoring
 open Regatta.Testing
 
-let private read table key = RangeRequest(Table = Bytes.text table, Key = Bytes.text key) :> obj
-let private write table key = PutRequest(Table = Bytes.text table, Key = Bytes.text key) :> obj
+let private read (hot: HotKeys) table key =
+    hot.Count(Bytes.text table, Query.Paged(RangeQuery(KeyRange.Single (Bytes.text key).Memory, 0L, false, false), 0L))
+
+let private write (hot: HotKeys) table key = hot.Count(Bytes.text table, PutCommand((Bytes.text key).Memory, ReadOnlyMemory.Empty, false))
 
 let tests =
     testList
@@ -24,9 +27,9 @@ let tests =
                   for _ in 1..10_000 do
                       match draw.Next 10 with
                       | 0
-                      | 1 -> hot.Count(read "t" "busy")
-                      | 2 -> hot.Count(write "other" "written")
-                      | _ -> hot.Count(read "t" $"{draw.Next 100_000}")
+                      | 1 -> read hot "t" "busy"
+                      | 2 -> write hot "other" "written"
+                      | _ -> read hot "t" $"{draw.Next 100_000}"
 
                   time.Advance(TimeSpan.FromSeconds 1.0)
 
@@ -47,8 +50,8 @@ let tests =
               let hot = HotKeys(FakeTimeProvider())
 
               for _ in 1..1_000 do
-                  hot.Count(read "t" (String('k', 2_000)))
-                  hot.Count(read (String('t', 2_000)) "k")
+                  read hot "t" (String('k', 2_000))
+                  read hot (String('t', 2_000)) "k"
 
               let latest = hot.Latest()
               Expect.equal (latest.Keys.Count, latest.Tables.Count) (0, 0) "nothing")

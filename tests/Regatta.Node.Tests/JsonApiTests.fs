@@ -10,7 +10,6 @@ open System.Text
 open System.Text.Json
 open System.Threading
 open Expecto
-open Regatta.Node
 
 let private base64 (text: string) = Convert.ToBase64String(Encoding.UTF8.GetBytes text)
 

@@ -313,7 +313,7 @@ let tests =
                       let! second = Status.ofCall (task { let! _ = pages node (all ()) in () })
                       Expect.equal second.StatusCode StatusCode.ResourceExhausted "the first one holds the only place"
                       call.Dispose()
-                      do! node.Node.Iterations.IdleAsync Threading.CancellationToken.None
+                      do! node.Iterations.IdleAsync Threading.CancellationToken.None
                       let! rest = pages node (all ())
                       Expect.equal (rest |> List.sumBy (fun page -> page.Kvs.Count)) 30 "there is room again"
                   })) ]

@@ -10,7 +10,8 @@ open Expecto
 open Grpc.Core
 open Grpc.Net.Client
 open Microsoft.Extensions.Logging
-open Regatta.Node
+open Regatta.Node.Options
+open Regatta.Node.Startup
 open Regatta.Protocol.V1
 open Regatta.RaftLog
 open Regatta.Tables

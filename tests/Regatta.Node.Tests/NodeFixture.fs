@@ -12,7 +12,11 @@ open Grpc.Core
 open Grpc.Health.V1
 open Grpc.Net.Client
 open Microsoft.Extensions.Logging
+open Microsoft.Extensions.DependencyInjection
 open Regatta.Node
+open Regatta.Node.Options
+open Regatta.Node.Startup
+open Regatta.Server.Options
 open Regatta.Protocol.Compression
 open Regatta.Protocol.Replication
 open Regatta.Protocol.V1
@@ -67,6 +71,7 @@ type Clients(node: RegattaNode) =
         )
 
     let channel = channelTo node.ApiAddress
+    let etcd = lazy (channelTo node.EtcdAddresses["t"])
 
     /// Of the follower sites' port.
     let replication =
@@ -76,6 +81,7 @@ type Clients(node: RegattaNode) =
              | address -> channelTo address)
 
     member _.Invoker = channel.CreateCallInvoker()
+    member _.Etcd = etcd.Value.CreateCallInvoker()
     member _.Kv = KV.KVClient channel
     member _.Tables = Tables.TablesClient channel
     member _.Cluster = Cluster.ClusterClient channel
@@ -89,6 +95,7 @@ type Clients(node: RegattaNode) =
     interface IDisposable with
         member _.Dispose() =
             channel.Dispose()
+            if etcd.IsValueCreated then etcd.Value.Dispose()
             if replication.IsValueCreated then replication.Value.Dispose()
 
 module Bytes =
@@ -99,10 +106,17 @@ module Bytes =
 /// A node in this process with its clients.
 type RunningNode(node: RegattaNode, host: FaultyHost, loggers: RecordingLoggers) =
     let clients = new Clients(node)
+    let served = node.Parts.GetRequiredService<Regatta.Server.Catalogue.ServedTables>()
     member _.Node = node
     member _.Host = host
     member _.Loggers = loggers
     member _.Clients = clients
+    member internal _.Served = served
+    member internal _.Iterations = node.Parts.GetRequiredService<Regatta.Server.Reads.LocalReads>().Iterations
+    member internal _.Snapshots = node.Parts.GetRequiredService<Regatta.Server.LeaderSite.TableFeeds>().Snapshots
+
+    /// A part of the server that is the node's own but for these arguments.
+    member internal _.PartWith<'part>([<ParamArray>] arguments: obj array) = ActivatorUtilities.CreateInstance<'part>(node.Parts, arguments)
 
     member _.Create(table: string) =
         task {
@@ -206,6 +220,8 @@ module Status =
             try
                 do! call
                 return Grpc.Core.Status.DefaultSuccess
-            with :? RpcException as e ->
-                return e.Status
+            with
+            | :? RpcException as e -> return e.Status
+            // A call without a port.
+            | :? Regatta.Server.ServerException as e -> return Regatta.Api.Messages.V1Errors.StatusOf e.Error
         }

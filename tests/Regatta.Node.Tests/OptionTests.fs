@@ -4,7 +4,7 @@ open System
 open System.Collections.Generic
 open Expecto
 open FsCheck.FSharp
-open Regatta.Node
+open Regatta.Node.Options
 open Regatta.Testing
 
 let private apply (settings: (string * string) list) = Nodes.outcome (("data-dir", "/tmp/x") :: settings)

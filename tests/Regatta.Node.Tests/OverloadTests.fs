@@ -53,7 +53,7 @@ let tests =
                   task {
                       use! call = iterate node
                       // Receives nothing until the node has cancelled the call.
-                      do! node.Node.Iterations.IdleAsync CancellationToken.None
+                      do! node.Iterations.IdleAsync CancellationToken.None
 
                       let! status = rest call
                       // CANCELLED or, if Kestrel ends the stream itself, INTERNAL: no status can be sent after a page that the client does
@@ -66,7 +66,7 @@ let tests =
                   task {
                       use! call = iterate node
                       let! _ = node.Clients.Tables.DeleteAsync(DeleteTableRequest(Name = "t"))
-                      do! node.Node.Iterations.IdleAsync CancellationToken.None
+                      do! node.Iterations.IdleAsync CancellationToken.None
 
                       let! status = rest call
                       Expect.notEqual status.StatusCode StatusCode.OK "cut off, and not taken for the end of the range"

@@ -27,6 +27,7 @@ let main argv =
               ReflectionTests.tests
               CallGuardTests.tests
               AccessTests.tests
+              OneServerTests.tests
               WebTokenTests.tests
               TlsTests.tests
               SiteTests.tests

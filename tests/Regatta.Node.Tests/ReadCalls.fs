@@ -125,13 +125,13 @@ let private inSession (metadata: (string * (RunningNode -> string)) list) (reque
 
 /// A token that has seen table `t`, or `table`, with an incarnation that is higher by this number.
 let private token (table: string) later revision (node: RunningNode) =
-    let incarnation = (node.Node.Served.Snapshot.Find "t" |> nonNull).Incarnation
+    let incarnation = (node.Served.Snapshot.Find "t" |> nonNull).Incarnation
     let seen = SeenTable(incarnation.History, incarnation.Number + later, revision)
     SessionToken.Empty.With(ReadOnlySpan((Bytes.text table).ToByteArray()), &seen).ToString()
 
 /// A token of a session that has seen so many tables that there is no room for more.
 let private full (node: RunningNode) =
-    let incarnation = (node.Node.Served.Snapshot.Find "t" |> nonNull).Incarnation
+    let incarnation = (node.Served.Snapshot.Find "t" |> nonNull).Incarnation
     let seen = SeenTable(incarnation.History, 1_000_000L, 1_000_000_000L)
     let mutable all = SessionToken.Empty
     let mutable tables = 0

@@ -6,7 +6,7 @@ open System.Threading
 open System.Threading.Tasks
 open Expecto
 open Regatta.Core
-open Regatta.Node
+open Regatta.Server.Reads
 
 /// A read of several time slices with a given action in each.
 let private readAs isLarge (scheduler: ReadScheduler) count (inTurn: int -> unit) token =

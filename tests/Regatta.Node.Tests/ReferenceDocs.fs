@@ -4,7 +4,7 @@ open System
 open System.IO
 open System.Text
 open Grpc.Core
-open Regatta.Node
+open Regatta.Node.Options
 
 /// The generated reference documents. REGATTA_WRITE_DOCS=1 writes them.
 module ReferenceDocs =

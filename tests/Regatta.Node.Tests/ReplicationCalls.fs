@@ -91,7 +91,7 @@ let private snapshots =
           "1 Snapshot.Stream calls are running on this node, which is the limit; try again later"
           (fun node ->
               task {
-                  use _ = node.Node.Snapshots.Take()
+                  use _ = node.Snapshots.Take()
                   do! snapshot t node
               }
               :> Task)
@@ -120,7 +120,7 @@ module private FileMessages =
 
 /// Requests files like a follower site, with the table's incarnation.
 let private filesOf (node: RunningNode) (change: FilesRequest -> unit) =
-    let incarnation = node.Node.Served.Snapshot.Tables |> Seq.find (fun table -> table.Name = "t") |> _.Incarnation
+    let incarnation = node.Served.Snapshot.Tables |> Seq.find (fun table -> table.Name = "t") |> _.Incarnation
 
     let request =
         FilesRequest(

@@ -150,7 +150,7 @@ let private snapshots =
                   let given = node.Clients.Snapshot.Stream(SnapshotRequest(Table = t))
                   let! _ = given.ResponseStream.MoveNext CancellationToken.None
                   given.Dispose()
-                  do! node.Node.Snapshots.IdleAsync CancellationToken.None
+                  do! node.Snapshots.IdleAsync CancellationToken.None
               }))
 
       Nodes.test "a follower before the changelog catches up from a snapshot and continues with the log" (fun () ->

@@ -60,13 +60,13 @@ let private get node tokens table key =
 let private seenAt (node: RunningNode) (table: string) (token: string) =
     match SessionToken.TryParse token with
     | true, NonNull read, _ ->
-        let incarnation = (node.Node.Served.Snapshot.Find table |> nonNull).Incarnation
+        let incarnation = (node.Served.Snapshot.Find table |> nonNull).Incarnation
         let seen = read.Find(incarnation.History, ReadOnlySpan((Bytes.text table).ToByteArray()))
         seen |> Option.ofNullable |> Option.map (fun seen -> seen.Number = incarnation.Number, seen.Revision)
     | _, _, problem -> failtest $"{problem}"
 
 let private ahead (node: RunningNode) (table: string) revision =
-    let incarnation = (node.Node.Served.Snapshot.Find table |> nonNull).Incarnation
+    let incarnation = (node.Served.Snapshot.Find table |> nonNull).Incarnation
     let seen = SeenTable(incarnation.History, incarnation.Number, revision)
     SessionToken.Empty.With(ReadOnlySpan((Bytes.text table).ToByteArray()), &seen).ToString()
 

@@ -51,9 +51,9 @@ module SharedNodes =
             | Catalogue behaviour -> node.Host.Set("catalogue", behaviour)
             | ShortChangelog -> do! trimmed node
             | Dropped ->
-                let table = node.Node.Served.Snapshot.Tables |> Seq.exactlyOne
+                let table = node.Served.Snapshot.Tables |> Seq.exactlyOne
                 do! (node.Host :> IGroupHost).DropAsync(table.Group.GroupId, CancellationToken.None)
-            | Failed -> node.Node.Served.Close "the node has failed and is stopping: the disk is gone"
+            | Failed -> node.Served.Close "the node has failed and is stopping: the disk is gone"
             | _ -> ()
         }
 

@@ -6,8 +6,9 @@ open System.Threading
 open System.Threading.Tasks
 open Expecto
 open Grpc.Core
+open Regatta.Server
 open Regatta.Core
-open Regatta.Node
+open Regatta.Server.Members
 open Regatta.Node.Tests.FakeNodes
 open Regatta.Protocol.V1
 open Regatta.Protocol.V1Ext
@@ -35,7 +36,7 @@ let private alone =
                   let! _ = node.Put("t", "a", "1")
                   let! revision, answer = hashOf node 0UL
                   let! chain = chainOf node
-                  use view = (node.Node.Served.Get t).Group.Reader.OpenView()
+                  use view = (node.Served.Get t).Group.Reader.OpenView()
                   let expected = TableHash.Of(view, CancellationToken.None).ToString()
                   Expect.equal (revision, answer.NodeId, answer.Revision, answer.Error) (1UL, 1UL, 1UL, "") "of the newest revision"
 
@@ -119,7 +120,7 @@ let private several =
                       match id with
                       | 1L -> NodeHashes(1L, revision, content 7L, chain 8L, null)
                       | 2L -> NodeHashes(2L, revision, Nullable(), chain 8L, null)
-                      | id -> NodeHashes.Failed(id, revision, Rejection(StatusCode.Unavailable, "node 3 is not reachable"))
+                      | id -> NodeHashes.Failed(id, revision, ServerError(ErrorKind.Unavailable, "node 3 is not reachable"))
                       |> Task.FromResult
 
                   let! reply = (service hash noMove node).TableHash(TableHashRequest(Table = t, Revision = 5UL), direct ())
@@ -145,7 +146,7 @@ let private several =
           withTable (fun node ->
               task {
                   let hash id revision _ =
-                      Task.FromResult(NodeHashes.Failed(id, revision, Rejection.Precondition $"node {id} has nothing"))
+                      Task.FromResult(NodeHashes.Failed(id, revision, ServerError.Precondition $"node {id} has nothing"))
 
                   let! status =
                       Status.ofCall ((service hash noMove node).TableHash(TableHashRequest(Table = t, Revision = 1UL), direct ()))
@@ -156,8 +157,8 @@ let private several =
       Nodes.test "leadership moves to the requested node, or the error has the reason" (fun () ->
           withTable (fun node ->
               task {
-                  let move id _ : Task<Rejection | null> =
-                      Task.FromResult(if id = 2L then null else Rejection(StatusCode.Unavailable, $"node {id} is too far behind"))
+                  let move id _ : Task<ServerError | null> =
+                      Task.FromResult(if id = 2L then null else ServerError(ErrorKind.Unavailable, $"node {id} is too far behind"))
 
                   let service = service noHash move node
                   let! moved = service.MoveLeader(MoveLeaderRequest(Table = t, NodeId = 2UL), direct ())
@@ -171,13 +172,13 @@ let private several =
       Nodes.test "a leadership transfer that exceeds the deadline has an unknown outcome" (fun () ->
           withTable (fun node ->
               task {
-                  let move _ token : Task<Rejection | null> =
+                  let move _ token : Task<ServerError | null> =
                       task {
                           do! untilCancelled token
                           return null
                       }
 
-                  let call = DirectCall(DateTime.UtcNow.AddMilliseconds 100.0, CancellationToken.None)
+                  let call = directUntil (DateTime.UtcNow.AddMilliseconds 100.0)
                   let! status = Status.ofCall ((service noHash move node).MoveLeader(MoveLeaderRequest(Table = t, NodeId = 2UL), call))
 
                   Expect.equal

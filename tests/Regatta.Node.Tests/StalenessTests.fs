@@ -174,7 +174,7 @@ let private asking =
     [ Nodes.test "a read with a staleness bound has all writes acknowledged before it, or meets the bound" (fun () ->
           named (fun leader _ follower ->
               task {
-                  let! _ = until (fun () -> task { return if isNull (follower.Node.Served.Snapshot.Find "t") then None else Some() })
+                  let! _ = until (fun () -> task { return if isNull (follower.Served.Snapshot.Find "t") then None else Some() })
 
                   for number in 1..50 do
                       let! _ = leader.Put("t", "k", string number)
@@ -256,14 +256,14 @@ let private probing =
                           until (fun () ->
                               task {
                                   return
-                                      node.Node.Served.Snapshot.Find "other"
+                                      node.Served.Snapshot.Find "other"
                                       |> Option.ofObj
                                       |> Option.bind (fun table -> Option.ofNullable table.Freshness.Latest)
                               })
 
                       let! all = node.Clients.Metadata.ProbeAsync(Regatta.Protocol.Replication.ProbeRequest())
                       let! one = node.Clients.Metadata.ProbeAsync(Regatta.Protocol.Replication.ProbeRequest(Table = t))
-                      let table = node.Node.Served.Snapshot.Find "t" |> nonNull
+                      let table = node.Served.Snapshot.Find "t" |> nonNull
                       Expect.equal (Guid(all.HistoryId.Span, true)) table.Incarnation.History "the history"
                       Expect.equal all.Tables.Count 2 "both tables"
                       let row = Seq.exactlyOne one.Tables
@@ -285,7 +285,7 @@ let private underGo =
     [ Nodes.test "with a Go Regatta leader site staleness is unknown, and bounds are refused" (fun () ->
           GoSites.using (fun _ _ _ follower ->
               task {
-                  let! _ = until (fun () -> task { return if isNull (follower.Node.Served.Snapshot.Find "t") then None else Some() })
+                  let! _ = until (fun () -> task { return if isNull (follower.Served.Snapshot.Find "t") then None else Some() })
                   let! _, told = answered (range follower ignore [])
                   Expect.equal told { Staleness = None; Site = Some "default" } "only the site"
                   let! status = Status.ofCall (range follower (atMost 1000UL) []).ResponseAsync

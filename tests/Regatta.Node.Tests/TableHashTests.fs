@@ -9,8 +9,12 @@ open System.Threading
 open System.Threading.Tasks
 open Expecto
 open Grpc.Core
-open Regatta.Core
-open Regatta.Node
+open Regatta.Server
+open Regatta.Server.Peers
+open Regatta.Server.Options
+open Regatta.Node.Options
+open Regatta.Server.Members
+open Regatta.Server.Monitoring
 open Regatta.Node.Tests.FakeNodes
 open Regatta.Protocol.V1Ext
 open Regatta.Tables
@@ -18,7 +22,7 @@ open Regatta.Tables
 let private t = Bytes.text "t"
 let private withTable body = Nodes.using [ "tables.names", "t" ] body
 
-let private past id revision = NodeHashes.Failed(id, revision, Rejection(StatusCode.OutOfRange, $"node {id} has passed it"))
+let private past id revision = NodeHashes.Failed(id, revision, ServerError(ErrorKind.OutOfRange, $"node {id} has passed it"))
 
 /// Answers only after the request was cancelled.
 let private stopped id revision token =
@@ -28,7 +32,7 @@ let private stopped id revision token =
         with :? OperationCanceledException ->
             ()
 
-        return NodeHashes.Failed(id, revision, Rejection(StatusCode.Unavailable, "stopped"))
+        return NodeHashes.Failed(id, revision, ServerError(ErrorKind.Unavailable, "stopped"))
     }
 
 let private together =
@@ -53,11 +57,11 @@ let private together =
                           | _, 1L -> return! stopped id revision token
                           | _ ->
                               try
-                                  do! (node.Node.Served.Get t).Group.WaitForRevisionAsync(revision, token)
+                                  do! (node.Served.Get t).Group.WaitForRevisionAsync(revision, token)
                                   return NodeHashes(id, revision, content revision, chain 1L, null)
                               with :? OperationCanceledException ->
                                   // The puts below were slow; there is another try.
-                                  return NodeHashes.Failed(id, revision, Rejection(StatusCode.Unavailable, "it has not come"))
+                                  return NodeHashes.Failed(id, revision, ServerError(ErrorKind.Unavailable, "it has not come"))
                       }
 
                   let calling = (hashing hash noHash node).TableHash(TableHashRequest(Table = t), direct ())
@@ -130,27 +134,12 @@ type private Link(answer: ReadOnlyMemory<byte> -> CancellationToken -> Task<Read
 
 /// What nodes 1 and 2 ask each other of a table that both find on the running node.
 let private between (node: RunningNode) =
-    let nodes id link =
-        let options = NodeOptions(RaftNodeId = id)
-        let known () = Task.FromResult(Regatta.Protocol.Replication.ProbeResponse())
-
-        SiteNodes(
-            link,
-            options,
-            NodeAddresses(options, link),
-            node.Node.Served,
-            TableHashing id,
-            node.Node.Following,
-            Unchecked.defaultof<_>,
-            known,
-            Unchecked.defaultof<SiteReports>,
-            Unchecked.defaultof<HotKeys>,
-            TimeProvider.System
-        )
-
-    let first = nodes 1L (Link(fun _ _ -> failtest "node 1 asks nobody"))
+    let first = node.PartWith<PeerRequests>()
     let link = Link(fun question token -> first.AnswerAsync(question, token))
-    nodes 2L link :> ISiteCalls, link
+    let options = ServerOptions(RaftNodeId = 2L)
+
+    SiteNodes(SiteRpc(link, options, TimeProvider.System), link, options, NodeAddresses(options, link), TableHashing options) :> ISiteCalls,
+    link
 
 let private asking =
     [ Nodes.test "a node returns the same hashes to other nodes" (fun () ->
@@ -158,7 +147,7 @@ let private asking =
               task {
                   let! _ = node.Put("t", "a", "1")
                   let! _ = node.Put("t", "a", "2")
-                  let table = node.Node.Served.Get t
+                  let table = node.Served.Get t
                   let second, _ = between node
                   let! here = second.HashAsync(2L, table, 2L, CancellationToken.None)
                   let! there = second.HashAsync(1L, table, 2L, CancellationToken.None)
@@ -187,7 +176,7 @@ let private asking =
                       node.Host.Set("t", behaviour)
                       use source = new CancellationTokenSource()
                       let asked = link.Work.Length
-                      let asking = second.HashAsync(1L, node.Node.Served.Get t, revision, source.Token)
+                      let asking = second.HashAsync(1L, node.Served.Get t, revision, source.Token)
                       Expect.isFalse link.Work[asked].IsCompleted $"{behaviour}: it is worked on"
                       source.Cancel()
                       let! answer = asking

@@ -2,7 +2,7 @@ module Regatta.Node.Tests.TableNameTests
 
 open Expecto
 open FsCheck.FSharp
-open Regatta.Node
+open Regatta.Server
 open Regatta.Testing
 
 let private isGood (name: string) = isNull (TableName.Problem name)

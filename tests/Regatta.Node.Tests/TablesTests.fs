@@ -5,10 +5,10 @@ open System.Collections.Generic
 open System.Threading.Tasks
 open Expecto
 open Grpc.Core
-open Regatta.Node
+open Regatta.Node.Startup
+open Regatta.Server.Calls
 open Regatta.Protocol.V1
 open Regatta.RaftLog
-open Regatta.Tables
 open Regatta.Storage
 
 let private names (node: RunningNode) =

@@ -8,7 +8,7 @@ open System.Threading.Tasks
 open Expecto
 open Grpc.Core
 open Microsoft.Extensions.Time.Testing
-open Regatta.Node
+open Regatta.Server.Options
 open Regatta.Protocol.Channels
 open Regatta.Protocol.Replication
 open Regatta.Protocol.V1

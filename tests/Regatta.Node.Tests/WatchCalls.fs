@@ -28,7 +28,7 @@ let private watch (change: CreateWatch -> unit) (node: RunningNode) =
 
 /// Names a newer incarnation of the table than this node has.
 let private watchLater (node: RunningNode) =
-    let incarnation = (node.Node.Served.Snapshot.Find "t" |> nonNull).Incarnation
+    let incarnation = (node.Served.Snapshot.Find "t" |> nonNull).Incarnation
 
     let later (request: CreateWatch) =
         request.HistoryId <- ByteString.CopyFrom(incarnation.History.ToByteArray(bigEndian = true))

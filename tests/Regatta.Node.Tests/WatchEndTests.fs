@@ -8,7 +8,10 @@ open Expecto
 open Grpc.Core
 open Microsoft.Extensions.Logging
 open Microsoft.Extensions.Time.Testing
-open Regatta.Node
+open Regatta.Api.V1
+open Regatta.Api.Transport
+open Regatta.Server.Access
+open Regatta.Server.Watches
 open Regatta.Node.Tests.FakeNodes
 open Regatta.Node.Tests.Followers
 open Regatta.Node.Tests.WatchTests
@@ -28,15 +31,8 @@ let private serve (node: RunningNode) (time: TimeProvider) requests (write: Watc
                 member _.WriteAsync message = write message
                 member _.WriteAsync(message, _) = write message }
 
-        let limits = Regatta.Core.Limits(1024, 1024, 1024, 10)
-        // No rules are stored in this table.
-        let rules = Catalogue(node.Node.Served.Get(Bytes.text "t").Group, time)
-        let control = AccessControl(rules, null, (fun () -> true), Abstractions.NullLogger<AccessControl>.Instance)
-        let gate = AccessGate(control, false, null, "", time)
-        use watches = new Watches(node.Node.Served, gate, limits, 1, time, CancellationToken.None)
-        let access = WatchAccess(AccessMethod(gate, "/regatta.v1.KV/Watch"), Unchecked.defaultof<ServerCallContext>)
-        use stream = new WatchStream(watches, node.Node.Served, access, limits, writer, Unchecked.defaultof<CallMemory>, time)
-        return! Status.ofCall (stream.RunAsync(requests, CancellationToken.None))
+        use watches = node.PartWith<WatchHub>(time)
+        return! Status.ofCall (watches.RunAsync(GrpcCall.Of(direct ()), V1WatchClient(requests, writer), CancellationToken.None))
     }
 
 let private createdFirst =

@@ -7,7 +7,6 @@ open System.Threading.Tasks
 open Expecto
 open Grpc.Core
 open Microsoft.Extensions.Logging
-open Regatta.Node
 open Regatta.Node.Tests.Followers
 open Regatta.Protocol.Mvcc
 open Regatta.Protocol.V1

@@ -10,8 +10,9 @@ open Microsoft.Extensions.Logging.Abstractions
 open Microsoft.Extensions.Time.Testing
 open Microsoft.IdentityModel.JsonWebTokens
 open Microsoft.IdentityModel.Tokens
-open Regatta.Node
-open Regatta.Security
+open Regatta.Server.Access
+open Regatta.Server.Calls
+open Regatta.Server.Options
 
 let private now = DateTimeOffset(2027, 3, 1, 12, 0, 0, TimeSpan.Zero)
 let private newKey id = ECDsaSecurityKey(ECDsa.Create ECCurve.NamedCurves.nistP256, KeyId = id)

@@ -5,7 +5,7 @@ open System.Buffers.Binary
 open System.Net
 open System.Net.Http
 open System.Net.Http.Headers
-open Regatta.Node
+open Regatta.Server.Options
 
 /// A call of KV as it is on the wire, for tests that look at what gRPC libraries hide.
 module WireCall =

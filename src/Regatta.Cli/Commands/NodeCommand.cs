@@ -1,5 +1,5 @@
 using System.CommandLine;
-using Regatta.Node;
+using Regatta.Node.Options;
 using Regatta.Storage;
 
 namespace Regatta.Cli;

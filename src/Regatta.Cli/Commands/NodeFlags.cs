@@ -1,6 +1,6 @@
 using System.CommandLine;
 using System.CommandLine.Parsing;
-using Regatta.Node;
+using Regatta.Node.Options;
 
 namespace Regatta.Cli;
 

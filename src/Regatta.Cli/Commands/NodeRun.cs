@@ -1,6 +1,9 @@
 using Microsoft.Extensions.Hosting.Systemd;
 using Microsoft.Extensions.Logging;
 using Regatta.Node;
+using Regatta.Node.Options;
+using Regatta.Node.Startup;
+using Regatta.Server.Options;
 using Regatta.Storage;
 
 namespace Regatta.Cli;

@@ -1,6 +1,8 @@
 using System.Collections.Immutable;
 using Microsoft.Extensions.Logging;
 using Regatta.Node;
+using Regatta.Node.Options;
+using Regatta.Node.Startup;
 using Regatta.Storage;
 
 namespace Regatta.Cli;

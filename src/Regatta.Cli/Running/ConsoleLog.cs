@@ -1,7 +1,7 @@
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Logging.Console;
-using Regatta.Node;
+using Regatta.Node.Options;
 
 namespace Regatta.Cli;
 

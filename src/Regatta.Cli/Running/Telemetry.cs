@@ -3,7 +3,8 @@ using OpenTelemetry.Exporter;
 using OpenTelemetry.Metrics;
 using OpenTelemetry.Resources;
 using OpenTelemetry.Trace;
-using Regatta.Node;
+using Regatta.Node.Metrics;
+using Regatta.Node.Options;
 
 namespace Regatta.Cli;
 

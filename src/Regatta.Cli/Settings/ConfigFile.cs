@@ -1,4 +1,4 @@
-using Regatta.Node;
+using Regatta.Node.Options;
 
 namespace Regatta.Cli;
 

@@ -2,7 +2,7 @@ using System.Text;
 using System.Text.Encodings.Web;
 using System.Text.Json;
 using System.Text.RegularExpressions;
-using Regatta.Node;
+using Regatta.Node.Options;
 
 namespace Regatta.Cli;
 

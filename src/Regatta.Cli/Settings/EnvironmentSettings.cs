@@ -1,5 +1,5 @@
 using System.Text.RegularExpressions;
-using Regatta.Node;
+using Regatta.Node.Options;
 
 namespace Regatta.Cli;
 

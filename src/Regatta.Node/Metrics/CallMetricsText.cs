@@ -1,8 +1,9 @@
 using System.Globalization;
 using System.Text;
 using Grpc.Core;
+using Regatta.Api.Transport;
 
-namespace Regatta.Node;
+namespace Regatta.Node.Metrics;
 
 /// <summary>Writes <see cref="CallStatistics"/> in Prometheus' text format, with the same names as Go Regatta's gRPC metrics.</summary>
 internal static class CallMetricsText
@@ -17,7 +18,8 @@ internal static class CallMetricsText
         foreach (MethodStatistics method in methods)
         {
             foreach (StatusCode code in Enum.GetValues<StatusCode>().Where(code => method.HandledCount(code) > 0))
-                text.Append(CultureInfo.InvariantCulture, $"grpc_server_handled_total{{{Labels(method)},grpc_code=\"{code}\"}} {method.HandledCount(code)}\n");
+                text.Append(CultureInfo.InvariantCulture,
+                    $"grpc_server_handled_total{{{Labels(method)},grpc_code=\"{code}\"}} {method.HandledCount(code)}\n");
         }
         PrometheusText.Header(text, "grpc_server_handling_seconds", "histogram", "Time from the last byte of a request to its status.");
         foreach (MethodStatistics method in methods.Where(method => method.StartedCount > 0))

@@ -3,8 +3,9 @@ using System.Text;
 using System.Text.Json;
 using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
+using Regatta.Server.FollowerSite;
 
-namespace Regatta.Node;
+namespace Regatta.Node.Metrics;
 
 /// <summary>
 /// Metrics of the tables that this node pulls from the leader site. Over all nodes of a site each table appears once, or not at all while
@@ -16,17 +17,21 @@ internal sealed class FollowingMetrics : IDisposable
 
     public FollowingMetrics(SiteFollowing following, TimeProvider time)
     {
-        _tables = new Reading<FollowedTable[]>(() => [.. following.Local().Tables.Where(static table => table.Following.State != Following.Types.State.Elsewhere)], time);
+        _tables = new Reading<FollowedTable[]>(
+            () => [.. following.Local().Tables.Where(static table => table.Following.State != Following.Types.State.Elsewhere)], time);
         Meter = new Meter("Regatta.Node.Following", version: null, tags: null, scope: this);
         Gauge("regatta_replication_index", "Revision of the table, at this node and at the leader site.", static table =>
         [
             new(Long(table.Revision), Label("role", "follower"), Name(table)),
             new(Long(table.Following.LeaderRevision), Label("role", "leader"), Name(table)),
         ]);
-        Gauge("regatta_replication_behind_bytes", "Approximate bytes of changes that the leader site has and this site lacks.", static table => [new(Long(table.Following.BehindBytes), Name(table))]);
-        Gauge("regatta_replication_state", "1 for the current replication state of the table, 0 for the others.", static table => Enum.GetValues<Following.Types.State>()
+        Gauge("regatta_replication_behind_bytes", "Approximate bytes of changes that the leader site has and this site lacks.",
+            static table => [new(Long(table.Following.BehindBytes), Name(table))]);
+        Gauge("regatta_replication_state", "1 for the current replication state of the table, 0 for the others.", static table => Enum
+            .GetValues<Following.Types.State>()
             .Where(static state => state != Following.Types.State.Elsewhere)
-            .Select(state => new Measurement<long>(state == table.Following.State ? 1 : 0, Label("state", JsonNamingPolicy.SnakeCaseLower.ConvertName(state.ToString())), Name(table))));
+            .Select(state => new Measurement<long>(state == table.Following.State ? 1 : 0,
+                Label("state", JsonNamingPolicy.SnakeCaseLower.ConvertName(state.ToString())), Name(table))));
 
         void Gauge(string name, string help, Func<FollowedTable, IEnumerable<Measurement<long>>> read) =>
             Meter.CreateObservableGauge(name, () => _tables.Latest.SelectMany(read), null, help);

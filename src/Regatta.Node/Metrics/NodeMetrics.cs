@@ -2,13 +2,19 @@ using System.Diagnostics;
 using System.Diagnostics.Metrics;
 using System.Globalization;
 using System.Text;
+using Regatta.Api.Transport;
+using Regatta.Node.Startup;
+using Regatta.Server.Backups;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Monitoring;
+using Regatta.Server.Sites;
 using Regatta.Tables;
 
-namespace Regatta.Node;
+namespace Regatta.Node.Metrics;
 
 /// <summary>
-/// The node's metrics. They are measured on request, by /metrics or by OpenTelemetry, and cost nothing in between. Names are the same as Go Regatta's where they mean the
-/// same. Each node has its own meter, because several may run in one process.
+/// The node's metrics. They are measured on request, by /metrics or by OpenTelemetry, and cost nothing in between. Names are the same as Go
+/// Regatta's where they mean the same. Each node has its own meter, because several may run in one process.
 /// </summary>
 internal sealed class NodeMetrics : IDisposable
 {
@@ -18,7 +24,8 @@ internal sealed class NodeMetrics : IDisposable
     private readonly ServedTables _served;
     private readonly Reading<(ServedTable Table, GroupStatus Status)[]> _statuses;
 
-    public NodeMetrics(ServedTables served, SiteLeadership leadership, Readiness readiness, StalenessGauge staleness, ViewSlots iterations, ClientConnections clients, NodeCertificates certificates, BackupSchedule? backups, Func<long> freeBytes, TimeProvider time)
+    public NodeMetrics(ServedTables served, SiteLeadership leadership, Readiness readiness, StalenessGauge staleness, ViewLimit iterations,
+        ClientConnections clients, NodeCertificates certificates, BackupSchedule? backups, Func<long> freeBytes, TimeProvider time)
     {
         _served = served;
         _statuses = new Reading<(ServedTable Table, GroupStatus Status)[]>(() => [.. Statuses()], time);
@@ -29,38 +36,49 @@ internal sealed class NodeMetrics : IDisposable
         Gauge("regatta_term", "Raft term of the table.", status => status.Term);
         Gauge("regatta_has_leader", "1 if the table has a leader.", status => status.LeaderNodeId == 0 ? 0 : 1);
         Gauge("regatta_table_revision", "Revision of the table.", status => status.Applied.Revision);
-        Gauge("regatta_table_oldest_revision", "Oldest revision in the changelog of the table; 0 if it is empty.", status => status.OldestRevision);
+        Gauge("regatta_table_oldest_revision", "Oldest revision in the changelog of the table; 0 if it is empty.", status =>
+            status.OldestRevision);
         Gauge("regatta_table_storage_disk_usage_bytes", "Bytes of the files and write buffers of the table.", status => status.StoreBytes);
         Gauge("regatta_table_log_bytes", "Bytes of the Raft log of the table.", status => status.LogBytes);
         Meter.CreateObservableGauge(
             "regatta_table_withheld",
             () => _statuses.Latest.Select(static one => Measure(one.Table, one.Table.Group.Withheld is null ? 0 : 1)),
             null,
-            "1 while this node does not serve the table, because its state differs from the leader's or was not compared with it since the start.");
+            "1 while this node does not serve the table, "
+                + "because its state differs from the leader's or was not compared with it since the start.");
         Meter.CreateObservableGauge(StalenessGauge.Name, staleness.Measure, null, StalenessGauge.Description);
-        Meter.CreateObservableGauge("regatta_ready", () => readiness.Reasons().Count == 0 ? 1 : 0, null, "1 if every table accepts writes.");
-        Meter.CreateObservableGauge("regatta_unreachable_nodes", () => readiness.UnreachableNodes, null, "Other nodes of the site that this node has no connection with.");
-        Meter.CreateObservableGauge("regatta_site_leads", () => leadership.Leads ? 1 : 0, null, "1 if this is the leader site, as this node knows it.");
-        Meter.CreateObservableGauge("regatta_site_epoch", () => leadership.Latest.Number, null, "Number of the site epoch: it grows when another site becomes the leader site.");
+        Meter.CreateObservableGauge(
+            "regatta_ready", () => readiness.Reasons().Count == 0 ? 1 : 0, null, "1 if every table accepts writes.");
+        Meter.CreateObservableGauge("regatta_unreachable_nodes", () => readiness.UnreachableNodes, null,
+            "Other nodes of the site that this node has no connection with.");
+        Meter.CreateObservableGauge(
+            "regatta_site_leads", () => leadership.Leads ? 1 : 0, null, "1 if this is the leader site, as this node knows it.");
+        Meter.CreateObservableGauge("regatta_site_epoch", () => leadership.Latest.Number, null,
+            "Number of the site epoch: it grows when another site becomes the leader site.");
         Meter.CreateObservableGauge("regatta_tables", () => served.Snapshot.Tables.Count, null, "Tables served.");
         Meter.CreateObservableGauge("regatta_tables_faulty", () => served.Snapshot.Faults.Count, null, "Tables that cannot be opened.");
         Meter.CreateObservableGauge("regatta_iterations", () => iterations.Taken, null, "IterateRange calls in progress.");
         Meter.CreateObservableGauge(
             "regatta_disk_low",
-            () => readiness.Disks.Select(static disk => new Measurement<int>(disk.Level == DiskLevel.Normal ? 0 : 1, new KeyValuePair<string, object?>("node", disk.NodeId))),
+            () => readiness.Disks.Select(static disk =>
+                new Measurement<int>(disk.Level == DiskLevel.Normal ? 0 : 1, new KeyValuePair<string, object?>("node", disk.NodeId))),
             null,
             "1 if the disk of that node of the site has less free space than disk.low-water-bytes, as far as this node knows.");
         Meter.CreateObservableGauge("regatta_client_connections", () => clients.Count, null, "Open connections of clients.");
-        Meter.CreateObservableGauge("regatta_call_bytes", () => clients.Held, null, "Memory used by client calls; limits.max-call-bytes limits it.");
+        Meter.CreateObservableGauge(
+            "regatta_call_bytes", () => clients.Held, null, "Memory used by client calls; limits.max-call-bytes limits it.");
         Meter.CreateObservableGauge(
             "regatta_certificate_not_after_seconds",
-            () => certificates.Expiry.Select(static one => new Measurement<long>(one.NotAfter.ToUnixTimeSeconds(), new KeyValuePair<string, object?>("file", one.File))),
+            () => certificates.Expiry.Select(
+                static one => new Measurement<long>(one.NotAfter.ToUnixTimeSeconds(), new KeyValuePair<string, object?>("file", one.File))),
             null,
             "When the certificate in use expires, in seconds since 1970.");
         if (backups is not null)
-            Meter.CreateObservableGauge("regatta_backup_age_seconds", () => (long)backups.Age.TotalSeconds, null, "Time since the newest backup in backup.storage, or since the node's start if there is none.");
+            Meter.CreateObservableGauge("regatta_backup_age_seconds", () => (long)backups.Age.TotalSeconds, null,
+                "Time since the newest backup in backup.storage, or since the node's start if there is none.");
         Meter.CreateObservableGauge("regatta_disk_free_bytes", freeBytes, null, "Free bytes on the file system of the data directory.");
-        Meter.CreateObservableGauge("process_start_time_seconds", static () => ProcessStart, null, "When the process started, in seconds since 1970.");
+        Meter.CreateObservableGauge(
+            "process_start_time_seconds", static () => ProcessStart, null, "When the process started, in seconds since 1970.");
 
         void Gauge(string name, string help, Func<GroupStatus, long> read) =>
             Meter.CreateObservableGauge(name, () => _statuses.Latest.Select(one => Measure(one.Table, read(one.Status))), null, help);

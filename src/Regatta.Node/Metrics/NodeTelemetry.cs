@@ -1,6 +1,8 @@
+using Regatta.Api.Transport;
+using Regatta.Server.Monitoring;
 using Regatta.Tables;
 
-namespace Regatta.Node;
+namespace Regatta.Node.Metrics;
 
 /// <summary>What a host needs to export the traces and metrics of its nodes.</summary>
 public static class NodeTelemetry
@@ -9,8 +11,9 @@ public static class NodeTelemetry
     public static IReadOnlyList<string> TraceSources { get; } = [CallSpans.SourceName, TracedWrites.SourceName];
 
     /// <summary>Names of the meters. The web server's has the durations of calls.</summary>
-    public static IReadOnlyList<string> Meters { get; } = ["Regatta", "Regatta.Node", "Regatta.Node.Following", "Microsoft.AspNetCore.Hosting"];
+    public static IReadOnlyList<string> Meters { get; } =
+        ["Regatta", "Regatta.Node", "Regatta.Node.Following", "Microsoft.AspNetCore.Hosting"];
 
     /// <summary>The version of the nodes, with the commit that they were built from.</summary>
-    public static string Version => ClusterService.Version;
+    public static string Version => NodeStatus.Version;
 }

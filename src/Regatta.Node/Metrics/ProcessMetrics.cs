@@ -2,8 +2,9 @@ using System.Collections.Concurrent;
 using System.Diagnostics.Metrics;
 using System.Globalization;
 using System.Text;
+using Regatta.Api.Transport;
 
-namespace Regatta.Node;
+namespace Regatta.Node.Metrics;
 
 /// <summary>
 /// Collects the counters and histograms of the meter <c>Regatta</c>, and writes them in Prometheus' text format. The meter belongs to the

@@ -2,11 +2,11 @@ using System.Diagnostics.Metrics;
 using System.Globalization;
 using System.Text;
 
-namespace Regatta.Node;
+namespace Regatta.Node.Metrics;
 
 /// <summary>
-/// Writes a meter's observable instruments in Prometheus' text format, version 0.0.4. Counters and histograms: <see cref="ProcessMetrics"/>.
-/// Thread-safe: each call has its own listener.
+/// Writes a meter's observable instruments in Prometheus' text format, version 0.0.4. Counters and histograms:
+/// <see cref="ProcessMetrics"/>. Thread-safe: each call has its own listener.
 /// </summary>
 internal static class PrometheusText
 {
@@ -21,9 +21,12 @@ internal static class PrometheusText
             if (ReferenceEquals(instrument.Meter, meter))
                 self.EnableMeasurementEvents(instrument);
         };
-        listener.SetMeasurementEventCallback<long>((instrument, value, tags, _) => Append(Family(families, instrument), instrument.Name, tags, value));
-        listener.SetMeasurementEventCallback<double>((instrument, value, tags, _) => Append(Family(families, instrument), instrument.Name, tags, value));
-        listener.SetMeasurementEventCallback<int>((instrument, value, tags, _) => Append(Family(families, instrument), instrument.Name, tags, value));
+        listener.SetMeasurementEventCallback<long>(
+            (instrument, value, tags, _) => Append(Family(families, instrument), instrument.Name, tags, value));
+        listener.SetMeasurementEventCallback<double>(
+            (instrument, value, tags, _) => Append(Family(families, instrument), instrument.Name, tags, value));
+        listener.SetMeasurementEventCallback<int>(
+            (instrument, value, tags, _) => Append(Family(families, instrument), instrument.Name, tags, value));
         listener.Start();
         listener.RecordObservableInstruments();
         foreach (StringBuilder family in families.Values)
@@ -46,7 +49,8 @@ internal static class PrometheusText
 
     /// <param name="value">Value of a label; quotes, backslashes and line ends are escaped.</param>
     public static string Escape(string value) =>
-        value.Replace("\\", "\\\\", StringComparison.Ordinal).Replace("\"", "\\\"", StringComparison.Ordinal).Replace("\n", "\\n", StringComparison.Ordinal);
+        value.Replace("\\", "\\\\", StringComparison.Ordinal).Replace("\"", "\\\"", StringComparison.Ordinal)
+            .Replace("\n", "\\n", StringComparison.Ordinal);
 
     /// <summary>One value with its labels, as a line.</summary>
     public static void Append(StringBuilder text, string name, ReadOnlySpan<KeyValuePair<string, object?>> tags, double value) =>

@@ -1,4 +1,4 @@
-namespace Regatta.Node;
+namespace Regatta.Node.Metrics;
 
 /// <summary>A value that is read once for all gauges of one collection, so that they agree. Thread-safe.</summary>
 internal sealed class Reading<T>(Func<T> read, TimeProvider time)

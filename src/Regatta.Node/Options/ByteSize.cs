@@ -1,6 +1,6 @@
 using System.Globalization;
 
-namespace Regatta.Node;
+namespace Regatta.Node.Options;
 
 /// <summary>Parses sizes such as 4096, 64KiB, 4MiB and 1GiB. Units are powers of 1,024 and case-insensitive.</summary>
 internal static class ByteSize

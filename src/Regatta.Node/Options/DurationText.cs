@@ -1,7 +1,7 @@
 using System.Globalization;
 using System.Text;
 
-namespace Regatta.Node;
+namespace Regatta.Node.Options;
 
 /// <summary>Durations in Go's notation, as in Go Regatta's options: 100ms, 5s, 1m30s, 12h; also d for days.</summary>
 internal static class DurationText

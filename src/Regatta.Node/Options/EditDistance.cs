@@ -1,4 +1,4 @@
-namespace Regatta.Node;
+namespace Regatta.Node.Options;
 
 /// <summary>Levenshtein distance, to suggest the right name for a mistyped option.</summary>
 internal static class EditDistance

@@ -1,7 +1,8 @@
 using System.Net;
 using Regatta.Raft;
+using Regatta.Server.Options;
 
-namespace Regatta.Node;
+namespace Regatta.Node.Options;
 
 /// <summary>Rules for the member list of a site, as far as one node can check them.</summary>
 internal static class MemberRules
@@ -13,7 +14,8 @@ internal static class MemberRules
             yield return $"raft.initial-members must contain this node, whose raft.node-id is {options.RaftNodeId}";
         if (!options.RaftJoin && options.Members.Length is not (1 or 3 or 5))
         {
-            yield return $"raft.initial-members names {options.Members.Length} nodes; a site has 1, 3 or 5, because an even number tolerates no more failures than one node less";
+            yield return $"raft.initial-members names {options.Members.Length} nodes; a site has 1, 3 or 5, "
+                + "because an even number tolerates no more failures than one node less";
         }
 
         if (options.RaftJoin && !options.HasOtherNodes)
@@ -22,20 +24,11 @@ internal static class MemberRules
             yield return $"raft.initial-members names node {member.NodeId}; ids are from 1 to {NodeSet.MaxNodeId}";
         if (!options.HasOtherNodes)
             yield break;
-        foreach (string problem in options.Members.Select(AddressProblem).OfType<string>().Concat(SharedAddresses(options)))
+        foreach (string problem in options.Members.Select(static member => member.AddressProblem()).OfType<string>()
+            .Concat(SharedAddresses(options)))
             yield return "raft.initial-members: " + problem;
         foreach (string problem in ListenProblems(options.RaftAddress, self))
             yield return problem;
-    }
-
-    /// <summary>Why other nodes cannot use the address; null: perhaps they can.</summary>
-    public static string? AddressProblem(SiteMember member)
-    {
-        bool isAddress = HostPort.TrySplit(member.Address, out string? host, out int port);
-        if (!isAddress || port == 0)
-            return $"node {member.NodeId} has the address {member.Address}; it must have a port from 1 to 65535, so that the other nodes can connect";
-        bool isAny = IPAddress.TryParse(host, out IPAddress? ip) && HostPort.IsAny(ip);
-        return isAny ? $"node {member.NodeId} has the address {member.Address}, which means all interfaces; use an address that the other nodes can connect to" : null;
     }
 
     private static IEnumerable<string> SharedAddresses(NodeOptions options) => options.Members
@@ -54,7 +47,7 @@ internal static class MemberRules
             && IPAddress.TryParse(dialled, out _)
             && !HostPort.IsLoopback(dialled);
         if (HostPort.IsLoopback(host) && othersDialElsewhere)
-            yield return $"raft.address {listen} accepts connections from this machine only, but the other nodes connect to {self!.Address}; set it to that address, or to "
-                + $"0.0.0.0:{port}";
+            yield return $"raft.address {listen} accepts connections from this machine only, "
+                + $"but the other nodes connect to {self!.Address}; set it to that address, or to 0.0.0.0:{port}";
     }
 }

@@ -2,15 +2,17 @@ using System.Collections.Immutable;
 using System.Net;
 using Microsoft.Extensions.Logging;
 using Regatta.RaftLog;
+using Regatta.Server.Options;
 using Regatta.Storage;
 
-namespace Regatta.Node;
+namespace Regatta.Node.Options;
 
 /// <summary>
-/// All options of a node. The values here are the defaults; <see cref="OptionCatalog"/> describes each, with unit, range and external name.
-/// Immutable, so one set of options can start several nodes.
+/// All options of a node: those of the server, and those of its files and ports. The values here are the defaults;
+/// <see cref="OptionCatalog"/> describes each, with unit, range and external name. Immutable, so one set of options can
+/// start several nodes.
 /// </summary>
-public sealed record NodeOptions
+public sealed record NodeOptions : ServerOptions
 {
     private static readonly ListenAddress DefaultReplicationAddress = new(IPAddress.Loopback, 8444);
 
@@ -19,42 +21,18 @@ public sealed record NodeOptions
     /// <summary>The data directory. Required: there is no good default.</summary>
     public string DataDirectory { get; init; } = "";
 
-    /// <summary>Whether the node belongs to a leader site or a follower site; set by the command that starts it.</summary>
-    public NodeRole Role { get; init; } = NodeRole.Leader;
-
     public LogLevel LogLevel { get; init; } = LogLevel.Information;
 
     /// <summary>The log has a JSON object a line, for programs.</summary>
     public bool LogsJson { get; init; }
 
-    /// <summary>URL of an OpenTelemetry collector that takes OTLP over HTTP; null: none.</summary>
-    public Uri? TelemetryEndpoint { get; init; }
-
     /// <summary>Percentage of calls to trace, of those for which the client has not decided.</summary>
     public long TracePercent { get; init; }
-
-    public string ClusterName { get; init; } = DefaultClusterName;
-
-    internal const string DefaultClusterName = "default";
-
-    /// <summary>Empty: "node-" and the node id.</summary>
-    public string NodeName { get; init; } = "";
-
-    public ListenAddress ApiAddress { get; init; } = new(IPAddress.Loopback, 8443);
-
-    /// <summary>Empty: the address that the API listens on.</summary>
-    public string ApiAdvertiseAddress { get; init; } = "";
 
     /// <summary>0: derived from the process's limits of open files and memory.</summary>
     public long ApiMaxConcurrentConnections { get; init; }
 
     public long ApiMaxConcurrentStreams { get; init; } = 4096;
-
-    /// <summary>Deadline for requests without one.</summary>
-    public TimeSpan ApiDefaultDeadline { get; init; } = TimeSpan.FromSeconds(5);
-
-    /// <summary>How long a stream waits for its client to receive a page.</summary>
-    public TimeSpan ApiStallTimeout { get; init; } = TimeSpan.FromMinutes(5);
 
     public ListenAddress RestAddress { get; init; } = new(IPAddress.Loopback, 8079);
 
@@ -73,36 +51,11 @@ public sealed record NodeOptions
     /// <summary>Empty: the address that other sites connect to is <see cref="ReplicationAddress"/>.</summary>
     public Uri? ReplicationAdvertiseAddress { get; init; }
 
-    /// <summary>Approximate size of the largest message of changes; a larger single revision is sent alone.</summary>
-    public long ReplicationMessageBytes { get; init; } = 1 << 20;
-
-    public long ReplicationMaxSnapshots { get; init; } = 8;
-
-    /// <summary>The nodes of the leader site, for a follower site; http://HOST:PORT each.</summary>
-    public ImmutableArray<Uri> ReplicationLeaderAddress { get; init; } = [];
-
     /// <summary>The largest message that is accepted from the leader site.</summary>
     public long ReplicationMaxReceiveBytes { get; init; } = 64 << 20;
 
-    /// <summary>How many tables a node of a follower site restores from snapshots of the leader site at a time.</summary>
-    public long ReplicationMaxRecoveries { get; init; } = 1;
-
-    /// <summary>How often changes are requested from a leader site that ends its streams.</summary>
-    public TimeSpan ReplicationPollInterval { get; init; } = TimeSpan.FromSeconds(1);
-
-    /// <summary>How often the node updates the freshness watermarks of its tables.</summary>
-    public TimeSpan ReplicationProbeInterval { get; init; } = TimeSpan.FromMilliseconds(200);
-
-    /// <summary>How often the tables of a Go Regatta leader site are listed.</summary>
-    public TimeSpan ReplicationReconcileInterval { get; init; } = TimeSpan.FromSeconds(30);
-
     /// <summary>The node serves other sites.</summary>
     internal bool ServesFollowers => ReplicationEnabled && ReplicationAddress is not null;
-
-    public long RaftNodeId { get; init; } = 1;
-
-    /// <summary>Node id to host:port. Empty: this node alone. See <see cref="Members"/> for the result.</summary>
-    public ImmutableSortedDictionary<long, string> RaftInitialMembers { get; init; } = ImmutableSortedDictionary<long, string>.Empty;
 
     /// <summary>The nodes of the site by id, including this one, and their addresses.</summary>
     public ImmutableArray<SiteMember> Members => RaftInitialMembers.IsEmpty
@@ -124,11 +77,6 @@ public sealed record NodeOptions
     /// <summary>Directory for traces of the groups; empty: none are written.</summary>
     public string RaftTraceDirectory { get; init; } = "";
 
-    public bool TablesEnabled { get; init; } = true;
-
-    /// <summary>Empty: the Tables calls need no token.</summary>
-    public string TablesToken { get; init; } = "";
-
     /// <summary>Tables that are created at start if they do not exist.</summary>
     public ImmutableArray<string> TablesNames { get; init; } = [];
 
@@ -137,20 +85,6 @@ public sealed record NodeOptions
     public long ChangelogMaxCount { get; init; } = 1_000_000;
 
     public TimeSpan ChangelogMaxAge { get; init; } = TimeSpan.FromDays(7);
-
-    public long MaxKeyBytes { get; init; } = 1024;
-
-    public long MaxValueBytes { get; init; } = 2 << 20;
-
-    public long MaxRequestBytes { get; init; } = 4 << 20;
-
-    public long PageBytes { get; init; } = (4 << 20) - (1 << 10);
-
-    public long MaxTxnOperations { get; init; } = 10_000;
-
-    public long MaxIterations { get; init; } = 64;
-
-    public long MaxWatches { get; init; } = 10_000;
 
     /// <summary>0: derived from the memory limit of the process.</summary>
     public long MaxCallBytes { get; init; }
@@ -169,21 +103,7 @@ public sealed record NodeOptions
     /// <summary>The audit log has writes, too.</summary>
     public bool AuditWrites { get; init; }
 
-    public BackupOptions Backup { get; init; } = new();
-
-    public EtcdOptions Etcd { get; init; } = new();
-
     public TlsOptions Tls { get; init; } = new();
 
     public JwtOptions Jwt { get; init; } = new();
-
-    /// <summary>This node's share of the process's open files.</summary>
-    public OpenFileLimit OpenFiles { get; init; } = OpenFileLimit.OfProcess();
-
-    /// <summary>The name that is shown to other members and operators.</summary>
-    public string EffectiveNodeName => NodeName.Length > 0 ? NodeName : "node-" + RaftNodeId;
 }
-
-/// <summary>A node of the site.</summary>
-/// <param name="Address">HOST:PORT, a numeric IPv6 address in brackets.</param>
-public sealed record SiteMember(long NodeId, string Address);

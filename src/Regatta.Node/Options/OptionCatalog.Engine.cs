@@ -1,7 +1,7 @@
 using Regatta.Raft.DotNext;
 using Regatta.RaftLog;
 
-namespace Regatta.Node;
+namespace Regatta.Node.Options;
 
 public static partial class OptionCatalog
 {
@@ -12,36 +12,52 @@ public static partial class OptionCatalog
 
     private static OptionDefinition[] Groups() =>
     [
-        Ranged("raft.entry-bytes", OptionKinds.Bytes, o => o.Groups.EntryBytes, (o, v) => o with { Groups = o.Groups with { EntryBytes = (int)v } },
+        Ranged("raft.entry-bytes", OptionKinds.Bytes, o => o.Groups.EntryBytes, (o, v) =>
+            o with { Groups = o.Groups with { EntryBytes = (int)v } },
             KiB, 64 * MiB, "Maximum bytes of writes in one log entry. A single larger write gets its own entry."),
-        Ranged("raft.entry-commands", OptionKinds.Number, o => o.Groups.EntryCommands, (o, v) => o with { Groups = o.Groups with { EntryCommands = (int)v } },
+        Ranged("raft.entry-commands", OptionKinds.Number, o => o.Groups.EntryCommands, (o, v) =>
+            o with { Groups = o.Groups with { EntryCommands = (int)v } },
             1, 1_000_000, "Maximum number of writes in one log entry.", "writes"),
-        Ranged("raft.max-waiting", OptionKinds.Number, o => o.Groups.MaxWaiting, (o, v) => o with { Groups = o.Groups with { MaxWaiting = (int)v } },
+        Ranged("raft.max-waiting", OptionKinds.Number, o => o.Groups.MaxWaiting, (o, v) =>
+            o with { Groups = o.Groups with { MaxWaiting = (int)v } },
             1, 10_000_000, "Maximum number of writes that wait for one table. Further ones are refused with RESOURCE_EXHAUSTED.", "writes"),
-        Ranged("raft.max-waiting-bytes", OptionKinds.Bytes, o => o.Groups.MaxWaitingBytes, (o, v) => o with { Groups = o.Groups with { MaxWaitingBytes = v } },
+        Ranged("raft.max-waiting-bytes", OptionKinds.Bytes, o => o.Groups.MaxWaitingBytes, (o, v) =>
+            o with { Groups = o.Groups with { MaxWaitingBytes = v } },
             MiB, TiB, "Maximum bytes of writes that wait for one table. Further ones are refused with RESOURCE_EXHAUSTED."),
-        Ranged("raft.apply-bytes", OptionKinds.Bytes, o => o.Groups.ApplyBytes, (o, v) => o with { Groups = o.Groups with { ApplyBytes = v } },
+        Ranged(
+            "raft.apply-bytes", OptionKinds.Bytes, o => o.Groups.ApplyBytes, (o, v) => o with { Groups = o.Groups with { ApplyBytes = v } },
             KiB, GiB, "Maximum bytes of committed log entries that are applied to a table in one batch."),
         Option("raft.engine", OptionKinds.Text, static o => o.Groups.Engine == ConsensusEngine.Raft ? "raft" : "dotnext",
             (o, v) => o with { Groups = o.Groups with { Engine = v == "raft" ? ConsensusEngine.Raft : DotNextEngine.Instance } },
-            "What replicates tables between the nodes of a site: raft (Regatta's own) or dotnext (DotNext.Net.Cluster). The same on all nodes.",
+            "What replicates tables between the nodes of a site: raft (Regatta's own) or dotnext (DotNext.Net.Cluster). "
+                + "The same on all nodes.",
             static value => value is "raft" or "dotnext" ? null : $"must be raft or dotnext, not \"{value}\""),
-        Ranged("raft.election-timeout", OptionKinds.Duration, o => o.Groups.ElectionTimeout, (o, v) => o with { Groups = WithElectionTimeout(o.Groups, v) },
+        Ranged("raft.election-timeout", OptionKinds.Duration, o => o.Groups.ElectionTimeout, (o, v) =>
+            o with { Groups = WithElectionTimeout(o.Groups, v) },
             TimeSpan.FromMilliseconds(100), TimeSpan.FromMinutes(1),
             "Minimum election timeout; the maximum is 1.5 times as long. Set the same value on all nodes."),
         Ranged("raft.heartbeat-interval", OptionKinds.Duration,
             o => o.Groups.HeartbeatInterval, (o, v) => o with { Groups = o.Groups with { HeartbeatInterval = v } },
-            TimeSpan.FromMilliseconds(10), TimeSpan.FromSeconds(30), "Interval between heartbeats. Must be less than half of raft.election-timeout."),
-        Ranged("raft.barrier-timeout", OptionKinds.Duration, o => o.Groups.BarrierTimeout, (o, v) => o with { Groups = o.Groups with { BarrierTimeout = v } },
+            TimeSpan.FromMilliseconds(10), TimeSpan.FromSeconds(30),
+            "Interval between heartbeats. Must be less than half of raft.election-timeout."),
+        Ranged("raft.barrier-timeout", OptionKinds.Duration, o => o.Groups.BarrierTimeout, (o, v) =>
+            o with { Groups = o.Groups with { BarrierTimeout = v } },
             Millisecond, TimeSpan.FromHours(1), "Timeout for the leadership check of a linearizable read."),
-        Ranged("raft.stall-timeout", OptionKinds.Duration, o => o.Groups.StallTimeout, (o, v) => o with { Groups = o.Groups with { StallTimeout = v } },
+        Ranged("raft.stall-timeout", OptionKinds.Duration, o => o.Groups.StallTimeout, (o, v) =>
+            o with { Groups = o.Groups with { StallTimeout = v } },
             Millisecond, TimeSpan.FromHours(1), "After this time without a commit a leader reports its Raft group as broken."),
-        Ranged("raft.flush-bytes", OptionKinds.Bytes, o => o.Groups.FlushBytes, (o, v) => o with { Groups = o.Groups with { FlushBytes = v } },
+        Ranged(
+            "raft.flush-bytes", OptionKinds.Bytes, o => o.Groups.FlushBytes, (o, v) => o with { Groups = o.Groups with { FlushBytes = v } },
             KiB, TiB, "Flush a table when this many bytes of its log are not flushed. Limits the log's size and the replay after a crash."),
-        Ranged("raft.flush-interval", OptionKinds.Duration, o => o.Groups.FlushInterval, (o, v) => o with { Groups = o.Groups with { FlushInterval = v } },
-            Millisecond, TimeSpan.FromDays(1), "Flush a table after this time, even if it has few writes, so that its log can be compacted."),
-        Ranged("raft.retained-log-bytes", OptionKinds.Bytes, o => o.Groups.RetainedLogBytes, (o, v) => o with { Groups = o.Groups with { RetainedLogBytes = v } },
-            0, TiB, "Log to retain after it has been flushed to the table, so that a node that returns can catch up without a snapshot. Ignored on single-node sites."),
+        Ranged("raft.flush-interval", OptionKinds.Duration, o => o.Groups.FlushInterval, (o, v) =>
+            o with { Groups = o.Groups with { FlushInterval = v } },
+            Millisecond, TimeSpan.FromDays(1),
+            "Flush a table after this time, even if it has few writes, so that its log can be compacted."),
+        Ranged("raft.retained-log-bytes", OptionKinds.Bytes, o => o.Groups.RetainedLogBytes, (o, v) =>
+            o with { Groups = o.Groups with { RetainedLogBytes = v } },
+            0, TiB,
+            "Log to retain after it has been flushed to the table, so that a node that returns can catch up without a snapshot. "
+                + "Ignored on single-node sites."),
     ];
 
     // Election timeouts are random within the range, so that nodes rarely become candidates at the same time.
@@ -50,30 +66,40 @@ public static partial class OptionCatalog
 
     private static OptionDefinition[] Log() =>
     [
-        Ranged("log.write-buffer-bytes", OptionKinds.Bytes, o => o.Log.WriteBufferBytes, (o, v) => o with { Log = o.Log with { WriteBufferBytes = v } },
+        Ranged("log.write-buffer-bytes", OptionKinds.Bytes, o => o.Log.WriteBufferBytes, (o, v) =>
+            o with { Log = o.Log with { WriteBufferBytes = v } },
             MiB, 4 * GiB, "Size of one write buffer of the Raft log, which all tables share."),
-        Ranged("log.write-buffers", OptionKinds.Number, o => o.Log.WriteBuffers, (o, v) => o with { Log = o.Log with { WriteBuffers = (int)v } },
+        Ranged("log.write-buffers", OptionKinds.Number, o => o.Log.WriteBuffers, (o, v) =>
+            o with { Log = o.Log with { WriteBuffers = (int)v } },
             2, 64, "Maximum number of write buffers of the Raft log, including those being flushed.", "buffers"),
-        Ranged("log.max-wal-bytes", OptionKinds.Bytes, o => o.Log.MaxTotalWalBytes, (o, v) => o with { Log = o.Log with { MaxTotalWalBytes = v } },
+        Ranged("log.max-wal-bytes", OptionKinds.Bytes, o => o.Log.MaxTotalWalBytes, (o, v) =>
+            o with { Log = o.Log with { MaxTotalWalBytes = v } },
             MiB, TiB, "Maximum size of the write-ahead log of the Raft log's database. Limits its recovery time after a crash."),
-        Ranged("log.block-cache-bytes", OptionKinds.Bytes, o => o.Log.BlockCacheBytes, (o, v) => o with { Log = o.Log with { BlockCacheBytes = v } },
+        Ranged("log.block-cache-bytes", OptionKinds.Bytes, o => o.Log.BlockCacheBytes, (o, v) =>
+            o with { Log = o.Log with { BlockCacheBytes = v } },
             MiB, TiB, "Block cache of the Raft log."),
-        Ranged("log.max-pending-bytes", OptionKinds.Bytes, o => o.Log.MaxPendingBytes, (o, v) => o with { Log = o.Log with { MaxPendingBytes = v } },
+        Ranged("log.max-pending-bytes", OptionKinds.Bytes, o => o.Log.MaxPendingBytes, (o, v) =>
+            o with { Log = o.Log with { MaxPendingBytes = v } },
             MiB, TiB, "Maximum bytes of log entries that wait to be synced, over all tables."),
-        Ranged("log.tail-cache-bytes", OptionKinds.Bytes, o => o.Log.TailCacheBytes, (o, v) => o with { Log = o.Log with { TailCacheBytes = v } },
+        Ranged("log.tail-cache-bytes", OptionKinds.Bytes, o => o.Log.TailCacheBytes, (o, v) =>
+            o with { Log = o.Log with { TailCacheBytes = v } },
             0, TiB, "Bytes of a table's newest log entries to keep in memory."),
     ];
 
     private static OptionDefinition[] Storage() =>
     [
-        Ranged("storage.block-cache-size", OptionKinds.Bytes, o => o.Storage.BlockCacheBytes, (o, v) => o with { Storage = o.Storage with { BlockCacheBytes = v } },
+        Ranged("storage.block-cache-size", OptionKinds.Bytes, o => o.Storage.BlockCacheBytes, (o, v) =>
+            o with { Storage = o.Storage with { BlockCacheBytes = v } },
             MiB, TiB, "Block cache of all tables together."),
-        Ranged("storage.write-buffer-bytes", OptionKinds.Bytes, o => o.Storage.WriteBufferBytes, (o, v) => o with { Storage = o.Storage with { WriteBufferBytes = v } },
-            MiB, TiB, "Memory for unflushed writes of all tables together. Above it, the tables with the most unflushed bytes are flushed."),
+        Ranged("storage.write-buffer-bytes", OptionKinds.Bytes, o => o.Storage.WriteBufferBytes, (o, v) =>
+            o with { Storage = o.Storage with { WriteBufferBytes = v } },
+            MiB, TiB,
+            "Memory for unflushed writes of all tables together. Above it, the tables with the most unflushed bytes are flushed."),
         Ranged("storage.table-write-buffer-bytes", OptionKinds.Bytes,
             o => o.Storage.TableWriteBufferBytes, (o, v) => o with { Storage = o.Storage with { TableWriteBufferBytes = v } },
             64 * KiB, 4 * GiB, "Memory for unflushed writes of one table. Above it, the table is flushed."),
-        Ranged("storage.block-bytes", OptionKinds.Bytes, o => o.Storage.BlockBytes, (o, v) => o with { Storage = o.Storage with { BlockBytes = (int)v } },
+        Ranged("storage.block-bytes", OptionKinds.Bytes, o => o.Storage.BlockBytes, (o, v) =>
+            o with { Storage = o.Storage with { BlockBytes = (int)v } },
             KiB, MiB, "Block size of the tables' files: the least that an uncached read loads."),
         Ranged("storage.filter-bits-per-key", OptionKinds.Number,
             o => o.Storage.FilterBitsPerKey, (o, v) => o with { Storage = o.Storage with { FilterBitsPerKey = (int)v } },
@@ -81,9 +107,12 @@ public static partial class OptionCatalog
         Ranged("storage.compaction-threads", OptionKinds.Number,
             o => o.Storage.CompactionThreads, (o, v) => o with { Storage = o.Storage with { CompactionThreads = (int)v } },
             1, 64, "Number of compaction threads for all tables.", "threads"),
-        Ranged("storage.flush-threads", OptionKinds.Number, o => o.Storage.FlushThreads, (o, v) => o with { Storage = o.Storage with { FlushThreads = (int)v } },
+        Ranged("storage.flush-threads", OptionKinds.Number, o => o.Storage.FlushThreads, (o, v) =>
+            o with { Storage = o.Storage with { FlushThreads = (int)v } },
             1, 64, "Number of flush threads for all tables.", "threads"),
         Ranged("disk.low-water-bytes", OptionKinds.Bytes, o => o.DiskLowWaterBytes, (o, v) => o with { DiskLowWaterBytes = v },
-            0, 1L << 50, "A node with less free space than this below data-dir is low: it leads no table while others have more, and when no majority of the site has more, only deletes are taken. Below a quarter of it not even those. 0 turns the check off."),
+            0, 1L << 50,
+            "A node with less free space than this below data-dir is low: it leads no table while others have more, and when no majority "
+                + "of the site has more, only deletes are taken. Below a quarter of it not even those. 0 turns the check off."),
     ];
 }

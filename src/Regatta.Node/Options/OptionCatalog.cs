@@ -1,6 +1,6 @@
 using System.Collections.Immutable;
 
-namespace Regatta.Node;
+namespace Regatta.Node.Options;
 
 /// <summary>
 /// The table of all options. Flags, environment variables, configuration files, Cluster.Status and the documentation are generated from it.

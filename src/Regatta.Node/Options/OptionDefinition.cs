@@ -1,6 +1,6 @@
 using System.Diagnostics.CodeAnalysis;
 
-namespace Regatta.Node;
+namespace Regatta.Node.Options;
 
 /// <summary>An option: its external name, its type and range, and its property in <see cref="NodeOptions"/>. Immutable.</summary>
 public abstract class OptionDefinition
@@ -47,7 +47,8 @@ public abstract class OptionDefinition
 
     /// <summary>A copy of <paramref name="options"/> with this option set.</summary>
     /// <param name="error">Otherwise an error message that names the option and says what is allowed.</param>
-    public abstract bool TrySet(NodeOptions options, string text, [NotNullWhen(true)] out NodeOptions? changed, [NotNullWhen(false)] out string? error);
+    public abstract bool TrySet(
+        NodeOptions options, string text, [NotNullWhen(true)] out NodeOptions? changed, [NotNullWhen(false)] out string? error);
 }
 
 internal sealed class OptionDefinition<T>(
@@ -73,13 +74,16 @@ internal sealed class OptionDefinition<T>(
 
     public override string Text(NodeOptions options) => kind.Write(get(options));
 
-    public override bool TrySet(NodeOptions options, string text, [NotNullWhen(true)] out NodeOptions? changed, [NotNullWhen(false)] out string? error)
+    public override bool TrySet(
+        NodeOptions options, string text, [NotNullWhen(true)] out NodeOptions? changed, [NotNullWhen(false)] out string? error)
     {
         changed = null;
         if (!kind.Read(text, out T value, out string? problem))
             error = IsSecret ? $"{Name} {problem}" : $"{Name} {problem}, not \"{text}\"";
         else if (_ranged && (Comparer<T>.Default.Compare(value, min) < 0 || Comparer<T>.Default.Compare(value, max) > 0))
-            error = $"{Name} must be from {kind.Write(min!)} to {kind.Write(max!)}{(Unit.Length > 0 ? " " + Unit : "")}, not {kind.Write(value)}";
+            error =
+                $"{Name} must be from {kind.Write(min!)} to {kind.Write(max!)}{(Unit.Length > 0 ? " " + Unit : "")}, "
+                + $"not {kind.Write(value)}";
         else if (check?.Invoke(value) is { } wrong)
             error = $"{Name} {wrong}";
         else

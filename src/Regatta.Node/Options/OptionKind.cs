@@ -1,8 +1,9 @@
 using System.Collections.Immutable;
 using System.Globalization;
 using Microsoft.Extensions.Logging;
+using Regatta.Server.Options;
 
-namespace Regatta.Node;
+namespace Regatta.Node.Options;
 
 /// <summary>Parses and formats the values of one type of options.</summary>
 /// <param name="Label">The type as the documents name it.</param>
@@ -20,7 +21,8 @@ internal static class OptionKinds
     public static readonly OptionKind<bool> Flag = new("flag", ReadFlag, value => value ? "true" : "false");
 
     /// <summary>Empty: as another option says.</summary>
-    public static readonly OptionKind<bool?> OptionalFlag = new("flag", ReadOptionalFlag, value => value switch { true => "true", false => "false", null => "" });
+    public static readonly OptionKind<bool?> OptionalFlag = new(
+        "flag", ReadOptionalFlag, value => value switch { true => "true", false => "false", null => "" });
 
     public static readonly OptionKind<long> Number = new("number", ReadNumber, value => value.ToString(CultureInfo.InvariantCulture));
 
@@ -31,15 +33,21 @@ internal static class OptionKinds
     public static readonly OptionKind<ListenAddress> Address = new("address", ReadAddress, value => value.ToString());
 
     /// <summary>Empty: none.</summary>
-    public static readonly OptionKind<ListenAddress?> OptionalAddress = new("address", ReadOptionalAddress, value => value?.ToString() ?? "");
+    public static readonly OptionKind<ListenAddress?> OptionalAddress = new(
+        "address", ReadOptionalAddress, value => value?.ToString() ?? "");
+
+    public static readonly OptionKind<ImmutableArray<EtcdPort>> Ports = new(
+        "ports", EtcdPort.TryParseAll, value => string.Join(',', value));
 
     public static readonly OptionKind<LogLevel> Level = new("level", ReadLevel, WriteLevel);
 
     public static readonly OptionKind<ImmutableArray<string>> List = new("list", ReadList, value => string.Join(',', value));
 
-    public static readonly OptionKind<ImmutableArray<Uri>> Urls = new("urls", ReadUrls, value => string.Join(',', value.Select(url => url.GetLeftPart(UriPartial.Authority))));
+    public static readonly OptionKind<ImmutableArray<Uri>> Urls = new(
+        "urls", ReadUrls, value => string.Join(',', value.Select(url => url.GetLeftPart(UriPartial.Authority))));
 
-    public static readonly OptionKind<Uri?> OptionalUrl = new("url", ReadOptionalUrl, value => value?.GetLeftPart(UriPartial.Authority) ?? "");
+    public static readonly OptionKind<Uri?> OptionalUrl = new(
+        "url", ReadOptionalUrl, value => value?.GetLeftPart(UriPartial.Authority) ?? "");
 
     public static readonly OptionKind<ImmutableSortedDictionary<long, string>> Members =
         new("members", ReadMembers, value => string.Join(',', value.Select(member => $"{member.Key}={member.Value}")));
@@ -71,7 +79,8 @@ internal static class OptionKinds
 
     private static bool ReadNumber(string text, out long value, out string? problem)
     {
-        problem = long.TryParse(text, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out value) ? null : "must be a whole number";
+        problem =
+            long.TryParse(text, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out value) ? null : "must be a whole number";
         return problem is null;
     }
 
@@ -147,7 +156,8 @@ internal static class OptionKinds
         foreach (string part in text.Split(',', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries))
         {
             int equals = part.IndexOf('=', StringComparison.Ordinal);
-            if (equals <= 0 || !long.TryParse(part.AsSpan(0, equals), NumberStyles.None, CultureInfo.InvariantCulture, out long id) || id < 1
+            if (equals <= 0 || !long.TryParse(part.AsSpan(0, equals), NumberStyles.None, CultureInfo.InvariantCulture, out long id)
+                || id < 1
                 || !HostPort.IsValid(part[(equals + 1)..]))
                 problem = "must be a list of ID=HOST:PORT separated by commas, with ids from 1 up";
             else if (!members.TryAdd(id, part[(equals + 1)..]))

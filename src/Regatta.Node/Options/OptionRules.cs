@@ -1,6 +1,7 @@
+using Regatta.Server;
 using Regatta.Storage;
 
-namespace Regatta.Node;
+namespace Regatta.Node.Options;
 
 /// <summary>Rules between options; <see cref="OptionCatalog"/> has each option's own range.</summary>
 internal static class OptionRules
@@ -22,12 +23,14 @@ internal static class OptionRules
             yield return $"limits.page-bytes must be at least limits.max-key-bytes + limits.max-value-bytes + {PageOverhead}, "
                 + $"which is {options.MaxKeyBytes + options.MaxValueBytes + PageOverhead}, or the largest pairs could not be read";
         if (options.Groups.HeartbeatInterval * 2 >= options.Groups.ElectionTimeout)
-            yield return $"raft.heartbeat-interval must be less than half of raft.election-timeout, which is {DurationText.Format(options.Groups.ElectionTimeout)}; otherwise "
-                + "healthy leaders would be replaced";
+            yield return $"raft.heartbeat-interval must be less than half of raft.election-timeout, "
+                + $"which is {DurationText.Format(options.Groups.ElectionTimeout)}; otherwise healthy leaders would be replaced";
         if (options.Role == NodeRole.Follower && options.ReplicationLeaderAddress.IsEmpty)
-            yield return "replication.leader-address must be set: the replication addresses of the leader site's nodes, such as https://10.0.0.1:8444";
+            yield return "replication.leader-address must be set: the replication addresses of the leader site's nodes, "
+                + "such as https://10.0.0.1:8444";
         if (options.Role == NodeRole.Leader && !options.ReplicationLeaderAddress.IsEmpty)
-            yield return "replication.leader-address is for follower sites, but this node was started as a leader site; start it with `regatta follower`, or remove the option";
+            yield return "replication.leader-address is for follower sites, but this node was started as a leader site; "
+                + "start it with `regatta follower`, or remove the option";
         if (options.Role == NodeRole.Follower && !options.TablesNames.IsEmpty)
             yield return "tables.names is for leader sites; a follower site gets its tables from the leader site";
         foreach (string problem in MemberRules.Problems(options).Concat(SecurityRules.Problems(options)))

@@ -1,11 +1,13 @@
 using Regatta.Security;
+using Regatta.Server.Options;
 
-namespace Regatta.Node;
+namespace Regatta.Node.Options;
 
 /// <summary>Rules for certificates, open ports and tokens. The files themselves are checked when they are read.</summary>
 internal static class SecurityRules
 {
-    private const string Remedy = "set tls.cert, tls.key and tls.ca (`regatta certs create` makes them for a trial), or --insecure if nobody else is on that network";
+    private const string Remedy =
+        "set tls.cert, tls.key and tls.ca (`regatta certs create` makes them for a trial), or --insecure if nobody else is on that network";
 
     public static IEnumerable<string> Problems(NodeOptions options)
     {
@@ -16,14 +18,15 @@ internal static class SecurityRules
             yield return problem;
         (string Who, string Option)[] unknown = [.. Unknown(options)];
         if (unknown.Length > 0)
-            yield return $"tls.ca must be set: {string.Join(" and ", unknown.Select(static port => port.Who))} need a certificate, and it names the CA that signs those; "
-                + $"or set {string.Join(" and ", unknown.Select(static port => port.Option))} to false";
+            yield return $"tls.ca must be set: {string.Join(" and ", unknown.Select(static port => port.Who))} need a certificate, and it "
+                + $"names the CA that signs those; or set {string.Join(" and ", unknown.Select(static port => port.Option))} to false";
         if (options.HasOtherNodes && tls.Files is { Certificate.Length: > 0, Authorities: "" })
             yield return "tls.ca must be set in a site of several nodes: the CA that signed the nodes' certificates";
         foreach (string problem in Exposed(options))
             yield return problem;
         if (options.Jwt is { KeysFile.Length: > 0, Audience: "" })
-            yield return "access.jwt-audience must be set with access.jwks-file, or tokens that were issued for other services would be accepted";
+            yield return "access.jwt-audience must be set with access.jwks-file, "
+                + "or tokens that were issued for other services would be accepted";
     }
 
     /// <summary>As <see cref="Problems"/>, when the site has these nodes, which the configuration need not list.</summary>
@@ -34,7 +37,9 @@ internal static class SecurityRules
     private static IEnumerable<string> Unpaired(string certificate, string key, CertificateFiles files)
     {
         if (files.Certificate.Length > 0 != files.Key.Length > 0)
-            yield return files.Key.Length > 0 ? $"{certificate} must be set, because {key} is" : $"{key} must be set, because {certificate} is";
+            yield return files.Key.Length > 0
+                ? $"{certificate} must be set, because {key} is"
+                : $"{key} must be set, because {certificate} is";
     }
 
     /// <summary>Who needs a certificate, which nothing could check, and the option that asks for it.</summary>
@@ -52,21 +57,25 @@ internal static class SecurityRules
         TlsOptions tls = options.Tls;
         (string Option, string Address, bool IsOpen, bool HasTls, bool AsksForTls)[] ports =
         [
-            ("api.address", $"{options.ApiAddress}", !options.ApiAddress.IsLoopback, tls.ApiFiles.Certificate.Length > 0, options.ApiAddress.UsesTls),
-            ("rest.address", $"{options.RestAddress}", !options.RestAddress.IsLoopback, tls.Files.Certificate.Length > 0, options.RestAddress.UsesTls),
+            ("api.address", $"{options.ApiAddress}", !options.ApiAddress.IsLoopback, tls.ApiFiles.Certificate.Length > 0,
+                options.ApiAddress.UsesTls),
+            ("rest.address", $"{options.RestAddress}", !options.RestAddress.IsLoopback, tls.Files.Certificate.Length > 0,
+                options.RestAddress.UsesTls),
             (
                 "replication.address", $"{options.ReplicationAddress}", options.ServesFollowers && !options.ReplicationAddress!.IsLoopback,
                 tls.ReplicationFiles.Certificate.Length > 0, options.ServesFollowers && options.ReplicationAddress!.UsesTls),
             (
                 "raft.address", options.RaftAddress,
-                options.HasOtherNodes && HostPort.TrySplit(options.RaftAddress, out string? host, out _) && !HostPort.IsLoopback(host), tls.Files.Certificate.Length > 0, false),
+                options.HasOtherNodes && HostPort.TrySplit(options.RaftAddress, out string? host, out _) && !HostPort.IsLoopback(host),
+                tls.Files.Certificate.Length > 0, false),
         ];
         foreach ((string option, string address, bool isOpen, bool hasTls, bool asksForTls) in ports)
         {
             if (asksForTls && !hasTls)
                 yield return $"{option} {address} asks for TLS, and there is no certificate: set tls.cert and tls.key";
             else if (isOpen && !hasTls && !tls.IsInsecure)
-                yield return $"{option} {address} can be reached from other machines, and has no TLS, so that everybody there could read and write all data: {Remedy}";
+                yield return $"{option} {address} can be reached from other machines, and has no TLS, "
+                    + $"so that everybody there could read and write all data: {Remedy}";
         }
     }
 }

@@ -1,6 +1,6 @@
 using Regatta.Security;
 
-namespace Regatta.Node;
+namespace Regatta.Node.Options;
 
 /// <summary>TLS of the node's ports and of its connections to other nodes. Immutable.</summary>
 public sealed record TlsOptions

@@ -22,6 +22,9 @@ public readonly record struct WatchEvent(
 
     public bool IsDelete => Version == 0;
 
+    /// <summary>The key after the change; for a deleted key, only its name and the revision.</summary>
+    public KeyRecord Record => new(Key, new RecordHeader(CreateRevision, Revision, Version) { Lease = Lease }, Value);
+
     /// <summary>
     /// The previous record if it was requested; null: there was none. If it was compacted, only its mod revision is known, and its version
     /// is 0.

@@ -1,0 +1,100 @@
+using Google.Protobuf;
+using Google.Protobuf.Collections;
+using Regatta.Core;
+using Regatta.Protocol.Etcd;
+using Regatta.Server;
+
+namespace Regatta.Api.Etcd;
+
+/// <summary>Checks requests of etcd's clients as etcd does, in the same order.</summary>
+internal static class EtcdAdmission
+{
+    private static readonly ServerError KeyIsEmpty = new(ErrorKind.KeyMissing, "key must be set");
+    private static readonly ServerError KeyNotFound = new(ErrorKind.KeyNotFound, "an operation of the transaction is empty");
+    private static readonly ServerError TooManyOperations = new(ErrorKind.TooManyOperations, "the transaction exceeds etcd.max-txn-ops");
+    private static readonly ServerError ValueProvided = ServerError.Invalid("etcdserver: value is provided");
+    private static readonly ServerError LeaseProvided = ServerError.Invalid("etcdserver: lease is provided");
+    private static readonly ServerError DuplicateKey = ServerError.Invalid("etcdserver: duplicate key given in txn request");
+    private static readonly ServerError InvalidSortOption = ServerError.Invalid("etcdserver: invalid sort option");
+
+    public static ServerError? Check(RangeRequest request) => request switch
+    {
+        { Key.IsEmpty: true } => KeyIsEmpty,
+        { SortOrder: < 0 or > RangeRequest.Types.SortOrder.Descend } or { SortTarget: < 0 or > RangeRequest.Types.SortTarget.Value } =>
+            InvalidSortOption,
+        _ => null,
+    };
+
+    public static ServerError? Check(PutRequest request) => request switch
+    {
+        { Key.IsEmpty: true } => KeyIsEmpty,
+        { IgnoreValue: true, Value.IsEmpty: false } => ValueProvided,
+        { IgnoreLease: true, Lease: not 0 } => LeaseProvided,
+        _ => null,
+    };
+
+    public static ServerError? Check(DeleteRangeRequest request) => request.Key.IsEmpty ? KeyIsEmpty : null;
+
+    /// <param name="most">Maximum number of compares, and of operations in each branch. Inner transactions have the rest.</param>
+    public static ServerError? Check(TxnRequest request, int most) => CheckOperations(request, most) ?? Written.Check(request);
+
+    private static ServerError? CheckOperations(TxnRequest request, int most)
+    {
+        int used = Math.Max(request.Compare.Count, Math.Max(request.Success.Count, request.Failure.Count));
+        if (used > most)
+            return TooManyOperations;
+        if (request.Compare.Any(static compare => compare.Key.IsEmpty))
+            return KeyIsEmpty;
+        return request.Success.Concat(request.Failure).Select(operation => Check(operation, most - used))
+            .FirstOrDefault(static wrong => wrong is not null);
+    }
+
+    private static ServerError? Check(RequestOp operation, int most) => operation.RequestCase switch
+    {
+        RequestOp.RequestOneofCase.RequestRange => Check(operation.RequestRange),
+        RequestOp.RequestOneofCase.RequestPut => Check(operation.RequestPut),
+        RequestOp.RequestOneofCase.RequestDeleteRange => Check(operation.RequestDeleteRange),
+        RequestOp.RequestOneofCase.RequestTxn => CheckOperations(operation.RequestTxn, most),
+        _ => KeyNotFound,
+    };
+
+    /// <summary>What a branch may write: no key twice, and none that it also deletes.</summary>
+    private sealed class Written
+    {
+        private readonly HashSet<ByteString> _puts = [];
+        private readonly List<KeyRange> _deletes = [];
+
+        public static ServerError? Check(TxnRequest request) =>
+            new Written().Add(request.Success) && new Written().Add(request.Failure) ? null : DuplicateKey;
+
+        private bool Add(RepeatedField<RequestOp> operations)
+        {
+            foreach (RequestOp operation in operations)
+            {
+                // etcd does not look at deletes without an end, whose range_end is one zero byte: as an interval that is empty.
+                if (operation.RequestDeleteRange is { } delete)
+                    _deletes.Add(delete.RangeEnd.IsEmpty
+                        ? KeyRange.Single(delete.Key.Memory)
+                        : KeyRange.Interval(delete.Key.Memory, delete.RangeEnd.Memory));
+            }
+
+            return operations.All(operation => operation.RequestTxn is not { } inner || Add(inner))
+                && operations.All(operation => operation.RequestPut is not { } put || Add(put.Key));
+        }
+
+        /// <summary>Only one of the branches is taken, so both may put the same key.</summary>
+        private bool Add(TxnRequest inner)
+        {
+            Written success = new(), failure = new();
+            if (!success.Add(inner.Success) || !failure.Add(inner.Failure))
+                return false;
+            if (!success._puts.Union(failure._puts).All(Add))
+                return false;
+            _deletes.AddRange(success._deletes);
+            _deletes.AddRange(failure._deletes);
+            return true;
+        }
+
+        private bool Add(ByteString key) => !_deletes.Exists(range => range.Contains(key.Span)) && _puts.Add(key);
+    }
+}

@@ -1,0 +1,58 @@
+using Grpc.Core;
+using Regatta.Api.Messages;
+using Regatta.Api.Transport;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+
+namespace Regatta.Api.Etcd;
+
+/// <summary>
+/// Translates the calls with etcd's rules that other sites forward. Their table is in the request, not given by the port.
+/// </summary>
+internal sealed class EtcdForwardedService(EtcdServices services, ServedTables tables) : Protocol.V1Ext.Etcd.EtcdBase
+{
+    public override async Task<EtcdReply> Call(EtcdCall request, ServerCallContext context)
+    {
+        GrpcCall call = GrpcCall.Of(context);
+        call.HasEtcdRules = true;
+        EtcdReply reply;
+        try
+        {
+            reply = await RunAsync(request, services.Kv(request.Table), services.Leases(request.Table), context);
+        }
+        catch (ServerException e)
+            when (EtcdErrors.Table.GetValueOrDefault(e.Error.Kind) is { } status && e.Error.Kind != ErrorKind.TableNotFound)
+        {
+            // In the reply, so that sites of every version pass on the text that etcd's clients compare.
+            await call.EndAsync(e.Error);
+            reply = new()
+            {
+                Error = new() { Code = (int)status.StatusCode, Message = status.Detail, Kind = (int)e.Error.Kind, Reason = e.Message },
+            };
+        }
+
+        // Not as unavailable, which would say that the write can be repeated.
+        ServedTable table = tables.Find(request.Table)
+            ?? throw new ServerException(ErrorKind.Unknown, $"the table was closed while the call ran: {Failures.FateUnknown}");
+        reply.Header = V1Replies.Header(table.Header());
+        return reply;
+    }
+
+    private static async Task<EtcdReply> RunAsync(EtcdCall call, EtcdKvService kv, EtcdLeaseService leases, ServerCallContext context) =>
+        call switch
+        {
+            { Range: { } range } => new() { Range = await kv.Range(range, context) },
+            { Put: { } put } => new() { Put = await kv.Put(put, context) },
+            { DeleteRange: { } delete } => new() { DeleteRange = await kv.DeleteRange(delete, context) },
+            { Txn: { } txn } => new() { Txn = await kv.Txn(txn, context) },
+            { Compact: { } compact } => new() { Compact = await kv.Compact(compact, context) },
+            { LeaseGrant: { } grant } => new() { LeaseGrant = await leases.LeaseGrant(grant, context) },
+            { LeaseRevoke: { } revoke } => new() { LeaseRevoke = await leases.LeaseRevoke(revoke, context) },
+            { LeaseKeepAlive: { } renew } => new() { LeaseKeepAlive = await leases.KeepAliveAsync(renew, context) },
+            { LeaseTimeToLive: { } get } => new() { LeaseTimeToLive = await leases.LeaseTimeToLive(get, context) },
+            { LeaseLeases: { } list } => new() { LeaseLeases = await leases.LeaseLeases(list, context) },
+            _ => throw ServerError.Invalid("the message has no call that this version knows").ToException(),
+        };
+}

@@ -1,0 +1,75 @@
+using Grpc.Core;
+using Regatta.Api.Messages;
+using Regatta.Api.Transport;
+using Regatta.Core;
+using Regatta.Protocol.Etcd;
+using Regatta.Server;
+using Regatta.Server.Calls;
+using Regatta.Server.Options;
+using Regatta.Server.Reads;
+using Regatta.Server.Writes;
+
+namespace Regatta.Api.Etcd;
+
+/// <summary>Translates etcd's KV service for one table.</summary>
+internal sealed class EtcdKvService(EtcdTable table, WritePipeline writes, ReadPipeline reads, EtcdOptions options) : KV.KVBase
+{
+    public override async Task<RangeResponse> Range(RangeRequest request, ServerCallContext context)
+    {
+        ThrowOn(EtcdAdmission.Check(request));
+        ReadResult read = await ReadAsync(new Query.Sorted(EtcdRequests.Select(request)), request.Serializable, context);
+        return EtcdReplies.Range(read.Page!, table.Header(read.Header));
+    }
+
+    public override async Task<PutResponse> Put(PutRequest request, ServerCallContext context)
+    {
+        ThrowOn(EtcdAdmission.Check(request));
+        WriteResult written = await writes.ExecuteAsync(GrpcCall.Of(context), table.Name, EtcdRequests.Put(request));
+        return EtcdReplies.Put(Commands.Replaced(written.Result), table.Header(written.Header));
+    }
+
+    public override async Task<DeleteRangeResponse> DeleteRange(DeleteRangeRequest request, ServerCallContext context)
+    {
+        ThrowOn(EtcdAdmission.Check(request));
+        WriteResult written = await writes.ExecuteAsync(GrpcCall.Of(context), table.Name, EtcdRequests.DeleteRange(request));
+        return EtcdReplies.DeleteRange((TxnOpResult.DeleteRange)((TxnResult)written.Result).Responses[0], table.Header(written.Header));
+    }
+
+    public override async Task<TxnResponse> Txn(TxnRequest request, ServerCallContext context)
+    {
+        ThrowOn(EtcdAdmission.Check(request, (int)options.MaxTxnOperations));
+        TxnCommand txn = EtcdRequests.Txn(request);
+        if (!txn.IsReadOnly)
+        {
+            WriteResult written = await writes.ExecuteAsync(GrpcCall.Of(context), table.Name, txn);
+            return EtcdReplies.Txn((TxnResult)written.Result, table.Header(written.Header));
+        }
+
+        bool isSerializable = request.Success.Concat(request.Failure).All(static operation => operation.RequestRange.Serializable);
+        ReadResult read = await ReadAsync(new Query.Transaction(txn), isSerializable, context);
+        return EtcdReplies.Txn(read.Txn!, table.Header(read.Header));
+    }
+
+    /// <summary>Reads at earlier revisions are refused from now on. The disk space comes back by itself, see changelog.max-bytes.</summary>
+    public override async Task<CompactionResponse> Compact(CompactionRequest request, ServerCallContext context) =>
+        new()
+        {
+            Header = table.Header(
+                (await writes.ExecuteAsync(GrpcCall.Of(context), table.Name, new CompactCommand(request.Revision))).Header),
+        };
+
+    private static void ThrowOn(ServerError? error)
+    {
+        if (error is not null)
+            throw error.ToException();
+    }
+
+    private ValueTask<ReadResult> ReadAsync(Query query, bool isSerializable, ServerCallContext context)
+    {
+        GrpcCall call = GrpcCall.Of(context);
+        // Another site forwards only global reads, whatever etcd.reads says here.
+        ReadConsistency consistency =
+            call.IsFromSite ? ReadConsistency.Global : isSerializable ? ReadConsistency.Local : options.Linearizable;
+        return reads.ExecuteAsync(call, table.Name, query, new Recency(consistency));
+    }
+}

@@ -1,0 +1,52 @@
+using Google.Protobuf;
+using Google.Protobuf.Reflection;
+using Grpc.Health.V1;
+using Grpc.Reflection;
+using Regatta.Api.Transport;
+using Regatta.Protocol.Etcd;
+using Regatta.Server.Admin;
+using Regatta.Server.Backups;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Leases;
+using Regatta.Server.Members;
+using Regatta.Server.Options;
+using Regatta.Server.Reads;
+using Regatta.Server.Watches;
+using Regatta.Server.Writes;
+using ReflectionAlpha = Grpc.Reflection.V1Alpha.ServerReflection;
+
+namespace Regatta.Api.Etcd;
+
+/// <summary>The services for etcd's clients, one set for each table that has a port.</summary>
+internal sealed class EtcdServices(
+    WritePipeline writes, ReadPipeline reads, LeaseOperations leases, WaitQueue queue, WatchHub watches, TableMaintenance maintenance,
+    TableCopies copies, SiteNodes nodes, TableCatalogue catalogue, HealthService health, OpenStreams streams, ServerOptions options)
+{
+    public EtcdKvService Kv(ByteString table) => new(Table(table), writes, reads, options.Etcd);
+
+    public EtcdLeaseService Leases(ByteString table) => new(Table(table), leases);
+
+    /// <summary>Adds the services of a table to its port.</summary>
+    public void AddTo(IServicePort port, string name)
+    {
+        EtcdTable table = Table(ByteString.CopyFromUtf8(name));
+        EtcdKvService kv = Kv(table.Name);
+        port.Add<EtcdKvService>(binder => KV.BindService(binder, kv));
+        port.Add<EtcdLeaseService>(binder => Lease.BindService(binder, Leases(table.Name)));
+        port.Add<EtcdLockService>(binder => Protocol.Etcd.Lock.BindService(binder, new EtcdLockService(table, queue, kv)));
+        port.Add<EtcdElectionService>(binder => Election.BindService(binder, new EtcdElectionService(table, queue)));
+        port.Add<EtcdWatchService>(binder => Watch.BindService(binder, new EtcdWatchService(table, watches, maintenance, streams)));
+        port.Add<EtcdClusterService>(binder => Cluster.BindService(binder, new EtcdClusterService(table, maintenance, nodes)));
+        port.Add<EtcdMaintenanceService>(binder => Maintenance.BindService(binder, new EtcdMaintenanceService(table, maintenance, copies)));
+        port.Add<EtcdAuthService>(binder => Auth.BindService(binder, new EtcdAuthService()));
+        port.Add<HealthService>(binder => Health.BindService(binder, health));
+        ServiceDescriptor[] descriptors =
+        [
+            KV.Descriptor, Lease.Descriptor, Watch.Descriptor, Protocol.Etcd.Lock.Descriptor, Election.Descriptor, Cluster.Descriptor,
+            Maintenance.Descriptor, Auth.Descriptor, Health.Descriptor, ReflectionAlpha.Descriptor,
+        ];
+        port.Add<ReflectionServiceImpl>(binder => ReflectionAlpha.BindService(binder, new ReflectionServiceImpl(descriptors)));
+    }
+
+    private EtcdTable Table(ByteString name) => new(name, catalogue, options);
+}

@@ -1,0 +1,351 @@
+using System.Collections.Immutable;
+using Google.Protobuf;
+using Grpc.Core;
+using Regatta.Api.Messages;
+using Regatta.Api.Transport;
+using Regatta.Core;
+using Regatta.Protocol.Etcd;
+using Regatta.Replication;
+using Regatta.Server;
+using Regatta.Server.Admin;
+using Regatta.Server.Watches;
+
+namespace Regatta.Api.Etcd;
+
+/// <summary>Translates etcd's Watch service for one table.</summary>
+internal sealed class EtcdWatchService(EtcdTable table, WatchHub watches, TableMaintenance maintenance, OpenStreams streams)
+    : Protocol.Etcd.Watch.WatchBase
+{
+    public override async Task Watch(
+        IAsyncStreamReader<WatchRequest> requestStream, IServerStreamWriter<WatchResponse> responseStream, ServerCallContext context)
+    {
+        GrpcCall call = GrpcCall.Of(context);
+        // Fails without a table, and brings an empty one to its first revision.
+        await maintenance.HeaderAsync(call, table.Name);
+        using EtcdWatchClient client = new(table, watches, requestStream, responseStream);
+        await streams.RunAsync(context, token => watches.RunAsync(call, client, token));
+    }
+}
+
+/// <summary>Translates one stream of etcd's Watch service. Requests and answers come from two threads.</summary>
+internal sealed class EtcdWatchClient(
+    EtcdTable table, WatchHub watches, IAsyncStreamReader<WatchRequest> requests, IServerStreamWriter<WatchResponse> answers)
+    : IWatchClient, IDisposable
+{
+    /// <summary>The id in answers that concern no watch, or all of them.</summary>
+    private const long NoId = -1;
+
+    /// <summary>Approximate size of the parts of a large revision, for clients that want it in parts.</summary>
+    private const int FragmentBytes = 1 << 20;
+
+    /// <summary>
+    /// A revision is collected until it is complete. This is more than one write can have, unless it deletes a large range.
+    /// </summary>
+    private const long MostBytes = 256 << 20;
+
+    private static readonly ServerError TooLarge =
+        new(ErrorKind.ResourceExhausted,
+            $"a revision has more than {MostBytes >> 20} MiB of events: watch with fragment, or without prev_kv, or begin after it");
+
+    private static readonly ByteString Zero = ByteString.CopyFrom(0);
+
+    /// <summary>The last answer of any stream: watches of the same keys get it one after the other. Nobody changes it.</summary>
+    private static volatile Translation? _last;
+
+    private readonly System.Threading.Lock _gate = new();
+    private readonly Queue<WatchCommand> _next = new();
+
+    /// <summary>The open watches by their ids in the inner stream, which are never used again.</summary>
+    private readonly Dictionary<long, OpenedWatch> _open = [];
+    private long _lastInner;
+    private long _lastId = NoId;
+
+    /// <summary>Watches that have not sent everything since the client has asked for progress; null: it has not asked.</summary>
+    private HashSet<long>? _awaited;
+
+    /// <summary>Up to where all others have sent everything.</summary>
+    private long _sent;
+
+    private SemaphoreSlim Writing { get; } = new(1);
+
+    public async ValueTask<WatchCommand?> ReceiveAsync(CancellationToken cancellationToken)
+    {
+        while (_next.Count == 0)
+        {
+            if (!await requests.MoveNext(cancellationToken))
+                return null;
+            switch (requests.Current.RequestUnionCase)
+            {
+                case WatchRequest.RequestUnionOneofCase.CreateRequest:
+                    await SendAsync(Create(requests.Current.CreateRequest), cancellationToken);
+                    break;
+                case WatchRequest.RequestUnionOneofCase.CancelRequest:
+                    Cancel(requests.Current.CancelRequest.WatchId);
+                    break;
+                case WatchRequest.RequestUnionOneofCase.ProgressRequest:
+                    await SendAsync(AskForProgress(), cancellationToken);
+                    break;
+            }
+        }
+
+        return _next.Dequeue();
+    }
+
+    public async Task SendAsync(WatchMessage message, CancellationToken cancellationToken)
+    {
+        OpenedWatch? watch;
+        lock (_gate)
+            watch = _open.GetValueOrDefault(message.Id);
+        if (watch is null)
+            return;
+        // etcd's clients open a new stream then, and go on where they were.
+        if (message is WatchMessage.Ended { Error: { General: ErrorKind.Unavailable } lost })
+            throw lost.ToException();
+        if (message is WatchMessage.Changes changes && Whole(changes, watch) is { } whole)
+        {
+            await SendAsync(whole, cancellationToken);
+            return;
+        }
+
+        // Nothing may come between the parts of a revision.
+        await SendAsync([.. Translate(message, watch), .. Progress(message)], cancellationToken);
+    }
+
+    public void Dispose() => Writing.Dispose();
+
+    /// <returns>The answers to a watch that ends at once; empty: it is on its way.</returns>
+    private WatchResponse[] Create(WatchCreateRequest request)
+    {
+        ByteString key = request.Key.IsEmpty ? Zero : request.Key;
+        lock (_gate)
+        {
+            if (request.RangeEnd.Length > 0 && request.RangeEnd != Zero && key.Span.SequenceCompareTo(request.RangeEnd.Span) >= 0)
+                return [Refused("mvcc: watcher range is empty")];
+            long id = request.WatchId;
+            if (id != 0 && _open.Values.Any(watch => watch.Id == id))
+                return [Refused("mvcc: duplicate watch ID provided on the WatchStream")];
+            while (id == 0 && (_lastId == NoId || _open.Values.Any(watch => watch.Id == _lastId)))
+                _lastId++;
+            if (id == 0)
+                id = _lastId++;
+            if (request.StartRevision > 0 && watches.Position(table.Name).Compacted is var compacted && request.StartRevision < compacted)
+                return
+                [
+                    new() { Header = Newest(), WatchId = id, Created = true },
+                    new() { Header = Newest(), WatchId = id, Canceled = true, CompactRevision = compacted },
+                ];
+            _open.Add(++_lastInner, new OpenedWatch(id, request));
+            WatchedKeys keys = new(KeyRange.FromWire(key.Memory, request.RangeEnd.Memory), request.PrevKv);
+            WatchStart start = new(Math.Max(0, request.StartRevision), Skip: 0, Chain: null);
+            _next.Enqueue(new WatchCommand.Create(_lastInner, table.Name, keys, start, request.ProgressNotify));
+            return [];
+        }
+    }
+
+    private WatchResponse Refused(string reason) =>
+        new() { Header = Newest(), WatchId = NoId, Created = true, Canceled = true, CancelReason = reason };
+
+    private void Cancel(long id)
+    {
+        lock (_gate)
+        {
+            foreach ((long inner, OpenedWatch watch) in _open)
+            {
+                if (watch.Id == id)
+                    _next.Enqueue(new WatchCommand.Cancel(inner));
+            }
+        }
+    }
+
+    /// <returns>The answer, if there is nothing to wait for.</returns>
+    private WatchResponse[] AskForProgress()
+    {
+        lock (_gate)
+        {
+            if (_open.Count == 0)
+                return [new WatchResponse { Header = Newest(), WatchId = NoId }];
+            (_awaited, _sent) = ([.. _open.Keys], long.MaxValue);
+            foreach (long inner in _awaited)
+                _next.Enqueue(new WatchCommand.Progress(inner));
+            return [];
+        }
+    }
+
+    /// <returns>The answer to a request for progress, when the last watch has sent everything.</returns>
+    private WatchResponse[] Progress(WatchMessage message)
+    {
+        long? reached = message is WatchMessage.Changes { Events.IsEmpty: true } progress ? progress.Header.Revision : null;
+        lock (_gate)
+        {
+            if ((reached is null && message is not WatchMessage.Ended) || _awaited is null || !_awaited.Remove(message.Id))
+                return [];
+            _sent = Math.Min(_sent, reached ?? long.MaxValue);
+            if (_awaited.Count > 0)
+                return [];
+            _awaited = null;
+            return _sent == long.MaxValue
+                ? []
+                : [new WatchResponse
+                {
+                    Header = table.Header(watches.Position(table.Name).Newest with { Revision = _sent }), WatchId = NoId,
+                }];
+        }
+    }
+
+    /// <summary>
+    /// The answer to most messages: all events of some revisions, for a watch that wants them as they are. Null: it needs more.
+    /// </summary>
+    private WatchResponse? Whole(WatchMessage.Changes message, OpenedWatch watch)
+    {
+        if (message.Events.IsEmpty || message.More || !watch.TakesAll)
+            return null;
+        if (_last is { } last && ReferenceEquals(last.Source, message) && last.Answer.WatchId == watch.Id)
+            return last.Answer;
+        if (!watch.Add(message.Events))
+            throw TooLarge.ToException();
+        WatchResponse answer = watch.Take(FragmentBytes, more: false).Single();
+        answer.Header = table.Header(message.Header);
+        _last = new Translation(message, answer);
+        return answer;
+    }
+
+    private IEnumerable<WatchResponse> Translate(WatchMessage message, OpenedWatch watch)
+    {
+        switch (message)
+        {
+            case WatchMessage.Created created:
+                watch.IsCreated = true;
+                // A watch from now on begins after the revision in this header.
+                ResponseHeader header = watch.Request.StartRevision > 0 ? Newest() : table.Header(created.Header);
+                yield return new WatchResponse { Header = header, WatchId = watch.Id, Created = true };
+                break;
+            case WatchMessage.Ended end:
+                lock (_gate)
+                    _open.Remove(message.Id);
+                yield return new WatchResponse
+                {
+                    Header = Newest(),
+                    WatchId = watch.IsCreated ? watch.Id : NoId,
+                    Created = !watch.IsCreated,
+                    Canceled = true,
+                    CompactRevision = end.Oldest,
+                    CancelReason = end.Error.Kind != ErrorKind.Cancelled && end.Oldest == 0 ? end.Error.Message : "",
+                };
+                break;
+            case WatchMessage.Changes { Events.IsEmpty: false } changes:
+                if (!watch.Add(changes.Events))
+                    throw TooLarge.ToException();
+                // All events of a revision are in one message, unless the client wants large ones in parts.
+                if (changes.More && !watch.Request.Fragment)
+                    break;
+                foreach (WatchResponse part in watch.Take(FragmentBytes, changes.More))
+                {
+                    part.Header = table.Header(changes.Header);
+                    yield return part;
+                }
+
+                break;
+            case WatchMessage.Changes progress when watch.Request.ProgressNotify:
+                yield return new WatchResponse { Header = table.Header(progress.Header), WatchId = watch.Id };
+                break;
+        }
+    }
+
+    private ResponseHeader Newest() => table.Header(watches.Position(table.Name).Newest);
+
+    private async Task SendAsync(WatchResponse answer, CancellationToken cancellationToken)
+    {
+        await Writing.WaitAsync(cancellationToken);
+        try
+        {
+            await answers.WriteAsync(answer, cancellationToken);
+        }
+        finally
+        {
+            Writing.Release();
+        }
+    }
+
+    private async Task SendAsync(WatchResponse[] parts, CancellationToken cancellationToken)
+    {
+        if (parts.Length == 0)
+            return;
+        await Writing.WaitAsync(cancellationToken);
+        try
+        {
+            foreach (WatchResponse part in parts)
+                await answers.WriteAsync(part, cancellationToken);
+        }
+        finally
+        {
+            Writing.Release();
+        }
+    }
+
+    private sealed record Translation(WatchMessage Source, WatchResponse Answer);
+
+    private sealed class OpenedWatch(long id, WatchCreateRequest request)
+    {
+        private readonly bool _wantsPuts = !request.Filters.Contains(WatchCreateRequest.Types.FilterType.Noput);
+        private readonly bool _wantsDeletes = !request.Filters.Contains(WatchCreateRequest.Types.FilterType.Nodelete);
+        private readonly List<Event> _events = [];
+        private long _bytes;
+
+        public long Id => id;
+
+        public WatchCreateRequest Request => request;
+
+        public bool IsCreated { get; set; }
+
+        /// <summary>It has no filters, wants no parts, and nothing is collected.</summary>
+        public bool TakesAll => _events.Count == 0 && _wantsPuts && _wantsDeletes && !request.Fragment;
+
+        /// <returns>False: there are too many.</returns>
+        public bool Add(ImmutableArray<WatchEvent> events)
+        {
+            foreach (WatchEvent change in events)
+            {
+                if (!(change.IsDelete ? _wantsDeletes : _wantsPuts))
+                    continue;
+                Event.Types.EventType type = change.IsDelete ? Event.Types.EventType.Delete : Event.Types.EventType.Put;
+                _events.Add(new Event { Type = type, Kv = EtcdReplies.Pair(change.Record), PrevKv = Previous(change) });
+                _bytes += _events[^1].CalculateSize();
+            }
+
+            return _bytes <= MostBytes;
+        }
+
+        /// <summary>The collected events: in one message, unless the client wants large ones in parts.</summary>
+        /// <param name="more">More events of the last revision follow.</param>
+        public IEnumerable<WatchResponse> Take(int fragmentBytes, bool more)
+        {
+            WatchResponse part = new() { WatchId = id };
+            long bytes = 0;
+            foreach (Event change in _events)
+            {
+                int size = request.Fragment ? change.CalculateSize() : 0;
+                if (bytes > 0 && bytes + size > fragmentBytes)
+                {
+                    part.Fragment = true;
+                    yield return part;
+                    (part, bytes) = (new WatchResponse { WatchId = id }, 0);
+                }
+
+                part.Events.Add(change);
+                bytes += size;
+            }
+
+            part.Fragment = more;
+            if (_events.Count > 0)
+                yield return part;
+            _events.Clear();
+            _bytes = 0;
+        }
+
+        /// <summary>The key before the revision: what the revision itself has written counts as never there.</summary>
+        private KeyValue? Previous(WatchEvent change) => change.Previous is not { } previous ? null
+            : previous.Header.ModRevision < change.Revision ? EtcdReplies.Pair(previous)
+            : _events.Find(
+                earlier => earlier.Kv.ModRevision == change.Revision && earlier.Kv.Key.Span.SequenceEqual(change.Key.Span))?.PrevKv;
+    }
+}

@@ -1,0 +1,73 @@
+using System.Text;
+using Microsoft.AspNetCore.Builder;
+using Microsoft.AspNetCore.Http;
+using Microsoft.AspNetCore.Routing;
+using Microsoft.AspNetCore.Server.Kestrel.Core;
+using Microsoft.Extensions.Logging;
+using Regatta.Api.Messages;
+using Regatta.Api.Transport;
+using Regatta.Server;
+using Regatta.Server.Monitoring;
+using Regatta.Server.Options;
+
+namespace Regatta.Api.Http;
+
+/// <summary>What the port for operators serves once the node has started.</summary>
+/// <param name="Stalest">
+/// Lines about a follower site's stalest tables for /readyz. The node stays ready: it serves reads however stale.
+/// </param>
+/// <param name="Metrics">Answers /metrics.</param>
+internal sealed record RestHandlers(Readiness Readiness, Func<string> Stalest, RequestDelegate Metrics, JsonApi Json);
+
+/// <summary>
+/// The port for operators and their tools, by HTTP/1.1: health and metrics as plain text, the console, and the API as JSON.
+/// </summary>
+internal static class RestServer
+{
+    private static readonly ServerError Starting = new(ErrorKind.Unavailable, "the node is starting; /readyz says what it waits for");
+
+    /// <param name="tls">Null: none.</param>
+    /// <param name="handlers">Returns null while the node is starting.</param>
+    /// <param name="notStarted">Why the node has not started yet.</param>
+    /// <param name="mapMore">Adds further routes.</param>
+    public static WebServer Build(
+        ListenAddress address, TlsPort? tls, TimeSpan readTimeout, Func<RestHandlers?> handlers, Func<string> notStarted,
+        Action<IEndpointRouteBuilder> mapMore, ClientConnections connections, ILoggerFactory loggers)
+    {
+        WebApplication application = WebServer.NewBuilder(address, tls, HttpProtocols.Http1, connections, loggers, limits =>
+        {
+            limits.RequestHeadersTimeout = readTimeout;
+            // Bytes are in base64 there.
+            limits.MaxRequestBodySize = connections.Limits.RequestBytes * 2;
+        }).Build();
+        application.MapGet("/healthz", (RequestDelegate)(context => Answer(context, StatusCodes.Status200OK, "ok\n")));
+        application.MapGet("/readyz", (RequestDelegate)(context => handlers() is { } started
+            ? Ready(context, started.Readiness, started.Stalest())
+            : Answer(context, StatusCodes.Status503ServiceUnavailable, Lines([notStarted()]))));
+        application.MapGet(
+            "/metrics", (RequestDelegate)(context => handlers()?.Metrics(context) ?? Answer(context, StatusCodes.Status200OK, "")));
+        application.MapPost("/{service}/{method}", (RequestDelegate)(context =>
+            handlers()?.Json.ServeAsync(context) ?? JsonReplies.RefuseAsync(context, Starting.ToRpcException())));
+        mapMore(application);
+        return new WebServer("rest.address", address, application);
+    }
+
+    private static Task Ready(HttpContext context, Readiness readiness, string stalest)
+    {
+        IReadOnlyList<string> reasons = readiness.Reasons(withDisk: context.Request.Query["exclude"] != "disk");
+        return reasons.Count == 0
+            ? Answer(context, StatusCodes.Status200OK, Lines(["ready", .. readiness.Warnings()]) + stalest)
+            : Answer(context, StatusCodes.Status503ServiceUnavailable, Lines(reasons));
+    }
+
+    private static string Lines(IEnumerable<string> lines) => string.Concat(lines.Select(static line => line + "\n"));
+
+    public static Task Answer(HttpContext context, int status, string text, string contentType = "text/plain; charset=utf-8")
+    {
+        byte[] body = Encoding.UTF8.GetBytes(text);
+        context.Response.StatusCode = status;
+        context.Response.ContentType = contentType;
+        context.Response.ContentLength = body.Length;
+        return context.Response.Body.WriteAsync(body, context.RequestAborted).AsTask();
+    }
+}

@@ -1,0 +1,34 @@
+using System.Collections.Frozen;
+using Grpc.Core;
+using Regatta.Server;
+
+namespace Regatta.Api.Messages;
+
+/// <summary>The errors of etcd's API. Its client libraries compare the codes and texts.</summary>
+internal static class EtcdErrors
+{
+    /// <summary>The status of each specific kind; null: etcd has no such error, and that of regatta.v1 is sent.</summary>
+    public static readonly FrozenDictionary<ErrorKind, Status?> Table = new Dictionary<ErrorKind, Status?>
+    {
+        [ErrorKind.NotLeaderSite] = null,
+        [ErrorKind.TableNotFound] = new(StatusCode.Unavailable, "the table of this port does not exist yet"),
+        [ErrorKind.NoLeader] = new(StatusCode.Unavailable, "etcdserver: no leader"),
+        [ErrorKind.KeyMissing] = new(StatusCode.InvalidArgument, "etcdserver: key is not provided"),
+        [ErrorKind.TooLarge] = new(StatusCode.InvalidArgument, "etcdserver: request is too large"),
+        [ErrorKind.TooManyOperations] = new(StatusCode.InvalidArgument, "etcdserver: too many operations in txn request"),
+        [ErrorKind.DiskFull] = new(StatusCode.ResourceExhausted, "etcdserver: mvcc: database space exceeded"),
+        [ErrorKind.Overloaded] = new(StatusCode.ResourceExhausted, "etcdserver: too many requests"),
+        // Not UNAVAILABLE, which means here that nothing was written. Clients of etcd look at the text.
+        [ErrorKind.ProposalLost] = new(StatusCode.Unknown, "etcdserver: request timed out, possibly due to previous leader failure"),
+        [ErrorKind.KeyNotFound] = new(StatusCode.InvalidArgument, "etcdserver: key not found"),
+        [ErrorKind.FutureRevision] = new(StatusCode.OutOfRange, "etcdserver: mvcc: required revision is a future revision"),
+        [ErrorKind.Compacted] = new(StatusCode.OutOfRange, "etcdserver: mvcc: required revision has been compacted"),
+        [ErrorKind.LeaseNotFound] = new(StatusCode.NotFound, "etcdserver: requested lease not found"),
+        [ErrorKind.LeaseExists] = new(StatusCode.FailedPrecondition, "etcdserver: lease already exists"),
+        [ErrorKind.LeaseTtlTooLarge] = new(StatusCode.OutOfRange, "etcdserver: too large lease TTL"),
+        [ErrorKind.LeaseEndedInQueue] = new(StatusCode.Unknown, "mutex: session is expired"),
+        [ErrorKind.NodeNotFound] = new(StatusCode.FailedPrecondition, "etcdserver: bad leader transferee"),
+    }.ToFrozenDictionary();
+
+    public static Status StatusOf(ServerError error) => Table.GetValueOrDefault(error.Kind) ?? V1Errors.StatusOf(error);
+}

@@ -1,0 +1,156 @@
+using System.Collections.Immutable;
+using Google.Protobuf;
+using Google.Protobuf.Collections;
+using Regatta.Core;
+using Regatta.Protocol.V1;
+using Regatta.Replication;
+using Regatta.Server;
+using Regatta.Server.Calls;
+using RequestOp = Regatta.Protocol.Mvcc.RequestOp;
+using WireCompare = Regatta.Protocol.Mvcc.Compare;
+using WireResult = Regatta.Protocol.Mvcc.Compare.Types.CompareResult;
+using WireTarget = Regatta.Protocol.Mvcc.Compare.Types.CompareTarget;
+
+namespace Regatta.Api.Messages;
+
+/// <summary>
+/// Converts the requests of regatta.v1 to commands and queries, and those back to requests for the leader site. It refuses what a command
+/// cannot express. Keys and values are not copied. Pure.
+/// </summary>
+internal static class V1Requests
+{
+    /// <summary>Neither branch can write. An unset operation counts as a write: it is refused later.</summary>
+    public static bool IsReadOnly(TxnRequest request) =>
+        request.Success.Concat(request.Failure).All(static operation => operation.RequestRange is not null);
+
+    public static Query.Paged Query(RangeRequest request)
+    {
+        if (request.MinModRevision < 0 || request.MaxModRevision < 0 || request.MinCreateRevision < 0 || request.MaxCreateRevision < 0)
+            throw Invalid(
+                "min_mod_revision, max_mod_revision, min_create_revision and max_create_revision must not be negative; 0 means no bound");
+        RangeQuery range = new(
+            KeyRange.FromWire(request.Key.Memory, request.RangeEnd.Memory), request.Limit, request.KeysOnly, request.CountOnly,
+            request.MinModRevision, request.MaxModRevision, request.MinCreateRevision, request.MaxCreateRevision);
+        return new Query.Paged(
+            range, request.Revision <= long.MaxValue ? (long)request.Revision : throw Invalid("revision must be at most 2^63-1"));
+    }
+
+    public static Recency Recency(RangeRequest request) => Recency(
+        request is { Linearizable: true, Consistency: Consistency.Local } ? Consistency.Site : request.Consistency,
+        request.MinRevision,
+        request.MaxStalenessMs);
+
+    public static Recency Recency(TxnRequest request) =>
+        Recency(request.HasConsistency ? request.Consistency : Consistency.Site, request.MinRevision, maxStalenessMs: 0);
+
+    public static TxnCommand Command(TxnRequest request) =>
+        new([.. request.Compare.Select(Compare)], Operations(request.Success, "success"), Operations(request.Failure, "failure"));
+
+    /// <summary>A global read. Go Regatta knows only the field <c>linearizable</c> for that.</summary>
+    public static RangeRequest Request(ByteString table, Query.Paged query, long minRevision) => new()
+    {
+        Table = table,
+        Key = WireBytes.Bytes(query.Range.Keys.Start),
+        RangeEnd = CommandMessages.End(query.Range.Keys),
+        Limit = query.Range.Limit,
+        KeysOnly = query.Range.KeysOnly,
+        CountOnly = query.Range.CountOnly,
+        MinModRevision = query.Range.MinModRevision,
+        MaxModRevision = query.Range.MaxModRevision,
+        MinCreateRevision = query.Range.MinCreateRevision,
+        MaxCreateRevision = query.Range.MaxCreateRevision,
+        MinRevision = (ulong)minRevision,
+        Consistency = Consistency.Global,
+        Linearizable = true,
+    };
+
+    public static PutRequest Request(ByteString table, PutCommand put) =>
+        new() { Table = table, Key = WireBytes.Bytes(put.Key), Value = WireBytes.Bytes(put.Value), PrevKv = put.WantPrevious };
+
+    public static DeleteRangeRequest Request(ByteString table, DeleteRangeCommand delete) => new()
+    {
+        Table = table,
+        Key = WireBytes.Bytes(delete.Range.Start),
+        RangeEnd = CommandMessages.End(delete.Range),
+        PrevKv = delete.WantPrevious,
+        Count = delete.WantCount,
+    };
+
+    public static TxnRequest Request(ByteString table, TxnCommand txn) => new()
+    {
+        Table = table,
+        Compare = { txn.Compares.Select(Request) },
+        Success = { txn.Success.Select(Request) },
+        Failure = { txn.Failure.Select(Request) },
+    };
+
+    private static ServerException Invalid(string message) => ServerError.Invalid(message).ToException();
+
+    private static Recency Recency(Consistency consistency, ulong minRevision, ulong maxStalenessMs) => new(
+        consistency is >= Consistency.Local and <= Consistency.Global
+            ? (ReadConsistency)consistency
+            : throw Invalid("consistency must be LOCAL (0), SITE (1) or GLOBAL (2)"),
+        minRevision <= long.MaxValue ? (long)minRevision : throw Invalid("min_revision must be at most 2^63-1"),
+        maxStalenessMs);
+
+    private static Compare Compare(WireCompare compare, int position)
+    {
+        if (compare.Result is < WireResult.Equal or > WireResult.NotEqual)
+            throw Invalid(
+                $"compare[{position}].result has the unknown value {(int)compare.Result}; it must be EQUAL, GREATER, LESS or NOT_EQUAL");
+        if (compare.Target is not (WireTarget.Value or WireTarget.Version or WireTarget.Create or WireTarget.Mod))
+            throw Invalid(
+                $"compare[{position}].target has the unknown value {(int)compare.Target}; it must be VALUE, VERSION, CREATE or MOD");
+        bool agrees = compare.TargetUnionCase switch
+        {
+            WireCompare.TargetUnionOneofCase.None => true,
+            WireCompare.TargetUnionOneofCase.Value => compare.Target == WireTarget.Value,
+            WireCompare.TargetUnionOneofCase.Version => compare.Target == WireTarget.Version,
+            WireCompare.TargetUnionOneofCase.CreateRevision => compare.Target == WireTarget.Create,
+            _ => compare.Target == WireTarget.Mod,
+        };
+        return agrees
+            ? WireOperations.Compare(compare)
+            : throw Invalid($"compare[{position}]: target and target_union must name the same property");
+    }
+
+    private static ImmutableArray<TxnOp> Operations(RepeatedField<RequestOp> operations, string branch) =>
+    [
+        .. operations.Select((operation, i) => operation.RequestPut is { Lease: not 0 } or { LeaseTtl: not 0 }
+            ? throw Invalid($"{branch}[{i}] has a lease, which only Put can give a key, or a transaction of etcd's API")
+            : WireOperations.Operation(operation)
+                ?? throw Invalid($"{branch}[{i}] holds no operation; it must hold request_range, request_put or request_delete_range")),
+    ];
+
+    private static WireCompare Request(Compare compare)
+    {
+        WireCompare request = compare.Target switch
+        {
+            CompareTarget.Value => new() { Target = WireTarget.Value, Value = WireBytes.Bytes(compare.Value) },
+            CompareTarget.Version => new() { Target = WireTarget.Version, Version = compare.Number },
+            CompareTarget.CreateRevision => new() { Target = WireTarget.Create, CreateRevision = compare.Number },
+            CompareTarget.ModRevision => new() { Target = WireTarget.Mod, ModRevision = compare.Number },
+            _ => new() { Target = WireTarget.Value },
+        };
+        (request.Key, request.RangeEnd) = (WireBytes.Bytes(compare.Keys.Start), CommandMessages.End(compare.Keys));
+        request.Result = (WireResult)compare.Operator;
+        return request;
+    }
+
+    private static RequestOp Request(TxnOp operation)
+    {
+        (ByteString key, ByteString end) = (WireBytes.Bytes(operation.Keys().Start), CommandMessages.End(operation.Keys()));
+        return operation switch
+        {
+            TxnOp.Put put => new() { RequestPut = new() { Key = key, Value = WireBytes.Bytes(put.Value), PrevKv = put.WantPrevious } },
+            TxnOp.DeleteRange delete =>
+                new() { RequestDeleteRange = new() { Key = key, RangeEnd = end, PrevKv = delete.WantPrevious, Count = delete.WantCount } },
+            TxnOp.Range range => new()
+            {
+                RequestRange =
+                    new() { Key = key, RangeEnd = end, Limit = range.Limit, KeysOnly = range.KeysOnly, CountOnly = range.CountOnly },
+            },
+            _ => throw new ArgumentException($"regatta.v1 has no {operation.GetType().Name}.", nameof(operation)),
+        };
+    }
+}

@@ -1,0 +1,125 @@
+using Grpc.Core;
+using Regatta.Api.Messages;
+using Regatta.Api.Transport;
+using Regatta.Core;
+using Regatta.Protocol.V1;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server;
+using Regatta.Server.Calls;
+using Regatta.Server.Routing;
+
+namespace Regatta.Api.RemoteSites;
+
+/// <summary>
+/// Translates the commands and queries of this site's clients to calls of the leader site, and its replies back. What Go Regatta knows goes
+/// by regatta.v1.KV, the rest by regatta.v1ext.Etcd. Thread-safe.
+/// </summary>
+internal sealed class GrpcForwarder(LeaderSiteCalls calls, TimeProvider time) : IForwarder
+{
+    public async Task<WriteResult> WriteAsync(ForwardedCall call, TableCommand command, CallDeadline deadline)
+    {
+        if (!call.Client.HasEtcdRules && command.IsBasic())
+        {
+            return V1Replies.ReadResultOf(command switch
+            {
+                PutCommand put => await calls.WriteAsync(
+                    call, (node, options) => new KV.KVClient(node).PutAsync(V1Requests.Request(call.Table, put), options), deadline),
+                DeleteRangeCommand delete => await calls.WriteAsync(
+                    call, (node, options) => new KV.KVClient(node).DeleteRangeAsync(V1Requests.Request(call.Table, delete), options),
+                    deadline),
+                _ => await calls.WriteAsync(
+                    call, (node, options) => new KV.KVClient(node).TxnAsync(V1Requests.Request(call.Table, (TxnCommand)command), options),
+                    deadline),
+            });
+        }
+
+        EtcdReply reply = ThrowOnError(await calls.WriteAsync(call, EtcdMethod(call, EtcdRequests.Request(command)), deadline));
+        ReplyHeader header = HeaderOf(reply);
+        return new WriteResult(header, reply switch
+        {
+            { Put: { } put } => new PutResult(header.Revision, EtcdReplies.Read(put.PrevKv)),
+            { Txn: { } txn } => EtcdReplies.Read(txn),
+            _ => new AcceptedResult(header.Revision),
+        });
+    }
+
+    public async Task<ReadResult> ReadAsync(ForwardedCall call, Query query, long minRevision, CallDeadline deadline)
+    {
+        long began = time.GetTimestamp();
+        if (!query.IsBasic())
+        {
+            EtcdReply reply = await ReadAsync(call, EtcdRequests.Request(query), deadline);
+            return reply.Txn is { } txn
+                ? new(HeaderOf(reply), Page: null, EtcdReplies.Read(txn))
+                : new(HeaderOf(reply), EtcdReplies.Read(reply.Range));
+        }
+
+        if (query is Query.Paged paged)
+        {
+            RangeRequest range = V1Requests.Request(call.Table, paged, minRevision);
+            (RangeResponse page, Metadata trailers) =
+                await calls.ReadAsync(call, (node, options) => new KV.KVClient(node).RangeAsync(range, options), deadline);
+            return V1Replies.Read(page) with { Origin = Origin(began, trailers) };
+        }
+
+        TxnRequest request = V1Requests.Request(call.Table, ((Query.Transaction)query).Command);
+        (request.Consistency, request.MinRevision) = (Consistency.Global, (ulong)minRevision);
+        (TxnResponse answer, Metadata theirs) =
+            await calls.ReadAsync(call, (node, options) => new KV.KVClient(node).TxnAsync(request, options), deadline);
+        (ReplyHeader header, CommandResult result) = V1Replies.ReadResultOf(answer);
+        return new ReadResult(header, Page: null, (TxnResult)result) { Origin = Origin(began, theirs) };
+    }
+
+    public async Task<ReadOrigin> IterateAsync(
+        ForwardedCall call, Query.Paged query, long minRevision, Func<ReadResult, CancellationToken, Task> send)
+    {
+        long began = time.GetTimestamp();
+        RangeRequest range = V1Requests.Request(call.Table, query, minRevision);
+        Metadata trailers = await calls.StreamAsync(
+            call, (node, options) => new KV.KVClient(node).IterateRange(range, options),
+            page => send(V1Replies.Read(page), call.Client.Cancellation));
+        return Origin(began, trailers);
+    }
+
+    public async Task<LeaseResult> RenewLeaseAsync(ForwardedCall call, long id, CallDeadline deadline)
+    {
+        EtcdReply reply = await ReadAsync(call, new EtcdCall { LeaseKeepAlive = new() { ID = id } }, deadline);
+        return new LeaseResult(HeaderOf(reply), reply.LeaseKeepAlive.TTL, reply.LeaseKeepAlive.TTL, []);
+    }
+
+    public async Task<LeaseResult> GetLeaseAsync(ForwardedCall call, long id, bool withKeys, CallDeadline deadline)
+    {
+        EtcdReply reply = await ReadAsync(call, new EtcdCall { LeaseTimeToLive = new() { ID = id, Keys = withKeys } }, deadline);
+        var lease = reply.LeaseTimeToLive;
+        return new LeaseResult(HeaderOf(reply), lease.GrantedTTL, Math.Max(0, lease.TTL), [.. lease.Keys.Select(static key => key.Memory)]);
+    }
+
+    public async Task<LeaseList> ListLeasesAsync(ForwardedCall call, CallDeadline deadline)
+    {
+        EtcdReply reply = await ReadAsync(call, new EtcdCall { LeaseLeases = new() }, deadline);
+        return new LeaseList(HeaderOf(reply), [.. reply.LeaseLeases.Leases.Select(static lease => lease.ID)]);
+    }
+
+    private static Func<CallInvoker, CallOptions, AsyncUnaryCall<EtcdReply>> EtcdMethod(ForwardedCall call, EtcdCall request)
+    {
+        request.Table = call.Table;
+        return (node, options) => new Protocol.V1Ext.Etcd.EtcdClient(node).CallAsync(request, options);
+    }
+
+    private static EtcdReply ThrowOnError(EtcdReply reply) => reply.Error is { } error
+        ? throw new ServerException(SiteMetadata.KindOf(error.Kind, error.Code), error.Reason.Length > 0 ? error.Reason : error.Message)
+        : reply;
+
+    /// <summary>The reply's own header has the newest revision of the table, which may be later than that of the answer in it.</summary>
+    private static ReplyHeader HeaderOf(EtcdReply reply) =>
+        (reply.Range?.Header ?? reply.Put?.Header ?? reply.Txn?.Header ?? reply.LeaseRevoke?.Header) is { } inner
+            ? V1Replies.Read(reply.Header) with { Revision = inner.Revision }
+            : V1Replies.Read(reply.Header);
+
+    private async Task<EtcdReply> ReadAsync(ForwardedCall call, EtcdCall request, CallDeadline deadline) =>
+        ThrowOnError((await calls.ReadAsync(call, EtcdMethod(call, request), deadline)).Reply);
+
+    /// <summary>The answer contains everything that was committed before the call began.</summary>
+    private ReadOrigin Origin(long began, Metadata trailers) =>
+        new(time.GetElapsedTime(began), trailers.GetValue(StalenessTrailers.SiteName) ?? "");
+}

@@ -1,0 +1,208 @@
+using System.Collections.Immutable;
+using System.Runtime.CompilerServices;
+using Google.Protobuf;
+using Grpc.Core;
+using Regatta.Core;
+using Regatta.Protocol.Channels;
+using Regatta.Protocol.Replication;
+using Regatta.Protocol.V1Ext;
+using Regatta.RaftLog;
+using Regatta.Replication;
+using Regatta.Security;
+using Regatta.Server;
+using Regatta.Server.Calls;
+using Regatta.Server.Options;
+using Regatta.Server.Sites;
+using Metadata = Regatta.Protocol.Replication.Metadata;
+
+namespace Regatta.Api.RemoteSites;
+
+/// <summary>The other sites over gRPC. Thread-safe.</summary>
+/// <param name="endpoints">The nodes of the leader site.</param>
+/// <param name="certificates">For https:// addresses.</param>
+internal sealed class GrpcRemoteSites(ChannelSet endpoints, CertificateStore certificates, ServerOptions options, TimeProvider time)
+    : IRemoteSites, IDisposable
+{
+    private const int GossipBytes = 1 << 20;
+    private static readonly TimeSpan AnswerTimeout = TimeSpan.FromSeconds(5);
+
+    private readonly Dictionary<Uri, ChannelSet> _gossip = [];
+
+    public ImmutableArray<Uri> LeaderAddresses => endpoints.Addresses;
+
+    public void Redirect(ImmutableArray<Uri> addresses) => endpoints.Redirect(addresses, (int)options.RaftNodeId);
+
+    public void UseNextNode() => endpoints.Leave(endpoints.Current);
+
+    public async Task<LeaderSiteTables> TablesAsync(CancellationToken cancellationToken)
+    {
+        ChannelRoute route = endpoints.Current;
+        try
+        {
+            CallOptions call = new(deadline: (time.GetUtcNow() + AnswerTimeout).UtcDateTime, cancellationToken: cancellationToken);
+            MetadataResponse reply = await new Metadata.MetadataClient(route.Invoker).GetAsync(new MetadataRequest(), call);
+            Guid? history = reply.HistoryId.Length == 16 ? new Guid(reply.HistoryId.Span, bigEndian: true) : null;
+            // Go Regatta has tables and nothing else.
+            bool isEmpty = history is null ? reply.Tables.Count == 0 : reply.CatalogueIsEmpty;
+            return new LeaderSiteTables(history, [.. reply.Tables.Select(static table => table.Name)], isEmpty);
+        }
+        catch (RpcException e)
+        {
+            throw Failed(e, route, cancellationToken);
+        }
+    }
+
+    public async IAsyncEnumerable<PulledItem> PullAsync(
+        string table, FeedPosition position, [EnumeratorCancellation] CancellationToken cancellationToken)
+    {
+        ChannelRoute route = endpoints.Current;
+        using AsyncServerStreamingCall<ReplicateResponse> call =
+            new Log.LogClient(route.Invoker).Replicate(Request(table, position), cancellationToken: cancellationToken);
+        while (await MoveNextAsync(call, route, cancellationToken))
+            yield return Item(call.ResponseStream.Current);
+    }
+
+    public async Task<ProbeResponse> ProbeAsync(ProbeRequest request, TimeSpan timeout, CancellationToken cancellationToken)
+    {
+        using TimeLimit limit = new(timeout, time, cancellationToken);
+        return await CallAsync(
+            endpoints, node => new Metadata.MetadataClient(node).ProbeAsync(request, cancellationToken: limit.Token), static _ => true,
+            cancellationToken);
+    }
+
+    public Task<SitesResponse> ReportAsync(SiteReport report, CancellationToken cancellationToken) => CallAsync(
+        endpoints, node => new Metadata.MetadataClient(node).ReportAsync(report, cancellationToken: cancellationToken), static _ => false,
+        cancellationToken);
+
+    public Task AppointAsync(AppointRequest request, CallDeadline deadline) => CallAsync(
+        endpoints,
+        node => new Metadata.MetadataClient(node).AppointAsync(request, deadline: deadline.Until, cancellationToken: deadline.Token),
+        static e => e.StatusCode == StatusCode.Unavailable, deadline.Token);
+
+    public Task<Meeting> GossipAsync(Uri node, Meeting own, CancellationToken cancellationToken)
+    {
+        ChannelSet? channel;
+        lock (_gossip)
+        {
+            if (!_gossip.TryGetValue(node, out channel))
+                _gossip[node] = channel = LeaderSiteEndpoints.Open([node], GossipBytes, first: 0, isPatient: false, certificates, time);
+        }
+
+        return CallAsync(
+            channel, other => new Metadata.MetadataClient(other).MeetAsync(own, cancellationToken: cancellationToken), static _ => false,
+            cancellationToken);
+    }
+
+    public async Task<ReadOnlyMemory<byte>> FilesAsync(FilesRequest request, CancellationToken cancellationToken) => (await CallAsync(
+        endpoints, node => new Snapshot.SnapshotClient(node).FilesAsync(request, cancellationToken: cancellationToken),
+        static e => e.StatusCode is StatusCode.Unavailable or StatusCode.DataLoss or StatusCode.Internal || BrokenCall.Broke(e),
+        cancellationToken)).Reply.Memory;
+
+    public void Dispose()
+    {
+        lock (_gossip)
+        {
+            foreach (ChannelSet channel in _gossip.Values)
+                channel.Dispose();
+        }
+    }
+
+    /// <param name="isUnreachable">Whether an error means that the next request should go to the next node.</param>
+    private static async Task<TReply> CallAsync<TReply>(
+        ChannelSet nodes, Func<CallInvoker, AsyncUnaryCall<TReply>> call, Func<RpcException, bool> isUnreachable,
+        CancellationToken cancellationToken)
+    {
+        ChannelRoute route = nodes.Current;
+        try
+        {
+            return await call(route.Invoker);
+        }
+        catch (RpcException e)
+        {
+            cancellationToken.ThrowIfCancellationRequested();
+            if (isUnreachable(e))
+                nodes.Leave(route);
+            throw new LeaderSiteException(
+                isUnreachable(e) ? LeaderSiteFailure.Unreachable : LeaderSiteFailure.Refused,
+                LeaderSiteEndpoints.Describe(e, route.Address), e);
+        }
+    }
+
+    private async Task<bool> MoveNextAsync(
+        AsyncServerStreamingCall<ReplicateResponse> call, ChannelRoute route, CancellationToken cancellationToken)
+    {
+        try
+        {
+            return await call.ResponseStream.MoveNext(cancellationToken);
+        }
+        catch (RpcException e)
+        {
+            throw Failed(e, route, cancellationToken);
+        }
+    }
+
+    private Exception Failed(RpcException e, ChannelRoute route, CancellationToken cancellationToken)
+    {
+        if (cancellationToken.IsCancellationRequested)
+            return new OperationCanceledException(e.Message, e, cancellationToken);
+        LeaderSiteFailure failure = e.StatusCode switch
+        {
+            StatusCode.NotFound => LeaderSiteFailure.NoTable,
+            StatusCode.InvalidArgument or StatusCode.FailedPrecondition or StatusCode.Unimplemented or StatusCode.ResourceExhausted
+                or StatusCode.DataLoss => LeaderSiteFailure.Refused,
+            _ => LeaderSiteFailure.Unreachable,
+        };
+        // Another node may have undamaged data.
+        if (failure == LeaderSiteFailure.Unreachable || e.StatusCode == StatusCode.DataLoss)
+            endpoints.Leave(route);
+        return new LeaderSiteException(failure, LeaderSiteEndpoints.Describe(e, route.Address), e);
+    }
+
+    private static ReplicateRequest Request(string table, FeedPosition position)
+    {
+        ReplicateRequest request = new() { Table = ByteString.CopyFromUtf8(table), LeaderIndex = (ulong)position.Next, Follow = true };
+        if (position.Incarnation is { } incarnation)
+        {
+            request.HistoryId = CommandMessages.Id(incarnation.History);
+            request.Incarnation = (ulong)incarnation.Number;
+        }
+
+        request.ChainHash = WireBytes.Hash(position.Chain);
+
+        return request;
+    }
+
+    private static PulledItem Item(ReplicateResponse message)
+    {
+        Incarnation? incarnation = message.HistoryId.Length == 16
+            ? new Incarnation(new Guid(message.HistoryId.Span, bigEndian: true), (long)message.Incarnation)
+            : null;
+        FeedItem item = message switch
+        {
+            { CommandsResponse: { } commands } => new FeedItem.Commands([.. commands.Commands.Select(Command)]),
+            { ErrorResponse.Error: ReplicateError.UseSnapshot } => new FeedItem.UseSnapshot(),
+            { ErrorResponse.Error: ReplicateError.LeaderBehind } => new FeedItem.LeaderBehind(),
+            { ErrorResponse.Error: ReplicateError.Diverged } => new FeedItem.Diverged(
+                incarnation ?? throw new InvalidDataException("the leader site reports a different history, but not which one")),
+            { ErrorResponse: { } error } =>
+                throw new InvalidDataException($"the leader site sent the unknown error {(int)error.Error}; it runs a newer version"),
+            _ => new FeedItem.End(),
+        };
+        return new PulledItem(item with { BytesBehind = (long)Math.Min(message.BehindBytes, long.MaxValue) }, Revision(message.LeaderIndex),
+            incarnation)
+        { Compacted = Revision(message.Compacted) };
+    }
+
+    private static RevisedCommand Command(ReplicateCommand message) => new(
+        Revision(message.LeaderIndex),
+        CommandMessages.Read(
+            message.Command ?? throw new InvalidDataException($"the leader site sent revision {message.LeaderIndex} without a command")))
+    {
+        Trace = message.Trace.Length == TraceBytes.Length ? TraceBytes.Read(message.Trace.Span) : null,
+    };
+
+    private static long Revision(ulong index) =>
+        index <= long.MaxValue
+            ? (long)index
+            : throw new InvalidDataException($"the leader site sent revision {index}, which no table can have");
+}

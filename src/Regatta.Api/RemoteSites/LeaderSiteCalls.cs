@@ -1,0 +1,187 @@
+using Grpc.Core;
+using Regatta.Api.Transport;
+using Regatta.Protocol.Channels;
+using Regatta.Protocol.Sessions;
+using Regatta.Server;
+using Regatta.Server.Calls;
+using Regatta.Server.Routing;
+
+namespace Regatta.Api.RemoteSites;
+
+/// <summary>
+/// Makes a forwarded call at a node of the leader site. A write goes to the next node only if it certainly had no effect; a read does until
+/// a node answers. Every call has a session token with the history that this site follows and, if the client's session has seen the table,
+/// its incarnation. So another leader site, or another table of that name, refuses the call before it has any effect (G7). Go Regatta
+/// ignores the token. Thread-safe.
+/// </summary>
+internal sealed class LeaderSiteCalls(ChannelSet leader)
+{
+    private const string HereInstead = "a local read is answered here";
+
+    /// <summary>Without an address this site has led until now, and does not know yet where the new leader site is.</summary>
+    private ChannelRoute Leader => leader.Count > 0 ? leader.Current : throw ServerError.NotLeaderSite.ToException();
+
+    /// <exception cref="ServerException">
+    /// It failed. The error says whether the write may have been done; such a write is not repeated.
+    /// </exception>
+    public async Task<TReply> WriteAsync<TReply>(
+        ForwardedCall call, Func<CallInvoker, CallOptions, AsyncUnaryCall<TReply>> method, CallDeadline deadline)
+    {
+        for (int attempt = 1; ; attempt++)
+        {
+            ChannelRoute route = Leader;
+            try
+            {
+                using AsyncUnaryCall<TReply> running = method(route.Invoker, Options(call, deadline.Until, deadline.Token));
+                TReply reply = await running;
+                return GoHistory.Is(call.History) || IsAnswer(running.GetTrailers()) ? reply : throw DoneElsewhere(route);
+            }
+            catch (RpcException e)
+            {
+                LeaveIfGone(e, route);
+                if (!IsUndone(e) || attempt >= leader.Count || deadline.Token.IsCancellationRequested)
+                    throw WriteFailed(e, route, call, deadline);
+            }
+        }
+    }
+
+    /// <exception cref="ServerException">No node of the leader site answered, or it refused the call.</exception>
+    public async Task<(TReply Reply, Metadata Trailers)> ReadAsync<TReply>(
+        ForwardedCall call, Func<CallInvoker, CallOptions, AsyncUnaryCall<TReply>> method, CallDeadline deadline)
+    {
+        for (int attempt = 1; ; attempt++)
+        {
+            ChannelRoute route = Leader;
+            try
+            {
+                using AsyncUnaryCall<TReply> running = method(route.Invoker, Options(call, deadline.Until, deadline.Token));
+                return (await running, running.GetTrailers());
+            }
+            catch (RpcException e)
+            {
+                if (LeaveIfGone(e, route) && attempt < leader.Count && !deadline.Token.IsCancellationRequested)
+                    continue;
+                throw IsLate(e, deadline)
+                    ? deadline.Expired($"the leader site did not answer in time; {HereInstead}")
+                    : ReadFailed(e, route, call);
+            }
+        }
+    }
+
+    /// <summary>Until the first reply another node can take over; after it that node's stream would show another revision.</summary>
+    /// <returns>The trailers.</returns>
+    public async Task<Metadata> StreamAsync<TReply>(
+        ForwardedCall call, Func<CallInvoker, CallOptions, AsyncServerStreamingCall<TReply>> method, Func<TReply, Task> send)
+    {
+        CancellationToken token = call.Client.Cancellation;
+        for (int attempt = 1; ; attempt++)
+        {
+            ChannelRoute route = Leader;
+            using AsyncServerStreamingCall<TReply> stream = method(route.Invoker, Options(call, call.Client.Deadline, token));
+            for (bool isStarted = false; ; isStarted = true)
+            {
+                try
+                {
+                    if (!await stream.ResponseStream.MoveNext(token))
+                        return stream.GetTrailers();
+                }
+                catch (RpcException e)
+                {
+                    if (LeaveIfGone(e, route) && !isStarted && attempt < leader.Count && !token.IsCancellationRequested)
+                        break;
+                    throw ReadFailed(e, route, call);
+                }
+
+                await send(stream.ResponseStream.Current);
+            }
+        }
+    }
+
+    private static SeenTable Seen(ForwardedCall call) => call.Client.Session?.Find(call.History, call.Table.Span) is { } seen
+        ? seen with { Revision = 0 }
+        : new SeenTable(call.History, SeenTable.NoIncarnation, 0);
+
+    private static CallOptions Options(ForwardedCall call, DateTime deadline, CancellationToken cancellationToken)
+    {
+        Metadata headers = [SessionToken.Empty.With(call.Table.Span, Seen(call)).Entry];
+        if (call.State is { } state)
+            headers.Add(SiteMetadata.Entry(state));
+        if (call.Caller.IsKnown)
+            headers.Add(SiteMetadata.Entry(call.Caller));
+        return new CallOptions(headers, deadline, cancellationToken);
+    }
+
+    /// <summary>The answer has a session token, so it comes from a Regatta node and not from a proxy or Go Regatta.</summary>
+    private static bool IsAnswer(Metadata trailers) => trailers.Get(SessionToken.MetadataName) is not null;
+
+    /// <summary>
+    /// The write had no effect. UNAVAILABLE alone does not prove that: a proxy may return it for a write that it has forwarded.
+    /// </summary>
+    private static bool IsUndone(RpcException e) =>
+        BrokenCall.NeverSent(e) || (e.StatusCode == StatusCode.Unavailable && WriteOutcomes.Of(e) == WriteOutcome.NotApplied);
+
+    /// <summary>There was no answer in time. The call's deadline equals the token's and may expire slightly earlier.</summary>
+    private static bool IsLate(RpcException e, CallDeadline deadline) => !IsAnswer(e.Trailers)
+        && (e.StatusCode == StatusCode.DeadlineExceeded
+            || (e.StatusCode == StatusCode.Cancelled && deadline.Token.IsCancellationRequested));
+
+    private static ServerException WriteFailed(RpcException e, ChannelRoute route, ForwardedCall call, CallDeadline deadline)
+    {
+        string cause = LeaderSiteEndpoints.Describe(e, route.Address);
+        if (BrokenCall.NeverSent(e))
+            return new ServerException(ErrorKind.Unavailable, $"{cause}; {Failures.NothingHappened}; reads still work");
+        if (WriteOutcomes.Of(e) != WriteOutcome.Unknown)
+            return Refusal(e, route, call);
+        if (IsLate(e, deadline))
+            return deadline.Expired("the leader site did not answer in time; " + Failures.FateUnknown);
+        if (BrokenCall.Broke(e))
+            return new ServerException(ErrorKind.Unknown, $"{cause}: {Failures.FateUnknown}");
+        return e.StatusCode == StatusCode.Unavailable
+            ? new ServerException(ErrorKind.Unknown, $"leader error: {e.Status.Detail}: {Failures.FateUnknown}")
+            : Refusal(e, route, call);
+    }
+
+    private static ServerException DoneElsewhere(ChannelRoute route) => new(
+        ErrorKind.Unknown,
+        $"the write was applied at a leader site that this site does not follow, at {route.Address.Authority}, and will not be read here; "
+        + "`regatta site status` shows what this site is waiting for",
+        WriteOutcome.Applied);
+
+    private static ServerException ReadFailed(RpcException e, ChannelRoute route, ForwardedCall call) =>
+        BrokenCall.NeverSent(e) || BrokenCall.Broke(e)
+            ? new ServerException(ErrorKind.Unavailable, $"{LeaderSiteEndpoints.Describe(e, route.Address)}; {HereInstead}")
+            : Refusal(e, route, call);
+
+    /// <summary>The leader site's error, for the client.</summary>
+    private static ServerException Refusal(RpcException e, ChannelRoute route, ForwardedCall call)
+    {
+        ErrorKind kind = SiteMetadata.KindOf(e);
+        if (kind == ErrorKind.NotLeaderSite)
+            return ServerError.NotLeaderSite.ToException();
+        if (e.StatusCode == StatusCode.FailedPrecondition
+            && SessionToken.TryParse(e.Trailers.GetValue(SessionToken.MetadataName), out SessionToken? theirs, out _))
+        {
+            if (theirs.OtherHistory(call.History, call.Table.Span) is { } other)
+            {
+                return ServerError.Precondition(
+                    $"the leader site at {route.Address.Authority} has the history {other:N}, and this site follows {call.History:N}: "
+                    + "another leader site, or one that was recreated; nothing was written there; "
+                    + "`regatta site status` shows what this site is waiting for").ToException();
+            }
+
+            // The table that the session has seen was deleted and created again, which this node may not know yet.
+            if (theirs.Find(call.History, call.Table.Span) is { } recreated && recreated.Number > Seen(call).Number)
+                call.Client.Session = call.Client.Session?.With(call.Table.Span, recreated);
+        }
+
+        return new ServerException(kind, "leader error: " + e.Status.Detail, WriteOutcomes.Of(e));
+    }
+
+    private bool LeaveIfGone(RpcException e, ChannelRoute route)
+    {
+        bool isGone = e.StatusCode == StatusCode.Unavailable || BrokenCall.NeverSent(e) || BrokenCall.Broke(e);
+        if (isGone)
+            leader.Leave(route);
+        return isGone;
+    }
+}

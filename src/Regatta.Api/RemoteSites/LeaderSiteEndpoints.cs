@@ -1,0 +1,47 @@
+using System.Collections.Immutable;
+using Grpc.Core;
+using Regatta.Protocol.Channels;
+using Regatta.Security;
+
+namespace Regatta.Api.RemoteSites;
+
+/// <summary>Connections from a follower site to the nodes of the leader site.</summary>
+internal static class LeaderSiteEndpoints
+{
+    /// <param name="addresses">As for <see cref="ChannelSet"/>.</param>
+    /// <param name="maxReceiveBytes">The largest message that is accepted.</param>
+    /// <param name="first">Index of the first endpoint to use. The nodes of a site should use different ones.</param>
+    /// <param name="isPatient">
+    /// True for Go Regatta, whose nodes close connections that send keepalive pings more often than every 30 seconds.
+    /// </param>
+    /// <param name="certificates">For https:// addresses.</param>
+    public static ChannelSet Open(
+        ImmutableArray<Uri> addresses, int maxReceiveBytes, int first, bool isPatient, CertificateStore certificates, TimeProvider time) =>
+            new(
+            addresses,
+            new ChannelSettings
+            {
+                // Limits the wait for a paused or unreachable node.
+                ConnectTimeout = TimeSpan.FromSeconds(3),
+                PingDelay = TimeSpan.FromSeconds(isPatient ? 40 : 5),
+                PingTimeout = TimeSpan.FromSeconds(5),
+                MaxReceiveBytes = maxReceiveBytes,
+                // Large enough for a piece of a file without waiting for window updates.
+                StreamWindowBytes = 2 << 20,
+                Clock = time,
+                Certificates = certificates,
+            },
+            first);
+
+    /// <summary>Describes the failure of a node for the operator.</summary>
+    public static string Describe(RpcException e, Uri address)
+    {
+        return e switch
+        {
+            _ when BrokenCall.NeverSent(e) => $"no node of the leader site answers at {address.Authority} ({BrokenCall.Cause(e)})",
+            _ when BrokenCall.Cause(e) is { } cause => $"the connection to the leader site's node at {address.Authority} broke ({cause})",
+            { Status.Detail: { Length: > 0 } detail } => $"the leader site's node at {address.Authority} says: {detail}",
+            _ => $"the leader site's node at {address.Authority} answers {e.StatusCode} without a reason",
+        };
+    }
+}

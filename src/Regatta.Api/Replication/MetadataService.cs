@@ -1,0 +1,25 @@
+using Grpc.Core;
+using Regatta.Api.Transport;
+using Regatta.Protocol.Replication;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.LeaderSite;
+
+namespace Regatta.Api.Replication;
+
+/// <summary>Translates replication.v1.Metadata.</summary>
+internal sealed class MetadataService(FollowerRequests requests) : Protocol.Replication.Metadata.MetadataBase
+{
+    public override Task<MetadataResponse> Get(MetadataRequest request, ServerCallContext context) =>
+        requests.TablesAsync(GrpcCall.Of(context));
+
+    public override Task<ProbeResponse> Probe(ProbeRequest request, ServerCallContext context) =>
+        requests.ProbeAsync(GrpcCall.Of(context), request);
+
+    public override Task<Meeting> Meet(Meeting request, ServerCallContext context) => requests.GossipAsync(GrpcCall.Of(context), request);
+
+    public override Task<SitesResponse> Report(SiteReport request, ServerCallContext context) =>
+        requests.ReportAsync(GrpcCall.Of(context), request);
+
+    public override Task<AppointResponse> Appoint(AppointRequest request, ServerCallContext context) =>
+        requests.AppointAsync(GrpcCall.Of(context), request);
+}

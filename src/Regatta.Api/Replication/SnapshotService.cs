@@ -1,0 +1,44 @@
+using Grpc.Core;
+using Regatta.Api.Transport;
+using Regatta.Core;
+using Regatta.Protocol.Replication;
+using Regatta.Replication;
+using Regatta.Server;
+using Regatta.Server.Calls;
+using Regatta.Server.LeaderSite;
+
+namespace Regatta.Api.Replication;
+
+/// <summary>Translates replication.v1.Snapshot: a table's files for sites that run Regatta, and its content for Go Regatta.</summary>
+internal sealed class SnapshotService(TableFeeds feeds, OpenStreams streams) : Snapshot.SnapshotBase
+{
+    public override Task Stream(SnapshotRequest request, IServerStreamWriter<SnapshotChunk> responseStream, ServerCallContext context)
+    {
+        Validation.ThrowIfEmpty(request.Table);
+        return streams.RunAsync(context, token => feeds.SnapshotAsync(GrpcCall.Of(context), request.Table, SendAsync, token));
+
+        Task SendAsync(ReadOnlyMemory<byte> chunk, CancellationToken token) =>
+            responseStream.WriteAsync(new SnapshotChunk { Data = WireBytes.Bytes(chunk), Len = (ulong)chunk.Length }, token);
+    }
+
+    public override async Task<FilesResponse> Files(FilesRequest request, ServerCallContext context)
+    {
+        Validation.ThrowIfEmpty(request.Table);
+        string? problem = request switch
+        {
+            { Fetch.Length: not 16 } => "invalid fetch: must be 16 bytes",
+            { HistoryId.Length: not 16 } => "invalid history_id: must be 16 bytes",
+            { Incarnation: > long.MaxValue } => $"invalid incarnation: must be at most {long.MaxValue}",
+            _ => null,
+        };
+        if (problem is not null)
+            throw ServerError.Invalid(problem).ToException();
+
+        Incarnation asked = new(CommandMessages.Id(request.HistoryId), (long)request.Incarnation);
+        byte method = (byte)Math.Min(request.Call, byte.MaxValue);
+        FilesResponse reply = new();
+        await streams.RunAsync(context, async token => reply.Reply = WireBytes.Bytes(await feeds.FilesAsync(
+            GrpcCall.Of(context), request.Table, asked, CommandMessages.Id(request.Fetch), method, request.Request.Memory, token)));
+        return reply;
+    }
+}

@@ -1,0 +1,66 @@
+using System.Buffers;
+using System.IO.Pipelines;
+using Microsoft.AspNetCore.Connections;
+using Microsoft.AspNetCore.Connections.Features;
+
+namespace Regatta.Api.Transport;
+
+/// <summary>
+/// Puts the answers that are ready at the same time into one TLS record. The web server flushes after each answer, and would encrypt and
+/// send each one alone. Waits for nothing: it collects while the record before is on its way.
+/// </summary>
+internal sealed class BatchedOutput(PipeReader input, PipeWriter output) : IDuplexPipe
+{
+    /// <summary>The most that a record can have.</summary>
+    private const int RecordBytes = 16 << 10;
+
+    public PipeReader Input => input;
+
+    public PipeWriter Output => output;
+
+    /// <summary>Serves a connection until it ends and everything is sent.</summary>
+    public static async Task ServeAsync(ConnectionContext context, ConnectionDelegate next)
+    {
+        IDuplexPipe encrypted = context.Transport;
+        Pipe answers = new(new PipeOptions(context.Features.Get<IMemoryPoolFeature>()?.MemoryPool, useSynchronizationContext: false));
+        context.Transport = new BatchedOutput(encrypted.Input, answers.Writer);
+        Task sending = SendAsync(answers.Reader, encrypted.Output);
+        try
+        {
+            await next(context);
+        }
+        finally
+        {
+            await answers.Writer.CompleteAsync();
+            await sending;
+            context.Transport = encrypted;
+        }
+    }
+
+    private static async Task SendAsync(PipeReader answers, PipeWriter encrypted)
+    {
+        Exception? failure = null;
+        try
+        {
+            while (true)
+            {
+                ReadResult read = await answers.ReadAsync();
+                if (read.Buffer.IsEmpty && read.IsCompleted)
+                    break;
+                ReadOnlySequence<byte> record = read.Buffer.Slice(0, Math.Min(read.Buffer.Length, RecordBytes));
+                record.CopyTo(encrypted.GetSpan((int)record.Length));
+                encrypted.Advance((int)record.Length);
+                answers.AdvanceTo(record.End);
+                if ((await encrypted.FlushAsync()).IsCompleted)
+                    break;
+            }
+        }
+        catch (Exception e)
+        {
+            // The connection is broken: the web server learns it with its next answer.
+            failure = e;
+        }
+
+        await answers.CompleteAsync(failure);
+    }
+}

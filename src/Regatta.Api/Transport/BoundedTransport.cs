@@ -1,0 +1,111 @@
+using System.IO.Pipelines;
+using System.Net;
+using Microsoft.AspNetCore.Connections;
+using Microsoft.AspNetCore.Http.Features;
+
+namespace Regatta.Api.Transport;
+
+/// <summary>
+/// Limits the number of open sockets. Further connections wait in the system's accept queue, where they need no file descriptor. Without
+/// this, a burst of connections uses up all file descriptors, because the web server accepts at once and checks its limits later; a library
+/// that .NET cannot load at that moment stays unloadable until the process ends.
+/// </summary>
+internal sealed class BoundedTransport(IConnectionListenerFactory inner, int most) : IConnectionListenerFactory
+{
+    public async ValueTask<IConnectionListener> BindAsync(EndPoint endpoint, CancellationToken cancellationToken = default) =>
+        new Listener(await inner.BindAsync(endpoint, cancellationToken), most);
+
+    private sealed class Listener(IConnectionListener inner, int most) : IConnectionListener
+    {
+        private readonly SemaphoreSlim _places = new(most);
+        private readonly CancellationTokenSource _unbound = new();
+
+        public EndPoint EndPoint => inner.EndPoint;
+
+        /// <returns>Null: the listener was closed.</returns>
+        public async ValueTask<ConnectionContext?> AcceptAsync(CancellationToken cancellationToken = default)
+        {
+            try
+            {
+                await _places.WaitAsync(_unbound.Token);
+            }
+            catch (OperationCanceledException)
+            {
+                return null;
+            }
+
+            return await inner.AcceptAsync(cancellationToken) is { } accepted ? new Connection(accepted, _places) : null;
+        }
+
+        public async ValueTask UnbindAsync(CancellationToken cancellationToken = default)
+        {
+            await _unbound.CancelAsync();
+            await inner.UnbindAsync(cancellationToken);
+        }
+
+        // The semaphore and the token source need no disposal, and connections may end after this.
+        public ValueTask DisposeAsync() => inner.DisposeAsync();
+    }
+
+    /// <summary>Releases its slot when its socket is closed.</summary>
+    private sealed class Connection(ConnectionContext inner, SemaphoreSlim places) : ConnectionContext
+    {
+        private int _isDisposed;
+
+        public override string ConnectionId
+        {
+            get => inner.ConnectionId;
+            set => inner.ConnectionId = value;
+        }
+
+        public override IFeatureCollection Features => inner.Features;
+
+        public override IDictionary<object, object?> Items
+        {
+            get => inner.Items;
+            set => inner.Items = value;
+        }
+
+        public override IDuplexPipe Transport
+        {
+            get => inner.Transport;
+            set => inner.Transport = value;
+        }
+
+        public override CancellationToken ConnectionClosed
+        {
+            get => inner.ConnectionClosed;
+            set => inner.ConnectionClosed = value;
+        }
+
+        public override EndPoint? LocalEndPoint
+        {
+            get => inner.LocalEndPoint;
+            set => inner.LocalEndPoint = value;
+        }
+
+        public override EndPoint? RemoteEndPoint
+        {
+            get => inner.RemoteEndPoint;
+            set => inner.RemoteEndPoint = value;
+        }
+
+        public override void Abort() => inner.Abort();
+
+        public override void Abort(ConnectionAbortedException abortReason) => inner.Abort(abortReason);
+
+        public override async ValueTask DisposeAsync()
+        {
+            await base.DisposeAsync();
+            try
+            {
+                await inner.DisposeAsync();
+            }
+            finally
+            {
+                if (Interlocked.Exchange(ref _isDisposed, 1) == 0)
+                    places.Release();
+            }
+        }
+    }
+}

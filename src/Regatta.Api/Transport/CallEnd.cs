@@ -1,0 +1,29 @@
+using Grpc.Core;
+
+namespace Regatta.Api.Transport;
+
+/// <summary>A call can end at any moment, by its deadline or its client. The library then refuses to send, which is no bug.</summary>
+internal static class CallEnd
+{
+    /// <summary>
+    /// The call's token alone does not tell: the library cancels it last. At the deadline it first sets the status and
+    /// completes the response.
+    /// </summary>
+    public static bool HasEnded(ServerCallContext context) => context.CancellationToken.IsCancellationRequested
+        || context.Status.StatusCode == StatusCode.DeadlineExceeded
+        || context.GetHttpContext().RequestAborted.IsCancellationRequested;
+
+    /// <summary>Sends the response's headers.</summary>
+    /// <exception cref="OperationCanceledException">The call has ended.</exception>
+    public static async Task WriteHeadersAsync(ServerCallContext context, Metadata headers)
+    {
+        try
+        {
+            await context.WriteResponseHeadersAsync(headers);
+        }
+        catch (InvalidOperationException e) when (HasEnded(context))
+        {
+            throw new OperationCanceledException(e.Message, e, context.CancellationToken);
+        }
+    }
+}

@@ -1,0 +1,53 @@
+using Grpc.Core;
+using Microsoft.Extensions.Logging;
+using Regatta.Protocol.Channels;
+using Regatta.Server;
+
+namespace Regatta.Api.Transport;
+
+/// <summary>
+/// Converts every exception of a call to an error with a message. Damaged data is reported to client and operator. Anything unexpected is a
+/// bug: it is logged and answered with INTERNAL, and the node goes on.
+/// </summary>
+internal sealed partial class CallGuard(CallStatistics statistics, ILogger<CallGuard> logger)
+{
+    public CallStatistics Statistics => statistics;
+
+    public ServerException Translate(Exception exception, ServerCallContext context)
+    {
+        switch (exception)
+        {
+            case ServerException known:
+                return known;
+            case RpcException transport:
+                return new ServerException((ErrorKind)transport.StatusCode, transport.Status.Detail, WriteOutcomes.Of(transport));
+            case var _ when ServerError.OfStorage(exception) is { } unreadable:
+                if (unreadable.Kind == ErrorKind.DataLoss)
+                    LogDamage(exception, context.Method);
+                else
+                    LogUnreadable(exception, context.Method);
+                return unreadable.ToException();
+            case OperationCanceledException or IOException when CallEnd.HasEnded(context):
+                return new ServerException(ErrorKind.Cancelled, "the call was cancelled");
+            case OperationCanceledException:
+                return new ServerException(
+                    ErrorKind.DeadlineExceeded,
+                    "the deadline passed before the call was complete; what it was to write may have been written, now or later");
+            case ObjectDisposedException:
+                return ServerError.TableClosed.ToException();
+            default:
+                LogBug(exception, context.Method);
+                return new ServerException(ErrorKind.Internal, "internal error; the node's log has the details");
+        }
+    }
+
+    [LoggerMessage(
+        LogLevel.Critical, "{Method} failed because the table's data is damaged. Restore the table from another node or from a backup")]
+    private partial void LogDamage(Exception e, string method);
+
+    [LoggerMessage(LogLevel.Error, "{Method} could not read its table. Check the disk")]
+    private partial void LogUnreadable(Exception e, string method);
+
+    [LoggerMessage(LogLevel.Error, "{Method} failed with an internal error: please report this")]
+    private partial void LogBug(Exception e, string method);
+}

@@ -1,0 +1,60 @@
+using System.Diagnostics;
+using Google.Protobuf;
+using Google.Protobuf.Reflection;
+using Grpc.Core;
+using Microsoft.AspNetCore.Http;
+using Regatta.Protocol.V1;
+
+namespace Regatta.Api.Transport;
+
+/// <summary>
+/// Spans of calls, as OpenTelemetry has them. A trace that the client has begun goes on here, and at the leader site if
+/// the call is forwarded.
+/// </summary>
+internal static class CallSpans
+{
+    /// <summary>Name of the <see cref="ActivitySource"/>.</summary>
+    public const string SourceName = "Regatta.Node";
+
+    private static readonly ActivitySource Source = new(SourceName);
+
+    /// <summary>Somebody listens. Otherwise calls must cost nothing more.</summary>
+    public static bool AreWanted => Source.HasListeners();
+
+    /// <summary>
+    /// Begins the span of a call. Call it in an asynchronous method, whose end takes it from <see cref="Activity.Current"/>.
+    /// </summary>
+    /// <returns>Null: the call is not traced.</returns>
+    public static Activity? Start(object request, ServerCallContext call)
+    {
+        HttpContext http = call.GetHttpContext();
+        // The web server's own, which nobody records.
+        Activity.Current = null;
+        _ = ActivityContext.TryParse(
+            http.Request.Headers.TraceParent, http.Request.Headers.TraceState, isRemote: true, out ActivityContext client);
+        Activity? span = Source.StartActivity(call.Method[1..], ActivityKind.Server, client);
+        if (span is not { IsAllDataRequested: true })
+            return span;
+        span.SetTag("rpc.system", "grpc").SetTag("rpc.method", call.Method[1..]).SetTag("server.port", http.Connection.LocalPort);
+        if (Field(request, "table") is ByteString table)
+            span.SetTag("regatta.table", table.ToStringUtf8());
+        return span;
+    }
+
+    /// <summary>Adds the outcome.</summary>
+    public static void End(Activity? span, object? reply, RpcException? error)
+    {
+        if (span is not { IsAllDataRequested: true })
+            return;
+        span.SetTag("rpc.grpc.status_code", (int)(error?.StatusCode ?? StatusCode.OK));
+        if (reply is not null && Field(reply, "header") is ResponseHeader header)
+            span.SetTag("regatta.revision", (long)header.Revision);
+        if (error is not null)
+            span.SetStatus(ActivityStatusCode.Error, error.Status.Detail);
+    }
+
+    private static object? Field(object message, string name) =>
+        message is IMessage known && known.Descriptor.FindFieldByName(name) is FieldDescriptor field
+            ? field.Accessor.GetValue(known)
+            : null;
+}

@@ -1,0 +1,192 @@
+using System.Security.Cryptography.X509Certificates;
+using Grpc.Core;
+using Microsoft.AspNetCore.Connections;
+using Microsoft.AspNetCore.Connections.Features;
+using Regatta.RaftLog;
+using Regatta.Security;
+using Regatta.Server.Calls;
+
+namespace Regatta.Api.Transport;
+
+/// <summary>
+/// One client connection. Its large messages share a part of the port's memory. A reply that does not fit waits, unread in the table, until
+/// the client has received others. So a client that requests more than it receives only slows down itself. Thread-safe.
+/// </summary>
+internal sealed class ClientConnection(ClientConnections all, ConnectionContext context)
+{
+    /// <summary>One connection's calls and replies may use 1/Share of the port's memory.</summary>
+    public const int Share = 8;
+
+    /// <summary>How long a client may take to react to the notice that its connection is closed.</summary>
+    public static readonly TimeSpan CloseTime = TimeSpan.FromSeconds(1);
+
+    // Requests that do not fit are refused, not delayed.
+    private const int RequestShare = 4;
+
+    private const int FewCalls = 8;
+
+    private readonly Lock _gate = new();
+    private readonly HashSet<CallMemory> _calls = [];
+    private bool _isUsed = true;
+    private bool _wasUsed;
+    private Caller? _certified;
+
+    public ClientConnections All => all;
+
+    /// <summary>Index in the list of <see cref="ClientConnections"/>, which maintains it.</summary>
+    public int Position { get; set; }
+
+    public string Remote => context.RemoteEndPoint?.ToString() ?? "an unknown address";
+
+    /// <summary>The connection is being closed. Set by <see cref="ClientConnections"/>.</summary>
+    public bool IsClosing { get; set; }
+
+    /// <summary>Memory for requests that are being received and served.</summary>
+    public ByteBudget Requests { get; } = new(all.Limits.Bytes / RequestShare);
+
+    /// <summary>Memory for replies that the client has not received yet.</summary>
+    public ByteBudget Replies { get; } = new(all.Limits.Bytes / Share);
+
+    /// <summary>Whether it has calls that wait for anything.</summary>
+    public bool HasCalls
+    {
+        get
+        {
+            lock (_gate)
+                return _calls.Count > 0;
+        }
+    }
+
+    /// <summary>It may make a further call even when the port's memory is used up: this connection did not cause it.</summary>
+    public bool HasFewCalls
+    {
+        get
+        {
+            lock (_gate)
+                return _calls.Count < FewCalls;
+        }
+    }
+
+    /// <summary>Records that a call has arrived.</summary>
+    public void MarkUsed() => _isUsed = _wasUsed = true;
+
+    /// <returns>Whether calls have arrived since the last time.</returns>
+    public bool ClearUsed()
+    {
+        bool isUsed = _isUsed;
+        _isUsed = false;
+        return isUsed;
+    }
+
+    public void Add(CallMemory call)
+    {
+        lock (_gate)
+            _calls.Add(call);
+    }
+
+    public void Remove(CallMemory call)
+    {
+        lock (_gate)
+            _calls.Remove(call);
+    }
+
+    /// <summary>
+    /// Bytes of its calls whose last message began at least <paramref name="age"/> ago, without calls that wait for other connections.
+    /// </summary>
+    public long HeldFor(TimeSpan age, TimeProvider time)
+    {
+        lock (_gate)
+            return _calls.Sum(call => !call.WaitsForOthers && time.GetElapsedTime(call.Since) >= age ? call.Held : 0);
+    }
+
+    /// <summary>
+    /// Reserves memory for a message from one of the connection's budgets and from the port's. False if there is not enough.
+    /// </summary>
+    public bool TryTake(ByteBudget budget, long bytes)
+    {
+        if (!budget.TryTake(bytes))
+            return false;
+        if (all.TryTake(bytes))
+            return true;
+        budget.Release(bytes);
+        return false;
+    }
+
+    /// <summary>Reserves memory for a message; waits while the connection's own messages use it.</summary>
+    /// <exception cref="RpcException">RESOURCE_EXHAUSTED: other connections use all memory.</exception>
+    public async ValueTask TakeAsync(CallMemory call, ByteBudget budget, long bytes, CancellationToken cancellationToken)
+    {
+        await budget.TakeAsync(bytes, cancellationToken);
+        try
+        {
+            await all.TakeAsync(call, bytes, cancellationToken);
+        }
+        catch
+        {
+            budget.Release(bytes);
+            throw;
+        }
+    }
+
+    /// <summary>
+    /// Reserves memory for a request that is arriving. It never waits for other requests of the connection: the waiting bytes use up the
+    /// client's flow control window, so the rest of the other requests could not arrive.
+    /// </summary>
+    /// <param name="received">Bytes of it that are in memory already.</param>
+    /// <exception cref="RpcException">RESOURCE_EXHAUSTED.</exception>
+    public async ValueTask TakeRequestAsync(CallMemory call, long bytes, long received, CancellationToken cancellationToken)
+    {
+        if (!Requests.TryTake(bytes))
+        {
+            throw new RpcException(new Status(
+                StatusCode.ResourceExhausted,
+                $"the requests of this connection use {Requests.Taken} bytes, and the limit is {all.Limits.Bytes / RequestShare}: "
+                + "nothing was written; send fewer large requests at a time"));
+        }
+
+        all.Take(received);
+        try
+        {
+            await all.TakeAsync(call, bytes, cancellationToken);
+        }
+        catch
+        {
+            Requests.Release(bytes);
+            throw;
+        }
+        finally
+        {
+            all.Release(received);
+        }
+    }
+
+    /// <summary>Whom the client's certificate names, which stays the same on a connection.</summary>
+    public Caller Certified(X509Certificate2? certificate) => _certified ??= certificate is null
+        ? Caller.Unknown
+        : Caller.Of(CertificateNames.CommonName(certificate), CertificateNames.Organizations(certificate));
+
+    /// <summary>Closes an unused connection; calls that are already on their way are still answered.</summary>
+    public void Close(TimeProvider time)
+    {
+        if (!_wasUsed || context.Features.Get<IConnectionLifetimeNotificationFeature>() is not { } lifetime)
+        {
+            Abort("it was not used, and others wanted to connect");
+            return;
+        }
+
+        lifetime.RequestClose();
+        ITimer? timer = null;
+        timer = time.CreateTimer(
+            _ =>
+            {
+                Abort("it was not used, and others wanted to connect");
+                timer?.Dispose();
+            },
+            null,
+            CloseTime,
+            Timeout.InfiniteTimeSpan);
+    }
+
+    /// <summary>Closes the connection and aborts its calls.</summary>
+    public void Abort(string reason) => context.Abort(new ConnectionAbortedException("the connection was closed: " + reason));
+}

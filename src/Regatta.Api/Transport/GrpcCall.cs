@@ -1,0 +1,86 @@
+using Grpc.Core;
+using Microsoft.AspNetCore.Http;
+using Microsoft.AspNetCore.Http.Features;
+using Microsoft.Extensions.Primitives;
+using Regatta.Protocol.Sessions;
+using Regatta.Security;
+using Regatta.Server;
+using Regatta.Server.Calls;
+
+namespace Regatta.Api.Transport;
+
+/// <summary>A call by gRPC or as JSON, as the server sees it. Metadata is parsed only when the server asks for it.</summary>
+internal sealed class GrpcCall : Call
+{
+    private const string BearerScheme = "bearer ";
+    private static readonly ParsedTokens Tokens = new();
+
+    private readonly Port _port;
+    private readonly ServerCallContext _context;
+    private readonly HttpContext _http;
+    private SessionToken? _session;
+    private bool _isSessionRead;
+
+    /// <summary>Begins a call. Services find it with <see cref="Of"/>.</summary>
+    public GrpcCall(Port port, ServerCallContext context)
+    {
+        (_port, _context, _http) = (port, context, context.GetHttpContext());
+        HasEtcdRules = port.HasEtcdRules;
+        Memory = (CallMemory)_http.Features.Get<IRequestBodyPipeFeature>()!;
+        _http.Features.Set(this);
+    }
+
+    public override string Method => _context.Method[(_context.Method.LastIndexOf('.') + 1)..].Replace('/', '.');
+
+    public override string Peer => _context.Peer;
+
+    public override DateTime Deadline => _context.Deadline;
+
+    public override CancellationToken Cancellation => _context.CancellationToken;
+
+    public override CallMemory Memory { get; }
+
+    public override bool IsFromSite => _port.IsForSites;
+
+    public override bool IsFromNode =>
+        !_http.Request.IsHttps || (_http.Connection.ClientCertificate is { } certificate && CertificateNames.IsForServers(certificate));
+
+    public override string? BearerToken =>
+        (string?)Headers.Authorization is { } header && header.StartsWith(BearerScheme, StringComparison.OrdinalIgnoreCase)
+            ? header[BearerScheme.Length..]
+            : null;
+
+    public override Caller Identity => IsFromSite
+        ? SiteMetadata.ReadCaller(Headers)
+        : _http.Features.Get<ClientConnection>()!.Certified(_http.Connection.ClientCertificate);
+
+    public override FollowedState? FollowedState => SiteMetadata.ReadState(Headers);
+
+    public override bool AllowsForwarding => Headers.TryGetValue(SiteMetadata.Forward, out StringValues value)
+        && (value is ["true"] ? true : throw ServerError.Invalid($"{SiteMetadata.Forward} must be true, or left out").ToException());
+
+    public override SessionToken? Session
+    {
+        get
+        {
+            if (!_isSessionRead && Headers.TryGetValue(SessionToken.MetadataName, out StringValues values))
+                _session = Tokens.Parse(values);
+            _isSessionRead = true;
+            return _session;
+        }
+        set => (_session, _isSessionRead) = (value, true);
+    }
+
+    private IHeaderDictionary Headers => _http.Request.Headers;
+
+    public static GrpcCall Of(ServerCallContext context) => context.GetHttpContext().Features.Get<GrpcCall>()!;
+
+    /// <summary>
+    /// Sends the session's token with the trailers, if the server has used it. Call this once, also if the call has failed.
+    /// </summary>
+    public void AddSessionTrailer()
+    {
+        if (_session is not null)
+            _context.ResponseTrailers.Add(_session.Entry);
+    }
+}

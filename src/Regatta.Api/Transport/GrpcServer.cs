@@ -1,0 +1,101 @@
+using System.Globalization;
+using Grpc.AspNetCore.Server;
+using Grpc.AspNetCore.Server.Model;
+using Grpc.Core;
+using Microsoft.AspNetCore.Builder;
+using Microsoft.AspNetCore.Http;
+using Microsoft.AspNetCore.Routing;
+using Microsoft.AspNetCore.Server.Kestrel.Core;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Logging;
+using Regatta.Protocol.Compression;
+using Regatta.Server.Options;
+
+namespace Regatta.Api.Transport;
+
+/// <summary>
+/// A port for gRPC over HTTP/2, for clients or for other sites. Each port has its own server, so that they can be stopped
+/// separately.
+/// </summary>
+internal static class GrpcServer
+{
+    // For the frame and headers of the largest request.
+    private const long BodyOverhead = 64 << 10;
+
+    // Flow control windows: enough for several large requests at a time without waiting for window updates.
+    private const int ConnectionWindowBytes = 4 << 20;
+    private const int StreamWindowBytes = 1 << 20;
+
+    // Bytes that the socket's reader may read before the parser consumes them.
+    private const int SocketBufferBytes = 128 << 10;
+
+    // Detects clients that disappeared without closing the connection, so that their calls and views are closed.
+    private static readonly TimeSpan PingAfterSilence = TimeSpan.FromMinutes(1);
+    private static readonly TimeSpan PingTimeout = TimeSpan.FromSeconds(20);
+
+    /// <param name="option">The option that contains the address.</param>
+    /// <param name="tls">Null: none.</param>
+    /// <param name="addServices">Adds the services.</param>
+    public static WebServer Build(
+        string option,
+        ListenAddress address,
+        TlsPort? tls,
+        Port port,
+        Action<IServicePort> addServices,
+        ClientConnections connections,
+        ILoggerFactory loggers)
+    {
+        WebApplicationBuilder builder = WebServer.NewBuilder(address, tls, HttpProtocols.Http2, connections, loggers, limits =>
+        {
+            limits.MaxRequestBodySize = connections.Limits.RequestBytes + BodyOverhead;
+            limits.MaxRequestBufferSize = SocketBufferBytes;
+            limits.Http2.MaxStreamsPerConnection = connections.Limits.Streams;
+            limits.Http2.KeepAlivePingDelay = PingAfterSilence;
+            limits.Http2.KeepAlivePingTimeout = PingTimeout;
+            limits.Http2.InitialConnectionWindowSize = ConnectionWindowBytes;
+            limits.Http2.InitialStreamWindowSize = StreamWindowBytes;
+        });
+        builder.Services.AddGrpc(grpc =>
+        {
+            grpc.MaxReceiveMessageSize = (int)connections.Limits.RequestBytes;
+            grpc.MaxSendMessageSize = null;
+            grpc.CompressionProviders = [.. MessageEncodings.All];
+        });
+        Endpoints endpoints = new(builder.Services, port);
+        addServices(endpoints);
+        WebApplication application = builder.Build();
+        endpoints.Map(application);
+        return new WebServer(option, address, application);
+    }
+
+    /// <summary>Collects services before the server is built and maps their methods afterwards.</summary>
+    private sealed class Endpoints(IServiceCollection container, Port port) : IServicePort
+    {
+        private readonly List<Action<IEndpointRouteBuilder>> _maps = [];
+
+        /// <inheritdoc/>
+        public void Add<TService>(Action<ServiceBinderBase> bind)
+        {
+            EndpointMethods<TService> methods = new(bind, port);
+            container.AddSingleton<IServiceMethodProvider<GrpcEndpoint<TService>>>(methods);
+            container.AddSingleton<IGrpcServiceActivator<GrpcEndpoint<TService>>>(methods);
+            _maps.Add(routes => routes.MapGrpcService<GrpcEndpoint<TService>>().Add(
+                static endpoint =>
+                    endpoint.RequestDelegate = CallMemory.Counting(MalformedFrames.Explaining(endpoint.RequestDelegate!), RefuseAsync)));
+        }
+
+        public void Map(IEndpointRouteBuilder routes)
+        {
+            foreach (Action<IEndpointRouteBuilder> map in _maps)
+                map(routes);
+        }
+
+        private static Task RefuseAsync(HttpContext context, RpcException why)
+        {
+            context.Response.ContentType = "application/grpc";
+            context.Response.Headers.GrpcStatus = ((int)why.StatusCode).ToString(CultureInfo.InvariantCulture);
+            context.Response.Headers.GrpcMessage = why.Status.Detail;
+            return Task.CompletedTask;
+        }
+    }
+}

@@ -1,0 +1,153 @@
+using System.Diagnostics;
+using Grpc.Core;
+using Regatta.Api.Messages;
+using Regatta.Protocol.Channels;
+using Regatta.Protocol.V1;
+using Regatta.Server;
+
+namespace Regatta.Api.Transport;
+
+/// <summary>
+/// Wraps a method of a port. It begins and ends the <see cref="GrpcCall"/>, and takes care of statistics, tracing, the memory and encoding
+/// of the reply, and the status of an error.
+/// </summary>
+internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
+{
+    public Task<TResponse> RunAsync<TRequest, TResponse>(
+        UnaryServerMethod<TRequest, TResponse> handler, TRequest request, ServerCallContext context)
+        where TRequest : class
+        where TResponse : class => CallSpans.AreWanted ? TraceAsync(handler, request, context) : ServeAsync(handler, request, context);
+
+    /// <summary>Serves a call with a stream.</summary>
+    public async Task RunAsync(Func<Task> handler, ServerCallContext context)
+    {
+        long started = statistics.Started();
+        GrpcCall call = new(port, context);
+        try
+        {
+            if (ReplyEncoding.InKind(context) is { } encoding)
+                await ReplyEncoding.UseAsync(encoding, context);
+            await handler();
+            await call.EndAsync(error: null);
+            Succeeded(call, started);
+        }
+        catch (Exception e)
+        {
+            throw await FailedAsync(e, call, context, started);
+        }
+    }
+
+    /// <summary>A read can be repeated.</summary>
+    private static bool IsRead(object request) =>
+        request is RangeRequest or Protocol.Etcd.RangeRequest || (request is TxnRequest txn && V1Requests.IsReadOnly(txn));
+
+    private async Task<TResponse> TraceAsync<TRequest, TResponse>(
+        UnaryServerMethod<TRequest, TResponse> handler, TRequest request, ServerCallContext context)
+        where TRequest : class
+        where TResponse : class
+    {
+        using Activity? span = CallSpans.Start(request, context);
+        try
+        {
+            TResponse reply = await ServeAsync(handler, request, context);
+            CallSpans.End(span, reply, error: null);
+            return reply;
+        }
+        catch (RpcException e)
+        {
+            CallSpans.End(span, reply: null, e);
+            throw;
+        }
+    }
+
+    // Fast path: a call that completes synchronously, as most reads do, needs neither a task nor a state machine here.
+    private Task<TResponse> ServeAsync<TRequest, TResponse>(
+        UnaryServerMethod<TRequest, TResponse> handler, TRequest request, ServerCallContext context)
+        where TRequest : class
+        where TResponse : class
+    {
+        long started = statistics.Started();
+        GrpcCall call = new(port, context);
+        if (context.GetHttpContext().Request.Headers.GrpcEncoding.Count > 0 && CallMemory.LargeSize(request) is > 0 and var bytes)
+            call.Memory.TakeDecompressed(bytes);
+        if (IsRead(request) && call.Memory.HasReplyQueue)
+            return FinishAsync(pending: null, handler, request, call, context, started);
+
+        Task<TResponse> reply;
+        try
+        {
+            reply = handler(request, context);
+        }
+        catch (Exception e)
+        {
+            reply = Task.FromException<TResponse>(e);
+        }
+
+        if (!reply.IsCompletedSuccessfully || call.Audit is not null || ReplyEncoding.InKind(context) is not null
+            || CallMemory.LargeSize(reply.GetAwaiter().GetResult()) > 0)
+            return FinishAsync(reply, handler, request, call, context, started);
+        Succeeded(call, started);
+        return reply;
+    }
+
+    /// <param name="pending">Null: the handler has to wait for memory first.</param>
+    private async Task<TResponse> FinishAsync<TRequest, TResponse>(
+        Task<TResponse>? pending, UnaryServerMethod<TRequest, TResponse> handler, TRequest request, GrpcCall call,
+        ServerCallContext context,
+        long started)
+        where TRequest : class
+        where TResponse : class
+    {
+        try
+        {
+            if (pending is null)
+                await call.Memory.TakeToReadAsync(context.CancellationToken);
+            TResponse? reply = await (pending ?? handler(request, context));
+            await call.EndAsync(error: null);
+            long bytes = CallMemory.LargeSize(reply);
+            call.Memory.TrimReply(bytes);
+            if (bytes > 0 && !IsRead(request))
+            {
+                call.Memory.TakeFinalReply(bytes);
+            }
+            else if (bytes > 0 && !call.Memory.TryTakeReply(bytes))
+            {
+                // The reply is dropped and read again when there is memory for it, so that waiting calls hold none.
+                (pending, reply) = (null, null);
+                await call.Memory.TakeReplyAsync(bytes, context.CancellationToken);
+                context.ResponseTrailers.Clear();
+                reply = await handler(request, context);
+            }
+
+            if (ReplyEncoding.InKind(context) is { } encoding)
+                await ReplyEncoding.UseAsync(encoding, context);
+            Succeeded(call, started);
+            return reply;
+        }
+        catch (Exception e)
+        {
+            throw await FailedAsync(e, call, context, started);
+        }
+    }
+
+    private void Succeeded(GrpcCall call, long started)
+    {
+        call.AddSessionTrailer();
+        statistics.Handled(StatusCode.OK, started);
+    }
+
+    private async Task<RpcException> FailedAsync(Exception exception, GrpcCall call, ServerCallContext context, long started)
+    {
+        ServerException failure = port.Guard.Translate(exception, context);
+        await call.EndAsync(failure.Error);
+        call.AddSessionTrailer();
+        Status status = port.StatusOf(failure.Error);
+        statistics.Handled(status.StatusCode, started);
+        // Here UNAVAILABLE means that the call had no effect, also for a write. A proxy's UNAVAILABLE does not; the
+        // trailer tells them apart.
+        Metadata trailers = WriteOutcomes.Trailers(status.StatusCode == StatusCode.Unavailable ? WriteOutcome.NotApplied : failure.Outcome);
+        if (port.IsForSites && failure.Error.Kind != failure.Error.General)
+            trailers.Add(SiteMetadata.Entry(failure.Error.Kind));
+        return new RpcException(status, trailers);
+    }
+}

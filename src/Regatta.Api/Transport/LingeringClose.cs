@@ -1,0 +1,55 @@
+using System.IO.Pipelines;
+using Microsoft.AspNetCore.Connections;
+using Microsoft.AspNetCore.Connections.Features;
+
+namespace Regatta.Api.Transport;
+
+/// <summary>
+/// Lets the client close an HTTP/2 connection first. The web server's last frame, GOAWAY, says which calls it has not begun. If the socket
+/// were closed right after it, a call on its way would reset the connection, and its client would not learn that it can repeat the call.
+/// </summary>
+/// <remarks>RFC 9113, section 6.8; RFC 9112, section 9.6.</remarks>
+internal sealed class LingeringClose(IDuplexPipe socket) : PipeReader, IDuplexPipe
+{
+    public PipeReader Input => this;
+
+    public PipeWriter Output => socket.Output;
+
+    /// <summary>
+    /// Serves a connection, and then waits until the client closes it, at most for <see cref="ClientConnection.CloseTime"/>.
+    /// </summary>
+    public static async Task ServeAsync(ConnectionContext context, ConnectionDelegate next, TimeProvider time)
+    {
+        IDuplexPipe socket = context.Transport;
+        context.Transport = new LingeringClose(socket);
+        try
+        {
+            await next(context);
+        }
+        finally
+        {
+            context.Transport = socket;
+        }
+
+        // Only if the node stops or needs the connection's place: no client can make it wait by breaking the protocol.
+        if (context.Features.Get<IConnectionLifetimeNotificationFeature>() is { ConnectionClosedRequested.IsCancellationRequested: true })
+            await Task.Delay(ClientConnection.CloseTime, time, context.ConnectionClosed)
+                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+    }
+
+    public override ValueTask<ReadResult> ReadAsync(CancellationToken cancellationToken = default) =>
+        socket.Input.ReadAsync(cancellationToken);
+
+    public override bool TryRead(out ReadResult result) => socket.Input.TryRead(out result);
+
+    public override void AdvanceTo(SequencePosition consumed) => socket.Input.AdvanceTo(consumed);
+
+    public override void AdvanceTo(SequencePosition consumed, SequencePosition examined) => socket.Input.AdvanceTo(consumed, examined);
+
+    public override void CancelPendingRead() => socket.Input.CancelPendingRead();
+
+    public override void Complete(Exception? exception = null)
+    {
+        // The socket would take the next bytes that arrive for the end of the connection. It completes its reader itself when it is closed.
+    }
+}

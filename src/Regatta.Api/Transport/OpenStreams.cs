@@ -1,0 +1,24 @@
+using Grpc.Core;
+using Microsoft.Extensions.Hosting;
+using Regatta.Server;
+
+namespace Regatta.Api.Transport;
+
+/// <summary>Ends the calls that would otherwise run without end when the node stops. Thread-safe.</summary>
+internal sealed class OpenStreams(IHostApplicationLifetime node)
+{
+    /// <param name="serve">Gets a token that is cancelled when the caller is gone or the node stops.</param>
+    public async Task RunAsync(ServerCallContext context, Func<CancellationToken, Task> serve)
+    {
+        using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(
+            context.CancellationToken, node.ApplicationStopping);
+        try
+        {
+            await serve(ending.Token);
+        }
+        catch (OperationCanceledException) when (node.ApplicationStopping.IsCancellationRequested)
+        {
+            throw ServerError.Stopping.ToException();
+        }
+    }
+}

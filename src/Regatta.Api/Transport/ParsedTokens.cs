@@ -1,0 +1,49 @@
+using Microsoft.Extensions.Primitives;
+using Regatta.Protocol.Sessions;
+using Regatta.Server;
+
+namespace Regatta.Api.Transport;
+
+/// <summary>
+/// Parses session tokens, with a cache of fixed size: a session that sees no new revision sends the same text again. Thread-safe.
+/// </summary>
+internal sealed class ParsedTokens
+{
+    private const int Slots = 1024;
+
+    private readonly Slot?[] _slots = new Slot?[Slots];
+
+    /// <exception cref="ServerException">A value is no token.</exception>
+    public SessionToken Parse(StringValues values)
+    {
+        if (values is not [{ Length: > 0 and <= SessionToken.MaxLength } text])
+            return Merge(values);
+        ref Slot? slot = ref _slots[text.GetHashCode(StringComparison.Ordinal) & (Slots - 1)];
+        Slot? known = Volatile.Read(ref slot);
+        if (known?.Text != text)
+            Volatile.Write(ref slot, known = new Slot(text, Merge(values)));
+        return known.Token;
+    }
+
+    private static SessionToken Merge(StringValues values)
+    {
+        SessionToken token = SessionToken.Empty;
+        foreach (string? value in values)
+        {
+            // Proxies may join several headers of the same name with commas.
+            foreach (Range part in value.AsSpan().Split(','))
+            {
+                token = SessionToken.TryParse(value.AsSpan(part).Trim(), out SessionToken? one, out string? problem)
+                    ? token.Merge(one)
+                    : throw ServerError.Invalid(
+                        $"{SessionToken.MetadataName} is not a session token: {problem}; "
+                            + "send the value of the trailer of that name unchanged")
+                        .ToException();
+            }
+        }
+
+        return token;
+    }
+
+    private sealed record Slot(string Text, SessionToken Token);
+}

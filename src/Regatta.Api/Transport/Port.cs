@@ -1,0 +1,18 @@
+using Grpc.Core;
+using Regatta.Server;
+using Regatta.Server.Calls;
+
+namespace Regatta.Api.Transport;
+
+/// <summary>How the calls of one port are served.</summary>
+/// <param name="StatusOf">The protocol's table of errors.</param>
+internal sealed record Port(CallGuard Guard, Func<ServerError, Status> StatusOf)
+{
+    /// <summary>The port is for the nodes of other sites, which name the clients that they call for.</summary>
+    public bool IsForSites { get; init; }
+
+    /// <summary>See <see cref="Call.HasEtcdRules"/>.</summary>
+    public bool HasEtcdRules { get; init; }
+
+    public GuardedMethod Method(IMethod method) => new(this, Guard.Statistics.Of(method));
+}

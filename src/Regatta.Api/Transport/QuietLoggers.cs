@@ -1,0 +1,49 @@
+using Microsoft.Extensions.Logging;
+using Microsoft.Extensions.Logging.Abstractions;
+
+namespace Regatta.Api.Transport;
+
+/// <summary>
+/// Logger factory for a host: of the libraries only warnings and errors. Messages about single requests and connections are dropped
+/// completely: a client's mistake is no event of the node, and merely checking the log level costs each call a scope and an activity.
+/// Messages about a failed start are dropped, too, since the caller gets an exception.
+/// </summary>
+internal sealed class QuietLoggers(ILoggerFactory loggers) : ILoggerFactory
+{
+    private static readonly string[] Silent =
+    [
+        "Microsoft.AspNetCore.Hosting.Diagnostics",
+        "Microsoft.AspNetCore.Routing",
+        "Microsoft.AspNetCore.Server.Kestrel.Http2",
+        "Microsoft.Extensions.Hosting",
+        "Grpc.AspNetCore.Server",
+    ];
+
+    public ILogger CreateLogger(string categoryName) =>
+        Silent.Any(prefix => categoryName.StartsWith(prefix, StringComparison.Ordinal))
+            ? NullLogger.Instance
+            : categoryName.StartsWith("Regatta.", StringComparison.Ordinal) ? loggers.CreateLogger(categoryName)
+            : new Threshold(loggers.CreateLogger(categoryName));
+
+    public void AddProvider(ILoggerProvider provider) => throw new NotSupportedException("the node's own logger factory has the providers");
+
+    public void Dispose()
+    {
+        // The inner factory belongs to the caller who started the node.
+    }
+
+    private sealed class Threshold(ILogger inner) : ILogger
+    {
+        public IDisposable? BeginScope<TState>(TState state)
+            where TState : notnull => null;
+
+        public bool IsEnabled(LogLevel logLevel) => logLevel >= LogLevel.Warning && inner.IsEnabled(logLevel);
+
+        public void Log<TState>(
+            LogLevel logLevel, EventId eventId, TState state, Exception? exception, Func<TState, Exception?, string> formatter)
+        {
+            if (IsEnabled(logLevel))
+                inner.Log(logLevel, eventId, state, exception, formatter);
+        }
+    }
+}

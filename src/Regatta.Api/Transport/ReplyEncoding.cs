@@ -1,0 +1,32 @@
+using Grpc.Core;
+using Microsoft.AspNetCore.Http;
+using Microsoft.Extensions.Primitives;
+using Regatta.Protocol.Compression;
+
+namespace Regatta.Api.Transport;
+
+/// <summary>Compresses replies with the encoding of the request, if the client accepts it.</summary>
+internal static class ReplyEncoding
+{
+    // The library's internal header that selects a reply's encoding; it is not sent to the client.
+    private const string LibraryHeader = "grpc-internal-encoding-request";
+
+    /// <summary>The encoding for the reply; null: none. Costs almost nothing for a request without encoding.</summary>
+    public static string? InKind(ServerCallContext context)
+    {
+        IHeaderDictionary headers = context.GetHttpContext().Request.Headers;
+        StringValues used = headers.GrpcEncoding;
+        if (used.Count == 0)
+            return null;
+        string? known = MessageEncodings.All.FirstOrDefault(encoding => encoding.EncodingName == used[0])?.EncodingName;
+        return known is not null && Accepts(headers.GrpcAcceptEncoding, known) ? known : null;
+    }
+
+    /// <summary>Call this before the first message is written.</summary>
+    public static Task UseAsync(string encoding, ServerCallContext context) =>
+        CallEnd.WriteHeadersAsync(context, new Metadata { { LibraryHeader, encoding } });
+
+    private static bool Accepts(StringValues accepted, string encoding) => accepted
+        .SelectMany(list => list?.Split(',', StringSplitOptions.TrimEntries) ?? [])
+        .Contains(encoding, StringComparer.Ordinal);
+}

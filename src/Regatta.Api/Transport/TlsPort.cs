@@ -1,0 +1,48 @@
+using Microsoft.AspNetCore.Hosting;
+using Microsoft.AspNetCore.Server.Kestrel.Core;
+using Microsoft.AspNetCore.Server.Kestrel.Https;
+using Microsoft.Extensions.Logging;
+using Regatta.Security;
+
+namespace Regatta.Api.Transport;
+
+/// <summary>TLS of a port.</summary>
+internal sealed record PortSecurity(CertificateStore Certificates, bool NeedsClientCertificate);
+
+/// <summary>
+/// Adds TLS to a port. Each handshake uses the newest certificates. The reason for a refused client is logged, at most every ten seconds.
+/// </summary>
+internal sealed partial class TlsPort(string option, PortSecurity security, TimeProvider time, ILogger<TlsPort> logger)
+{
+    private static readonly TimeSpan HandshakeTimeout = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan LogInterval = TimeSpan.FromSeconds(10);
+
+    private readonly Lock _gate = new();
+    private long _logged;
+    private int _refused;
+
+    public void Use(ListenOptions listen)
+    {
+        listen.UseHttps(new TlsHandshakeCallbackOptions
+        {
+            HandshakeTimeout = HandshakeTimeout,
+            OnConnection = _ => ValueTask.FromResult(security.Certificates.Current.ForServer(security.NeedsClientCertificate, Refused)),
+        });
+        listen.Use(static next => connection => BatchedOutput.ServeAsync(connection, next));
+    }
+
+    private void Refused(string reason)
+    {
+        lock (_gate)
+        {
+            _refused++;
+            if (_logged != 0 && time.GetElapsedTime(_logged) < LogInterval)
+                return;
+            LogRefused(option, _refused, reason);
+            (_logged, _refused) = (time.GetTimestamp(), 0);
+        }
+    }
+
+    [LoggerMessage(LogLevel.Warning, "{Option}: connections refused because of their certificates: {Refused}. The last one: {Reason}")]
+    private partial void LogRefused(string option, int refused, string reason);
+}

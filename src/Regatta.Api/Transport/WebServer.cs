@@ -1,0 +1,86 @@
+using Microsoft.AspNetCore.Builder;
+using Microsoft.AspNetCore.Connections;
+using Microsoft.AspNetCore.Hosting;
+using Microsoft.AspNetCore.Hosting.Server;
+using Microsoft.AspNetCore.Hosting.Server.Features;
+using Microsoft.AspNetCore.Server.Kestrel.Core;
+using Microsoft.AspNetCore.Server.Kestrel.Transport.Sockets;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.DependencyInjection.Extensions;
+using Microsoft.Extensions.Hosting;
+using Microsoft.Extensions.Logging;
+using Regatta.Server.Options;
+using Regatta.Transport;
+
+namespace Regatta.Api.Transport;
+
+/// <summary>An HTTP server on one port. All settings come from the node's options, none from the environment or files.</summary>
+/// <param name="option">The option that contains the address, for error messages.</param>
+internal sealed class WebServer(string option, ListenAddress address, WebApplication application) : IAsyncDisposable
+{
+    /// <summary>The address with the port that the system chose, and https if it has TLS. Valid after <see cref="StartAsync"/>.</summary>
+    public ListenAddress Address { get; private set; } = address;
+
+    /// <param name="tls">Null: none.</param>
+    public static WebApplicationBuilder NewBuilder(
+        ListenAddress address, TlsPort? tls, HttpProtocols protocols, ClientConnections connections, ILoggerFactory loggers,
+        Action<KestrelServerLimits> limit)
+    {
+        WebApplicationBuilder builder = WebApplication.CreateEmptyBuilder(new WebApplicationOptions());
+        builder.Services.RemoveAll<ILoggerFactory>();
+        builder.Services.AddSingleton<ILoggerFactory>(new QuietLoggers(loggers));
+        builder.Services.AddSingleton<IHostLifetime>(new InertLifetime());
+        builder.Services.AddRoutingCore();
+        builder.WebHost.UseKestrelCore();
+        builder.WebHost.UseKestrelHttpsConfiguration();
+        builder.Services.RemoveAll<IConnectionListenerFactory>();
+        builder.Services.AddSingleton<IConnectionListenerFactory>(
+            services =>
+                new BoundedTransport(ActivatorUtilities.CreateInstance<SocketTransportFactory>(services), connections.Limits.Sockets));
+        builder.WebHost.ConfigureKestrel(kestrel =>
+        {
+            kestrel.AddServerHeader = false;
+            kestrel.Listen(address.EndPoint, listen =>
+            {
+                listen.Protocols = protocols;
+                listen.Use(next => connection => connections.ServeAsync(connection, next));
+                if (protocols == HttpProtocols.Http2)
+                    listen.Use(next => connection => LingeringClose.ServeAsync(connection, next, connections.Time));
+                tls?.Use(listen);
+            });
+            limit(kestrel.Limits);
+        });
+        return builder;
+    }
+
+    /// <exception cref="IOException">The address cannot be used.</exception>
+    public async Task StartAsync(CancellationToken cancellationToken)
+    {
+        try
+        {
+            await application.StartAsync(cancellationToken);
+        }
+        catch (Exception e) when (ListenFailure.Is(e))
+        {
+            throw new IOException(ListenFailure.Describe(option, Address, e), e);
+        }
+        string bound = application.Services.GetRequiredService<IServer>().Features.Get<IServerAddressesFeature>()!.Addresses.First();
+        Uri uri = new(bound);
+        Address = Address with { Port = uri.Port, UsesTls = uri.Scheme == Uri.UriSchemeHttps };
+    }
+
+    /// <summary>Accepts no new connections and calls, and waits for running ones; aborts them when cancelled.</summary>
+    public Task StopAsync(CancellationToken cancellationToken) => application.StopAsync(cancellationToken);
+
+    public ValueTask DisposeAsync() => application.DisposeAsync();
+}
+
+/// <summary>
+/// Keeps a host from handling the signals of the process: that is the command's task, and it would prevent an orderly stop.
+/// </summary>
+internal sealed class InertLifetime : IHostLifetime
+{
+    public Task WaitForStartAsync(CancellationToken cancellationToken) => Task.CompletedTask;
+
+    public Task StopAsync(CancellationToken cancellationToken) => Task.CompletedTask;
+}

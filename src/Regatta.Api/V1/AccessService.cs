@@ -1,0 +1,48 @@
+using Grpc.Core;
+using Regatta.Api.Transport;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Access;
+using AccessRule = Regatta.Server.Access.AccessRule;
+using WireRule = Regatta.Protocol.V1Ext.AccessRule;
+
+namespace Regatta.Api.V1;
+
+/// <summary>Translates regatta.v1ext.Access.</summary>
+internal sealed class AccessService(AccessAdmin admin) : Access.AccessBase
+{
+    public override Task<AccessChanged> Grant(WireRule request, ServerCallContext context) =>
+        ChangedAsync(admin.GrantAsync(GrpcCall.Of(context), Read(request)));
+
+    public override Task<AccessChanged> Revoke(WireRule request, ServerCallContext context) =>
+        ChangedAsync(admin.RevokeAsync(GrpcCall.Of(context), Read(request)));
+
+    public override async Task<ListAccessResponse> List(ListAccessRequest request, ServerCallContext context)
+    {
+        (IEnumerable<AccessRule> rules, IEnumerable<string> owners) = await admin.ListAsync(GrpcCall.Of(context));
+        return new ListAccessResponse { Rules = { rules.Select(Write) }, Tokens = { owners } };
+    }
+
+    public override async Task<CreateTokenResponse> CreateToken(CreateTokenRequest request, ServerCallContext context) =>
+        new() { Token = await admin.CreateTokenAsync(GrpcCall.Of(context), request.Who) };
+
+    public override Task<AccessChanged> DeleteTokens(DeleteTokensRequest request, ServerCallContext context) =>
+        ChangedAsync(admin.DeleteTokensAsync(GrpcCall.Of(context), request.Who));
+
+    private static async Task<AccessChanged> ChangedAsync(Task<long> revision) => new() { Revision = (ulong)await revision };
+
+    private static AccessRule Read(WireRule rule) => new(
+        rule.Who,
+        rule.Tables,
+        rule.Prefix,
+        (rule.Read ? AccessRights.Read : 0) | (rule.Write ? AccessRights.Write : 0) | (rule.Admin ? AccessRights.Admin : 0));
+
+    private static WireRule Write(AccessRule rule) => new()
+    {
+        Who = rule.Who,
+        Tables = rule.Tables,
+        Prefix = rule.Prefix,
+        Read = rule.Rights.HasFlag(AccessRights.Read),
+        Write = rule.Rights.HasFlag(AccessRights.Write),
+        Admin = rule.Rights.HasFlag(AccessRights.Admin),
+    };
+}

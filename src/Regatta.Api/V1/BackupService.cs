@@ -1,0 +1,117 @@
+using Google.Protobuf;
+using Grpc.Core;
+using Regatta.Api.Transport;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server;
+using Regatta.Server.Backups;
+
+namespace Regatta.Api.V1;
+
+/// <summary>Translates regatta.v1ext.Backup: copies of tables, and tables made from them.</summary>
+internal sealed class BackupService(TableCopies copies, TableRestores restores, OpenStreams streams) : Backup.BackupBase
+{
+    private static readonly ServerError TableFirst = ServerError.Invalid(
+        "the first request must have a table, and the others what was asked for");
+    private static readonly TimeSpan LongestPause = TimeSpan.FromMinutes(10);
+    private static readonly ServerError Silent = new(ErrorKind.Aborted,
+        $"the client has sent nothing for {LongestPause.TotalMinutes} minutes: others need the copy's place; start again");
+
+    public override Task Copy(IAsyncStreamReader<CopyRequest> requestStream, IServerStreamWriter<CopyResponse> responseStream,
+        ServerCallContext context) => RunAsync(context, async token =>
+        {
+            CopyRequest first = await NextAsync(requestStream, token);
+            if (first.RequestCase != CopyRequest.RequestOneofCase.Table)
+                throw TableFirst.ToException();
+            await copies.CopyAsync(GrpcCall.Of(context), first.Table, ServeAsync, token);
+
+            async Task ServeAsync(TableFiles files, Func<FilePart, Task<ReadOnlyMemory<byte>>> read)
+            {
+                await responseStream.WriteAsync(new CopyResponse { Files = files }, token);
+                while (await MovesOnAsync(requestStream, token))
+                {
+                    ReadOnlyMemory<byte> data = await read(requestStream.Current.Part ?? throw TableFirst.ToException());
+                    await responseStream.WriteAsync(new CopyResponse { Data = UnsafeByteOperations.UnsafeWrap(data) }, token);
+                }
+            }
+        });
+
+    public override Task Restore(IAsyncStreamReader<RestoreRequest> requestStream, IServerStreamWriter<RestoreResponse> responseStream,
+        ServerCallContext context) => RunAsync(context, async token =>
+        {
+            RestoreRequest first = await NextAsync(requestStream, token);
+            if (first.Table is not { } table)
+                throw TableFirst.ToException();
+            GrpcCall call = GrpcCall.Of(context);
+            using RemoteFiles files = new(requestStream, responseStream);
+            long incarnation = await restores.RestoreAsync(call, table, files.ReadAsync, token);
+            await call.EndAsync(error: null);
+            // A stop of the node must not cancel this: the client would learn that nothing was written.
+            await responseStream.WriteAsync(
+                new RestoreResponse { Restored = new RestoredTable { Incarnation = (ulong)incarnation, Revision = table.Files.Revision } },
+                context.CancellationToken);
+        });
+
+    private static async Task<T> NextAsync<T>(IAsyncStreamReader<T> requests, CancellationToken token) =>
+        await MovesOnAsync(requests, token) ? requests.Current : throw TableFirst.ToException();
+
+    private static async Task<bool> MovesOnAsync<T>(IAsyncStreamReader<T> requests, CancellationToken token)
+    {
+        using CancellationTokenSource limit = CancellationTokenSource.CreateLinkedTokenSource(token);
+        limit.CancelAfter(LongestPause);
+        try
+        {
+            return await requests.MoveNext(limit.Token);
+        }
+        catch (OperationCanceledException) when (!token.IsCancellationRequested)
+        {
+            throw Silent.ToException();
+        }
+    }
+
+    private Task RunAsync(ServerCallContext context, Func<CancellationToken, Task> run) => streams.RunAsync(context, async token =>
+    {
+        try
+        {
+            await run(token);
+        }
+        catch (InvalidDataException e)
+        {
+            throw ServerError.Invalid(e.Message).ToException();
+        }
+        catch (Exception e) when (e is IOException or TimeoutException && !token.IsCancellationRequested)
+        {
+            throw ServerError.Unavailable(e.Message).ToException();
+        }
+    });
+
+    /// <summary>Asks the client for parts of files, one at a time.</summary>
+    private sealed class RemoteFiles(IAsyncStreamReader<RestoreRequest> requests, IServerStreamWriter<RestoreResponse> replies)
+        : IDisposable
+    {
+        private readonly SemaphoreSlim _turn = new(1);
+        private bool _isBroken;
+
+        public async Task<ReadOnlyMemory<byte>> ReadAsync(int file, long offset, int count, CancellationToken token)
+        {
+            await _turn.WaitAsync(token);
+            try
+            {
+                if (_isBroken)
+                    throw new IOException("the client took too long to send a part of a file");
+                // An answer that comes after a cancelled question would be taken for that to the next one.
+                _isBroken = true;
+                await replies.WriteAsync(
+                    new RestoreResponse { Part = new FilePart { File = (uint)file, Offset = (ulong)offset, Count = (uint)count } }, token);
+                RestoreRequest answer = await NextAsync(requests, token);
+                _isBroken = false;
+                return answer.RequestCase == RestoreRequest.RequestOneofCase.Data ? answer.Data.Memory : throw TableFirst.ToException();
+            }
+            finally
+            {
+                _turn.Release();
+            }
+        }
+
+        public void Dispose() => _turn.Dispose();
+    }
+}

@@ -1,0 +1,37 @@
+using System.Globalization;
+using Google.Protobuf.WellKnownTypes;
+using Grpc.Core;
+using Regatta.Api.Transport;
+using Regatta.Protocol.V1;
+using Regatta.Server.Members;
+using Regatta.Server.Monitoring;
+using Regatta.Server.Options;
+
+namespace Regatta.Api.V1;
+
+/// <summary>An option of the node, with its effective value. Secrets are masked.</summary>
+/// <param name="Type">Such as "flag" or "number".</param>
+internal sealed record OptionValue(string Name, string Type, string Text);
+
+/// <summary>Translates regatta.v1.Cluster: what this node knows about its site and itself.</summary>
+internal sealed class ClusterService(SiteNodes nodes, NodeStatus status, ServerOptions options, Func<IEnumerable<OptionValue>> config)
+    : Cluster.ClusterBase
+{
+    public override async Task<MemberListResponse> MemberList(MemberListRequest request, ServerCallContext context) =>
+        new() { Cluster = options.ClusterName, Members = { await nodes.DescribeAllAsync(context.CancellationToken) } };
+
+    public override Task<StatusResponse> Status(StatusRequest request, ServerCallContext context)
+    {
+        StatusResponse reply = status.Describe(GrpcCall.Of(context));
+        if (request.Config)
+            reply.Config = new Struct { Fields = { config().ToDictionary(static option => option.Name, Typed) } };
+        return Task.FromResult(reply);
+    }
+
+    private static Value Typed(OptionValue option) => option.Type switch
+    {
+        "flag" => Value.ForBool(option.Text == "true"),
+        "number" or "bytes" => Value.ForNumber(double.Parse(option.Text, CultureInfo.InvariantCulture)),
+        _ => Value.ForString(option.Text),
+    };
+}

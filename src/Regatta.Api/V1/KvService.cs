@@ -1,0 +1,91 @@
+using Grpc.Core;
+using Regatta.Api.Messages;
+using Regatta.Api.Transport;
+using Regatta.Core;
+using Regatta.Protocol.V1;
+using Regatta.Server;
+using Regatta.Server.Calls;
+using Regatta.Server.Leases;
+using Regatta.Server.Reads;
+using Regatta.Server.Watches;
+using Regatta.Server.Writes;
+
+namespace Regatta.Api.V1;
+
+/// <summary>Translates regatta.v1.KV, for clients and for the sites that forward their calls.</summary>
+internal sealed class KvService(
+    WritePipeline writes, ReadPipeline reads, LeaseOperations leases, WatchHub watches, StalenessTrailers trailers, OpenStreams streams)
+        : KV.KVBase
+{
+    public override async Task<RangeResponse> Range(RangeRequest request, ServerCallContext context)
+    {
+        ReadResult read = await reads.ExecuteAsync(
+            GrpcCall.Of(context), request.Table, V1Requests.Query(request), V1Requests.Recency(request));
+        // An earlier revision lacks newer writes, however fresh this node is.
+        if (request.Revision == 0)
+            trailers.Add(context, read.Origin);
+        return V1Replies.Range(read.Page!, read.Header);
+    }
+
+    public override async Task IterateRange(
+        RangeRequest request, IServerStreamWriter<RangeResponse> responseStream, ServerCallContext context)
+    {
+        GrpcCall call = GrpcCall.Of(context);
+        bool isFirst = true;
+        ReadOrigin origin = await reads.IterateAsync(
+            call, request.Table, V1Requests.Query(request), V1Requests.Recency(request), SendAsync);
+        if (request.Revision == 0)
+            trailers.Add(context, origin);
+
+        async Task SendAsync(ReadResult page, CancellationToken cancellationToken)
+        {
+            // For clients that leave the stream early, and so get no trailers.
+            if (isFirst && call.Session is { } session)
+                await CallEnd.WriteHeadersAsync(context, [session.Entry]);
+            isFirst = false;
+            await responseStream.WriteAsync(V1Replies.Range(page.Page!, page.Header), cancellationToken);
+        }
+    }
+
+    public override async Task<PutResponse> Put(PutRequest request, ServerCallContext context)
+    {
+        TxnOp.Put put = new(request.Key.Memory, request.Value.Memory, request.PrevKv) { Lease = request.Lease };
+        WriteResult written = await (request switch
+        {
+            { TtlSeconds: 0 } => writes.ExecuteAsync(GrpcCall.Of(context), request.Table, Commands.Put(put)),
+            { Lease: 0 } => leases.PutWithTtlAsync(GrpcCall.Of(context), request.Table, put, LeaseService.Ttl(request.TtlSeconds)),
+            _ => throw ServerError.Invalid("lease and ttl_seconds exclude each other: the lease has its own time").ToException(),
+        });
+        return new PutResponse { Header = V1Replies.Header(written.Header), PrevKv = V1Replies.Pair(Commands.Replaced(written.Result)) };
+    }
+
+    public override async Task<DeleteRangeResponse> DeleteRange(DeleteRangeRequest request, ServerCallContext context)
+    {
+        DeleteRangeCommand delete = new(KeyRange.FromWire(request.Key.Memory, request.RangeEnd.Memory), request.PrevKv, request.Count);
+        WriteResult written = await writes.ExecuteAsync(GrpcCall.Of(context), request.Table, delete);
+        return V1Replies.Delete((DeleteRangeResult)written.Result, written.Header);
+    }
+
+    public override async Task<TxnResponse> Txn(TxnRequest request, ServerCallContext context)
+    {
+        Validation.ThrowIfEmpty(request.Table);
+        Recency recency = V1Requests.Recency(request);
+        TxnCommand txn = V1Requests.Command(request);
+        if (!txn.IsReadOnly)
+        {
+            WriteResult written = await writes.ExecuteAsync(GrpcCall.Of(context), request.Table, txn);
+            return V1Replies.Txn((TxnResult)written.Result, written.Header);
+        }
+
+        ReadResult read = await reads.ExecuteAsync(GrpcCall.Of(context), request.Table, new Query.Transaction(txn), recency);
+        trailers.Add(context, read.Origin);
+        return V1Replies.Txn(read.Txn!, read.Header);
+    }
+
+    /// <summary>Other sites serve the watches of their clients themselves.</summary>
+    public override Task Watch(
+        IAsyncStreamReader<WatchRequest> requestStream, IServerStreamWriter<WatchResponse> responseStream, ServerCallContext context) =>
+        GrpcCall.Of(context) is { IsFromSite: false } call
+            ? streams.RunAsync(context, token => watches.RunAsync(call, new V1WatchClient(requestStream, responseStream), token))
+            : base.Watch(requestStream, responseStream, context);
+}

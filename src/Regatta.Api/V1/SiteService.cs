@@ -1,0 +1,69 @@
+using Grpc.Core;
+using Regatta.Api.Messages;
+using Regatta.Api.Transport;
+using Regatta.Protocol.V1Ext;
+using Regatta.Replication;
+using Regatta.Server;
+using Regatta.Server.Admin;
+using Regatta.Server.Calls;
+using Regatta.Server.Members;
+using Regatta.Server.Monitoring;
+
+namespace Regatta.Api.V1;
+
+/// <summary>Translates regatta.v1ext.Site: calls that involve all nodes of the site.</summary>
+internal sealed class SiteService(
+    TableMaintenance maintenance, Promotion promotion, NodeChanges changes, SiteReports reports, NodeStatus status)
+    : Site.SiteBase
+{
+    public override async Task<MoveLeaderResponse> MoveLeader(MoveLeaderRequest request, ServerCallContext context) => new()
+    {
+        Header = V1Replies.Header(await maintenance.MoveLeaderAsync(GrpcCall.Of(context), request.Table, request.NodeId)),
+        Leader = request.NodeId,
+    };
+
+    public override async Task<TableHashResponse> TableHash(TableHashRequest request, ServerCallContext context)
+    {
+        (ReplyHeader header, NodeHashes[] nodes) = await maintenance.HashAsync(GrpcCall.Of(context), request.Table, request.Revision);
+        return new TableHashResponse { Header = V1Replies.Header(header), Nodes = { nodes.Select(static node => node.ToMessage()) } };
+    }
+
+    public override Task<FollowingResponse> Following(FollowingRequest request, ServerCallContext context) =>
+        maintenance.FollowingAsync(GrpcCall.Of(context));
+
+    public override async Task<AdoptResponse> Adopt(AdoptRequest request, ServerCallContext context) =>
+        new() { Header = V1Replies.Header(await maintenance.AdoptAsync(GrpcCall.Of(context), request.Table)) };
+
+    public override Task<PromoteResponse> Promote(PromoteRequest request, ServerCallContext context) =>
+        promotion.PromoteAsync(GrpcCall.Of(context), request.Force);
+
+    public override async Task<ChangeNodeResponse> ChangeNode(ChangeNodeRequest request, ServerCallContext context)
+    {
+        await changes.ChangeAsync(GrpcCall.Of(context), request);
+        return new ChangeNodeResponse { Nodes = { changes.List() } };
+    }
+
+    public override Task<NodesResponse> Nodes(NodesRequest request, ServerCallContext context) =>
+        Task.FromResult(new NodesResponse { Nodes = { changes.List() } });
+
+    public override Task<SitesResponse> Sites(SitesRequest request, ServerCallContext context) =>
+        reports.AllAsync(context.CancellationToken);
+
+    public override Task<HotKeysResponse> HotKeys(HotKeysRequest request, ServerCallContext context) =>
+        status.HotKeysAsync(GrpcCall.Of(context));
+
+    public override async Task Surplus(
+        SurplusRequest request, IServerStreamWriter<SurplusResponse> responseStream, ServerCallContext context)
+    {
+        await foreach ((string table, WatchEvent[] writes) in maintenance.SurplusAsync(GrpcCall.Of(context), request.Table))
+            await responseStream.WriteAsync(new() { Writes = { writes.Select(write => Write(table, write)) } }, context.CancellationToken);
+    }
+
+    private static SurplusWrite Write(string table, WatchEvent write)
+    {
+        SurplusWrite message = new() { Table = table, Revision = (ulong)write.Revision, Key = WireBytes.Bytes(write.Key) };
+        if (!write.IsDelete)
+            message.Value = WireBytes.Bytes(write.Value);
+        return message;
+    }
+}

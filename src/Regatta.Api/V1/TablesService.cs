@@ -1,0 +1,31 @@
+using System.Globalization;
+using Grpc.Core;
+using Regatta.Api.Transport;
+using Regatta.Protocol.V1;
+using Regatta.Server.Admin;
+
+namespace Regatta.Api.V1;
+
+/// <summary>Translates regatta.v1.Tables.</summary>
+internal sealed class TablesService(TableAdmin tables) : Protocol.V1.Tables.TablesBase
+{
+    public override async Task<CreateTableResponse> Create(CreateTableRequest request, ServerCallContext context) =>
+        new() { Id = Text(await tables.CreateAsync(GrpcCall.Of(context), request.Name)) };
+
+    public override async Task<DeleteTableResponse> Delete(DeleteTableRequest request, ServerCallContext context)
+    {
+        await tables.DeleteAsync(GrpcCall.Of(context), request.Name);
+        return new DeleteTableResponse();
+    }
+
+    public override async Task<ListTablesResponse> List(ListTablesRequest request, ServerCallContext context) => new()
+    {
+        Tables =
+        {
+            (await tables.ListAsync(GrpcCall.Of(context)))
+                .Select(static table => new TableInfo { Name = table.Name, Id = Text(table.GroupId) }),
+        },
+    };
+
+    private static string Text(long groupId) => groupId.ToString(CultureInfo.InvariantCulture);
+}

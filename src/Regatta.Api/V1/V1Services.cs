@@ -1,0 +1,46 @@
+using Google.Protobuf.Reflection;
+using Grpc.Health.V1;
+using Grpc.Reflection;
+using Regatta.Api.Transport;
+using Regatta.Protocol.V1;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Options;
+using Reflection = Grpc.Reflection.V1.ServerReflection;
+using ReflectionAlpha = Grpc.Reflection.V1Alpha.ServerReflection;
+
+namespace Regatta.Api.V1;
+
+/// <summary>The services for clients of regatta.v1.</summary>
+internal sealed class V1Services(
+    KvService kv, ClusterService cluster, SiteService site, AccessService access, BackupService backup, LeaseService leases,
+    HistoryService history,
+    TablesService tables, HealthService health, ServerOptions options)
+{
+    /// <summary>Adds them to a port. Reflection lists exactly these.</summary>
+    public void AddTo(IServicePort port)
+    {
+        List<ServiceDescriptor> descriptors =
+        [
+            KV.Descriptor, Cluster.Descriptor, Site.Descriptor, Access.Descriptor, Backup.Descriptor, Leases.Descriptor, History.Descriptor,
+            Health.Descriptor,
+        ];
+        port.Add<KvService>(binder => KV.BindService(binder, kv));
+        port.Add<ClusterService>(binder => Cluster.BindService(binder, cluster));
+        port.Add<SiteService>(binder => Site.BindService(binder, site));
+        port.Add<AccessService>(binder => Access.BindService(binder, access));
+        port.Add<BackupService>(binder => Backup.BindService(binder, backup));
+        port.Add<LeaseService>(binder => Leases.BindService(binder, leases));
+        port.Add<HistoryService>(binder => History.BindService(binder, history));
+        port.Add<HealthService>(binder => Health.BindService(binder, health));
+        if (options.TablesEnabled)
+        {
+            descriptors.Add(Protocol.V1.Tables.Descriptor);
+            port.Add<TablesService>(binder => Protocol.V1.Tables.BindService(binder, tables));
+        }
+
+        // Generic clients use either version of the reflection protocol.
+        descriptors.AddRange(Reflection.Descriptor, ReflectionAlpha.Descriptor);
+        port.Add<ReflectionV1ServiceImpl>(binder => Reflection.BindService(binder, new ReflectionV1ServiceImpl(descriptors)));
+        port.Add<ReflectionServiceImpl>(binder => ReflectionAlpha.BindService(binder, new ReflectionServiceImpl(descriptors)));
+    }
+}

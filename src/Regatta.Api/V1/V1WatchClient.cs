@@ -1,0 +1,93 @@
+using Grpc.Core;
+using Regatta.Api.Messages;
+using Regatta.Core;
+using Regatta.Protocol.V1;
+using Regatta.Replication;
+using Regatta.Server;
+using Regatta.Server.Watches;
+using WatchEvent = Regatta.Replication.WatchEvent;
+using WireEvent = Regatta.Protocol.V1.WatchEvent;
+
+namespace Regatta.Api.V1;
+
+/// <summary>Translates one stream of KV.Watch.</summary>
+internal sealed class V1WatchClient(IAsyncStreamReader<WatchRequest> requests, IServerStreamWriter<WatchResponse> replies) : IWatchClient
+{
+    /// <summary>The last reply of any stream: watches of the same keys get the same message in turn. Nobody changes it.</summary>
+    private static volatile Translation? _last;
+
+    public async ValueTask<WatchCommand?> ReceiveAsync(CancellationToken cancellationToken) => !await requests.MoveNext(cancellationToken)
+        ? null
+        : requests.Current switch
+        {
+            { Create: { } create } when Problem(create) is { } problem =>
+                new WatchCommand.Refuse(create.WatchId, ServerError.Invalid(problem)),
+            { Create: { } create } => Command(create),
+            { HasCancel: true } cancel => new WatchCommand.Cancel(cancel.Cancel),
+            { HasProgress: true } progress => new WatchCommand.Progress(progress.Progress),
+            _ => throw ServerError.Invalid("a message of the stream must hold create, cancel or progress").ToException(),
+        };
+
+    public Task SendAsync(WatchMessage message, CancellationToken cancellationToken)
+    {
+        if (_last is not { } last || !ReferenceEquals(last.Message, message))
+            _last = last = new Translation(message, Reply(message));
+        return replies.WriteAsync(last.Reply, cancellationToken);
+    }
+
+    private static string? Problem(CreateWatch request) => request switch
+    {
+        { WatchId: < 1 } => "watch_id must be 1 or more",
+        { StartRevision: > long.MaxValue } => "start_revision must be at most 2^63-1",
+        { SkipEvents: > int.MaxValue } or { StartRevision: 0, SkipEvents: > 0 } =>
+            "skip_events must be at most 2^31-1, and needs start_revision",
+        { ChainHash.Length: not (0 or 16) } => "chain_hash must have 16 bytes, or none",
+        { HistoryId.Length: not (0 or 16) } or { HistoryId.IsEmpty: true, Incarnation: > 0 } =>
+            "history_id must have 16 bytes and come with incarnation, or both must be empty",
+        _ => null,
+    };
+
+    private static WatchCommand.Create Command(CreateWatch request) => new(
+        request.WatchId,
+        request.Table,
+        new WatchedKeys(KeyRange.FromWire(request.Key.Memory, request.RangeEnd.Memory), request.PrevKv),
+        new WatchStart((long)request.StartRevision, (long)request.SkipEvents, WireBytes.ChainOf(request.ChainHash)),
+        request.Progress,
+        request.HistoryId.IsEmpty ? null : new Incarnation(CommandMessages.Id(request.HistoryId), (long)request.Incarnation));
+
+    private static WatchResponse Reply(WatchMessage message) => message switch
+    {
+        WatchMessage.Created created => new()
+        {
+            WatchId = message.Id,
+            Header = V1Replies.Header(created.Header),
+            Created = true,
+            HistoryId = CommandMessages.Id(created.Incarnation.History),
+            Incarnation = (ulong)created.Incarnation.Number,
+            ChainHash = WireBytes.Hash(created.Chain),
+        },
+        WatchMessage.Changes changes => new()
+        {
+            WatchId = message.Id,
+            Header = V1Replies.Header(changes.Header),
+            More = changes.More,
+            ChainHash = WireBytes.Hash(changes.Chain),
+            Events = { changes.Events.Select(Event) },
+        },
+        WatchMessage.Ended { Error: var error } ended => new()
+        {
+            WatchId = message.Id,
+            End = new() { Code = (int)V1Errors.StatusOf(error).StatusCode, Reason = error.Message, OldestRevision = (ulong)ended.Oldest },
+        },
+        _ => throw new ArgumentException($"No reply for {message.GetType().Name}.", nameof(message)),
+    };
+
+    private static WireEvent Event(WatchEvent change) => new()
+    {
+        Type = change.IsDelete ? WireEvent.Types.Type.Delete : WireEvent.Types.Type.Put,
+        Kv = V1Replies.Pair(change.Record),
+        PrevKv = V1Replies.Pair(change.Previous),
+    };
+
+    private sealed record Translation(WatchMessage Message, WatchResponse Reply);
+}

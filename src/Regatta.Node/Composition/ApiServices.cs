@@ -1,0 +1,32 @@
+using Microsoft.Extensions.DependencyInjection;
+using Regatta.Api.Etcd;
+using Regatta.Api.Messages;
+using Regatta.Api.RemoteSites;
+using Regatta.Api.Replication;
+using Regatta.Api.Transport;
+using Regatta.Api.V1;
+using Regatta.Node.Options;
+using Regatta.Node.Startup;
+using Regatta.Server.Routing;
+using Regatta.Server.Sites;
+
+namespace Regatta.Node.Composition;
+
+/// <summary>Registers the parts of Regatta.Api, and the ports that serve them.</summary>
+internal static class ApiServices
+{
+    public static IServiceCollection AddApi(this IServiceCollection services, NodeOptions options, bool followsGoRegatta) => services
+        .AddAll(typeof(CallStatistics), typeof(CallGuard), typeof(OpenStreams), typeof(HealthService), typeof(StalenessTrailers))
+        .AddAll(typeof(V1Services), typeof(KvService), typeof(LeaseService), typeof(TablesService), typeof(SiteService))
+        .AddAll(typeof(AccessService), typeof(BackupService), typeof(HistoryService))
+        .AddSingleton(parts => parts.Create<ClusterService>(() => OptionCatalog.Effective(options)
+            .Select(static option => new OptionValue(option.Key, OptionCatalog.Find(option.Key)!.Type, option.Value))))
+        .AddAll(typeof(EtcdServices), typeof(EtcdForwardedService), typeof(LogService), typeof(SnapshotService), typeof(MetadataService))
+        .AddSingleton(parts =>
+            GroupHosting.LeaderSiteChannels(options, parts.Get<NodeCertificates>(), followsGoRegatta, parts.Get<TimeProvider>()))
+        .AddSingleton<IRemoteSites>(static parts => parts.Create<GrpcRemoteSites>(parts.Get<NodeCertificates>().LeaderSite))
+        .AddSingleton<LeaderSiteCalls>()
+        .AddSingleton<IForwarder, GrpcForwarder>()
+        .AddSingleton<GrpcPorts>()
+        .AddHostedService(static parts => parts.Get<GrpcPorts>());
+}

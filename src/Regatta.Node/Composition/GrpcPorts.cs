@@ -1,0 +1,104 @@
+using Microsoft.Extensions.Hosting;
+using Microsoft.Extensions.Logging;
+using Regatta.Api.Etcd;
+using Regatta.Api.Messages;
+using Regatta.Api.Replication;
+using Regatta.Api.Transport;
+using Regatta.Api.V1;
+using Regatta.Node.Options;
+using Regatta.Node.Startup;
+using Regatta.Protocol.Replication;
+using Regatta.RaftLog;
+using Regatta.Server.LeaderSite;
+using Regatta.Server.Members;
+using Regatta.Server.Options;
+using Regatta.Server.Reads;
+
+namespace Regatta.Node.Composition;
+
+/// <summary>The gRPC ports of a node: for other sites, for clients, and for etcd's clients. They start last and stop first.</summary>
+internal sealed partial class GrpcPorts(
+    V1Services v1, EtcdServices etcd, KvService kv, EtcdForwardedService forwarded, LogService log, SnapshotService snapshots,
+    MetadataService metadata, LocalReads reads, TableFeeds feeds, NodeAddresses addresses, CallGuard guard, PortFactory factory,
+    NodeCertificates certificates, NodeOptions options, TimeProvider time, ILoggerFactory loggers) : IHostedService
+{
+    // With the time for closing, less than the ten seconds that a stop may take.
+    private static readonly TimeSpan DrainTime = TimeSpan.FromSeconds(6);
+
+    private readonly List<WebServer> _servers = [];
+    private readonly ILogger _logger = loggers.CreateLogger<GrpcPorts>();
+
+    public ClientConnections Clients { get; } = factory.ForClients();
+
+    /// <summary>How the calls of regatta.v1 are served, by gRPC and as JSON.</summary>
+    public Port V1 { get; } = new(guard, V1Errors.StatusOf);
+
+    /// <summary>With the port that the system chose; null: it is not enabled, or has not started.</summary>
+    public ListenAddress? ReplicationAddress { get; private set; }
+
+    public async Task StartAsync(CancellationToken cancellationToken)
+    {
+        if (options.TablesToken.Length > 0)
+            LogTokenScope(options.ApiAddress);
+        if (options.ServesFollowers)
+        {
+            ReplicationAddress = await StartAsync(
+                "replication.address", options.ReplicationAddress!, certificates.Replication, V1 with { IsForSites = true },
+                AddSiteServices,
+                factory.ForSites(), cancellationToken);
+            addresses.ForSites = options.ReplicationAdvertiseAddress ?? addresses.UrlOf(ReplicationAddress);
+        }
+
+        addresses.Api = await StartAsync("api.address", options.ApiAddress, certificates.Api, V1, v1.AddTo, Clients, cancellationToken);
+        foreach (EtcdPort table in options.Etcd.Ports)
+        {
+            addresses.BoundEtcd(table.Table, await StartAsync(
+                "etcd.listen", options.ApiAddress with { Port = table.Number }, certificates.Api,
+                new Port(guard, EtcdErrors.StatusOf) { HasEtcdRules = true }, port => etcd.AddTo(port, table.Table), Clients,
+                cancellationToken));
+        }
+    }
+
+    /// <summary>Accepts no new calls and waits for running ones; aborts them when cancelled.</summary>
+    public async Task StopAsync(CancellationToken cancellationToken)
+    {
+        try
+        {
+            using TimeLimit drained = new(DrainTime, time, cancellationToken);
+            await Task.WhenAll(_servers.Select(server => server.StopAsync(drained.Token)));
+            // Wait for the calls to end, even after an abort: an open view keeps its table's files open.
+            using CancellationTokenSource ended = new(PortFactory.CloseTime, time);
+            await Task.WhenAll(reads.Iterations.IdleAsync(ended.Token), feeds.Snapshots.IdleAsync(ended.Token));
+        }
+        finally
+        {
+            await Task.WhenAll(_servers.Select(factory.CloseAsync));
+        }
+    }
+
+    private void AddSiteServices(IServicePort port)
+    {
+        port.Add<LogService>(binder => Log.BindService(binder, log));
+        port.Add<SnapshotService>(binder => Snapshot.BindService(binder, snapshots));
+        port.Add<MetadataService>(binder => Metadata.BindService(binder, metadata));
+        port.Add<KvService>(binder => Protocol.V1.KV.BindService(binder, kv));
+        port.Add<EtcdForwardedService>(binder => Protocol.V1Ext.Etcd.BindService(binder, forwarded));
+    }
+
+    private async Task<ListenAddress> StartAsync(
+        string option, ListenAddress address, PortSecurity? security, Port port, Action<IServicePort> addServices,
+        ClientConnections connections,
+        CancellationToken cancellationToken)
+    {
+        WebServer server = GrpcServer.Build(option, address, factory.Tls(option, security), port, addServices, connections, loggers);
+        _servers.Add(server);
+        await factory.StartAsync(server, option, cancellationToken);
+        return server.Address;
+    }
+
+    [LoggerMessage(
+        LogLevel.Warning,
+        "tables.token protects the Tables API and Site.Adopt, not data: without access rules everybody who reaches {Api} "
+        + "can read and write every table")]
+    private partial void LogTokenScope(ListenAddress api);
+}

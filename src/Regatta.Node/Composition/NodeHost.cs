@@ -1,0 +1,175 @@
+using System.Text;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Hosting;
+using Microsoft.Extensions.Logging;
+using Regatta.Api.Http;
+using Regatta.Api.Transport;
+using Regatta.Api.V1;
+using Regatta.Node.Metrics;
+using Regatta.Node.Options;
+using Regatta.Node.Startup;
+using Regatta.Security;
+using Regatta.Server.Access;
+using Regatta.Server.Backups;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Monitoring;
+using Regatta.Server.Options;
+using Regatta.Server.Reads;
+using Regatta.Server.Sites;
+using Regatta.Storage;
+using Regatta.Tables;
+using Regatta.WebConsole;
+
+namespace Regatta.Node.Composition;
+
+/// <summary>
+/// Starts the parts of a node in the order of their dependencies, and closes them in reverse: data directory, the port for operators, Raft
+/// groups, then a host with the server and its ports. Each is registered for closing before the next one starts, so a
+/// start that fails closes everything.
+/// </summary>
+internal sealed partial class NodeHost(NodeOptions options, ILoggerFactory loggers, TimeProvider time)
+{
+    private readonly Stack<Func<CancellationToken, Task>> _close = new();
+    private readonly StartProgress _progress = new();
+    private readonly PortFactory _ports = new(options, time, loggers);
+    private readonly ILogger _logger = loggers.CreateLogger<NodeHost>();
+    private Task<string>? _diskFailure;
+    private volatile RestHandlers? _started;
+
+    /// <returns>The node's parts, and the address of the port for operators.</returns>
+    /// <exception cref="NodeStartException">The node cannot start with its options.</exception>
+    public async Task<(IServiceProvider Parts, ListenAddress RestAddress)> StartAsync(
+        OpenGroups openGroups, CancellationToken cancellationToken)
+    {
+        try
+        {
+            return await OpenAsync(openGroups, cancellationToken);
+        }
+        catch (Exception e)
+        {
+            // A failed disk also fails the groups, and callers that wait for them only get that error. Report the disk instead.
+            string? disk =
+                e is ObjectDisposedException or NodeStartException && _diskFailure is { IsCompleted: true } ? await _diskFailure : null;
+            await CloseAsync(new CancellationToken(canceled: true));
+            if (disk is not null
+                || e is StorageException or InvalidDataException or IOException or UnauthorizedAccessException or CertificateException)
+                throw new NodeStartException(disk ?? e.Message, e);
+            throw;
+        }
+    }
+
+    /// <summary>Drains and closes all parts, even if some fail to close.</summary>
+    /// <param name="cutShort">Aborts running calls.</param>
+    public async Task CloseAsync(CancellationToken cutShort)
+    {
+        while (_close.TryPop(out Func<CancellationToken, Task>? close))
+        {
+            try
+            {
+                await close(cutShort);
+            }
+            catch (Exception e)
+            {
+                LogCloseFailed(e);
+            }
+        }
+    }
+
+    private async Task<(IServiceProvider, ListenAddress)> OpenAsync(OpenGroups openGroups, CancellationToken cancellationToken)
+    {
+        NodeDirectory directory = NodeDirectory.OpenInSite(options.DataDirectory, options.Role, options.RaftNodeId);
+        _close.Push(_ =>
+        {
+            directory.Dispose();
+            return Task.CompletedTask;
+        });
+        ThrowUnlessItFits(directory.Identity);
+
+        NodeCertificates certificates = new(options, time, loggers.CreateLogger<CertificateStore>());
+        WebServer rest = RestServer.Build(
+            options.RestAddress, _ports.Tls("rest.address", certificates.Rest), options.RestReadTimeout, () => _started,
+            () => "the node is starting: " + _progress.WaitsFor, ConsoleFiles.Map, _ports.ForTools(), loggers);
+        _close.Push(_ => _ports.CloseAsync(rest));
+        await _ports.StartAsync(rest, "rest.address", cancellationToken);
+
+        // A new node of a site with several nodes learns the site's identity from the others.
+        if (directory.Identity.State == NodeState.New && !options.HasOtherNodes)
+            directory.Found(await GroupHosting.NewHistoryAsync(options, certificates, _progress, loggers, time, cancellationToken));
+        IGroupHost groups = await openGroups(directory, options, certificates, _progress, loggers, time, cancellationToken);
+        _close.Push(_ => groups.DisposeAsync().AsTask());
+        _diskFailure = groups.Failure;
+        TableCatalogue catalogue = await TablesStart.OpenCatalogueAsync(groups, directory.Identity.History, time, cancellationToken);
+
+        IHost host = Build(directory, certificates, groups, catalogue);
+        _close.Push(_ => ((IAsyncDisposable)host).DisposeAsync().AsTask());
+        // Creates the parts. If one cannot be created, there is nothing to stop yet.
+        host.Services.GetServices<IHostedService>();
+        _close.Push(host.StopAsync);
+        await host.StartAsync(cancellationToken);
+        _started = Handlers(host.Services, certificates);
+        return (host.Services, rest.Address);
+    }
+
+    private IHost Build(NodeDirectory directory, NodeCertificates certificates, IGroupHost groups, TableCatalogue catalogue)
+    {
+        HostApplicationBuilder builder = Host.CreateEmptyApplicationBuilder(new HostApplicationBuilderSettings());
+        builder.Services
+            .AddSingleton<IHostLifetime, InertLifetime>()
+            .AddSingleton<ILoggerFactory>(new QuietLoggers(loggers))
+            .AddSingleton(time).AddSingleton(options).AddSingleton<ServerOptions>(options).AddSingleton(_progress).AddSingleton(_ports)
+            .AddSingleton(directory).AddSingleton(certificates).AddSingleton(catalogue)
+            .AddSingleton(groups).AddSingleton(groups.Site).AddSingleton(groups.Membership)
+            .AddServer(options, catalogue.FollowsGoRegatta)
+            .AddApi(options, catalogue.FollowsGoRegatta);
+        return builder.Build();
+    }
+
+    private RestHandlers Handlers(IServiceProvider parts, NodeCertificates certificates)
+    {
+        GrpcPorts ports = parts.Get<GrpcPorts>();
+        JsonApi json = new(ports.V1, parts.Get<Authorizer>(), needsName: certificates.Api is { NeedsClientCertificate: true }, time);
+        parts.Get<V1Services>().AddTo(json);
+        StalenessGauge staleness = parts.Create<StalenessGauge>();
+        SiteLeadership leadership = parts.Get<SiteLeadership>();
+
+        NodeMetrics node = new(
+            parts.Get<ServedTables>(), leadership, parts.Get<Readiness>(), staleness, parts.Get<LocalReads>().Iterations, ports.Clients,
+            certificates,
+            parts.GetService<BackupSchedule>(), () => FreeSpace.BytesAvailable(options.DataDirectory), time);
+        FollowingMetrics following = parts.Create<FollowingMetrics>();
+        ProcessMetrics process = new();
+        parts.Get<IHostApplicationLifetime>().ApplicationStopped.Register(() =>
+        {
+            node.Dispose();
+            following.Dispose();
+            process.Dispose();
+        });
+        CallStatistics calls = parts.Get<CallStatistics>();
+        return new RestHandlers(parts.Get<Readiness>(), () => leadership.Leads ? "" : staleness.Stalest(), http =>
+        {
+            StringBuilder text = new();
+            node.Write(text);
+            following.Write(text);
+            process.Write(text);
+            CallMetricsText.Write(calls, text);
+            return RestServer.Answer(http, 200, text.ToString(), PrometheusText.ContentType);
+        }, json);
+    }
+
+    // The configuration counts at the first start only. An operator who changes it later expects something else.
+    private void ThrowUnlessItFits(NodeIdentity identity)
+    {
+        if (SecurityRules.ProblemsWith(options, identity.Nodes).FirstOrDefault() is { } exposed)
+            throw new NodeStartException(exposed);
+        bool isAlone = identity is { State: NodeState.Member, Founders.IsEmpty: true };
+        if (isAlone != options.HasOtherNodes || identity.State == NodeState.New || !identity.Nodes.IsEmpty)
+            return;
+        throw new NodeStartException(isAlone
+            ? $"{options.DataDirectory} belongs to a site of one node, but raft.initial-members names several: "
+                + "start it as a single node, and add the others with `regatta node add`"
+            : $"{options.DataDirectory} belongs to a site of several nodes: list all of them in raft.initial-members");
+    }
+
+    [LoggerMessage(LogLevel.Warning, "Closing a component failed while the node stopped")]
+    private partial void LogCloseFailed(Exception e);
+}

@@ -1,0 +1,62 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Api.Transport;
+using Regatta.Node.Options;
+using Regatta.Server.Options;
+
+namespace Regatta.Node.Composition;
+
+/// <summary>Gives the ports of a node their TLS and their share of its memory and files, and starts them.</summary>
+internal sealed partial class PortFactory(NodeOptions options, TimeProvider time, ILoggerFactory loggers)
+{
+    /// <summary>How long a port may take to close once its calls have ended or were aborted.</summary>
+    public static readonly TimeSpan CloseTime = TimeSpan.FromSeconds(1);
+
+    private readonly ILogger _logger = loggers.CreateLogger<PortFactory>();
+
+    // An eighth of the memory of the garbage collector, since a message is in memory up to three times: as received, as an object, and on
+    // its way to the log or the client.
+    private readonly long _bytes =
+        options.MaxCallBytes > 0
+            ? options.MaxCallBytes
+            : Math.Clamp(GC.GetGCMemoryInfo().TotalAvailableMemoryBytes / 8, 16L << 20, 1L << 30);
+
+    /// <summary>For api.address and etcd.listen together.</summary>
+    public ClientConnections ForClients() => Connections(_bytes, eighths: 5, options.ApiMaxConcurrentConnections);
+
+    /// <summary>For replication.address: reserved, so clients cannot use it up.</summary>
+    public ClientConnections ForSites() => Connections(_bytes / 2, eighths: 2, options.ApiMaxConcurrentConnections);
+
+    /// <summary>For rest.address.</summary>
+    public ClientConnections ForTools() => Connections(_bytes / 8, eighths: 1, connections: 0);
+
+    public TlsPort? Tls(string option, PortSecurity? security) =>
+        security is null ? null : new TlsPort(option, security, time, loggers.CreateLogger<TlsPort>());
+
+    /// <exception cref="IOException">The address cannot be used.</exception>
+    public async Task StartAsync(WebServer server, string option, CancellationToken cancellationToken)
+    {
+        await server.StartAsync(cancellationToken);
+        if (server.Address is { UsesTls: false, IsLoopback: false })
+            LogExposed(option, server.Address);
+    }
+
+    public async Task CloseAsync(WebServer server)
+    {
+        using CancellationTokenSource limit = new(CloseTime, time);
+        await server.StopAsync(limit.Token);
+        await server.DisposeAsync();
+    }
+
+    /// <param name="eighths">The share of the connections that the limit of open files allows.</param>
+    private ClientConnections Connections(long bytes, int eighths, long connections) => new(
+        ConnectionLimits.Of(
+            bytes, options.OpenFiles.Connections * eighths / 8, connections, options.ApiMaxConcurrentStreams, options.MaxRequestBytes),
+        time,
+        loggers.CreateLogger<ClientConnections>());
+
+    [LoggerMessage(
+        LogLevel.Warning,
+        "{Option} {Address} IS REACHABLE FROM OTHER MACHINES WITHOUT TLS (insecure=true): everybody on that network can read and write "
+        + "all data, and tokens are sent in clear text")]
+    private partial void LogExposed(string option, ListenAddress address);
+}

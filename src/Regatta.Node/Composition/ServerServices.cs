@@ -1,0 +1,115 @@
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Logging;
+using Regatta.Node.Options;
+using Regatta.Node.Startup;
+using Regatta.Server.Access;
+using Regatta.Server.Admin;
+using Regatta.Server.Backups;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.FollowerSite;
+using Regatta.Server.History;
+using Regatta.Server.LeaderSite;
+using Regatta.Server.Leases;
+using Regatta.Server.Members;
+using Regatta.Server.Monitoring;
+using Regatta.Server.Peers;
+using Regatta.Server.Reads;
+using Regatta.Server.Routing;
+using Regatta.Server.Sites;
+using Regatta.Server.Staleness;
+using Regatta.Server.Watches;
+using Regatta.Server.Writes;
+using Regatta.Storage;
+using Regatta.Tables;
+
+namespace Regatta.Node.Composition;
+
+/// <summary>Registers the parts of Regatta.Server, area by area. Their background work starts in this order and stops in reverse.</summary>
+internal static class ServerServices
+{
+    public static IServiceCollection AddServer(this IServiceCollection services, NodeOptions options, bool followsGoRegatta) => services
+        .AddSingleton(parts => new CallDeadlines(options.ApiDefaultDeadline, parts.Get<TimeProvider>()))
+        .AddTables(options)
+        .AddMembers(options)
+        .AddSites(followsGoRegatta)
+        .AddAccess(options)
+        .AddData()
+        .AddAdministration(options);
+
+    private static IServiceCollection AddTables(this IServiceCollection services, NodeOptions options) => services
+        .AddAll(typeof(ServedTables), typeof(TableReconciler), typeof(TablesStart))
+        .AddSingleton(parts => parts.Create<SiteLeadership>(parts.Get<NodeDirectory>().Identity.Site, options.Role == NodeRole.Leader))
+        .AddStartStep<TablesStart>(static (tables, token) => tables.OpenTablesAsync(token));
+
+    private static IServiceCollection AddMembers(this IServiceCollection services, NodeOptions options) => services
+        .AddAll(typeof(SiteRpc), typeof(SiteNodes), typeof(NodeAddresses), typeof(TableHashing), typeof(TableComparison),
+            typeof(TableAdmission))
+        .AddSingleton<ISiteCalls>(static parts => parts.Get<SiteNodes>())
+        .AddSingleton(static parts => new FeatureCheck(parts.Get<SiteNodes>(), FeatureLevel.EtcdApi, "the etcd API"))
+        .AddSingleton(parts => parts.Create<NodeChanges>(
+            (IEnumerable<KeyValuePair<long, string>> nodes) => SecurityRules.ProblemsWith(options, nodes).FirstOrDefault()));
+
+    private static IServiceCollection AddSites(this IServiceCollection services, bool followsGoRegatta)
+    {
+        services
+            .AddAll(typeof(EpochGossip), typeof(TableEpochs), typeof(SiteFollower), typeof(SiteFollowing), typeof(LeaderSiteSnapshots))
+            .AddAll(typeof(TableFeeds), typeof(FollowerRequests))
+            .AddAll(typeof(PeerProbe), typeof(LeaderSiteProbe), typeof(WatermarkCollector), typeof(FreshnessProbes))
+            .AddSingleton(static parts => parts.Create<ProbeMessages>(parts.Get<TableCatalogue>().History))
+            .AddSingleton(parts =>
+            {
+                (SiteLeadership leadership, LeaderSiteProbe probe) = (parts.Get<SiteLeadership>(), parts.Get<LeaderSiteProbe>());
+                return new Freshness(
+                    leadership.Accepts, () => leadership.Leads ? null : probe, !followsGoRegatta, parts.Get<TimeProvider>());
+            })
+            .AddLoop<SiteFollower>(static follower => follower.RunAsync);
+        return followsGoRegatta ? services : services
+            .AddLoop<EpochGossip>(static gossip => gossip.RunAsync)
+            .AddLoop<TableEpochs>(static epochs => epochs.RunAsync)
+            .AddLoop<FreshnessProbes>(static probes => probes.RunAsync);
+    }
+
+    private static IServiceCollection AddAccess(this IServiceCollection services, NodeOptions options) => services
+        .AddSingleton(parts => new AuditLog(options.AuditFile, options.AuditWrites, parts.Get<ILogger<AuditLog>>()))
+        .AddSingleton(parts => new AccessControl(
+            parts.Get<TableCatalogue>(),
+            options.Jwt.KeysFile.Length > 0 ? parts.Create<WebTokens>(options.Jwt) : null,
+            () => parts.Get<SiteFollower>().HasCatalogue,
+            parts.Get<ILogger<AccessControl>>()))
+        .AddSingleton(parts => new Authorizer(
+            parts.Get<AccessControl>(), options.AuditFile.Length > 0 ? parts.Get<AuditLog>() : null, options, parts.Get<TimeProvider>()))
+        .AddSingleton<AccessAdmin>()
+        .AddLoop<AccessControl>(static control =>
+        {
+            control.Load();
+            return control.RunAsync;
+        });
+
+    private static IServiceCollection AddData(this IServiceCollection services) => services
+        .AddAll(typeof(Router), typeof(Sessions), typeof(FollowerHistoryCheck), typeof(HotKeys))
+        .AddAll(typeof(WritePipeline), typeof(LocalWrites), typeof(ForwardedWrites), typeof(WriteOrigins))
+        .AddAll(typeof(ReadPipeline), typeof(LocalReads), typeof(SortedReads), typeof(TxnCost), typeof(WatchHub))
+        .AddAll(typeof(LeaseOperations), typeof(Lessor), typeof(WaitQueue), typeof(TableHistory), typeof(PastComparison))
+        .AddSingleton(static _ => ReadScheduler.ForThisMachine())
+        .AddLoop<Lessor>(static lessor => lessor.RunAsync);
+
+    private static IServiceCollection AddAdministration(this IServiceCollection services, NodeOptions options)
+    {
+        services
+            .AddAll(typeof(TableAdmin), typeof(TableMaintenance), typeof(Promotion), typeof(PeerRequests))
+            .AddAll(
+                typeof(Readiness), typeof(NodeStatus), typeof(SiteReports), typeof(NodeTables), typeof(TableCopies), typeof(TableRestores))
+            .AddStartStep<IServiceProvider>((parts, token) =>
+            {
+                parts.Get<ISiteLink>().AnswerBy(parts.Get<PeerRequests>().AnswerAsync);
+                return options.TablesEnabled && parts.Get<SiteLeadership>().Leads
+                    ? parts.Get<TableRestores>().GiveUpFormerAsync(token)
+                    : Task.CompletedTask;
+            })
+            .AddLoop<SiteReports>(static reports => reports.RunAsync);
+        return options.Backup.Storage.Length == 0
+            ? services
+            : services.AddSingleton<BackupSchedule>().AddLoop<BackupSchedule>(static backups => backups.RunAsync);
+    }
+}

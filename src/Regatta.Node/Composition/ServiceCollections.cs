@@ -1,0 +1,58 @@
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Hosting;
+
+namespace Regatta.Node.Composition;
+
+/// <summary>Short forms for registering and finding the parts of a node. Every part exists once.</summary>
+internal static class ServiceCollections
+{
+    public static T Get<T>(this IServiceProvider parts)
+        where T : notnull => parts.GetRequiredService<T>();
+
+    /// <summary>Calls the constructor with these arguments, and finds the others among the parts.</summary>
+    public static T Create<T>(this IServiceProvider parts, params object[] arguments) =>
+        ActivatorUtilities.CreateInstance<T>(parts, arguments);
+
+    public static IServiceCollection AddAll(this IServiceCollection services, params ReadOnlySpan<Type> types)
+    {
+        foreach (Type type in types)
+            services.AddSingleton(type);
+        return services;
+    }
+
+    /// <summary>Adds a step of the start. Everything that is added later starts after it has completed.</summary>
+    public static IServiceCollection AddStartStep<T>(this IServiceCollection services, Func<T, CancellationToken, Task> step)
+        where T : notnull => services.AddSingleton<IHostedService>(parts => new StartStep(token => step(parts.Get<T>(), token)));
+
+    /// <summary>Adds work that runs until the node stops. The start goes on when it waits for the first time.</summary>
+    public static IServiceCollection AddLoop<T>(this IServiceCollection services, Func<T, Func<CancellationToken, Task>> loop)
+        where T : notnull => services.AddSingleton<IHostedService>(parts => new Loop(token => loop(parts.Get<T>())(token)));
+
+    private sealed class StartStep(Func<CancellationToken, Task> step) : IHostedService
+    {
+        public Task StartAsync(CancellationToken cancellationToken) => step(cancellationToken);
+
+        public Task StopAsync(CancellationToken cancellationToken) => Task.CompletedTask;
+    }
+
+    private sealed class Loop(Func<CancellationToken, Task> run) : IHostedService, IDisposable
+    {
+        private readonly CancellationTokenSource _stopping = new();
+        private Task _running = Task.CompletedTask;
+
+        public Task StartAsync(CancellationToken cancellationToken)
+        {
+            _running = run(_stopping.Token);
+            return Task.CompletedTask;
+        }
+
+        // It must have ended before its parts are disposed, also if the stop is cut short.
+        public async Task StopAsync(CancellationToken cancellationToken)
+        {
+            await _stopping.CancelAsync();
+            await _running;
+        }
+
+        public void Dispose() => _stopping.Dispose();
+    }
+}

@@ -1,0 +1,38 @@
+using System.Diagnostics.Metrics;
+using System.Text;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Staleness;
+
+namespace Regatta.Node.Metrics;
+
+/// <summary>
+/// The metric of each table's maximum staleness on this node, the same value as in the trailer of its reads. Thread-safe.
+/// </summary>
+internal sealed class StalenessGauge(ServedTables served, Freshness freshness)
+{
+    public const string Name = "regatta_staleness_seconds";
+
+    public const string Description =
+        "Upper bound of the table's age on this node: every write acknowledged longer ago is visible. +Inf: "
+        + "not known since the node's start.";
+
+    private const int MostLines = 10;
+
+    /// <summary>One value per table; none if the leader site runs Go Regatta, which does not report it.</summary>
+    public IEnumerable<Measurement<double>> Measure() => freshness.IsKnown
+        ? served.Snapshot.Tables.Select(
+            table => new Measurement<double>(Seconds(table), new KeyValuePair<string, object?>("table", table.Name)))
+        : [];
+
+    /// <summary>The values of the stalest tables, in the format of /metrics.</summary>
+    public string Stalest()
+    {
+        StringBuilder text = new();
+        foreach (Measurement<double> one in Measure().OrderByDescending(static one => one.Value).Take(MostLines))
+            PrometheusText.Append(text, Name, one.Tags, one.Value);
+        return text.ToString();
+    }
+
+    private double Seconds(ServedTable table) =>
+        freshness.Staleness(table) is { } known ? Freshness.Milliseconds(known) / 1000.0 : double.PositiveInfinity;
+}

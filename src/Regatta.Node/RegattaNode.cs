@@ -1,0 +1,148 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Node.Composition;
+using Regatta.Node.Options;
+using Regatta.Node.Startup;
+using Regatta.Server;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Members;
+using Regatta.Server.Monitoring;
+using Regatta.Server.Options;
+using Regatta.Tables;
+
+namespace Regatta.Node;
+
+/// <summary>
+/// A node: its data directory, its groups, its ports. Several may run in one process, each with its own directory and ports; they share no
+/// state. All members are thread-safe.
+/// </summary>
+public sealed partial class RegattaNode : IAsyncDisposable
+{
+    private readonly NodeHost _host;
+    private readonly IGroupHost _groups;
+    private readonly ServedTables _served;
+    private readonly Readiness _readiness;
+    private readonly ILogger _logger;
+    private readonly CancellationTokenSource _background = new();
+    private readonly TaskCompletionSource<NodeExit> _stopped = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly Lock _gate = new();
+    private readonly Task _reconciling;
+    private readonly Task _watching;
+    private Task? _stop;
+
+    private RegattaNode(NodeHost host, IServiceProvider parts, ListenAddress rest, ILogger logger)
+    {
+        (_host, Parts, _logger) = (host, parts, logger);
+        (_groups, _served, _readiness) = (parts.Get<IGroupHost>(), parts.Get<ServedTables>(), parts.Get<Readiness>());
+        NodeAddresses addresses = parts.Get<NodeAddresses>();
+        (ApiAddress, EtcdAddresses, RestAddress) = (addresses.Api, addresses.Etcd, rest);
+        ReplicationAddress = parts.Get<GrpcPorts>().ReplicationAddress;
+        _reconciling = parts.Get<TableReconciler>().RunAsync(_background.Token);
+        _watching = WatchAsync();
+    }
+
+    /// <summary>Address for clients, with the port that the system chose.</summary>
+    public ListenAddress ApiAddress { get; }
+
+    /// <summary>Address for follower sites, with the port that the system chose; null if it is not enabled.</summary>
+    public ListenAddress? ReplicationAddress { get; }
+
+    /// <summary>Addresses for etcd's clients by table, with the ports that the system chose.</summary>
+    public IReadOnlyDictionary<string, ListenAddress> EtcdAddresses { get; }
+
+    /// <summary>Address of /healthz, /readyz and /metrics.</summary>
+    public ListenAddress RestAddress { get; }
+
+    /// <summary>Reasons why the node does not accept writes to every table; empty if it does.</summary>
+    public IReadOnlyList<string> NotReadyReasons => _readiness.Reasons();
+
+    /// <summary>Completes after everything was closed: after <see cref="StopAsync"/>, or after a failure that stopped the node.</summary>
+    public Task<NodeExit> Stopped => _stopped.Task;
+
+    /// <summary>The parts of the server and of its APIs, until the node has stopped.</summary>
+    internal IServiceProvider Parts { get; }
+
+    /// <summary>Starts a node. When this completes, it accepts writes to every table that is not damaged.</summary>
+    /// <param name="options">Checked here.</param>
+    /// <param name="loggers">Not disposed by the node.</param>
+    /// <exception cref="NodeStartException">The node cannot start with these options; the message says what to change.</exception>
+    public static Task<RegattaNode> StartAsync(
+        NodeOptions options, ILoggerFactory loggers, TimeProvider time, CancellationToken cancellationToken) =>
+        StartAsync(options, GroupHosting.OpenAsync, loggers, time, cancellationToken);
+
+    /// <summary>
+    /// Stops accepting calls, waits for running ones and closes all files: within 10 seconds, or earlier if <paramref name="cutShort"/> is
+    /// cancelled. Acknowledged writes are already on disk. Idempotent.
+    /// </summary>
+    public Task StopAsync(CancellationToken cutShort = default) => StopOnceAsync(NodeExit.OnRequest, cutShort);
+
+    public async ValueTask DisposeAsync() => await StopAsync();
+
+    internal static async Task<RegattaNode> StartAsync(
+        NodeOptions options, OpenGroups openGroups, ILoggerFactory loggers, TimeProvider time, CancellationToken cancellationToken)
+    {
+        string[] problems = [.. OptionRules.Problems(options)];
+        if (problems.Length > 0)
+            throw new NodeStartException(string.Join("; ", problems));
+        NodeHost host = new(options, loggers, time);
+        (IServiceProvider parts, ListenAddress rest) = await host.StartAsync(openGroups, cancellationToken);
+        RegattaNode node = new(host, parts, rest, loggers.CreateLogger<RegattaNode>());
+        node.LogStarted(options.RaftNodeId, node.ApiAddress, rest, node._served.Snapshot.Tables.Count);
+        return node;
+    }
+
+    // Stops the node after the first failure: of the disk, or of following the catalogue.
+    private async Task WatchAsync()
+    {
+        // Never within the constructor: stopping awaits this task.
+        await Task.Yield();
+        Task ended = await Task.WhenAny(_groups.Failure, _reconciling);
+        if (_background.IsCancellationRequested)
+            return;
+        // A failed disk fails the catalogue's group, too: then report the disk as the cause.
+        string cause = ended == _reconciling && !_groups.Failure.IsCompleted
+            ? $"the catalogue cannot be read: {_reconciling.Exception?.GetBaseException().Message ?? "its group has stopped"}"
+            : await _groups.Failure;
+        _served.Close("the node has failed and is stopping: " + cause);
+        LogFailed(cause);
+        // Do not await this: stopping awaits the current task.
+        _ = StopOnceAsync(new NodeExit(_groups.Membership.IsRemoved ? 0 : 1, cause), CancellationToken.None);
+    }
+
+    private Task StopOnceAsync(NodeExit exit, CancellationToken cutShort)
+    {
+        lock (_gate)
+            return _stop ??= Task.Run(() => StopCoreAsync(exit, cutShort), CancellationToken.None);
+    }
+
+    private async Task StopCoreAsync(NodeExit exit, CancellationToken cutShort)
+    {
+        _served.Close(ServerError.Stopping.Message);
+        LogStopping(exit.Reason);
+        try
+        {
+            await _background.CancelAsync();
+            await _host.CloseAsync(cutShort);
+            await _reconciling.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await _watching.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            _background.Dispose();
+        }
+        finally
+        {
+            LogStopped(exit.Code);
+            _stopped.TrySetResult(exit);
+        }
+    }
+
+    [LoggerMessage(LogLevel.Information, "Node {NodeId} started with {Tables} tables: clients at {Api}, health and metrics at {Rest}")]
+    private partial void LogStarted(long nodeId, ListenAddress api, ListenAddress rest, int tables);
+
+    [LoggerMessage(
+        LogLevel.Critical, "Node stopped after a failure: {Cause} Fix the cause and start the node again. Acknowledged writes are on disk")]
+    private partial void LogFailed(string cause);
+
+    [LoggerMessage(LogLevel.Information, "Node is stopping: {Reason}")]
+    private partial void LogStopping(string reason);
+
+    [LoggerMessage(LogLevel.Information, "Node stopped with exit code {Code}")]
+    private partial void LogStopped(int code);
+}

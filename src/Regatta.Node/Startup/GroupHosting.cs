@@ -1,0 +1,69 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Api.RemoteSites;
+using Regatta.Node.Options;
+using Regatta.Protocol.Channels;
+using Regatta.Storage;
+using Regatta.Tables;
+
+namespace Regatta.Node.Startup;
+
+/// <summary>Opens the groups of a node's data directory. Tests replace it with a host that fails on demand.</summary>
+internal delegate Task<IGroupHost> OpenGroups(
+    NodeDirectory directory, NodeOptions options, NodeCertificates certificates, StartProgress progress, ILoggerFactory loggers,
+    TimeProvider time,
+    CancellationToken cancellationToken);
+
+/// <summary>Opens the groups of a node with its options.</summary>
+internal static class GroupHosting
+{
+    public static async Task<IGroupHost> OpenAsync(
+        NodeDirectory directory, NodeOptions options, NodeCertificates certificates, StartProgress progress, ILoggerFactory loggers,
+        TimeProvider time,
+        CancellationToken cancellationToken) =>
+        await GroupHost.OpenAsync(
+            directory, Options(options, certificates, token => NewHistoryAsync(options, certificates, progress, loggers, time, token)) with
+            {
+                Progress = progress,
+            }, loggers, time, cancellationToken);
+
+    /// <summary>The history of a site whose nodes start for the first time.</summary>
+    public static async Task<Guid> NewHistoryAsync(
+        NodeOptions options, NodeCertificates certificates, StartProgress progress, ILoggerFactory loggers, TimeProvider time,
+        CancellationToken cancellationToken)
+    {
+        if (options.Role == NodeRole.Leader)
+            return Guid.NewGuid();
+        using ChannelSet endpoints = LeaderSiteChannels(options, certificates, isGo: false, time);
+        using GrpcRemoteSites sites = new(endpoints, certificates.LeaderSite, options, time);
+        return await new LeaderSiteHistory(sites, progress, time, loggers.CreateLogger<LeaderSiteHistory>()).AskAsync(cancellationToken);
+    }
+
+    /// <param name="isGo">The leader site runs Go Regatta; while that is not known, false.</param>
+    public static ChannelSet LeaderSiteChannels(NodeOptions options, NodeCertificates certificates, bool isGo, TimeProvider time) =>
+        LeaderSiteEndpoints.Open(
+            options.ReplicationLeaderAddress, (int)options.ReplicationMaxReceiveBytes, (int)options.RaftNodeId, isGo,
+            certificates.LeaderSite, time);
+
+    private static GroupHostOptions Options(
+        NodeOptions options, NodeCertificates certificates, Func<CancellationToken, Task<Guid>> newHistory) => new()
+        {
+            Log = options.Log with { OpenFiles = options.OpenFiles.FilesOfLog },
+            Groups = options.Groups,
+            Site = new SiteOptions
+            {
+                Name = options.ClusterName,
+                Members = options.Members.ToDictionary(static member => member.NodeId, static member => member.Address),
+                ListenAddress = options.RaftAddress,
+                Certificates = certificates.Peers,
+                NewHistory = options.RaftJoin ? null : newHistory,
+            },
+            SnapshotBytesPerSecond = options.RaftRateLimitBytes,
+            Storage = options.Storage with { OpenFiles = options.OpenFiles },
+            TracePath = options.RaftTraceDirectory.Length > 0 ? options.RaftTraceDirectory : null,
+            Changelog = new ChangelogLimits(
+                options.ChangelogMaxCount == 0 ? null : options.ChangelogMaxCount,
+                options.ChangelogMaxBytes == 0 ? null : options.ChangelogMaxBytes,
+                options.ChangelogMaxAge == TimeSpan.Zero ? null : options.ChangelogMaxAge),
+            LowWaterBytes = options.DiskLowWaterBytes,
+        };
+}

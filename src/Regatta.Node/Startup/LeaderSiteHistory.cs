@@ -1,0 +1,56 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Replication;
+using Regatta.Server;
+using Regatta.Tables;
+
+namespace Regatta.Node.Startup;
+
+/// <summary>
+/// Finds the history id of a follower site: that of the leader site, or a generated one under Go Regatta. It is requested once, at the
+/// site's first start, which therefore waits for the leader site. Later starts do not.
+/// </summary>
+internal sealed partial class LeaderSiteHistory(
+    ILeaderSite leader, StartProgress progress, TimeProvider time, ILogger<LeaderSiteHistory> logger)
+{
+    private static readonly TimeSpan AskAgain = TimeSpan.FromMilliseconds(500);
+
+    /// <exception cref="NodeStartException">The leader site reported an invalid history id.</exception>
+    public async Task<Guid> AskAsync(CancellationToken cancellationToken)
+    {
+        string said = "";
+        while (true)
+        {
+            try
+            {
+                LeaderSiteTables tables = await leader.TablesAsync(cancellationToken);
+                return tables.History is { } history ? Theirs(history) : Own();
+            }
+            catch (LeaderSiteException e)
+            {
+                progress.Say($"the first start of a follower site needs the leader site: {e.Message}");
+                if (said != e.Message)
+                    LogWaits(e.Message);
+                said = e.Message;
+            }
+
+            await Task.Delay(AskAgain, time, cancellationToken);
+        }
+    }
+
+    private static Guid Theirs(Guid history) => !GoHistory.Is(history) ? history
+        : throw new NodeStartException(
+            $"replication.leader-address: the site there (history {history:N}) is itself a follower of a Go Regatta leader site; "
+                + "use the addresses of a leader site");
+
+    private Guid Own()
+    {
+        LogFollowsGo();
+        return GoHistory.Make();
+    }
+
+    [LoggerMessage(LogLevel.Warning, "First start of a follower site is waiting for the leader site: {Reason}")]
+    private partial void LogWaits(string reason);
+
+    [LoggerMessage(LogLevel.Information, "Leader site runs Go Regatta. From now on this site accepts no other kind of leader site")]
+    private partial void LogFollowsGo();
+}

@@ -1,0 +1,116 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Node.Options;
+using Regatta.RaftLog;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Sites;
+using Regatta.Storage;
+using Regatta.Tables;
+
+namespace Regatta.Node.Startup;
+
+/// <summary>Opens the tables when a node starts, and creates those of <c>tables.names</c>.</summary>
+internal sealed partial class TablesStart(
+    NodeDirectory directory, IGroupHost groups, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served,
+    SiteLeadership leadership,
+    EpochGossip gossip, NodeOptions options, StartProgress progress, ILogger<TablesStart> logger)
+{
+    /// <summary>Starts the catalogue's group. It may not have applied its log yet.</summary>
+    public static async Task<TableCatalogue> OpenCatalogueAsync(
+        IGroupHost groups, Guid history, TimeProvider time, CancellationToken cancellationToken)
+    {
+        GroupSpec spec = new(CatalogueKeys.CatalogueGroup, "catalogue", new Incarnation(history, CatalogueKeys.CatalogueIncarnation));
+        ITableGroup group = await groups.StartAsync(
+            spec with { UsesReserve = command => TableCatalogue.IsDeletion(command) || spec.UsesReserve(command) }, cancellationToken);
+        return new TableCatalogue(group, history, time);
+    }
+
+    /// <summary>A table that cannot be opened does not fail the start: it is one of the node's faults.</summary>
+    public async Task OpenTablesAsync(CancellationToken cancellationToken)
+    {
+        groups.Membership.LastGroup = LastGroup;
+        progress.Say(WaitsForMajority);
+        await BarrierAsync(catalogue.Group, cancellationToken);
+        // Another site may lead since this one was stopped.
+        if (!catalogue.FollowsGoRegatta)
+            await gossip.ExchangeAsync(cancellationToken);
+
+        progress.Say("opening the tables");
+        // Run this pass before tables are created: it quarantines unknown groups, whose numbers a new table could get.
+        await reconciler.PassAsync(cancellationToken);
+        progress.Say(WaitsForMajority);
+        if (leadership.Leads)
+            await CreateNamedAsync(cancellationToken);
+        progress.Say("opening the tables");
+        await reconciler.PassAsync(cancellationToken);
+        // Every table of the site is open, so this node has recovered everything that a lost disk had acknowledged.
+        if (served.Snapshot.Faults.Count == 0)
+            directory.Admit();
+    }
+
+    /// <summary>As <see cref="SiteMembership.LastGroup"/> wants it.</summary>
+    private long? LastGroup()
+    {
+        try
+        {
+            CatalogueState state = catalogue.Read();
+            return reconciler.Reached >= state.Revision && served.Snapshot.Faults.Count == 0
+                ? state.Groups.Select(static table => table.GroupId).DefaultIfEmpty().Max()
+                : null;
+        }
+        catch (ObjectDisposedException)
+        {
+            // The catalogue's state is being replaced.
+            return null;
+        }
+    }
+
+    private string WaitsForMajority()
+    {
+        int others = groups.Site.Nodes.Length - 1;
+        // Needed besides this node for a majority, minus the reachable ones.
+        int missing = ((others + 1) / 2) - (others - groups.Site.Unreachable.Length);
+        return missing > 0 ? $"waiting for {missing} of {others} other nodes to form a majority" : "waiting for a leader of the catalogue";
+    }
+
+    private async Task CreateNamedAsync(CancellationToken cancellationToken)
+    {
+        foreach (string name in options.TablesNames.Concat(options.Etcd.Ports.Select(static port => port.Table)).Distinct())
+        {
+            CatalogueState state = await catalogue.ReadAsync(cancellationToken);
+            if (!state.Has(name) && state.Tables.Length >= options.OpenFiles.MaxTables)
+            {
+                // The node serves the other tables: a start never fails because there are too many.
+                LogNotCreated(name, TableLimit.TooMany(options.RaftNodeId, options.OpenFiles.MaxTables).Message);
+                continue;
+            }
+
+            // Repeating is safe: if the table exists, the name is taken.
+            while (leadership.Leads && !(await catalogue.ReadAsync(cancellationToken)).Has(name))
+            {
+                ProposalOutcome outcome = await catalogue.CreateAsync(name, catalogue.Epoch.Number, cancellationToken);
+                cancellationToken.ThrowIfCancellationRequested();
+                if (outcome.Failure is not (GroupFailure.None or GroupFailure.NoLeader or GroupFailure.Unknown))
+                    throw new NodeStartException($"tables.names: table '{name}' could not be created: {outcome.Reason}");
+                await BarrierAsync(catalogue.Group, cancellationToken);
+            }
+        }
+    }
+
+    private static async Task BarrierAsync(ITableGroup group, CancellationToken cancellationToken)
+    {
+        while (true)
+        {
+            BarrierOutcome outcome = await group.ReadBarrierAsync(cancellationToken);
+            cancellationToken.ThrowIfCancellationRequested();
+            if (outcome.Succeeded)
+                return;
+            // Wait until enough other nodes have started.
+            if (outcome.Failure != GroupFailure.NoLeader || group.Fault is not null)
+                throw new NodeStartException($"group {group.GroupId} is not ready: {outcome.Reason}");
+        }
+    }
+
+    [LoggerMessage(LogLevel.Error, "Table {Table} of tables.names was not created: {Reason}")]
+    private partial void LogNotCreated(string table, string reason);
+}

@@ -1,0 +1,107 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.RaftLog;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+
+namespace Regatta.Server.Access;
+
+/// <summary>
+/// The access rules as this node knows them: reads them again after every change of the catalogue, also at follower sites, which go on by
+/// the last known ones when they are cut off. Thread-safe.
+/// </summary>
+/// <param name="webTokens">Null: tokens of identity providers are refused.</param>
+/// <param name="isReceived">Whether the rules in the catalogue can be trusted to be complete; asked until it says yes.</param>
+internal sealed partial class AccessControl(
+    TableCatalogue catalogue, WebTokens? webTokens, Func<bool> isReceived, ILogger<AccessControl> logger)
+{
+    private readonly Lock _gate = new();
+    private volatile bool _isReceived;
+    private AccessPolicy _policy = AccessPolicy.Open;
+
+    public AccessPolicy Policy => _isReceived || Receive() ? Volatile.Read(ref _policy) : AccessPolicy.Pending;
+
+    /// <summary>Raised when the rules or the tokens change.</summary>
+    public Signal Changed { get; } = new();
+
+    /// <summary>Returns whom a token identifies, or <see cref="Caller.Refused"/>.</summary>
+    public Caller OwnerOf(string token) => Policy.Tokens.TryGetValue(AccessRecords.HashOf(token), out string? name)
+        ? new Caller(name, [])
+        : webTokens?.Read(token) ?? Caller.Refused("the token is unknown to this site: it may have been deleted");
+
+    /// <summary>Reads the rules; call it once before calls are served.</summary>
+    /// <exception cref="InvalidDataException">They cannot be read.</exception>
+    public void Load()
+    {
+        // With the lock held, so that the newest view is published last.
+        lock (_gate)
+        {
+            SiteEpoch epoch = catalogue.Epoch;
+            using ITableView view = catalogue.Group.Reader.OpenView();
+            Publish(AccessRecords.Read(view) with { Epoch = epoch });
+        }
+    }
+
+    /// <summary>Follows the catalogue until cancelled.</summary>
+    public async Task RunAsync(CancellationToken cancellationToken)
+    {
+        while (!cancellationToken.IsCancellationRequested)
+        {
+            try
+            {
+                await catalogue.WaitForChangeAsync(Volatile.Read(ref _policy).Place, cancellationToken);
+                Load();
+            }
+            catch (OperationCanceledException) when (cancellationToken.IsCancellationRequested)
+            {
+                return;
+            }
+            catch (InvalidDataException e)
+            {
+                LogUnreadable(e);
+                await catalogue.WaitForChangeAsync(new CataloguePlace(catalogue.Epoch, catalogue.Group.Reader.Revision), cancellationToken);
+            }
+            catch (ObjectDisposedException)
+            {
+                // The catalogue's store is being replaced by a snapshot, or the node stops.
+                if ((await catalogue.Group.ReadBarrierAsync(cancellationToken)).Failure == GroupFailure.Stopped)
+                    return;
+            }
+        }
+    }
+
+    /// <summary>Reads the rules that have arrived meanwhile, before the first call that they decide about.</summary>
+    private bool Receive()
+    {
+        if (!isReceived())
+            return false;
+        try
+        {
+            Load();
+        }
+        catch (Exception e) when (e is InvalidDataException or ObjectDisposedException)
+        {
+            // RunAsync reads them again, and reports the first.
+            return false;
+        }
+
+        return _isReceived = true;
+    }
+
+    private void Publish(AccessPolicy policy)
+    {
+        bool isSame = policy.Rules.SequenceEqual(_policy.Rules) && policy.Tokens.Count == _policy.Tokens.Count
+            && policy.Tokens.All(token => _policy.Tokens.GetValueOrDefault(token.Key) == token.Value);
+        Volatile.Write(ref _policy, policy);
+        if (isSame)
+            return;
+        LogChanged(policy.Rules.Length, policy.Revision);
+        Changed.Raise();
+    }
+
+    [LoggerMessage(LogLevel.Error, "Access rules cannot be read. The former ones still apply on this node")]
+    private partial void LogUnreadable(Exception e);
+
+    [LoggerMessage(LogLevel.Information, "Access rules changed: {Rules} at revision {Revision} of the catalogue")]
+    private partial void LogChanged(int rules, long revision);
+}

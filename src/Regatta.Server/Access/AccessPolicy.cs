@@ -1,0 +1,67 @@
+using System.Collections.Frozen;
+using System.Collections.Immutable;
+using Regatta.Core;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+
+namespace Regatta.Server.Access;
+
+/// <summary>
+/// The rules at one revision of the catalogue, and the tokens. While there are no rules everybody may do everything: the ports decide who
+/// gets in. Immutable and thread-safe.
+/// </summary>
+/// <param name="Tokens">Identities by the hash of their tokens.</param>
+internal sealed record AccessPolicy(long Revision, ImmutableArray<AccessRule> Rules, FrozenDictionary<string, string> Tokens)
+{
+    private static readonly ServerError NotReceived =
+        new(ErrorKind.Unavailable,
+            "this node of a new follower site has not received the access rules from the leader site yet; try again, or use another site");
+
+    /// <summary>The site epoch at the revision.</summary>
+    public SiteEpoch Epoch { get; init; }
+
+    public CataloguePlace Place => new(Epoch, Revision);
+
+    public static AccessPolicy Open { get; } = new(0, [], FrozenDictionary<string, string>.Empty);
+
+    /// <summary>A new follower site has not received the rules yet. They could forbid everything.</summary>
+    public static AccessPolicy Pending { get; } = Open with { Revision = -1 };
+
+    public bool IsOpen => Rules.IsEmpty && this != Pending;
+
+    /// <summary>Why the caller may not do this; null: it may.</summary>
+    public ServerError? Objection(Caller caller, RequiredAccess access)
+    {
+        if (IsOpen)
+            return null;
+        if (this == Pending)
+            return NotReceived;
+        foreach (AccessRule rule in Rules)
+        {
+            if (rule.Concerns(caller) && rule.Allows(access))
+                return null;
+        }
+
+        return caller.IsKnown
+            ? new ServerError(ErrorKind.PermissionDenied,
+                $"{caller} may not {access}; `regatta access list` shows the rules, "
+                    + "and an administrator can add one with `regatta access grant`")
+            : new ServerError(ErrorKind.Unauthenticated, caller.Problem
+                ?? $"this site has access rules: identify yourself with a client certificate or a token to {access}");
+    }
+
+    /// <summary>
+    /// Why somebody must not change the rules to these; null: they may. Who changes rules can change them afterwards, too: so a mistyped
+    /// name locks nobody out.
+    /// </summary>
+    public static ServerError? LockOut(ImmutableArray<AccessRule> rules, Caller caller) =>
+        rules.Any(rule => rule.IsFullAdmin && rule.Concerns(caller))
+            ? null
+            : new ServerError(
+                ErrorKind.FailedPrecondition,
+                caller.IsKnown
+                    ? $"afterwards {caller} could not change the rules: grant {caller} admin on '*' first, "
+                        + "and let another administrator revoke it"
+                    : "afterwards you could not change the rules: identify yourself with a client certificate or a token (`regatta access "
+                        + "token create YOU`), and grant that name admin on '*' first");
+}

@@ -1,0 +1,94 @@
+using System.Collections.Frozen;
+using System.Collections.Immutable;
+using System.Security.Cryptography;
+using System.Text;
+using System.Text.Json;
+using System.Text.Json.Serialization;
+using Google.Protobuf;
+using Regatta.Core;
+
+namespace Regatta.Server.Access;
+
+/// <summary>The value of a rule's key.</summary>
+/// <param name="Format">Version of this record; 1.</param>
+internal sealed record RuleRecord(int Format, string Who, string Tables, byte[] Prefix, AccessRights Rights);
+
+/// <summary>The value of a token's key. The token itself is not stored.</summary>
+/// <param name="Format">Version of this record; 1.</param>
+internal sealed record TokenRecord(int Format, string Who, DateTimeOffset Created);
+
+/// <summary>
+/// Rules and tokens in the catalogue, which is replicated to all sites. <c>access/rule/HASH</c> and <c>access/token/HASH</c>: hashes,
+/// because names and prefixes may have any length.
+/// </summary>
+[JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, RespectRequiredConstructorParameters = true)]
+[JsonSerializable(typeof(RuleRecord))]
+[JsonSerializable(typeof(TokenRecord))]
+internal sealed partial class AccessRecords : JsonSerializerContext
+{
+    private const int CurrentFormat = 1;
+
+    private static readonly byte[] Rules = "access/rule/"u8.ToArray();
+    private static readonly byte[] RulesEnd = "access/rule0"u8.ToArray();
+    private static readonly byte[] Tokens = "access/token/"u8.ToArray();
+    private static readonly byte[] TokensEnd = "access/token0"u8.ToArray();
+
+    /// <summary>Written with every change of the rules, so that two changes at the same time cannot lock everybody out together.</summary>
+    public static byte[] VersionKey { get; } = "access/version"u8.ToArray();
+
+    public static byte[] KeyOf(AccessRule rule) =>
+        [.. Rules, .. Encoding.ASCII.GetBytes(Hash([.. Encoding.UTF8.GetBytes($"{rule.Who}\0{rule.Tables}\0"), .. rule.Prefix.Span]))];
+
+    /// <param name="tokenHash">As <see cref="HashOf"/>.</param>
+    public static byte[] KeyOfToken(string tokenHash) => [.. Tokens, .. Encoding.ASCII.GetBytes(tokenHash)];
+
+    /// <summary>Tokens are random and long, so a plain hash protects them.</summary>
+    public static string HashOf(string token) => Hash(Encoding.UTF8.GetBytes(token));
+
+    public static byte[] Encode(AccessRule rule) =>
+        JsonSerializer.SerializeToUtf8Bytes(
+            new RuleRecord(CurrentFormat, rule.Who, rule.Tables, rule.Prefix.ToByteArray(), rule.Rights), Default.RuleRecord);
+
+    public static byte[] EncodeToken(string who, DateTimeOffset created) =>
+        JsonSerializer.SerializeToUtf8Bytes(new TokenRecord(CurrentFormat, who, created), Default.TokenRecord);
+
+    /// <exception cref="InvalidDataException">This version cannot read a record. Ignoring it could allow what is forbidden.</exception>
+    public static AccessPolicy Read(ITableView view)
+    {
+        ImmutableArray<AccessRule>.Builder rules = ImmutableArray.CreateBuilder<AccessRule>();
+        using (ITableCursor cursor = view.Scan(KeyRange.Interval(Rules, RulesEnd)))
+        {
+            while (cursor.MoveNext())
+            {
+                RuleRecord record = Decode(cursor.Value, Default.RuleRecord, static record => record.Format);
+                rules.Add(new AccessRule(record.Who, record.Tables, ByteString.CopyFrom(record.Prefix), record.Rights));
+            }
+        }
+
+        Dictionary<string, string> tokens = [];
+        using (ITableCursor cursor = view.Scan(KeyRange.Interval(Tokens, TokensEnd)))
+        {
+            while (cursor.MoveNext())
+                tokens[Encoding.ASCII.GetString(cursor.Key[Tokens.Length..])] =
+                    Decode(cursor.Value, Default.TokenRecord, static record => record.Format).Who;
+        }
+
+        return new AccessPolicy(view.Revision, rules.DrainToImmutable(), tokens.ToFrozenDictionary());
+    }
+
+    private static string Hash(ReadOnlySpan<byte> bytes) => Convert.ToHexStringLower(SHA256.HashData(bytes));
+
+    private static T Decode<T>(ReadOnlySpan<byte> json, System.Text.Json.Serialization.Metadata.JsonTypeInfo<T> type, Func<T, int> format)
+    {
+        try
+        {
+            return JsonSerializer.Deserialize(json, type) is { } record && format(record) == CurrentFormat
+                ? record
+                : throw new InvalidDataException("the catalogue has access rules of another format: start a newer version");
+        }
+        catch (JsonException e)
+        {
+            throw new InvalidDataException("the catalogue has an access rule that cannot be read: " + e.Message, e);
+        }
+    }
+}

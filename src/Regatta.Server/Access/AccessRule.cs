@@ -1,0 +1,88 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Server.Calls;
+
+namespace Regatta.Server.Access;
+
+/// <summary>Allows an identity or a group something with some tables. Immutable.</summary>
+/// <param name="Who">An identity, <c>group:NAME</c>, or <see cref="Everybody"/>.</param>
+/// <param name="Tables">A table's name; with a * at the end all tables whose names begin so.</param>
+/// <param name="Prefix">The keys that begin so; empty: all keys.</param>
+internal sealed record AccessRule(string Who, string Tables, ByteString Prefix, AccessRights Rights)
+{
+    public const string GroupPrefix = "group:";
+
+    public const string AllTables = "*";
+
+    /// <summary>Also those who do not identify themselves.</summary>
+    public const string Everybody = "*";
+
+    /// <summary>Allows everything: somebody must.</summary>
+    public bool IsFullAdmin => Rights.HasFlag(AccessRights.Admin) && Tables == AllTables && Prefix.IsEmpty;
+
+    public bool Concerns(Caller caller)
+    {
+        if (Who == Everybody)
+            return true;
+        if (!Who.StartsWith(GroupPrefix, StringComparison.Ordinal))
+            return caller.Name == Who;
+        foreach (string group in caller.Groups)
+        {
+            if (Who.AsSpan(GroupPrefix.Length).SequenceEqual(group))
+                return true;
+        }
+
+        return false;
+    }
+
+    public bool Allows(RequiredAccess access) =>
+        (Rights.HasFlag(access.Right) || Rights.HasFlag(AccessRights.Admin)) && CoversTable(access.Table) && CoversKeys(access.Keys);
+
+    /// <summary>Why this is no valid rule; null: it is one.</summary>
+    public string? Problem()
+    {
+        if (Who.Length == 0 || Who == GroupPrefix || Who.Any(char.IsControl))
+            return "who must be the name of an identity, group:NAME, or * for everybody";
+        if (Tables != AllTables && TableName.Problem(Tables.EndsWith('*') ? Tables[..^1] : Tables) is { } problem)
+            return $"tables must be a table's name, the beginning of one with a * after it, or *: {problem}";
+        if (Rights == AccessRights.None)
+            return "a rule must allow read, write or admin";
+        return Rights.HasFlag(AccessRights.Admin) && !Prefix.IsEmpty ? "admin concerns whole tables: leave the prefix out" : null;
+    }
+
+    /// <summary>For the audit log.</summary>
+    public override string ToString() => $"{Who} {Tables} {Rights}" + (Prefix.IsEmpty ? "" : $" with the prefix {Prefix.ToStringUtf8()}");
+
+    private bool CoversTable(string table) =>
+        Tables.EndsWith('*') ? table.AsSpan().StartsWith(Tables.AsSpan(0, Tables.Length - 1)) : Tables == table;
+
+    private bool CoversKeys(KeyRange keys)
+    {
+        ReadOnlySpan<byte> prefix = Prefix.Span;
+        if (prefix.IsEmpty || keys.IsEmpty)
+            return true;
+        if (!keys.Start.Span.StartsWith(prefix))
+            return false;
+        // An interval may end where the prefix ends: "a" to "b" for the prefix "a". Behind 0xFF nothing comes.
+        ReadOnlySpan<byte> end = EndOf(prefix);
+        return keys.Kind switch
+        {
+            KeyRangeKind.Single => true,
+            KeyRangeKind.From => end.IsEmpty,
+            _ => end.IsEmpty || keys.End.Span.SequenceCompareTo(end) <= 0,
+        };
+    }
+
+    /// <summary>
+    /// The first key after all that begin with the prefix; empty: there is none, because the prefix has no other byte than 0xFF.
+    /// </summary>
+    private static ReadOnlySpan<byte> EndOf(ReadOnlySpan<byte> prefix)
+    {
+        int last = prefix.LastIndexOfAnyExcept((byte)0xFF);
+        if (last < 0)
+            return [];
+        byte[] end = prefix[..(last + 1)].ToArray();
+        end[last]++;
+        return end;
+    }
+}

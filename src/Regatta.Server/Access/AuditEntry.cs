@@ -1,0 +1,31 @@
+using System.Text.Json.Serialization;
+
+namespace Regatta.Server.Access;
+
+/// <summary>A line of the audit log. It never has keys, values or secrets.</summary>
+/// <param name="Who">The caller; empty: unknown.</param>
+/// <param name="From">The caller's address.</param>
+/// <param name="Call">Service and method, such as <c>Tables.Delete</c>.</param>
+/// <param name="Table">The table; <c>*</c>: all of them; empty: none.</param>
+/// <param name="Result"><c>OK</c>, or a general kind of error such as <c>PermissionDenied</c>.</param>
+/// <param name="Reason">Why it failed.</param>
+/// <param name="Access">For calls that change access: the rule, or whose tokens.</param>
+/// <param name="Omitted">Refused calls since the last line that have no line: there were too many.</param>
+internal sealed record AuditEntry(
+    DateTimeOffset Time, string Node, string Who, string From, string Call, string Table, string Result, string? Reason, string? Access,
+    int? Omitted = null)
+{
+    private const int MostLetters = 300;
+
+    public AuditEntry With(ServerError error) => this with { Result = error.General.ToString(), Reason = error.Message };
+
+    /// <summary>With the beginnings of texts that callers have chosen: they may be as long as a request.</summary>
+    public AuditEntry Short() => this with { Who = Cut(Who)!, Table = Cut(Table)!, Reason = Cut(Reason), Access = Cut(Access) };
+
+    private static string? Cut(string? text) => text?.Length > MostLetters ? text[..MostLetters] + "..." : text;
+}
+
+[JsonSourceGenerationOptions(
+    PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, DefaultIgnoreCondition = JsonIgnoreCondition.WhenWritingNull)]
+[JsonSerializable(typeof(AuditEntry))]
+internal sealed partial class AuditJson : JsonSerializerContext;

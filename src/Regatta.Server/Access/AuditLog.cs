@@ -1,0 +1,126 @@
+using System.Text.Json;
+using System.Threading.Channels;
+using Microsoft.Extensions.Logging;
+
+namespace Regatta.Server.Access;
+
+/// <summary>
+/// Writes who did what, one JSON object a line. At <see cref="MaxBytes"/> the file is renamed to FILE.1, which replaces the former one. If
+/// it cannot be written, calls go on, and the node's log says so. Thread-safe.
+/// </summary>
+internal sealed partial class AuditLog : IAsyncDisposable
+{
+    private const long MaxBytes = 64L << 20;
+    private const int MaxWaiting = 10_000;
+
+    /// <summary>Lines a second. A client that may do nothing must not push the lines of others out of the file.</summary>
+    private const int MostRefused = 10;
+
+    private static readonly byte[] LineEnd = [(byte)'\n'];
+
+    private readonly string _path;
+    private readonly ILogger _logger;
+    private readonly Channel<(AuditEntry Entry, TaskCompletionSource? Written)> _entries =
+        Channel.CreateBounded<(AuditEntry, TaskCompletionSource?)>(new BoundedChannelOptions(MaxWaiting) { SingleReader = true });
+
+    private readonly Lock _gate = new();
+    private readonly Task _writing;
+    private long _second;
+    private int _refused;
+    private int _omitted;
+    private bool _hasFailed;
+
+    /// <param name="path">The file; appended to if it exists.</param>
+    /// <param name="withWrites">Puts, deletes and transactions are recorded, too.</param>
+    /// <exception cref="IOException">It cannot be written.</exception>
+    /// <exception cref="UnauthorizedAccessException">It must not be written.</exception>
+    public AuditLog(string path, bool withWrites, ILogger<AuditLog> logger)
+    {
+        (_path, WithWrites, _logger) = (path, withWrites, logger);
+        FileStream file = Open();
+        _writing = Task.Run(() => WriteAllAsync(file));
+    }
+
+    public bool WithWrites { get; }
+
+    /// <summary>Records a refused call. If there are too many, only their number.</summary>
+    public void AddRefused(AuditEntry entry)
+    {
+        lock (_gate)
+        {
+            long second = entry.Time.ToUnixTimeSeconds();
+            if (second != _second)
+                (_second, _refused) = (second, 0);
+            _refused++;
+            if (_refused > MostRefused
+                || !_entries.Writer.TryWrite((entry.Short() with { Omitted = _omitted > 0 ? _omitted : null }, null)))
+                _omitted++;
+            else
+                _omitted = 0;
+        }
+    }
+
+    /// <summary>Completes when the line is written. Callers that do not wait are slowed down when too many lines are waiting.</summary>
+    public async Task AddAsync(AuditEntry entry, bool waits)
+    {
+        TaskCompletionSource? written = waits ? new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously) : null;
+        await _entries.Writer.WriteAsync((entry.Short(), written));
+        if (written is not null)
+            await written.Task;
+    }
+
+    public async ValueTask DisposeAsync()
+    {
+        _entries.Writer.Complete();
+        await _writing;
+    }
+
+    private FileStream Open() => new(_path, FileMode.Append, FileAccess.Write, FileShare.Read | FileShare.Delete);
+
+    private async Task WriteAllAsync(FileStream? file)
+    {
+        List<TaskCompletionSource> written = [];
+        while (await _entries.Reader.WaitToReadAsync())
+        {
+            try
+            {
+                file ??= Open();
+                while (_entries.Reader.TryRead(out (AuditEntry Entry, TaskCompletionSource? Written) next))
+                {
+                    if (next.Written is not null)
+                        written.Add(next.Written);
+                    await file.WriteAsync(JsonSerializer.SerializeToUtf8Bytes(next.Entry, AuditJson.Default.AuditEntry));
+                    await file.WriteAsync(LineEnd);
+                }
+
+                await file.FlushAsync();
+                if (file.CanSeek && file.Length >= MaxBytes)
+                {
+                    await file.DisposeAsync();
+                    file = null;
+                    File.Move(_path, _path + ".1", overwrite: true);
+                }
+
+                _hasFailed = false;
+            }
+            catch (Exception e)
+            {
+                if (!_hasFailed)
+                    LogFailed(_path, e);
+                _hasFailed = true;
+                // What was not written is lost, but not the service.
+                while (_entries.Reader.TryRead(out (AuditEntry Entry, TaskCompletionSource? Written) lost))
+                    lost.Written?.SetResult();
+            }
+
+            written.ForEach(static entry => entry.SetResult());
+            written.Clear();
+        }
+
+        if (file is not null)
+            await file.DisposeAsync();
+    }
+
+    [LoggerMessage(LogLevel.Error, "Audit log {File} cannot be written. Calls go on, and are not recorded")]
+    private partial void LogFailed(string file, Exception e);
+}

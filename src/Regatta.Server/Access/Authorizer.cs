@@ -1,0 +1,125 @@
+using System.Security.Cryptography;
+using System.Text;
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Server.Calls;
+using Regatta.Server.Options;
+
+namespace Regatta.Server.Access;
+
+/// <summary>
+/// Decides whether the access rules allow a call, and records calls in the audit log. Every operation of the server asks here before it
+/// does anything else. Thread-safe.
+/// </summary>
+/// <param name="audit">Null: there is no audit log.</param>
+internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerOptions options, TimeProvider time)
+{
+    private static readonly ServerError NoNode = new(
+        ErrorKind.PermissionDenied,
+        "this port is for the nodes of follower sites: they need a certificate that is also for servers (extended key usage), "
+        + "as `regatta certs create --nodes` makes it");
+
+    // Hashes have equal length, so the time of the comparison reveals nothing about the token.
+    private readonly byte[]? _tablesToken = options.TablesToken.Length > 0 ? Hash(options.TablesToken) : null;
+
+    /// <inheritdoc cref="AccessControl.Changed"/>
+    public Signal Changed => control.Changed;
+
+    /// <summary>There are neither rules nor an audit log, so a call needs no check.</summary>
+    private bool IsIdle => audit is null && control.Policy.IsOpen;
+
+    /// <summary>Who calls, also while there are no rules.</summary>
+    public Caller CallerOf(Call call) => !call.IsFromSite && call.BearerToken is { } token ? control.OwnerOf(token) : call.Identity;
+
+    /// <summary>Authorizes a write. Allocates nothing while there are neither rules nor an audit log.</summary>
+    public void Authorize(Call call, ByteString table, TableCommand command)
+    {
+        if (!IsIdle)
+            Authorize(call, RequiredAccess.Of(table.ToStringUtf8(), command));
+    }
+
+    /// <summary>Authorizes a read. Allocates nothing while there are neither rules nor an audit log.</summary>
+    public void Authorize(Call call, ByteString table, Query query)
+    {
+        if (!IsIdle)
+            Authorize(call, RequiredAccess.Of(table.ToStringUtf8(), query));
+    }
+
+    /// <param name="required">Empty: the call is open to all clients, or to all nodes on the port for sites.</param>
+    /// <exception cref="ServerException">The rules do not allow the call.</exception>
+    public void Authorize(Call call, params IEnumerable<RequiredAccess> required) => Authorize(call, required, subject: null);
+
+    /// <summary>Authorizes a change of the rules or tokens.</summary>
+    /// <param name="subject">The rule, or whose tokens, for the audit log.</param>
+    public void AuthorizeAccessChange(Call call, string subject) => Authorize(call, [RequiredAccess.SiteAdmin], subject);
+
+    /// <summary>Authorizes a stream of replies.</summary>
+    /// <returns>To be called before each reply: throws if the rules have changed and no longer allow the stream.</returns>
+    public Action AuthorizeStream(Call call, params IEnumerable<RequiredAccess> required)
+    {
+        AccessPolicy allowedBy = control.Policy;
+        Authorize(call, required);
+        return () =>
+        {
+            AccessPolicy policy = control.Policy;
+            if (!ReferenceEquals(policy, allowedBy))
+                Authorize(call, required);
+            allowedBy = policy;
+        };
+    }
+
+    /// <summary>Why the call may not be made; null: it may. A refusal is recorded.</summary>
+    public ServerError? Refusal(Call call, IEnumerable<RequiredAccess> required, string? subject = null)
+    {
+        AccessPolicy policy = control.Policy;
+        if (policy.IsOpen)
+            return null;
+        Caller caller = CallerOf(call);
+        ServerError? refusal = call.IsFromSite && !call.IsFromNode
+            ? NoNode
+            : required.Select(access => policy.Objection(caller, access)).FirstOrDefault(static objection => objection is not null);
+        if (refusal is not null)
+            audit?.AddRefused(Entry(call, required, subject).With(refusal));
+        return refusal;
+    }
+
+    /// <summary>Whether the caller has this right. Records nothing.</summary>
+    public bool Allows(Call call, RequiredAccess access) =>
+        control.Policy is not { IsOpen: false } policy || policy.Objection(CallerOf(call), access) is null;
+
+    /// <summary>Checks the token of the option <c>tables.token</c>, which applies while there are no rules.</summary>
+    public void CheckTablesToken(Call call)
+    {
+        if (_tablesToken is null || !control.Policy.IsOpen)
+            return;
+        if (call.BearerToken is not { } carried)
+            throw new ServerException(ErrorKind.Unauthenticated, "Request unauthenticated with bearer");
+        if (!CryptographicOperations.FixedTimeEquals(_tablesToken, Hash(carried)))
+            throw new ServerException(ErrorKind.Unauthenticated, "Invalid token");
+    }
+
+    private static byte[] Hash(string token) => SHA256.HashData(Encoding.UTF8.GetBytes(token));
+
+    private void Authorize(Call call, IEnumerable<RequiredAccess> required, string? subject)
+    {
+        if (Refusal(call, required, subject) is { } refusal)
+        {
+            // The refusal is the call's line.
+            call.Audit = null;
+            throw refusal.ToException();
+        }
+
+        if (audit is null || call.Audit is not null)
+            return;
+        bool isAdmin = required.Any(static access => access.Right == AccessRights.Admin);
+        if (isAdmin || (audit.WithWrites && required.Any(static access => access.Right == AccessRights.Write)))
+        {
+            AuditEntry entry = Entry(call, required, subject);
+            call.Audit = error => audit.AddAsync(error is null ? entry : entry.With(error), waits: isAdmin);
+        }
+    }
+
+    private AuditEntry Entry(Call call, IEnumerable<RequiredAccess> required, string? subject) => new(
+        time.GetUtcNow(), options.EffectiveNodeName, CallerOf(call).Name, call.Peer, call.Method,
+        required.Select(static access => access.Table).FirstOrDefault(""), Result: "OK", Reason: null, subject);
+}

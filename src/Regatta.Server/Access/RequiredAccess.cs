@@ -1,0 +1,64 @@
+using Regatta.Core;
+using Regatta.Server.Calls;
+
+namespace Regatta.Server.Access;
+
+/// <summary>What a call needs to be allowed.</summary>
+/// <param name="Right">One right.</param>
+/// <param name="Table">The table's name; <see cref="AccessRule.AllTables"/>: all of them.</param>
+internal readonly record struct RequiredAccess(AccessRights Right, string Table, KeyRange Keys)
+{
+    public static readonly KeyRange AllKeys = KeyRange.From(new byte[1]);
+
+    /// <summary>To administer the whole site, and to follow it.</summary>
+    public static readonly RequiredAccess SiteAdmin = new(AccessRights.Admin, AccessRule.AllTables, AllKeys);
+
+    public static RequiredAccess Admin(string table) => new(AccessRights.Admin, table, AllKeys);
+
+    /// <summary>To read a whole table, or all tables.</summary>
+    public static RequiredAccess ReadAll(string table) => new(AccessRights.Read, table, AllKeys);
+
+    /// <summary>To write at least some keys of a table: every rule covers an empty range.</summary>
+    public static RequiredAccess WriteAny(string table) => new(AccessRights.Write, table, KeyRange.Interval(default, default));
+
+    /// <summary>What a command needs. It reads whatever its answer can reveal.</summary>
+    public static IEnumerable<RequiredAccess> Of(string table, TableCommand command) => command switch
+    {
+        PutCommand put => Write(table, KeyRange.Single(put.Key), put.WantPrevious),
+        DeleteRangeCommand delete => Write(table, delete.Range, delete.WantPrevious || delete.WantCount),
+        TxnCommand txn => txn.AllCompares.Select(compare => new RequiredAccess(AccessRights.Read, table, compare.Keys))
+            .Concat(txn.Operations.SelectMany(operation => Of(table, operation, txn.IsEtcd))),
+        GrantLeaseCommand => [WriteAny(table)],
+        // The lease's keys are deleted, also those of other callers.
+        RevokeLeaseCommand => Write(table, AllKeys, alsoReads: false),
+        _ => [Admin(table)],
+    };
+
+    public static IEnumerable<RequiredAccess> Of(string table, Query query) => query switch
+    {
+        Query.Paged paged => [new RequiredAccess(AccessRights.Read, table, paged.Range.Keys)],
+        Query.Sorted sorted => [new RequiredAccess(AccessRights.Read, table, sorted.Selection.Keys)],
+        _ => Of(table, ((Query.Transaction)query).Command),
+    };
+
+    public static RequiredAccess[] Write(string table, KeyRange keys, bool alsoReads) =>
+        alsoReads ? [new(AccessRights.Write, table, keys), new(AccessRights.Read, table, keys)] : [new(AccessRights.Write, table, keys)];
+
+    public override string ToString()
+    {
+        string right = Right switch { AccessRights.Read => "read", AccessRights.Write => "write", _ => "administer" };
+        // A name may be as long as a request, and this becomes a header.
+        string table = Table.Length > TableName.MaxLength ? Table[..TableName.MaxLength] + "..." : Table;
+        return Table == AccessRule.AllTables ? $"{right} all tables"
+            : Right == AccessRights.Admin ? $"{right} table '{table}'"
+            : $"{right} these keys of table '{table}'";
+    }
+
+    // Under etcd's rules every delete returns its count, so the count cannot require the right to read.
+    private static RequiredAccess[] Of(string table, TxnOp operation, bool isEtcd) => operation switch
+    {
+        TxnOp.Put put => Write(table, put.Keys(), put.WantPrevious),
+        TxnOp.DeleteRange delete => Write(table, delete.Keys, delete.WantPrevious || (delete.WantCount && !isEtcd)),
+        _ => [new RequiredAccess(AccessRights.Read, table, operation.Keys())],
+    };
+}

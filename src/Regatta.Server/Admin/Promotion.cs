@@ -1,0 +1,230 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Protocol.Replication;
+using Regatta.Protocol.V1;
+using Regatta.Protocol.V1Ext;
+using Regatta.Replication;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.FollowerSite;
+using Regatta.Server.Members;
+using Regatta.Server.Sites;
+using Regatta.Tables;
+using SiteEpoch = Regatta.Core.SiteEpoch;
+using SiteNode = Regatta.Protocol.Replication.SiteNode;
+
+namespace Regatta.Server.Admin;
+
+/// <summary>
+/// Changes the leader site. With the leader site's help no write is lost: it begins the epoch of its successor in the history of each
+/// table, accepts no writes after that, and the successor accepts writes to a table once it has received that revision. Without it, the
+/// successor begins the epoch itself, after what it has received.
+/// </summary>
+internal sealed partial class Promotion(
+    SiteLeadership leadership, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, SiteNodes nodes,
+    SiteFollowing following, EpochGossip gossip, IRemoteSites sites, Authorizer access, CallDeadlines deadlines, TimeProvider time,
+    ILogger<Promotion> logger)
+{
+    private const string WhatNeedsLevel = "a change of the leader site";
+
+    private static readonly TimeSpan LookAgain = TimeSpan.FromMilliseconds(10);
+
+    private static readonly TimeSpan Settling = TimeSpan.FromSeconds(2);
+
+    private static readonly ServerError NoAddress = ServerError.Precondition(
+        "other sites could not follow this one, because it has no address for them: set replication.address on its nodes, "
+            + "and replication.advertise-address if it is 0.0.0.0");
+
+    private SemaphoreSlim Turn { get; } = new(1);
+
+    /// <summary>This site leads all tables, not only the catalogue.</summary>
+    private bool LeadsAll =>
+        leadership.Leads && reconciler.Reached >= catalogue.Group.Reader.Revision && served.Snapshot.Tables.All(leadership.HasBegun);
+
+    /// <summary>Makes this site the leader site. Completes when it accepts writes to all tables.</summary>
+    /// <param name="isForced">Do not ask the leader site.</param>
+    /// <exception cref="ServerException">
+    /// This site may still become the leader site, if the leader site was asked. The call can be repeated.
+    /// </exception>
+    public async Task<PromoteResponse> PromoteAsync(Call call, bool isForced)
+    {
+        access.Authorize(call, RequiredAccess.SiteAdmin);
+        access.CheckTablesToken(call);
+        served.ThrowIfClosed();
+        using CallDeadline deadline = deadlines.Start(call);
+        bool isTurn = false;
+        try
+        {
+            await Turn.WaitAsync(deadline.Token);
+            isTurn = true;
+            FollowingResponse before = isForced ? await following.AllAsync(deadline.Token) : await SettledAsync(deadline.Token);
+            if (!leadership.Leads || (isForced && !LeadsAll))
+                await BecomeLeaderAsync(before, isForced, deadline);
+            while (!LeadsAll)
+                await Task.Delay(LookAgain, time, deadline.Token);
+            return Describe(before, deadline.Token);
+        }
+        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
+        {
+            throw deadline.Expired("this site may still become the leader site; `regatta site status` shows it");
+        }
+        finally
+        {
+            if (isTurn)
+                Turn.Release();
+        }
+    }
+
+    /// <summary>At the leader site: hands over to another one.</summary>
+    /// <param name="node">A node of that site.</param>
+    /// <exception cref="ServerException">This site does not lead, or others could not follow that one.</exception>
+    /// <exception cref="InvalidDataException">The id of the site is malformed.</exception>
+    public async Task AppointAsync(SiteNode node, CallDeadline deadline)
+    {
+        Guid successor = CommandMessages.Id(node.Site);
+        await catalogue.Group.BarrierBeforeWriteAsync(deadline);
+        // This site may still lack writes of its predecessor. The successor must get them, too.
+        while (leadership.Leads && !LeadsAll)
+            await Task.Delay(LookAgain, time, deadline.Token);
+        if (!leadership.Leads)
+            throw ServerError.NotLeaderSite.ToException();
+        if (served.Snapshot.Faults.Values.FirstOrDefault() is { } fault)
+            throw ServerError.Precondition($"the leader site cannot serve all tables: {fault.Message}").ToException();
+        await nodes.ThrowIfOlderAsync(FeatureLevel.SiteEpochs, WhatNeedsLevel, deadline.Token);
+        // Before the epoch: who learns of the successor also learns where it is.
+        await gossip.RegisterAsync(node, deadline.Token);
+        if (successor == leadership.Site || gossip.AddressesOf(successor).IsEmpty)
+            throw NoAddress.ToException();
+        await BeginAsync(new SiteEpoch(catalogue.Epoch.Number + 1, successor, leadership.Site), deadline);
+    }
+
+    private async Task BecomeLeaderAsync(FollowingResponse before, bool isForced, CallDeadline deadline)
+    {
+        ThrowIfImpossible(before, isForced);
+        await nodes.ThrowIfOlderAsync(FeatureLevel.SiteEpochs, WhatNeedsLevel, deadline.Token);
+        if (isForced)
+        {
+            await BeginAsync(new SiteEpoch(leadership.Latest.Number + 1, leadership.Site, leadership.Site), deadline);
+            return;
+        }
+
+        await AskLeaderAsync(deadline);
+    }
+
+    /// <summary>How this site follows the leader site. Shortly after another change of leaders that takes a moment to settle.</summary>
+    private async Task<FollowingResponse> SettledAsync(CancellationToken deadline)
+    {
+        long started = time.GetTimestamp();
+        while (true)
+        {
+            FollowingResponse found = await following.AllAsync(deadline);
+            if (!found.Tables.Any(Lags) || time.GetElapsedTime(started) > Settling)
+                return found;
+            await Task.Delay(LookAgain, time, deadline);
+        }
+    }
+
+    private async Task BeginAsync(SiteEpoch epoch, CallDeadline deadline)
+    {
+        ProposalOutcome outcome = await catalogue.Group.ProposeAsync(new EpochCommand(epoch, catalogue.Incarnation), deadline.Token);
+        if (outcome.Result is not ReplicatedResult begun)
+            throw Failures.Proposal(outcome, deadline);
+        if (!begun.IsApplied)
+            throw new ServerError(ErrorKind.Aborted, "the leader site has changed meanwhile; see `regatta site status`").ToException();
+        LogBegun(epoch.Number, epoch.Site, begun.Revision);
+    }
+
+    /// <summary>The table does not get the leader site's changes at present.</summary>
+    private static bool Lags(FollowedTable table) =>
+        table.Following.State is not (Following.Types.State.Following or Following.Types.State.CatchingUp)
+            || table.Following.Reason.Length > 0;
+
+    private void ThrowIfImpossible(FollowingResponse before, bool isForced)
+    {
+        if (catalogue.FollowsGoRegatta)
+            throw ServerError.Precondition("this site follows a site that runs Go Regatta, which cannot follow others").ToException();
+        if (isForced)
+            return;
+        if (served.Snapshot.Faults.Values.FirstOrDefault() is { } fault)
+            throw ServerError.Precondition($"this site cannot serve all tables: {fault.Message}").ToException();
+        if (!gossip.HasAddress)
+            throw NoAddress.ToException();
+        // Writes wait until this site has everything.
+        if (before.Tables.FirstOrDefault(Lags) is { } lagging)
+        {
+            throw ServerError.Precondition(
+                $"{lagging.Name} does not follow the leader site ({lagging.Following.State}): {lagging.Following.Reason}. "
+                    + "Wait until `regatta site status` shows no reason. If the leader site is lost, use --force: "
+                    + "writes that only it has are given up").ToException();
+        }
+    }
+
+    private async Task AskLeaderAsync(CallDeadline deadline)
+    {
+        AppointRequest request = new() { HistoryId = CommandMessages.Id(catalogue.History), Node = gossip.Self };
+        long started = time.GetTimestamp();
+        for (int attempt = 1; ; attempt++)
+        {
+            int nodes = sites.LeaderAddresses.Length;
+            if (nodes == 0)
+                throw ServerError.NotLeaderSite.ToException();
+            try
+            {
+                await sites.AppointAsync(request, deadline);
+                return;
+            }
+            catch (LeaderSiteException e)
+                when (e.Failure == LeaderSiteFailure.Unreachable && (attempt < nodes || time.GetElapsedTime(started) < Settling))
+            {
+                // Perhaps a site that leads no more, and this one has yet to find the next.
+                await Task.Delay(LookAgain, time, deadline.Token);
+            }
+            catch (LeaderSiteException e)
+            {
+                throw ServerError.Precondition(
+                    $"{e.Message}. Try again; if the leader site is lost, use --force: writes that only it has are given up").ToException();
+            }
+        }
+    }
+
+    private PromoteResponse Describe(FollowingResponse before, CancellationToken deadline)
+    {
+        PromoteResponse reply = new();
+        foreach (ServedTable table in served.Snapshot.Tables)
+        {
+            deadline.ThrowIfCancellationRequested();
+            FollowedTable? row = before.Tables.FirstOrDefault(row => row.Name == table.Name);
+            // Without a row this site led before, and the beginning may be compacted.
+            if (LastBefore(catalogue.Epoch, table, (long)(row?.Revision ?? 0)) is { } last)
+                reply.Tables.Add(new PromotedTable
+                {
+                    Name = table.Name,
+                    Revision = (ulong)last,
+                    FormerLeaderRevision = Math.Max((ulong)last, row?.Following.LeaderRevision ?? 0),
+                });
+        }
+
+        return reply;
+    }
+
+    /// <summary>The revision before the epoch's beginning; null: not in the changelog.</summary>
+    /// <param name="from">An earlier one.</param>
+    private static long? LastBefore(SiteEpoch epoch, ServedTable table, long from)
+    {
+        IChangeReader changes = table.Group.Reader.OpenChanges(from + 1, ChangeParts.Effects);
+        while (changes.Read(1 << 20) is ChangelogRead.Records { Items: var records })
+        {
+            foreach (StoredChange record in records)
+            {
+                if (ChangeCodec.Read(record.Record).Changes is [Change.Epoch begun] && begun.Begun == epoch)
+                    return record.Revision - 1;
+            }
+        }
+
+        return null;
+    }
+
+    [LoggerMessage(LogLevel.Warning, "Epoch {Epoch} of site {Site:N} begins at revision {Revision} of the catalogue")]
+    private partial void LogBegun(long epoch, Guid site, long revision);
+}

@@ -1,0 +1,178 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Replication;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.FollowerSite;
+using Regatta.Server.Members;
+using Regatta.Server.Sites;
+using Regatta.Storage;
+using Regatta.Tables;
+using FollowingResponse = Regatta.Protocol.V1Ext.FollowingResponse;
+
+namespace Regatta.Server.Admin;
+
+/// <summary>A table on this node, for tools that check its health.</summary>
+/// <param name="StoreBytes">Estimated bytes on disk and in write buffers.</param>
+/// <param name="Fault">Why the table does not work; null while it does.</param>
+internal sealed record TableHealth(ReplyHeader Header, long CommitIndex, long AppliedIndex, long StoreBytes, string? Fault);
+
+/// <summary>What operators do with one table: move its leader, compare its replicas, recover it after a disaster. Thread-safe.</summary>
+internal sealed class TableMaintenance(
+    Authorizer access, ServedTables tables, SiteLeadership leadership, ISiteCalls site, TableComparison comparison, SiteFollowing following,
+    IGroupHost groups, CallDeadlines deadlines)
+{
+    private const int WritesPerPage = 1000;
+
+    // A former state can be opened once at a time.
+    private SemaphoreSlim Turn { get; } = new(1);
+
+    /// <summary>The header of the table's newest revision. Open to everybody.</summary>
+    public async Task<ReplyHeader> HeaderAsync(Call call, ByteString name) => (await OpenAsync(call, name)).Header();
+
+    /// <summary>Open to everybody.</summary>
+    public async Task<TableHealth> HealthAsync(Call call, ByteString name)
+    {
+        ServedTable table = await OpenAsync(call, name);
+        GroupStatus status = table.Group.Status;
+        return new TableHealth(
+            table.Header(status.Applied.Revision), status.CommitIndex, status.Applied.Index, status.StoreBytes, status.Fault);
+    }
+
+    /// <summary>This node's chain hash at a revision. It covers the whole history, and is the same on all nodes of all sites.</summary>
+    /// <param name="revision">0 or less: the newest.</param>
+    public async Task<(ReplyHeader Header, ChainRead Chain)> ChainAsync(Call call, ByteString name, long revision)
+    {
+        access.Authorize(call, RequiredAccess.ReadAll(name.ToStringUtf8()));
+        ServedTable table = await OpenAsync(call, name);
+        ReplyHeader newest = table.Header();
+        if (revision > newest.Revision)
+            throw Failures.Of(TxnRefusal.FutureRevision).ToException();
+        ChainRead read = table.Group.Reader.ReadChain(revision > 0 ? revision : newest.Revision);
+        return read.Found ? (newest, read) : throw Failures.Of(TxnRefusal.Compacted).ToException();
+    }
+
+    /// <summary>The hashes of all nodes of the site at one revision.</summary>
+    /// <param name="revision">0: the newest.</param>
+    public async Task<(ReplyHeader Header, NodeHashes[] Nodes)> HashAsync(Call call, ByteString name, ulong revision)
+    {
+        access.Authorize(call, RequiredAccess.ReadAll(name.ToStringUtf8()));
+        ServedTable table = Find(name);
+        if (revision > long.MaxValue)
+            throw ServerError.Invalid("revision must be at most 2^63-1").ToException();
+        using CallDeadline deadline = deadlines.Start(call);
+        NodeHashes[] nodes = revision == 0
+            ? await comparison.AtNewestAsync(table, deadline)
+            : await comparison.AtAsync(table, (long)revision, deadline.Token);
+        if (deadline.CallerIsGone)
+            throw deadline.Expired("the table could not be hashed completely in time");
+        // If no node answered, there is nothing to compare: report the first node's reason.
+        NodeHashes compared = nodes.FirstOrDefault(static node => node.Failure is null) ?? throw nodes[0].Failure!.ToException();
+        return (table.Header(compared.Revision), nodes);
+    }
+
+    /// <summary>Makes a node the leader of the table's Raft group.</summary>
+    public async Task<ReplyHeader> MoveLeaderAsync(Call call, ByteString name, ulong nodeId)
+    {
+        access.Authorize(call, RequiredAccess.Admin(name.ToStringUtf8()));
+        ServedTable table = Find(name);
+        if (!site.Members.Contains((long)nodeId))
+        {
+            throw new ServerException(
+                ErrorKind.NodeNotFound, $"node_id {nodeId} is not a node of this site; its nodes are {string.Join(", ", site.Members)}");
+        }
+
+        using CallDeadline deadline = deadlines.Start(call);
+        try
+        {
+            return await site.MoveLeaderAsync(table, (long)nodeId, deadline.Token) is { } refused
+                ? throw refused.ToException()
+                : table.Header();
+        }
+        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
+        {
+            throw deadline.Expired($"node {nodeId} may still become the leader; check the cluster's status");
+        }
+    }
+
+    /// <summary>How this site follows the leader site. Open to everybody.</summary>
+    public async Task<FollowingResponse> FollowingAsync(Call call)
+    {
+        tables.ThrowIfClosed();
+        using CallDeadline deadline = deadlines.Start(call);
+        try
+        {
+            return await following.AllAsync(deadline.Token);
+        }
+        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
+        {
+            throw deadline.Expired("the other nodes of the site have not answered");
+        }
+    }
+
+    /// <summary>At a follower site: gives up the table's state for that of the leader site.</summary>
+    /// <returns>The header of the state that is given up.</returns>
+    public async Task<ReplyHeader> AdoptAsync(Call call, ByteString name)
+    {
+        access.Authorize(call, RequiredAccess.Admin(name.ToStringUtf8()));
+        access.CheckTablesToken(call);
+        ServedTable table = Find(name);
+        using CallDeadline deadline = deadlines.Start(call);
+        try
+        {
+            long revision = table.Group.Reader.Revision;
+            return await following.AdoptAsync(table, deadline.Token) is { } refused ? throw refused.ToException() : table.Header(revision);
+        }
+        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
+        {
+            throw deadline.Expired("the command may have been accepted; Following shows the state");
+        }
+    }
+
+    /// <summary>The writes that this node gave up because another site leads and does not have them, in pages.</summary>
+    /// <param name="name">Empty: of all tables.</param>
+    public async IAsyncEnumerable<(string Table, WatchEvent[] Writes)> SurplusAsync(Call call, string name)
+    {
+        Action reauthorize = access.AuthorizeStream(call, RequiredAccess.ReadAll(name.Length > 0 ? name : AccessRule.AllTables));
+        // The catalogue has access rules, which not everybody may read who may read tables.
+        IEnumerable<ReplacedState> found = groups.Replaced
+            .Where(static state => state.History.Epoch > 0 && state.GroupId != CatalogueKeys.CatalogueGroup)
+            .Where(state => name.Length == 0 || state.History.Table == name)
+            .OrderBy(static state => state.History.Table, StringComparer.Ordinal)
+            .ThenBy(static state => state.History.FirstRevision);
+        await Turn.WaitAsync(call.Cancellation);
+        try
+        {
+            foreach (ReplacedState state in found)
+            {
+                using TableStore table = groups.OpenReplaced(state);
+                foreach (WatchEvent[] writes in SurplusChanges.Read(table, state.History.FirstRevision, state.History.LastRevision)
+                    .Chunk(WritesPerPage))
+                {
+                    reauthorize();
+                    yield return (state.History.Table, writes);
+                }
+            }
+        }
+        finally
+        {
+            Turn.Release();
+        }
+    }
+
+    private ServedTable Find(ByteString name)
+    {
+        Validation.ThrowIfEmpty(name);
+        return tables.Get(name);
+    }
+
+    private async Task<ServedTable> OpenAsync(Call call, ByteString name)
+    {
+        ServedTable table = Find(name);
+        using CallDeadline deadline = deadlines.Start(call);
+        if (call.HasEtcdRules)
+            await leadership.TakeFirstRevisionAsync(table, deadline);
+        return table;
+    }
+}

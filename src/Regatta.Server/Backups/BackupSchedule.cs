@@ -1,0 +1,83 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Backups;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Members;
+using Regatta.Server.Options;
+
+namespace Regatta.Server.Backups;
+
+/// <summary>
+/// Backs up all tables from time to time. The storage says when the last backup was made, so the nodes of a site that share one need not
+/// agree: the first one whose turn comes makes the next backup. That is the node that made the last one, which has to send the least; the
+/// others follow in the order of their ids.
+/// </summary>
+internal sealed partial class BackupSchedule(
+    ServerOptions server, NodeTables tables, TableCatalogue catalogue, SiteRpc site, TimeProvider time, ILogger<BackupSchedule> logger)
+{
+    private static readonly TimeSpan LongestPause = TimeSpan.FromDays(1);
+    private static readonly TimeSpan RetryPause = TimeSpan.FromMinutes(1);
+    private static readonly TimeSpan CloseTime = TimeSpan.FromSeconds(1);
+
+    private readonly BackupOptions _options = server.Backup;
+    private readonly DateTimeOffset _start = time.GetUtcNow();
+    private long _newest = time.GetUtcNow().UtcTicks;
+
+    /// <summary>Time since the newest backup; since this node's start if there is none. Thread-safe.</summary>
+    public TimeSpan Age => time.GetUtcNow() - new DateTimeOffset(Volatile.Read(ref _newest), TimeSpan.Zero);
+
+    /// <summary>Runs until it is cancelled. A storage that cannot be opened fails at once.</summary>
+    public Task RunAsync(CancellationToken cancellationToken) => RunAsync(BackupStorage.Open(_options.Storage, time), cancellationToken);
+
+    private async Task RunAsync(IBackupStorage storage, CancellationToken cancellationToken)
+    {
+        using (storage)
+        {
+            BackupSet backups = new(storage, time);
+            Task running = Task.Run(
+                () => WorkLoop.RunAsync(token => PassAsync(backups, token), [], time, logger, cancellationToken), CancellationToken.None);
+            await running.WaitAsync(cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            // A network file system may hang.
+            await running.WaitAsync(CloseTime, time, CancellationToken.None).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+    }
+
+    /// <summary>Makes a backup if it is time for one.</summary>
+    /// <returns>When to look again.</returns>
+    private async Task<TimeSpan> PassAsync(BackupSet backups, CancellationToken token)
+    {
+        try
+        {
+            TimeSpan left = await LeftAsync(backups, token);
+            if (left > TimeSpan.Zero)
+                return left < LongestPause ? left : LongestPause;
+            CreatedBackup created = await backups.CreateAsync(tables, [], new Progress<BackupProgress>(), token);
+            Volatile.Write(ref _newest, created.Backup.Manifest.Created.UtcTicks);
+            LogCreated(created.Backup.Id, _options.Storage, created.Sent);
+            if (_options.Keep > 0)
+                await backups.DeleteAsync((int)_options.Keep, onlyOfNodes: true, token);
+            return TimeSpan.Zero;
+        }
+        catch (Exception e) when (!token.IsCancellationRequested)
+        {
+            LogFailed(_options.Storage, e.Message);
+            return RetryPause;
+        }
+    }
+
+    private async Task<TimeSpan> LeftAsync(BackupSet backups, CancellationToken token)
+    {
+        int rank = site.Nodes.IndexOf(server.RaftNodeId);
+        TimeSpan turn = _options.Interval / 4;
+        if (await backups.NewestOfNodesAsync(catalogue.History, token) is not { } newest)
+            return _start + rank * turn - time.GetUtcNow();
+        Volatile.Write(ref _newest, newest.Manifest.Created.UtcTicks);
+        TimeSpan wait = newest.Manifest.Node == tables.Node ? _options.Interval : _options.Interval + (rank + 1) * turn;
+        return newest.Manifest.Created + wait - time.GetUtcNow();
+    }
+
+    [LoggerMessage(LogLevel.Information, "Backup {Backup} was made in {Storage}; {Bytes} bytes were new")]
+    private partial void LogCreated(string backup, string storage, long bytes);
+
+    [LoggerMessage(LogLevel.Warning, "Scheduled backup in {Storage} failed: {Reason}")]
+    private partial void LogFailed(string storage, string reason);
+}

@@ -1,0 +1,57 @@
+using System.Buffers.Binary;
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Protocol.V1Ext;
+using Regatta.Replication;
+using Regatta.Tables;
+
+namespace Regatta.Server.Backups;
+
+/// <summary>A table's files as messages of the Backup service.</summary>
+internal static class CopyMessages
+{
+    private const int HashBytes = 16;
+    private const ulong MostBytes = 1UL << 40;
+
+    public static TableFiles Write(SnapshotManifest manifest)
+    {
+        AppliedState state = manifest.Applied;
+        TableFiles message = new()
+        {
+            HistoryId = CommandMessages.Id(state.Incarnation.History),
+            Incarnation = (ulong)state.Incarnation.Number,
+            Revision = (ulong)state.Revision,
+            ChainHash = WireBytes.Hash(state.Chain.Value),
+            LogIndex = (ulong)state.Index,
+            LogTerm = (ulong)state.Term,
+        };
+        message.Files.AddRange(manifest.Files.Select(
+            static file => new TableFile { Name = file.Name, Bytes = (ulong)file.Bytes, Hash = WireBytes.Hash(file.Hash) }));
+        return message;
+    }
+
+    /// <exception cref="InvalidDataException">A field has a value that no copy has.</exception>
+    public static SnapshotManifest Read(TableFiles message)
+    {
+        Guid history = message.HistoryId.Length == HashBytes
+            ? new Guid(message.HistoryId.Span, bigEndian: true)
+            : throw new InvalidDataException("the copy's history_id must have 16 bytes");
+        AppliedState state = new(
+            Natural(message.LogIndex), Natural(message.LogTerm), Natural(message.Revision),
+            new Incarnation(history, Natural(message.Incarnation)), new ChainHash(Hash(message.ChainHash)));
+        return new SnapshotManifest(Guid.Empty, state, state.Term, [.. message.Files.Select(
+            static file => new SnapshotFile(file.Name, Size(file.Bytes), Hash(file.Hash)))]);
+    }
+
+    private static UInt128 Hash(ByteString bytes) =>
+        bytes.Length == HashBytes
+            ? BinaryPrimitives.ReadUInt128BigEndian(bytes.Span)
+            : throw new InvalidDataException("a hash of the copy must have 16 bytes");
+
+    // So that the sum of all files is a number, too.
+    private static long Size(ulong bytes) =>
+        bytes <= MostBytes ? (long)bytes : throw new InvalidDataException($"the copy has a file of {bytes} bytes, which is too large");
+
+    private static long Natural(ulong value) =>
+        value <= long.MaxValue ? (long)value : throw new InvalidDataException($"the copy has the number {value}, which is too large");
+}

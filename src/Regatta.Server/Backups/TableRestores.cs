@@ -1,0 +1,236 @@
+using System.Diagnostics.CodeAnalysis;
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Protocol.Channels;
+using Regatta.Protocol.V1Ext;
+using Regatta.RaftLog;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Members;
+using Regatta.Server.Options;
+using Regatta.Server.Sites;
+using Regatta.Tables;
+
+namespace Regatta.Server.Backups;
+
+/// <summary>
+/// Creates tables from copies, at the leader site. A new table gets the files first and its name last, by one transaction of the catalogue.
+/// So a restore that fails changes nothing, and a table that is replaced works until then. Thread-safe.
+/// </summary>
+internal sealed partial class TableRestores(
+    TableCatalogue catalogue, TableReconciler reconciler, TableAdmission admission, IGroupHost groups, Authorizer access,
+    SiteLeadership leadership, ServerOptions options, TimeProvider time, ILogger<TableRestores> logger)
+{
+    private static readonly TimeSpan GiveUpTimeout = TimeSpan.FromSeconds(30);
+
+    private static readonly ServerError Elsewhere = ServerError.Precondition(
+        "tables are restored at the leader site and reach all sites from there: send this to one of its nodes that has tables.enabled");
+
+    private static readonly ServerError Exists =
+        new(ErrorKind.AlreadyExists,
+            "a table of that name exists, and nothing was changed: restore under another name, or ask for its replacement");
+
+    private static readonly ServerError IsNewer =
+        new(ErrorKind.Aborted, "a table of that name was created meanwhile, and nothing was changed: restore again");
+
+    /// <summary>One restore at a time, so that nodes that lag can still get their snapshots.</summary>
+    private SemaphoreSlim Turn { get; } = new(1);
+
+    /// <summary>Completes when the table can be used on this node.</summary>
+    /// <param name="read">Reads a part of a file: its position in the list, the offset and the number of bytes.</param>
+    /// <returns>The number of the table's incarnation.</returns>
+    /// <exception cref="ServerException">
+    /// It was refused, and nothing was changed. With UNKNOWN its outcome is unknown, or it was done.
+    /// </exception>
+    /// <exception cref="InvalidDataException">The copy is damaged; nothing was changed.</exception>
+    /// <exception cref="IOException">The site cannot store it now; nothing was changed.</exception>
+    public async Task<long> RestoreAsync(
+        Call call, RestoreTable table, Func<int, long, int, CancellationToken, Task<ReadOnlyMemory<byte>>> read,
+        CancellationToken cancellationToken)
+    {
+        (string name, bool replaces) = (table.Name, table.Replace);
+        access.Authorize(call, RequiredAccess.Admin(name));
+        access.CheckTablesToken(call);
+        if (TableName.Problem(name) is { } problem)
+            throw ServerError.Invalid(problem).ToException();
+        if (!options.TablesEnabled || !leadership.Leads)
+            throw Elsewhere.ToException();
+        SnapshotManifest manifest = CopyMessages.Read(table.Files ?? throw ServerError.Invalid("the copy has no files").ToException());
+
+        await Turn.WaitAsync(cancellationToken);
+        try
+        {
+            await BarrierAsync(cancellationToken);
+            if (!replaces && catalogue.Find(name) is not null)
+                throw Exists.ToException();
+            // Of a restore whose begin had an unknown outcome, or that could not be given up.
+            await GiveUpFormerAsync(cancellationToken);
+            return await admission.RunAsync(() => RunAsync(name, replaces, manifest, read, cancellationToken), cancellationToken);
+        }
+        finally
+        {
+            Turn.Release();
+        }
+    }
+
+    /// <summary>Gives up what this node was restoring. Call it at a start; it must not run beside a restore.</summary>
+    public async Task GiveUpFormerAsync(CancellationToken cancellationToken)
+    {
+        foreach (CatalogueRestore restore in (await catalogue.ReadAsync(cancellationToken)).Restores.Where(
+            restore => restore.NodeId == options.RaftNodeId))
+            await GiveUpAsync(restore);
+    }
+
+    private async Task<long> RunAsync(
+        string name, bool replaces, SnapshotManifest manifest, Func<int, long, int, CancellationToken, Task<ReadOnlyMemory<byte>>> read,
+        CancellationToken cancellationToken)
+    {
+        CatalogueRestore restore = await BeginAsync(name, cancellationToken);
+        try
+        {
+            await FillAsync(restore, manifest, read, cancellationToken);
+            await NameAsync(restore, replaces, cancellationToken);
+        }
+        catch
+        {
+            // No effect if the table has its name.
+            await GiveUpAsync(restore);
+            throw;
+        }
+
+        LogRestored(name, restore.Table.GroupId, manifest.Applied.Revision);
+        try
+        {
+            await reconciler.WaitAsync(catalogue.Group.Reader.Revision, cancellationToken);
+            return restore.Number;
+        }
+        catch (Exception e) when (e is OperationCanceledException or ObjectDisposedException)
+        {
+            throw new ServerException(
+                ErrorKind.Unknown, $"table '{name}' is restored; this node does not serve it yet", WriteOutcome.Applied);
+        }
+    }
+
+    private async Task<CatalogueRestore> BeginAsync(string name, CancellationToken cancellationToken)
+    {
+        long epoch = catalogue.Epoch.Number;
+        ProposalOutcome outcome = await catalogue.BeginRestoreAsync(name, options.RaftNodeId, epoch, cancellationToken);
+        if (outcome.Result is not TxnResult begun)
+            throw new IOException($"the restore could not begin: {outcome.Reason}");
+        if (begun.Succeeded)
+            return new CatalogueRestore(name, CatalogueKeys.NumberOf(epoch, begun.Revision), options.RaftNodeId);
+        long other = (await catalogue.ReadAsync(cancellationToken)).Restores.FirstOrDefault(restore => restore.Name == name)?.NodeId ?? 0;
+        throw new ServerError(
+            ErrorKind.AlreadyExists,
+            $"a table of that name is being restored by node {other}; if that has ended, start that node again, "
+                + "or restore under another name").ToException();
+    }
+
+    private async Task FillAsync(
+        CatalogueRestore restore, SnapshotManifest manifest, Func<int, long, int, CancellationToken, Task<ReadOnlyMemory<byte>>> read,
+        CancellationToken cancellationToken)
+    {
+        // An empty table has nothing to install.
+        if (manifest.Applied.Revision == 0)
+            return;
+        long groupId = restore.Table.GroupId;
+        await reconciler.WaitAsync(restore.Revision, cancellationToken);
+        if (!groups.TryGet(groupId, out ITableGroup? group))
+            throw new IOException("this node cannot open another table; its log says why");
+        InstallCommand install = await groups.StageAsync(
+            groupId, new OfferedFiles(manifest, read).AnswerAsync, leastRevision: 1, manifest.Applied.Incarnation, cancellationToken);
+        while (group.Reader.Revision < install.Revision)
+        {
+            ProposalOutcome outcome = await group.ProposeAsync(install, cancellationToken);
+            // Repeating is safe: a table installs only what is newer.
+            if (outcome.Failure is not (GroupFailure.None or GroupFailure.NoLeader or GroupFailure.Unknown))
+                throw new IOException($"the copy could not be installed: {outcome.Reason}");
+            cancellationToken.ThrowIfCancellationRequested();
+        }
+    }
+
+    private async Task NameAsync(CatalogueRestore restore, bool replaces, CancellationToken cancellationToken)
+    {
+        // An attempt with an unknown outcome can still be applied after a barrier, so no later error may say that nothing was changed.
+        int unknownAttempts = 0;
+        try
+        {
+            while (true)
+            {
+                await BarrierAsync(cancellationToken);
+                CatalogueTable? present = catalogue.Find(restore.Name);
+                // By an earlier attempt, whose outcome was unknown.
+                if (present?.Number == restore.Number)
+                    return;
+                if (present is not null && !replaces)
+                    throw Exists.ToException();
+                // Incarnations of a name only grow, or sessions and watches would take the old table for the new one.
+                if (present?.Number > restore.Number)
+                    throw IsNewer.ToException();
+                unknownAttempts++;
+                ProposalOutcome outcome = await catalogue.EndRestoreAsync(restore, present, cancellationToken);
+                if (outcome.Result is TxnResult { Succeeded: true })
+                    return;
+                if (outcome.Failure != GroupFailure.Unknown)
+                    unknownAttempts--;
+                if (outcome.Result is NotLeadingResult)
+                    throw ServerError.NotLeaderSite.ToException();
+                if (outcome.Failure is not (GroupFailure.None or GroupFailure.NoLeader or GroupFailure.Unknown))
+                    throw new IOException($"the table could not get its name: {outcome.Reason}");
+                // The name has changed hands, so look again; or somebody has ended the restore.
+                if (outcome.Failure == GroupFailure.None && !(await catalogue.ReadAsync(cancellationToken)).Restores.Contains(restore))
+                    throw IsNewer.ToException();
+                cancellationToken.ThrowIfCancellationRequested();
+            }
+        }
+        catch (Exception) when (unknownAttempts > 0)
+        {
+            throw new ServerException(
+                ErrorKind.Unknown, $"whether table '{restore.Name}' was restored is unknown: read it before you repeat the restore");
+        }
+    }
+
+    private async Task BarrierAsync(CancellationToken cancellationToken)
+    {
+        while (true)
+        {
+            BarrierOutcome outcome = await catalogue.Group.ReadBarrierAsync(cancellationToken);
+            if (outcome.Succeeded)
+                return;
+            cancellationToken.ThrowIfCancellationRequested();
+            if (outcome.Failure != GroupFailure.NoLeader)
+                throw new IOException($"the catalogue cannot be read: {outcome.Reason}");
+        }
+    }
+
+    /// <summary>If that fails, the next restore or start of this node does it.</summary>
+    [SuppressMessage("Design", "CA1031", Justification = "The error that ended the restore matters, not this one.")]
+    private async Task GiveUpAsync(CatalogueRestore restore)
+    {
+        using CancellationTokenSource limit = new(GiveUpTimeout, time);
+        try
+        {
+            ProposalOutcome outcome = await catalogue.GiveUpRestoreAsync(restore, limit.Token);
+            if (outcome.Result is not TxnResult ended)
+                throw new IOException(outcome.Reason);
+            if (ended.Succeeded)
+                LogGivenUp(restore.Name, restore.Table.GroupId);
+        }
+        catch (Exception e)
+        {
+            LogNotGivenUp(e, restore.Name, restore.Table.GroupId);
+        }
+    }
+
+    [LoggerMessage(LogLevel.Information, "Table {Table} (group {GroupId}) was restored from a copy at revision {Revision}")]
+    private partial void LogRestored(string table, long groupId, long revision);
+
+    [LoggerMessage(LogLevel.Information, "The restore of table {Table} (group {GroupId}) was given up; nothing was changed")]
+    private partial void LogGivenUp(string table, long groupId);
+
+    [LoggerMessage(LogLevel.Warning,
+        "What was restored of table {Table} (group {GroupId}) could not be deleted. The next restore at this node, or its next start, "
+            + "tries again")]
+    private partial void LogNotGivenUp(Exception cause, string table, long groupId);
+}

@@ -1,0 +1,84 @@
+using Regatta.Protocol.Sessions;
+
+namespace Regatta.Server.Calls;
+
+/// <summary>
+/// One call to the server, whatever protocol has carried it: who makes it, until when, and in which session. The transport implements it.
+/// Owned by the task that serves the call.
+/// </summary>
+internal abstract class Call
+{
+    /// <summary>Service and method for the audit log, such as <c>KV.Put</c>.</summary>
+    public abstract string Method { get; }
+
+    /// <summary>The caller's address.</summary>
+    public abstract string Peer { get; }
+
+    /// <summary>In UTC; <see cref="DateTime.MaxValue"/>: the node's default applies.</summary>
+    public abstract DateTime Deadline { get; }
+
+    /// <summary>Cancelled when the caller is gone.</summary>
+    public abstract CancellationToken Cancellation { get; }
+
+    /// <summary>The token that the caller has sent; null: none.</summary>
+    public abstract string? BearerToken { get; }
+
+    /// <summary>Whom the client's certificate names; for a call of another site, the client that the site names.</summary>
+    public abstract Caller Identity { get; }
+
+    /// <summary>The call came to the port for other sites. It is never forwarded again.</summary>
+    public abstract bool IsFromSite { get; }
+
+    /// <summary>The caller has a node's certificate, or the port has no TLS and the network decides who is a node.</summary>
+    public abstract bool IsFromNode { get; }
+
+    /// <summary>The state of the table at the site that has forwarded the call; null: not sent.</summary>
+    public abstract FollowedState? FollowedState { get; }
+
+    /// <summary>A read may go to the leader site if this site is too stale for it.</summary>
+    public abstract bool AllowsForwarding { get; }
+
+    /// <summary>
+    /// What the caller has seen; null: it has no session. Once this was read, the caller gets its last value with the reply.
+    /// </summary>
+    public abstract SessionToken? Session { get; set; }
+
+    public abstract IReplyMemory Memory { get; }
+
+    /// <summary>The caller expects etcd's rules also of a plain put: a table starts at revision 1, and the put takes the next.</summary>
+    public bool HasEtcdRules { get; set; }
+
+    /// <summary>The server cleans up after the call has failed: the caller's deadline and cancellation no longer apply.</summary>
+    public bool IsCleaningUp { get; set; }
+
+    /// <summary>Writes the call's line of the audit log, given its error; null: it needs none.</summary>
+    public Func<ServerError?, Task>? Audit { get; set; }
+
+    /// <summary>Call this before the caller learns the result. Idempotent.</summary>
+    /// <param name="error">Null: the call has succeeded.</param>
+    public Task EndAsync(ServerError? error)
+    {
+        Func<ServerError?, Task>? audit = Audit;
+        Audit = null;
+        return audit?.Invoke(error) ?? Task.CompletedTask;
+    }
+}
+
+/// <summary>The memory for one call's replies. A reply counts until the client has received it.</summary>
+internal interface IReplyMemory
+{
+    /// <summary>Replies up to this many bytes need no reservation.</summary>
+    const int Small = 16 << 10;
+
+    /// <summary>Reserves memory for the next reply; false: there is not enough.</summary>
+    bool TryTakeReply(long bytes);
+
+    /// <summary>Waits for memory for the next reply. The caller must not hold the reply meanwhile.</summary>
+    ValueTask TakeReplyAsync(long bytes, CancellationToken cancellationToken);
+
+    /// <summary>Waits for memory to read a reply whose size is not known yet.</summary>
+    ValueTask TakeToReadAsync(CancellationToken cancellationToken);
+
+    /// <summary>Releases reserved memory except for <paramref name="needed"/> bytes.</summary>
+    void TrimReply(long needed);
+}

@@ -1,0 +1,31 @@
+using System.Collections.Concurrent;
+
+namespace Regatta.Server.Calls;
+
+/// <summary>A pool of <see cref="CallDeadline"/>s. Saves a timer and a token source per call. Thread-safe.</summary>
+internal sealed class CallDeadlines(TimeSpan defaultDeadline, TimeProvider time)
+{
+    // More than the usual number of concurrent calls; the rest is left to the garbage collector.
+    private const int Kept = 1024;
+
+    private readonly ConcurrentQueue<CallDeadline> _free = new();
+    private int _count;
+
+    public CallDeadline Start(Call call)
+    {
+        if (_free.TryDequeue(out CallDeadline? deadline))
+            Interlocked.Decrement(ref _count);
+        else
+            deadline = new CallDeadline(this);
+        deadline.Start(call, time.GetUtcNow().UtcDateTime, defaultDeadline);
+        return deadline;
+    }
+
+    internal void Return(CallDeadline deadline)
+    {
+        if (Interlocked.Increment(ref _count) <= Kept)
+            _free.Enqueue(deadline);
+        else
+            Interlocked.Decrement(ref _count);
+    }
+}

@@ -1,0 +1,28 @@
+using System.Collections.Immutable;
+
+namespace Regatta.Server.Calls;
+
+/// <summary>Who makes a call. Immutable.</summary>
+/// <param name="Name">The common name of the client's certificate, or the name that its token was created for; empty: unknown.</param>
+/// <param name="Groups">The organizations in the certificate.</param>
+internal sealed record Caller(string Name, ImmutableArray<string> Groups)
+{
+    /// <summary>Neither a certificate nor a token was sent.</summary>
+    public static Caller Unknown { get; } = new("", []);
+
+    /// <summary>Why a token does not identify the caller; null: none was sent, or it does.</summary>
+    public string? Problem { get; private init; }
+
+    public bool IsKnown => Name.Length > 0 || !Groups.IsEmpty;
+
+    /// <summary>Sent a token that identifies nobody.</summary>
+    public static Caller Refused(string problem) => Unknown with { Problem = problem };
+
+    /// <summary>Somebody who has proven these names, which others have chosen.</summary>
+    public static Caller Of(string name, ImmutableArray<string> groups) =>
+        name.Any(char.IsControl) || groups.Any(static group => group.Any(char.IsControl))
+            ? Refused("your name or a group of yours has control characters: use another certificate or token")
+            : new Caller(name, groups);
+
+    public override string ToString() => Name.Length > 0 ? $"'{Name}'" : IsKnown ? $"a member of '{Groups[0]}'" : "an unknown caller";
+}

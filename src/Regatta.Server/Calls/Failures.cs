@@ -1,0 +1,65 @@
+using Regatta.Core;
+using Regatta.Protocol.Channels;
+using Regatta.RaftLog;
+using Regatta.Tables;
+
+namespace Regatta.Server.Calls;
+
+/// <summary>Converts the outcomes of a table's Raft group to errors of a call.</summary>
+internal static class Failures
+{
+    public const string NothingHappened = "nothing was written, trying again is safe";
+
+    public const string FateUnknown =
+        "the write was accepted and may or may not have been applied, now or later; read to find out before you repeat it";
+
+    /// <summary>A write that was abandoned before it had any effect: its deadline passed or its client disconnected.</summary>
+    public static ServerException GivenUp(CallDeadline deadline) => deadline.Expired(NothingHappened, WriteOutcome.NotApplied);
+
+    /// <summary>Why a proposal has no result for its caller.</summary>
+    public static ServerException Proposal(in ProposalOutcome outcome, CallDeadline deadline) => outcome switch
+    {
+        { Result: NotLeadingResult } => ServerError.NotLeaderSite.ToException(),
+        { Result: TxnRefusedResult refused } => Of(refused.Reason).ToException(),
+        { Failure: GroupFailure.Unknown } when deadline.Token.IsCancellationRequested => deadline.Expired(FateUnknown),
+        { Failure: GroupFailure.Unknown } =>
+            new(ErrorKind.ProposalLost, outcome.Reason is { } reason ? $"{reason.TrimEnd('.')}: {FateUnknown}" : FateUnknown),
+        { Failure: GroupFailure.Cancelled } => GivenUp(deadline),
+        _ => Of(outcome.Failure, outcome.Reason),
+    };
+
+    public static ServerError Of(TxnRefusal refusal) => refusal switch
+    {
+        TxnRefusal.KeyNotFound => new(ErrorKind.KeyNotFound, "the key does not exist, so it has no value or lease to keep"),
+        TxnRefusal.FutureRevision => new(ErrorKind.FutureRevision, "the table has not reached this revision"),
+        TxnRefusal.LeaseNotFound => ServerError.LeaseNotFound,
+        TxnRefusal.LeaseExists => new(ErrorKind.LeaseExists, "a lease with this id exists"),
+        _ => new(ErrorKind.Compacted, "this revision was compacted"),
+    };
+
+    /// <summary>Waits until this node has applied everything that its site had committed before.</summary>
+    public static async ValueTask BarrierAsync(this ITableGroup group, CallDeadline deadline)
+    {
+        if (await group.ReadBarrierAsync(deadline.Token) is not { Succeeded: false } failed)
+            return;
+        throw failed.Failure is GroupFailure.Cancelled or GroupFailure.Unknown && deadline.Token.IsCancellationRequested
+            ? deadline.Expired("the read could not be confirmed to be up to date in time; a serializable read would not wait")
+            : Of(failed.Failure, failed.Reason);
+    }
+
+    /// <summary>As <see cref="BarrierAsync"/>, for a write that reads the state before it is proposed.</summary>
+    public static async ValueTask BarrierBeforeWriteAsync(this ITableGroup group, CallDeadline deadline)
+    {
+        if (await group.ReadBarrierAsync(deadline.Token) is { Succeeded: false } failed)
+            throw deadline.Token.IsCancellationRequested ? GivenUp(deadline) : Of(failed.Failure, failed.Reason);
+    }
+
+    private static ServerException Of(GroupFailure failure, string? reason) => new(
+        failure switch
+        {
+            GroupFailure.Overloaded => ErrorKind.Overloaded,
+            GroupFailure.DiskFull => ErrorKind.DiskFull,
+            _ => ErrorKind.Unavailable,
+        },
+        reason ?? failure.ToString());
+}

@@ -1,0 +1,49 @@
+using Regatta.Core;
+
+namespace Regatta.Server.Calls;
+
+/// <summary>What a read asks of a table. Immutable.</summary>
+internal abstract record Query
+{
+    private Query() { }
+
+    /// <summary>The revision to read; 0: the newest.</summary>
+    public abstract long Revision { get; }
+
+    /// <summary>Keys in their order, one page at a time.</summary>
+    /// <param name="At">The revision, which the node waits for; 0: the newest.</param>
+    public sealed record Paged(RangeQuery Range, long At) : Query
+    {
+        public override long Revision => At;
+    }
+
+    /// <summary>Keys in any order, answered as a whole. A revision that the node does not have is an error.</summary>
+    public sealed record Sorted(Selection Selection) : Query
+    {
+        public override long Revision => Math.Max(0, Selection.Revision);
+    }
+
+    /// <summary>A transaction that only reads. It has no log entry and takes no revision.</summary>
+    public sealed record Transaction(TxnCommand Command) : Query
+    {
+        public override long Revision => 0;
+    }
+}
+
+/// <summary>How recent the state of a read must be.</summary>
+/// <param name="MinRevision">0: any.</param>
+/// <param name="MaxStalenessMs">In milliseconds; 0: any.</param>
+internal readonly record struct Recency(ReadConsistency Consistency, long MinRevision = 0, ulong MaxStalenessMs = 0);
+
+/// <summary>Which earlier writes a read sees. The numbers equal those of regatta.v1.</summary>
+internal enum ReadConsistency
+{
+    /// <summary>Those that this node has applied (serializable).</summary>
+    Local = 0,
+
+    /// <summary>All that this site has committed.</summary>
+    Site = 1,
+
+    /// <summary>All that were acknowledged at any site (linearizable).</summary>
+    Global = 2,
+}

@@ -1,0 +1,76 @@
+using System.Buffers.Text;
+using System.Globalization;
+using System.Text;
+using Regatta.Tables;
+
+namespace Regatta.Server.Catalogue;
+
+/// <summary>
+/// The keys of the catalogue. <c>table/NAME</c>: the table of that name, while it exists. <c>tombstone/GROUP</c>: the group's table was
+/// deleted, so its data must be deleted wherever it is found. Tombstones are never removed, because a node may have been offline for any
+/// time. <c>restore/NAME</c>: a table that is being made from a backup, and will get that name. <c>site/SITE/NODE</c>:
+/// a node that serves other sites.
+/// </summary>
+internal static class CatalogueKeys
+{
+    /// <summary>The catalogue's own Raft group.</summary>
+    public const long CatalogueGroup = SiteMembership.CatalogueGroup;
+
+    /// <summary>The catalogue's incarnation; it never gets another one.</summary>
+    public const long CatalogueIncarnation = 0;
+
+    // Lower numbers are reserved for system groups. Go Regatta counts its tables from 10001, too.
+    private const long FirstTableGroup = 10_000;
+
+    // Bits of a table's number that hold the catalogue revision. The site epoch is above them.
+    private const int RevisionBits = 40;
+
+    public static ReadOnlyMemory<byte> Tables { get; } = "table/"u8.ToArray();
+
+    public static ReadOnlyMemory<byte> TablesEnd { get; } = "table0"u8.ToArray();
+
+    public static ReadOnlyMemory<byte> Tombstones { get; } = "tombstone/"u8.ToArray();
+
+    public static ReadOnlyMemory<byte> TombstonesEnd { get; } = "tombstone0"u8.ToArray();
+
+    public static ReadOnlyMemory<byte> Restores { get; } = "restore/"u8.ToArray();
+
+    public static ReadOnlyMemory<byte> RestoresEnd { get; } = "restore0"u8.ToArray();
+
+    public static ReadOnlyMemory<byte> Sites { get; } = "site/"u8.ToArray();
+
+    public static ReadOnlyMemory<byte> SitesEnd { get; } = "site0"u8.ToArray();
+
+    public static byte[] SiteNode(Guid site, long nodeId) =>
+        Encoding.UTF8.GetBytes(string.Create(CultureInfo.InvariantCulture, $"site/{site:N}/{nodeId}"));
+
+    public static byte[] Restore(string name) => Encoding.UTF8.GetBytes("restore/" + name);
+
+    public static byte[] Table(string name) => Encoding.UTF8.GetBytes("table/" + name);
+
+    public static byte[] Tombstone(long groupId) =>
+        Encoding.UTF8.GetBytes(string.Create(CultureInfo.InvariantCulture, $"tombstone/{groupId}"));
+
+    public static string TableName(ReadOnlySpan<byte> key) => Encoding.UTF8.GetString(key[Tables.Length..]);
+
+    public static bool TryGroup(ReadOnlySpan<byte> tombstone, out long groupId) =>
+        Utf8Parser.TryParse(tombstone[Tombstones.Length..], out groupId, out int read) && read == tombstone.Length - Tombstones.Length;
+
+    /// <summary>
+    /// The number of a table's incarnation. A catalogue revision creates at most one table, so numbers are never reused. After the loss of
+    /// a leader site the new one may use revisions again that the lost one had used, but in another epoch.
+    /// </summary>
+    /// <param name="epoch">Number of the site epoch in which the table was created.</param>
+    public static long NumberOf(long epoch, long createRevision) => (epoch << RevisionBits) | createRevision;
+
+    public static long GroupOf(long number) => FirstTableGroup + number;
+
+    /// <summary>The number of the incarnation of a group's table.</summary>
+    public static long NumberIn(long groupId) => groupId - FirstTableGroup;
+
+    /// <summary>The catalogue revision that created a table.</summary>
+    public static long RevisionOf(long number) => number & ((1L << RevisionBits) - 1);
+
+    /// <summary>Number of the site epoch in which a table was created.</summary>
+    public static long EpochOf(long number) => number >> RevisionBits;
+}

@@ -1,0 +1,94 @@
+using System.Text.Json;
+using System.Text.Json.Serialization;
+using System.Text.Json.Serialization.Metadata;
+
+namespace Regatta.Server.Catalogue;
+
+/// <summary>The value of a table's key.</summary>
+/// <param name="Format">Version of this record; 1.</param>
+/// <param name="Created">By the clock of the node that took the request; for people.</param>
+/// <param name="Incarnation">
+/// The number of the table's incarnation, if it was restored from a backup; 0: it follows from the revision that created the key.
+/// </param>
+/// <param name="Epoch">Number of the site epoch in which the table was created.</param>
+internal sealed record TableRecord(
+    int Format, string Name, DateTimeOffset Created,
+    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long Incarnation = 0,
+    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long Epoch = 0);
+
+/// <summary>The value of a restore's key.</summary>
+/// <param name="Format">Version of this record; 1.</param>
+/// <param name="NodeId">The node that does it. At its next start it gives the restore up.</param>
+/// <param name="Epoch">As for <see cref="TableRecord"/>.</param>
+internal sealed record RestoreRecord(
+    int Format, string Name, long NodeId, DateTimeOffset Begun,
+    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long Epoch = 0);
+
+/// <summary>A node that serves other sites.</summary>
+/// <param name="Format">Version of this record; 1.</param>
+/// <param name="Site">Id of its site.</param>
+/// <param name="SiteName">Name of its site, for people.</param>
+/// <param name="Address">Its URL for other sites.</param>
+internal sealed record SiteNodeRecord(int Format, Guid Site, long NodeId, string SiteName, string Address);
+
+/// <summary>The value of a tombstone.</summary>
+/// <param name="Format">Version of this record; 1.</param>
+/// <param name="Deleted">By the clock of the node that took the request; for people.</param>
+internal sealed record TombstoneRecord(int Format, string Name, long GroupId, DateTimeOffset Deleted);
+
+/// <summary>Records are JSON: they are few and small, and an operator can read them.</summary>
+[JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, RespectRequiredConstructorParameters = true)]
+[JsonSerializable(typeof(TableRecord))]
+[JsonSerializable(typeof(TombstoneRecord))]
+[JsonSerializable(typeof(RestoreRecord))]
+[JsonSerializable(typeof(SiteNodeRecord))]
+internal sealed partial class CatalogueRecords : JsonSerializerContext
+{
+    public const int CurrentFormat = 1;
+
+    public static byte[] Encode(TableRecord record) => JsonSerializer.SerializeToUtf8Bytes(record, Default.TableRecord);
+
+    public static byte[] Encode(TombstoneRecord record) => JsonSerializer.SerializeToUtf8Bytes(record, Default.TombstoneRecord);
+
+    public static byte[] Encode(RestoreRecord record) => JsonSerializer.SerializeToUtf8Bytes(record, Default.RestoreRecord);
+
+    public static byte[] Encode(SiteNodeRecord record) => JsonSerializer.SerializeToUtf8Bytes(record, Default.SiteNodeRecord);
+
+    /// <returns>Null: it is garbled, or of a newer version.</returns>
+    public static SiteNodeRecord? TryDecodeSiteNode(ReadOnlySpan<byte> json)
+    {
+        try
+        {
+            return Decode(json, Default.SiteNodeRecord, static record => record.Format);
+        }
+        catch (InvalidDataException)
+        {
+            return null;
+        }
+    }
+
+    /// <exception cref="InvalidDataException">Garbled, or of a newer version.</exception>
+    public static TableRecord DecodeTable(ReadOnlySpan<byte> json) => Decode(json, Default.TableRecord, static record => record.Format);
+
+    /// <exception cref="InvalidDataException">Garbled, or of a newer version.</exception>
+    public static RestoreRecord DecodeRestore(ReadOnlySpan<byte> json) =>
+        Decode(json, Default.RestoreRecord, static record => record.Format);
+
+    private static T Decode<T>(ReadOnlySpan<byte> json, JsonTypeInfo<T> type, Func<T, int> format)
+        where T : class
+    {
+        try
+        {
+            T? record = JsonSerializer.Deserialize(json, type);
+            int? found = record is null ? null : format(record);
+            return found == CurrentFormat
+                ? record!
+                : throw new InvalidDataException(
+                    $"the catalogue has a {type.Type.Name} of format {found}, this version knows {CurrentFormat}: start a newer version");
+        }
+        catch (JsonException e)
+        {
+            throw new InvalidDataException($"the catalogue has a {type.Type.Name} that cannot be read: {e.Message}", e);
+        }
+    }
+}

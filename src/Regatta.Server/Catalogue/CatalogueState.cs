@@ -1,0 +1,98 @@
+using System.Collections.Immutable;
+using System.Text;
+using Regatta.Core;
+
+namespace Regatta.Server.Catalogue;
+
+/// <param name="Number">The number of its incarnation, see <see cref="CatalogueKeys.NumberOf"/>.</param>
+/// <param name="Written">Catalogue revision that wrote its record. A table that was restored from a backup has got its name later.</param>
+internal sealed record CatalogueTable(string Name, long Number, long Written, DateTimeOffset Created)
+{
+    private const string Restored = "restore/";
+
+    public long GroupId => CatalogueKeys.GroupOf(Number);
+
+    /// <summary>The name that clients use; while the table is being restored, the one that it will get.</summary>
+    public string FinalName => Name.StartsWith(Restored, StringComparison.Ordinal) ? Name[Restored.Length..] : Name;
+
+    /// <summary>A table that is being restored has a name that no table can have.</summary>
+    public static CatalogueTable Of(CatalogueRestore restore) => new(Restored + restore.Name, restore.Number, restore.Revision, default);
+
+    public static CatalogueTable Of(string name, in RecordHeader header, ReadOnlySpan<byte> value)
+    {
+        TableRecord record = CatalogueRecords.DecodeTable(value);
+        return new CatalogueTable(
+            name, record.Incarnation > 0 ? record.Incarnation : CatalogueKeys.NumberOf(record.Epoch, header.CreateRevision),
+            header.ModRevision, record.Created);
+    }
+}
+
+/// <summary>A table that is being made from a backup. It has a group, and nobody can use it.</summary>
+/// <param name="Name">The name that it will get.</param>
+/// <param name="Number">As for <see cref="CatalogueTable"/>.</param>
+/// <param name="NodeId">The node that does it.</param>
+internal sealed record CatalogueRestore(string Name, long Number, long NodeId)
+{
+    /// <summary>The catalogue revision that has begun it.</summary>
+    public long Revision => CatalogueKeys.RevisionOf(Number);
+
+    public CatalogueTable Table => CatalogueTable.Of(this);
+}
+
+/// <summary>The catalogue's content at one revision.</summary>
+/// <param name="Tables">Sorted by name.</param>
+/// <param name="Restores">Tables that are being restored.</param>
+/// <param name="Dropped">Groups with a tombstone.</param>
+internal sealed record CatalogueState(
+    long Revision, ImmutableArray<CatalogueTable> Tables, ImmutableArray<CatalogueRestore> Restores, ImmutableHashSet<long> Dropped)
+{
+    /// <summary>Everything that has a group on each node.</summary>
+    public ImmutableArray<CatalogueTable> Groups => [.. Tables, .. Restores.Select(static restore => restore.Table)];
+
+    public bool Has(string table) => Tables.Any(known => known.Name == table);
+
+    /// <exception cref="InvalidDataException">
+    /// This version cannot read a record or key. Ignoring it could start or delete the wrong table.
+    /// </exception>
+    public static CatalogueState Read(ITableView view)
+    {
+        ImmutableArray<CatalogueTable>.Builder tables = ImmutableArray.CreateBuilder<CatalogueTable>();
+        using (ITableCursor cursor = view.Scan(KeyRange.Interval(CatalogueKeys.Tables, CatalogueKeys.TablesEnd)))
+        {
+            while (cursor.MoveNext())
+            {
+                tables.Add(CatalogueTable.Of(CatalogueKeys.TableName(cursor.Key), cursor.Header, cursor.Value));
+            }
+        }
+
+        return new CatalogueState(view.Revision, tables.DrainToImmutable(), ReadRestores(view), ReadTombstones(view));
+    }
+
+    private static ImmutableArray<CatalogueRestore> ReadRestores(ITableView view)
+    {
+        ImmutableArray<CatalogueRestore>.Builder restores = ImmutableArray.CreateBuilder<CatalogueRestore>();
+        using ITableCursor cursor = view.Scan(KeyRange.Interval(CatalogueKeys.Restores, CatalogueKeys.RestoresEnd));
+        while (cursor.MoveNext())
+        {
+            RestoreRecord record = CatalogueRecords.DecodeRestore(cursor.Value);
+            restores.Add(
+                new CatalogueRestore(record.Name, CatalogueKeys.NumberOf(record.Epoch, cursor.Header.CreateRevision), record.NodeId));
+        }
+
+        return restores.DrainToImmutable();
+    }
+
+    private static ImmutableHashSet<long> ReadTombstones(ITableView view)
+    {
+        ImmutableHashSet<long>.Builder dropped = ImmutableHashSet.CreateBuilder<long>();
+        using ITableCursor cursor = view.Scan(KeyRange.Interval(CatalogueKeys.Tombstones, CatalogueKeys.TombstonesEnd));
+        while (cursor.MoveNext())
+        {
+            if (!CatalogueKeys.TryGroup(cursor.Key, out long groupId))
+                throw new InvalidDataException(
+                    $"the catalogue holds a tombstone that names no group: {Encoding.UTF8.GetString(cursor.Key)}");
+            dropped.Add(groupId);
+        }
+        return dropped.ToImmutable();
+    }
+}

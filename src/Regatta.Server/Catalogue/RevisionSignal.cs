@@ -1,0 +1,36 @@
+namespace Regatta.Server.Catalogue;
+
+/// <summary>
+/// Lets callers wait until a revision is reached. The revision only decreases if the state was replaced by another one. Thread-safe.
+/// </summary>
+internal sealed class RevisionSignal
+{
+    private readonly Signal _changed = new();
+    private long _reached;
+    private volatile bool _isClosed;
+
+    public long Reached => Volatile.Read(ref _reached);
+
+    public void Set(long revision)
+    {
+        Volatile.Write(ref _reached, revision);
+        _changed.Raise();
+    }
+
+    /// <summary>Fails all waiters: the revision will not change any more.</summary>
+    public void Close()
+    {
+        _isClosed = true;
+        _changed.Raise();
+    }
+
+    /// <exception cref="ObjectDisposedException">The signal was closed before the revision was reached.</exception>
+    public async Task WaitAsync(long revision, CancellationToken cancellationToken)
+    {
+        for (Task changed = _changed.Next; Reached < revision; changed = _changed.Next)
+        {
+            ObjectDisposedException.ThrowIf(_isClosed && Reached < revision, this);
+            await changed.WaitAsync(cancellationToken);
+        }
+    }
+}

@@ -1,0 +1,39 @@
+using Regatta.Core;
+using Regatta.Replication;
+using Regatta.Server.Calls;
+using Regatta.Tables;
+
+namespace Regatta.Server.Catalogue;
+
+/// <summary>
+/// A table that this node serves: its name, incarnation and group. Immutable; a table that is deleted and created again gets a new object.
+/// </summary>
+internal sealed class ServedTable(string name, Incarnation incarnation, ITableGroup group, long nodeId)
+{
+    public string Name { get; } = name;
+
+    public Incarnation Incarnation { get; } = incarnation;
+
+    public ITableGroup Group { get; } = group;
+
+    public TableFreshness Freshness { get; } = new(group);
+
+    /// <summary>The header of a reply that shows the table at <paramref name="revision"/>.</summary>
+    public ReplyHeader Header(long revision) => new(Group.GroupId, nodeId, revision, Group.Term, Group.LeaderNodeId);
+
+    /// <summary>The header of a reply that shows the newest revision.</summary>
+    public ReplyHeader Header() => Header(Group.Reader.Revision);
+
+    /// <summary>The group's status; null once the table is being deleted or the node stops.</summary>
+    public GroupStatus? TryStatus()
+    {
+        try
+        {
+            return Group.Status;
+        }
+        catch (ObjectDisposedException)
+        {
+            return null;
+        }
+    }
+}

@@ -1,0 +1,199 @@
+using System.Collections.Immutable;
+using Regatta.Core;
+using Regatta.RaftLog;
+using Regatta.Server.Options;
+using Regatta.Tables;
+
+namespace Regatta.Server.Catalogue;
+
+/// <summary>
+/// The site's tables, stored in a system table that is replicated like any other. Creating and deleting are one transaction each, so of
+/// several concurrent callers exactly one succeeds. The revision of the creating transaction is the table's incarnation and determines its
+/// group.
+/// </summary>
+internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvider time)
+{
+    private static readonly TimeSpan LookAgain = TimeSpan.FromSeconds(1);
+
+    public ITableGroup Group { get; } = group;
+
+    /// <summary>The id of the history that this site has founded or follows.</summary>
+    public Guid History => history;
+
+    public Incarnation Incarnation => new(history, CatalogueKeys.CatalogueIncarnation);
+
+    /// <summary>
+    /// The leader site runs Go Regatta: it has other group numbers, no epochs and no staleness, and compares no histories.
+    /// </summary>
+    public bool FollowsGoRegatta { get; } = GoHistory.Is(history);
+
+    /// <summary>The site epoch as this node knows it.</summary>
+    public SiteEpoch Epoch => Group.Reader.Epoch;
+
+    /// <summary>
+    /// Creates a table. <see cref="TxnResult.Succeeded"/> is false if the name is taken; else the new table's number
+    /// follows from the result's revision.
+    /// </summary>
+    /// <param name="epoch">Number of the present site epoch.</param>
+    public ValueTask<ProposalOutcome> CreateAsync(string name, long epoch, CancellationToken cancellationToken)
+    {
+        byte[] key = CatalogueKeys.Table(name);
+        byte[] record = CatalogueRecords.Encode(new TableRecord(CatalogueRecords.CurrentFormat, name, time.GetUtcNow(), Epoch: epoch));
+        TxnCommand create = new([Absent(key)], [new TxnOp.Put(key, record, WantPrevious: false)], []);
+        return Group.ProposeAsync(create, cancellationToken);
+    }
+
+    /// <summary>
+    /// Deletes a table and writes a tombstone for its group. <see cref="TxnResult.Succeeded"/> is false if the name does not belong to that
+    /// table any more.
+    /// </summary>
+    public ValueTask<ProposalOutcome> DeleteAsync(CatalogueTable table, CancellationToken cancellationToken)
+    {
+        byte[] key = CatalogueKeys.Table(table.Name);
+        return Group.ProposeAsync(
+            new TxnCommand([Same(key, table.Written)], [Tombstone(table.Name, table.GroupId), Delete(key)], []), cancellationToken);
+    }
+
+    /// <summary>
+    /// Begins to restore a table: creates its group on all nodes, which nobody can use. <see cref="TxnResult.Succeeded"/> is false if a
+    /// table of that name is being restored already; else the new table's number follows from the result's revision.
+    /// </summary>
+    public ValueTask<ProposalOutcome> BeginRestoreAsync(string name, long nodeId, long epoch, CancellationToken cancellationToken)
+    {
+        byte[] key = CatalogueKeys.Restore(name);
+        byte[] record = CatalogueRecords.Encode(new RestoreRecord(CatalogueRecords.CurrentFormat, name, nodeId, time.GetUtcNow(), epoch));
+        return Group.ProposeAsync(new TxnCommand([Absent(key)], [new TxnOp.Put(key, record, WantPrevious: false)], []), cancellationToken);
+    }
+
+    /// <summary>
+    /// Gives a restored table its name. <see cref="TxnResult.Succeeded"/> is false if the restore was given up, or if the name does not
+    /// belong to <paramref name="replaced"/>.
+    /// </summary>
+    /// <param name="replaced">The table that has the name now, which is deleted; null: none.</param>
+    public ValueTask<ProposalOutcome> EndRestoreAsync(
+        CatalogueRestore restore, CatalogueTable? replaced, CancellationToken cancellationToken)
+    {
+        byte[] key = CatalogueKeys.Table(restore.Name);
+        byte[] from = CatalogueKeys.Restore(restore.Name);
+        byte[] record = CatalogueRecords.Encode(
+            new TableRecord(CatalogueRecords.CurrentFormat, restore.Name, time.GetUtcNow(), restore.Number));
+        ImmutableArray<TxnOp> changes = [Delete(from), new TxnOp.Put(key, record, WantPrevious: false)];
+        return Group.ProposeAsync(
+            new TxnCommand(
+                [Same(from, restore.Revision), replaced is null ? Absent(key) : Same(key, replaced.Written)],
+                replaced is null ? changes : [.. changes, Tombstone(replaced.Name, replaced.GroupId)],
+                []),
+            cancellationToken);
+    }
+
+    /// <summary>Deletes what was restored so far. No effect if the table has its name already.</summary>
+    public ValueTask<ProposalOutcome> GiveUpRestoreAsync(CatalogueRestore restore, CancellationToken cancellationToken)
+    {
+        byte[] key = CatalogueKeys.Restore(restore.Name);
+        return Group.ProposeAsync(
+            new TxnCommand([Same(key, restore.Revision)], [Tombstone(restore.Table.Name, restore.Table.GroupId), Delete(key)], []),
+            cancellationToken);
+    }
+
+    /// <summary>
+    /// Whether a command deletes a table or the record of a restore. It is accepted even if the disk is nearly full: it writes a small
+    /// tombstone and frees the files of a table.
+    /// </summary>
+    public static bool IsDeletion(TableCommand command) =>
+        command is TxnCommand transaction && transaction.Success.Any(static operation => operation is TxnOp.DeleteRange);
+
+    /// <summary>The table with that name; null if there is none. Reads this node's state: call a read barrier before.</summary>
+    public CatalogueTable? Find(string name)
+    {
+        PointRead read = Group.Reader.Get(CatalogueKeys.Table(name), withValue: true);
+        return read.Found ? CatalogueTable.Of(name, read.Header, read.Value.Span) : null;
+    }
+
+    /// <summary>All tables. Reads this node's state: call a read barrier before.</summary>
+    public CatalogueState Read()
+    {
+        using ITableView view = Group.Reader.OpenView();
+        return CatalogueState.Read(view);
+    }
+
+    /// <summary>As <see cref="Read"/>; if the catalogue's store is being replaced by a snapshot, waits and reads the new one.</summary>
+    public async ValueTask<CatalogueState> ReadAsync(CancellationToken cancellationToken)
+    {
+        while (true)
+        {
+            try
+            {
+                return Read();
+            }
+            catch (ObjectDisposedException)
+            {
+                // Waits for the new store; there is none if the node stops.
+                GroupFailure failure = (await Group.ReadBarrierAsync(cancellationToken)).Failure;
+                cancellationToken.ThrowIfCancellationRequested();
+                if (failure == GroupFailure.Stopped)
+                    throw;
+            }
+        }
+    }
+
+    /// <summary>
+    /// Completes when the catalogue has another content than at this place: because of new changes, or because its state was replaced.
+    /// </summary>
+    /// <returns>Whether there were only new changes.</returns>
+    public async Task<bool> WaitForChangeAsync(CataloguePlace seen, CancellationToken cancellationToken)
+    {
+        while (true)
+        {
+            using TimeLimit look = new(LookAgain, time, cancellationToken);
+            try
+            {
+                await Group.WaitForRevisionAsync(seen.Revision + 1, look.Token);
+                return Epoch == seen.Epoch;
+            }
+            catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)
+            {
+                if (Group.Reader.Revision < seen.Revision || Epoch != seen.Epoch)
+                    return false;
+            }
+        }
+    }
+
+    /// <summary>Where other sites find a node. No effect if that is known.</summary>
+    public async Task RegisterAsync(SiteNodeRecord node, CancellationToken cancellationToken)
+    {
+        byte[] key = CatalogueKeys.SiteNode(node.Site, node.NodeId);
+        byte[] record = CatalogueRecords.Encode(node);
+        if (Group.Reader.Get(key, withValue: true) is not { Found: true } known || !known.Value.Span.SequenceEqual(record))
+            await Group.ProposeAsync(new PutCommand(key, record, WantPrevious: false), cancellationToken);
+    }
+
+    /// <summary>The nodes that serve other sites, as far as this node knows them.</summary>
+    public ImmutableArray<SiteNodeRecord> SiteNodes()
+    {
+        using ITableView view = Group.Reader.OpenView();
+        using ITableCursor cursor = view.Scan(KeyRange.Interval(CatalogueKeys.Sites, CatalogueKeys.SitesEnd));
+        ImmutableArray<SiteNodeRecord>.Builder nodes = ImmutableArray.CreateBuilder<SiteNodeRecord>();
+        while (cursor.MoveNext())
+        {
+            if (CatalogueRecords.TryDecodeSiteNode(cursor.Value) is { } node && SiteAddress.TryRead(node.Address, out _))
+                nodes.Add(node);
+        }
+
+        return nodes.DrainToImmutable();
+    }
+
+    private static Compare Absent(byte[] key) => Same(key, 0);
+
+    /// <summary>The key was last written at this revision; 0: it does not exist.</summary>
+    private static Compare Same(byte[] key, long written) =>
+        new(KeyRange.Single(key), CompareOperator.Equal, CompareTarget.ModRevision, default, written);
+
+    private static TxnOp.DeleteRange Delete(byte[] key) => new(KeyRange.Single(key), WantPrevious: false, WantCount: false);
+
+    private TxnOp.Put Tombstone(string name, long groupId) => new(
+        CatalogueKeys.Tombstone(groupId),
+        CatalogueRecords.Encode(new TombstoneRecord(CatalogueRecords.CurrentFormat, name, groupId, time.GetUtcNow())), WantPrevious: false);
+}
+
+/// <summary>What a reader has seen of the catalogue. Read the epoch first: then a change in between is noticed.</summary>
+internal readonly record struct CataloguePlace(SiteEpoch Epoch, long Revision);

@@ -1,0 +1,61 @@
+namespace Regatta.Server.Catalogue;
+
+/// <summary>Limits how many calls of a kind hold a view of a table open, and reports when none does. Thread-safe.</summary>
+/// <param name="most">Maximum number of open views.</param>
+/// <param name="calls">Name of the calls, for error messages.</param>
+internal sealed class ViewLimit(int most, string calls)
+{
+    private readonly Lock _gate = new();
+    private TaskCompletionSource _idle = Completed();
+    private int _taken;
+
+    /// <summary>Calls that hold a view now.</summary>
+    public int Taken => Volatile.Read(ref _taken);
+
+    /// <summary>Completes when no view is open.</summary>
+    public Task IdleAsync(CancellationToken cancellationToken)
+    {
+        lock (_gate)
+            return _idle.Task.WaitAsync(cancellationToken);
+    }
+
+    /// <summary>Dispose this together with the view.</summary>
+    /// <exception cref="ServerException">The limit is reached.</exception>
+    public IDisposable Take()
+    {
+        lock (_gate)
+        {
+            if (_taken < most)
+            {
+                if (_taken++ == 0)
+                    _idle = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+                return new Slot(this);
+            }
+        }
+        throw new ServerException(
+            ErrorKind.ResourceExhausted, $"{most} {calls} calls are running on this node, which is the limit; try again later");
+    }
+
+    private static TaskCompletionSource Completed()
+    {
+        TaskCompletionSource completed = new();
+        completed.SetResult();
+        return completed;
+    }
+
+    private void Leave()
+    {
+        lock (_gate)
+        {
+            if (--_taken == 0)
+                _idle.SetResult();
+        }
+    }
+
+    private sealed class Slot(ViewLimit slots) : IDisposable
+    {
+        private ViewLimit? _slots = slots;
+
+        public void Dispose() => Interlocked.Exchange(ref _slots, null)?.Leave();
+    }
+}

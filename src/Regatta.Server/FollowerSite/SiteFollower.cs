@@ -1,0 +1,223 @@
+using System.Collections.Immutable;
+using System.Runtime.CompilerServices;
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.RaftLog;
+using Regatta.Replication;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Members;
+using Regatta.Server.Options;
+using Regatta.Server.Sites;
+using Regatta.Storage;
+
+namespace Regatta.Server.FollowerSite;
+
+/// <summary>
+/// Follows the leader site: finds its nodes, and runs the pullers of the tables. Idle while this site leads. Thread-safe.
+/// </summary>
+internal sealed class SiteFollower
+{
+    // A node that does not answer quickly is no better than this one.
+    private static readonly TimeSpan ReachTimeout = TimeSpan.FromSeconds(2);
+
+    // How often to look for changed addresses of the leader site's nodes, if nothing signals a change.
+    private static readonly TimeSpan AddressInterval = TimeSpan.FromSeconds(1);
+
+    private readonly TableCatalogue _catalogue;
+    private readonly TableReconciler _reconciler;
+    private readonly ServedTables _served;
+    private readonly SiteLeadership _leadership;
+    private readonly EpochGossip _gossip;
+    private readonly IRemoteSites _sites;
+    private readonly FeatureCheck _features;
+    private readonly SitePuller _puller;
+    private readonly PullHandover _handover;
+    private readonly GoCatalogue? _goCatalogue;
+    private readonly EmptyCatalogueCheck _emptyCatalogue;
+    private readonly bool _hasFounded;
+    private readonly TimeProvider _time;
+    private readonly ILogger _logger;
+    private volatile bool _hasCatalogue;
+
+    /// <summary>The epoch whose leader site this node is connected to.</summary>
+    private volatile StrongBox<SiteEpoch> _followed = new();
+
+    public SiteFollower(
+        TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, SiteLeadership leadership, EpochGossip gossip,
+        IRemoteSites sites, LeaderSiteSnapshots snapshots, SiteRpc rpc, FeatureCheck features, ServerOptions options, TimeProvider time,
+        ILoggerFactory loggers)
+    {
+        (_catalogue, _reconciler, _served, _leadership, _gossip) = (catalogue, reconciler, served, leadership, gossip);
+        (_sites, _features, _hasFounded, _time) = (sites, features, options.Role == NodeRole.Leader, time);
+        _logger = loggers.CreateLogger<SiteFollower>();
+        bool isGo = catalogue.FollowsGoRegatta;
+        // Go Regatta has no catalogue to pull: GoCatalogue lists its tables.
+        _puller = new SitePuller(
+            isGo ? () => Targets().Skip(1) : Targets,
+            options.RaftNodeId,
+            comparesHistory: !isGo,
+            sites,
+            new PullOptions { PollInterval = options.ReplicationPollInterval },
+            Random.Shared,
+            time,
+            loggers.CreateLogger<SitePuller>(),
+            isGo ? null : snapshots);
+        _goCatalogue = isGo
+            ? new GoCatalogue(
+                catalogue, options.RaftNodeId, sites, options.ReplicationReconcileInterval, time, loggers.CreateLogger<GoCatalogue>())
+            : null;
+        _handover = new PullHandover(rpc, Targets, Status, time, loggers.CreateLogger<PullHandover>());
+        _emptyCatalogue = new EmptyCatalogueCheck(sites, () => catalogue.Group.Reader.Revision, time);
+    }
+
+    /// <summary>What the node waits for before it serves its tables; null: nothing.</summary>
+    public string? Waiting
+    {
+        get
+        {
+            long known = _catalogue.Group.Reader.Revision;
+            if (_leadership.Leads)
+                return _served.Snapshot.Tables.All(_leadership.HasBegun) ? null : "waiting for the last writes of the former leader site";
+            if (!HasCatalogue || (known == 0 && !_emptyCatalogue.IsEmpty && CatalogueStatus is not { State: PullState.Following }))
+                return "waiting for the leader site's catalogue"
+                    + (CatalogueStatus is { Reason.Length: > 0 } status ? ": " + status.Reason : "");
+            return _reconciler.Reached < known ? "opening new tables" : null;
+        }
+    }
+
+    /// <summary>
+    /// The catalogue was received once: before this start, or since. Until then the node knows no access rules, refuses calls, and is not
+    /// ready. Never becomes false again.
+    /// </summary>
+    public bool HasCatalogue
+    {
+        get
+        {
+            if (!_hasCatalogue && IsCatalogueReceived)
+                _hasCatalogue = true;
+            return _hasCatalogue;
+        }
+    }
+
+    /// <summary>Another node of the site may pull the catalogue, which this node learns by the changes that it applies.</summary>
+    private bool IsCatalogueReceived => _emptyCatalogue.IsEmpty || (CatalogueStatus is { } status
+        // The last known revision counts, also if the leader site cannot be reached any more.
+        ? (status.State == PullState.Following || status.LeaderSiteRevision > 0)
+            && _catalogue.Group.Reader.Revision >= status.LeaderSiteRevision
+        : _catalogue.Group.Reader.Revision > 0);
+
+    private PullStatus? CatalogueStatus => Status(CatalogueKeys.CatalogueGroup);
+
+    /// <summary>Runs until it is cancelled. Call it after the catalogue has applied its log, and before calls are served.</summary>
+    public Task RunAsync(CancellationToken cancellationToken)
+    {
+        _hasCatalogue = _catalogue.FollowsGoRegatta || _hasFounded || _catalogue.Group.Reader.Revision > 0;
+        return Task.WhenAll(
+            WorkLoop.RunAsync(
+                _ => Task.FromResult(FollowLatest()), [_leadership.Gossiped, _served.Published], _time, _logger, cancellationToken),
+            _puller.RunAsync(cancellationToken),
+            _handover.RunAsync(cancellationToken),
+            _hasFounded ? Task.CompletedTask : _emptyCatalogue.RunAsync(cancellationToken),
+            _goCatalogue?.RunAsync(cancellationToken) ?? Task.CompletedTask);
+    }
+
+    /// <summary>Status of this node's puller of a table; null: another node pulls it.</summary>
+    public PullStatus? Status(long groupId) =>
+        _goCatalogue is not null && groupId == CatalogueKeys.CatalogueGroup ? _goCatalogue.Status : _puller.Status(groupId);
+
+    /// <summary>As <see cref="TablePuller.Adopt"/>.</summary>
+    public ServerError? Adopt(long groupId)
+    {
+        if (_catalogue.FollowsGoRegatta)
+            return new ServerError(ErrorKind.FailedPrecondition, "the leader site runs Go Regatta, which has no history ids");
+        if (_puller.Find(groupId) is not { } puller)
+            return new ServerError(ErrorKind.Unavailable, "the table's leader is changing; try again");
+        return puller.Adopt() is { } obstacle ? new ServerError(ErrorKind.FailedPrecondition, obstacle) : null;
+    }
+
+    /// <summary>Whether this node could continue to pull a table from the leader site.</summary>
+    public async Task<bool> ReachesAsync(string table, CancellationToken cancellationToken)
+    {
+        if (Targets().FirstOrDefault(target => target.Name == table) is not { } target)
+            return false;
+        using TimeLimit limit = new(ReachTimeout, _time, cancellationToken);
+        for (int tries = 0; tries < _sites.LeaderAddresses.Length; tries++)
+        {
+            try
+            {
+                return await AnswersAsync(target, limit.Token);
+            }
+            catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.Unreachable)
+            {
+                // The next node of the leader site is asked.
+            }
+            catch (Exception e) when (e is LeaderSiteException or InvalidDataException or OperationCanceledException)
+            {
+                return false;
+            }
+        }
+
+        return false;
+    }
+
+    /// <summary>
+    /// What this site pulls: everything, or while it becomes the leader site the tables that lack writes of the former one.
+    /// </summary>
+    private IEnumerable<PullTarget> Targets()
+    {
+        SiteEpoch epoch = _leadership.Latest;
+        if (epoch != _followed.Value)
+            return [];
+        IEnumerable<PullTarget> tables = _served.Snapshot.Tables
+            .Where(table => !_leadership.Leads || !(_leadership.HasBegun(table) || _leadership.IsNew(table)))
+            .Select(table =>
+                new PullTarget(table.Name, table.Incarnation, table.Group) { Epoch = epoch, FindOlderAsync = _features.FindOlderAsync });
+        return _leadership.Leads
+            ? tables
+            : tables.Prepend(new PullTarget(LeaderSiteTables.Catalogue, _catalogue.Incarnation, _catalogue.Group) { Epoch = epoch });
+    }
+
+    /// <summary>Connects to the site that leads now, or of which this site is the successor.</summary>
+    private TimeSpan FollowLatest()
+    {
+        SiteEpoch latest = _leadership.Latest;
+        if (_leadership.Source is not { } source || source == _leadership.Site)
+            return AddressInterval;
+        ImmutableArray<Uri> addresses = Addresses(source);
+        if (!addresses.IsEmpty && !addresses.SequenceEqual(_sites.LeaderAddresses))
+            _sites.Redirect(addresses);
+        // A successor is connected to the former leader site already.
+        if (latest != _followed.Value && (!addresses.IsEmpty || latest.Site == _leadership.Site))
+            _followed = new StrongBox<SiteEpoch>(latest);
+        return AddressInterval;
+    }
+
+    private ImmutableArray<Uri> Addresses(Guid site)
+    {
+        try
+        {
+            return _gossip.AddressesOf(site) is { IsEmpty: false } known ? known
+                : site == _leadership.Latest.Site ? _leadership.ToldAddresses
+                : [];
+        }
+        catch (ObjectDisposedException)
+        {
+            // The catalogue's state is being replaced, or the node stops.
+            return [];
+        }
+    }
+
+    private async Task<bool> AnswersAsync(PullTarget target, CancellationToken cancellationToken)
+    {
+        if (_catalogue.FollowsGoRegatta && target.Name == LeaderSiteTables.Catalogue)
+        {
+            await _sites.TablesAsync(cancellationToken);
+            return true;
+        }
+
+        await foreach (PulledItem item in _sites.PullAsync(
+            target.Name, new FeedPosition(target.Group.Reader.Revision + 1, target.Incarnation, null), cancellationToken))
+            return item.Item is not FeedItem.Diverged;
+        return true;
+    }
+}

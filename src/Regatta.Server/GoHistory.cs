@@ -1,0 +1,23 @@
+namespace Regatta.Server;
+
+/// <summary>
+/// The history id of a site that follows a Go Regatta leader site, which has none: the node that founds the site generates it. It is a UUID
+/// of version 8, while leader sites generate version 4, so the id shows which kind of leader site is followed. It is written once, with the
+/// node's identity, and is part of every table's incarnation.
+/// </summary>
+internal static class GoHistory
+{
+    private const int Version = 8;
+
+    private const int VersionByte = 6;
+
+    public static Guid Make()
+    {
+        byte[] id = Guid.NewGuid().ToByteArray(bigEndian: true);
+        id[VersionByte] = (byte)((Version << 4) | (id[VersionByte] & 0xF));
+        return new Guid(id, bigEndian: true);
+    }
+
+    /// <summary>Whether a site with that history follows a Go Regatta leader site.</summary>
+    public static bool Is(Guid history) => history.Version == Version;
+}

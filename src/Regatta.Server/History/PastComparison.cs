@@ -1,0 +1,145 @@
+using Regatta.Core;
+using Regatta.Server.Options;
+using Regatta.Server.Reads;
+
+namespace Regatta.Server.History;
+
+/// <summary>A key that two states of a table have differently.</summary>
+/// <param name="Now">Null: it does not exist. Its value is empty unless it was asked for.</param>
+/// <param name="Then">Null: it did not exist.</param>
+internal readonly record struct KeyDifference(ReadOnlyMemory<byte> Key, KeyRecord? Now, KeyRecord? Then)
+{
+    public long Bytes => Key.Length + (Now?.Value.Length ?? 0) + (Then?.Value.Length ?? 0);
+}
+
+/// <param name="Now">The revision that was compared.</param>
+/// <param name="Then">The earlier one; 0: the content of another table.</param>
+internal sealed record PastDifference(long Now, long Then, IReadOnlyList<KeyDifference> Keys);
+
+/// <summary>Compares a table with its earlier state, or with another table. Thread-safe.</summary>
+internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions options)
+{
+    /// <summary>Applying a write of all differences blocks the table for about half a second.</summary>
+    private const int MostKeys = 100_000;
+    private const int PageBytes = 1 << 20;
+
+    private readonly ServerError _tooMuch = ServerError.Precondition(
+        $"more than {MostKeys} keys have changed, or more than {options.MaxRequestBytes >> 20} MiB (limits.max-request-bytes) differ, "
+            + "which is too much for one revision: restore a backup instead");
+
+    /// <summary>Each holds what it has found.</summary>
+    private SemaphoreSlim Turns { get; } = new(2);
+
+    /// <param name="withValues">Also the present values.</param>
+    /// <exception cref="ServerException">The changelog does not reach back so far, or too much has changed.</exception>
+    /// <exception cref="OperationCanceledException">Cancelled.</exception>
+    public Task<PastDifference> WithRevisionAsync(ITableReader table, long revision, bool withValues, CancellationToken token) =>
+        InTurnAsync(
+            async () =>
+            {
+                using ITableView view = table.OpenView();
+                if (revision > view.Revision)
+                    throw ServerError.Invalid($"the table is at revision {view.Revision}, and has no revision {revision} yet")
+                        .ToException();
+                Differences found = new(this, withValues);
+                try
+                {
+                    PastRecords past = new(table, revision, view.Revision);
+                    await scheduler.RunAsync(
+                        _ =>
+                        {
+                            bool isDone = !past.Advance(PageBytes);
+                            return past.Count > MostKeys || past.Bytes > 2 * options.MaxRequestBytes
+                                ? throw _tooMuch.ToException()
+                                : isDone;
+                        },
+                        isLarge: true, token);
+                    foreach ((ReadOnlyMemory<byte> key, KeyRecord? then) in past.Records)
+                        found.Add(key, view.TryGet(key.Span, out RecordHeader header, out ReadOnlyMemory<byte> value)
+                            ? new KeyRecord(key, header, value)
+                            : null, then);
+                }
+                catch (RevisionCompactedException e)
+                {
+                    throw ServerError.Precondition(
+                        $"the table's content at revision {revision} is not known any more: {e.Message}; "
+                            + "restore a backup under another name, and revert to that table").ToException();
+                }
+
+                return new PastDifference(view.Revision, revision, found.Keys);
+            },
+            token);
+
+    /// <inheritdoc cref="WithRevisionAsync"/>
+    public Task<PastDifference> WithTableAsync(ITableReader table, ITableReader other, bool withValues, CancellationToken token) =>
+        InTurnAsync(
+            async () =>
+            {
+                using ITableView view = table.OpenView();
+                using ITableView past = other.OpenView();
+                using ITableCursor now = view.Scan(KeyRange.From(default));
+                using ITableCursor then = past.Scan(KeyRange.From(default));
+                Differences found = new(this, withValues);
+                bool hasNow = now.MoveNext();
+                bool hasThen = then.MoveNext();
+                await scheduler.RunAsync(
+                    _ =>
+                    {
+                        long read = 0;
+                        while (read < PageBytes && (hasNow || hasThen))
+                        {
+                            int order = !hasNow ? 1 : !hasThen ? -1 : now.Key.SequenceCompareTo(then.Key);
+                            read += order <= 0 ? now.Key.Length + now.Value.Length : then.Key.Length + then.Value.Length;
+                            if (order != 0 || !now.Value.SequenceEqual(then.Value))
+                            {
+                                KeyRecord? before = order <= 0 ? RecordCopy.Of(now.Key, now.Header, now.Value) : null;
+                                KeyRecord? after = order >= 0 ? RecordCopy.Of(then.Key, then.Header, then.Value) : null;
+                                found.Add((before ?? after)!.Key, before, after);
+                            }
+
+                            if (order <= 0)
+                                hasNow = now.MoveNext();
+                            if (order >= 0)
+                                hasThen = then.MoveNext();
+                        }
+
+                        return !hasNow && !hasThen;
+                    },
+                    isLarge: true, token);
+                return new PastDifference(view.Revision, 0, found.Keys);
+            },
+            token);
+
+    /// <summary>What is only shown may be larger by the present values.</summary>
+    private long MostHeld(bool withValues) => withValues ? 8 * options.MaxRequestBytes : options.MaxRequestBytes;
+
+    private async Task<PastDifference> InTurnAsync(Func<Task<PastDifference>> compare, CancellationToken token)
+    {
+        await Turns.WaitAsync(token);
+        try
+        {
+            return await compare();
+        }
+        finally
+        {
+            Turns.Release();
+        }
+    }
+
+    private sealed class Differences(PastComparison comparison, bool withValues)
+    {
+        private long _bytes;
+
+        public List<KeyDifference> Keys { get; } = [];
+
+        public void Add(ReadOnlyMemory<byte> key, KeyRecord? now, KeyRecord? then)
+        {
+            if (now is null ? then is null : then is not null && now.Value.Span.SequenceEqual(then.Value.Span))
+                return;
+            KeyDifference found = new(key, withValues ? now : now is null ? null : new KeyRecord(key, now.Header, default), then);
+            Keys.Add(found);
+            if (Keys.Count > MostKeys || (_bytes += found.Bytes) > comparison.MostHeld(withValues))
+                throw comparison._tooMuch.ToException();
+        }
+    }
+}

@@ -1,0 +1,101 @@
+using Regatta.Protocol.Replication;
+using Regatta.Protocol.V1Ext;
+using Regatta.Replication;
+using Regatta.Server.Access;
+using Regatta.Server.Admin;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Monitoring;
+using Regatta.Server.Sites;
+using Regatta.Server.Staleness;
+
+namespace Regatta.Server.LeaderSite;
+
+/// <summary>
+/// Answers the requests of other sites that concern no single table's data: the list of tables, freshness watermarks, site epochs, reports
+/// and the handover to a new leader site. Thread-safe.
+/// </summary>
+internal sealed class FollowerRequests(
+    Authorizer access, TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, EpochGossip gossip, Promotion promotion,
+    SiteReports reports, WatermarkCollector collector, ProbeMessages messages, CallDeadlines deadlines, TimeProvider time)
+{
+    public async Task<MetadataResponse> TablesAsync(Call call)
+    {
+        access.Authorize(call);
+        served.ThrowIfClosed();
+        using CallDeadline deadline = deadlines.Start(call);
+        await catalogue.Group.BarrierAsync(deadline);
+        CatalogueState state = catalogue.Read();
+        MetadataResponse reply = new() { HistoryId = CommandMessages.Id(catalogue.History), CatalogueIsEmpty = state.Revision == 0 };
+        foreach (string name in state.Tables.Select(static table => table.Name).Order(StringComparer.Ordinal))
+            reply.Tables.Add(new Table { Name = name, Type = Table.Types.Type.Replicated });
+        return reply;
+    }
+
+    public async Task<ProbeResponse> ProbeAsync(Call call, ProbeRequest request)
+    {
+        access.Authorize(call);
+        served.ThrowIfClosed();
+        if (!request.Table.IsEmpty)
+            return await ProbeAsync(served.Get(request.Table), call);
+        if (!leadership.Leads)
+            throw ServerError.NotLeaderSite.ToException();
+        long received = time.GetTimestamp();
+        await collector.RefreshAsync();
+        return messages.Known(received);
+    }
+
+    public async Task<Meeting> GossipAsync(Call call, Meeting request)
+    {
+        access.Authorize(call);
+        served.ThrowIfClosed();
+        return await ReadableAsync(() => gossip.AnswerAsync(request, call.Cancellation));
+    }
+
+    public async Task<SitesResponse> ReportAsync(Call call, SiteReport request)
+    {
+        access.Authorize(call);
+        if (!leadership.Leads)
+            throw ServerError.NotLeaderSite.ToException();
+        return await ReadableAsync(() => reports.AnswerAsync(request, call.Cancellation));
+    }
+
+    public async Task<AppointResponse> AppointAsync(Call call, AppointRequest request)
+    {
+        access.Authorize(call);
+        using CallDeadline deadline = deadlines.Start(call);
+        return await ReadableAsync(async () =>
+        {
+            if (CommandMessages.Id(request.HistoryId) != catalogue.History)
+                throw ServerError.Precondition($"this site has the history {catalogue.History:N}").ToException();
+            await promotion.AppointAsync(request.Node ?? throw ServerError.Invalid("node must be set").ToException(), deadline);
+            return new AppointResponse();
+        });
+    }
+
+    /// <summary>Answers a request whose ids may be malformed.</summary>
+    private static async Task<TReply> ReadableAsync<TReply>(Func<Task<TReply>> answer)
+    {
+        try
+        {
+            return await answer();
+        }
+        catch (InvalidDataException e)
+        {
+            throw ServerError.Invalid(e.Message).ToException();
+        }
+    }
+
+    private async Task<ProbeResponse> ProbeAsync(ServedTable table, Call call)
+    {
+        using CallDeadline deadline = deadlines.Start(call);
+        long received = time.GetTimestamp();
+        await table.Group.BarrierAsync(deadline);
+        if (!leadership.Accepts(table))
+            throw ServerError.NotLeaderSite.ToException();
+        FreshnessWatermark own = FreshnessWatermark.Of(table.Group.Reader, received)
+            ?? throw new ServerException(ErrorKind.Unavailable, "the table has changed meanwhile; ask again");
+        table.Freshness.Confirm(own);
+        return messages.Of([(table, own)], received);
+    }
+}

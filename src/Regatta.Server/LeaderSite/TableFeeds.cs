@@ -1,0 +1,126 @@
+using System.Runtime.CompilerServices;
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Replication;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Server.Sites;
+using Regatta.Tables;
+
+namespace Regatta.Server.LeaderSite;
+
+/// <summary>
+/// Sends the changes and snapshots of tables to follower sites. Any node of the leader site does it. The only state per follower is the
+/// position of its stream and one message. Thread-safe.
+/// </summary>
+internal sealed class TableFeeds(
+    Authorizer access, ServedTables tables, TableCatalogue catalogue, SiteLeadership leadership, IGroupHost groups, CallDeadlines deadlines,
+    ServerOptions options, TimeProvider time)
+{
+    /// <summary>The value that Go Regatta uses.</summary>
+    private const int ChunkBytes = 1 << 20;
+
+    // The catalogue is replicated like a table, under a name that no table can have.
+    private static readonly ByteString CatalogueName = ByteString.CopyFromUtf8(LeaderSiteTables.Catalogue);
+
+    private readonly ServedTable _catalogue = new(LeaderSiteTables.Catalogue, catalogue.Incarnation, catalogue.Group, options.RaftNodeId);
+
+    /// <summary>The views of <see cref="SnapshotAsync"/>. A slow follower costs one chunk and its view.</summary>
+    public ViewLimit Snapshots { get; } = new((int)options.ReplicationMaxSnapshots, "Snapshot.Stream");
+
+    /// <summary>A table's changes from a position on.</summary>
+    /// <param name="follows">The stream waits for further changes instead of ending.</param>
+    public async IAsyncEnumerable<PulledItem> ChangesAsync(
+        Call call, ByteString name, FeedPosition position, bool follows, [EnumeratorCancellation] CancellationToken cancellationToken)
+    {
+        Action reauthorize = access.AuthorizeStream(call);
+        ServedTable table = await FindCurrentAsync(call, name);
+        ChangeFeed feed = new(table.Group, table.Incarnation, (int)options.ReplicationMessageBytes, time);
+        await foreach (FeedItem item in feed.ReadAsync(position, follows, cancellationToken))
+        {
+            reauthorize();
+            FeedItem traced = item is FeedItem.Commands commands
+                ? commands with
+                {
+                    Items = [.. commands.Items.Select(one => one with { Trace = TracedWrites.Find(table.Incarnation, one.Revision) })],
+                }
+                : item;
+            yield return new PulledItem(
+                traced, table.Group.Reader.Revision, table.Incarnation)
+            { Compacted = table.Group.Reader.Compacted };
+        }
+    }
+
+    /// <summary>Sends a table's whole content from one view, in the format of Go Regatta.</summary>
+    public async Task SnapshotAsync(
+        Call call, ByteString name, Func<ReadOnlyMemory<byte>, CancellationToken, Task> send, CancellationToken cancellationToken)
+    {
+        Action reauthorize = access.AuthorizeStream(call);
+        ServedTable table = await FindCurrentAsync(call, name);
+        using IDisposable slot = Snapshots.Take();
+        using ITableView view = table.Group.Reader.OpenView();
+        using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, view.Ending);
+        try
+        {
+            using SnapshotWriter writer = new(name, view);
+            while (writer.TryRead(ChunkBytes, out ReadOnlyMemory<byte> chunk, ending.Token))
+            {
+                reauthorize();
+                ending.CancelAfter(options.ApiStallTimeout);
+                await send(chunk, ending.Token);
+                ending.CancelAfter(Timeout.InfiniteTimeSpan);
+            }
+        }
+        catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)
+        {
+            throw view.Ending.IsCancellationRequested
+                ? ServerError.TableClosed.ToException()
+                : new ServerException(ErrorKind.Cancelled, "the follower read nothing for too long; the snapshot is incomplete");
+        }
+    }
+
+    /// <summary>Answers one request of a follower site that fetches a table's files.</summary>
+    /// <param name="fetch">Identifies the transfer in all its requests.</param>
+    public async Task<ReadOnlyMemory<byte>> FilesAsync(
+        Call call, ByteString name, Incarnation asked, Guid fetch, byte method, ReadOnlyMemory<byte> request,
+        CancellationToken cancellationToken)
+    {
+        access.Authorize(call);
+        ServedTable table = Find(name);
+        if (asked != table.Incarnation)
+            throw ServerError.Precondition($"the table's incarnation here is {table.Incarnation}, not {asked}").ToException();
+        try
+        {
+            return await groups.ServeFilesAsync(fetch, table.Group.GroupId, method, request, cancellationToken);
+        }
+        catch (InvalidDataException e)
+        {
+            throw ServerError.Invalid(e.Message).ToException();
+        }
+        catch (IOException e) when (!cancellationToken.IsCancellationRequested)
+        {
+            // For example, no checkpoint can be created. Another node may have more disk space.
+            throw ServerError.Unavailable($"this node cannot send the table's files: {e.Message}").ToException();
+        }
+    }
+
+    /// <summary>The follower may have a later state than a node that lags, and must not get an older one.</summary>
+    private async Task<ServedTable> FindCurrentAsync(Call call, ByteString name)
+    {
+        ServedTable table = Find(name);
+        using CallDeadline deadline = deadlines.Start(call);
+        await table.Group.BarrierAsync(deadline);
+        return table;
+    }
+
+    // A site that does not lead would pass on what the leader site may not have. Only its successor still needs something of it.
+    private ServedTable Find(ByteString name)
+    {
+        ServedTable table = name == CatalogueName && tables.Closed is null ? _catalogue : tables.Get(name);
+        return leadership.HasAppointed || (leadership.Leads && (table == _catalogue || leadership.HasBegun(table)))
+            ? table
+            : throw ServerError.NotLeaderSite.ToException();
+    }
+}

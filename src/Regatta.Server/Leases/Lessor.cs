@@ -1,0 +1,215 @@
+using System.Collections.Concurrent;
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Server.Sites;
+using Regatta.Tables;
+
+namespace Regatta.Server.Leases;
+
+/// <summary>
+/// Ends leases in time. Only the node that leads a table's group does that, by its monotonic clock; after a change of the leader every
+/// lease has its full time again. So a lease may last longer than its holder was told, and never shorter. Thread-safe.
+/// </summary>
+internal sealed partial class Lessor(
+    ServedTables tables, SiteLeadership leadership, ServerOptions options, TimeProvider time, ILogger<Lessor> logger)
+{
+    public static readonly ServerError NoLeader = new(ErrorKind.NoLeader, "the table has no leader that answers; try again");
+
+    private static readonly TimeSpan Interval = TimeSpan.FromMilliseconds(200);
+
+    /// <summary>After a longer pause of this process, what holders of leases have sent meanwhile is still to be read.</summary>
+    private static readonly TimeSpan LongestPause = TimeSpan.FromSeconds(1);
+
+    /// <summary>A holder counts from when it has the answer.</summary>
+    private static readonly TimeSpan Slack = TimeSpan.FromSeconds(1);
+
+    private readonly ConcurrentDictionary<long, TableTimes> _tables = new();
+
+    /// <summary>Ends leases until cancelled. A table that waits for a majority does not keep the others waiting.</summary>
+    public async Task RunAsync(CancellationToken cancellationToken)
+    {
+        Dictionary<long, Task> running = [];
+        while (!cancellationToken.IsCancellationRequested)
+        {
+            long before = time.GetTimestamp();
+            await Task.Delay(Interval, time, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            if (time.GetElapsedTime(before) is var slept && slept > LongestPause)
+            {
+                foreach (TableTimes times in _tables.Values)
+                    times.Extend(slept);
+            }
+
+            foreach (long done in running.Where(static pass => pass.Value.IsCompleted).Select(static pass => pass.Key).ToArray())
+                running.Remove(done);
+            IReadOnlyList<ServedTable> served = tables.Snapshot.Tables;
+            foreach (long deleted in _tables.Keys.Except(served.Select(static table => table.Group.GroupId)))
+                _tables.TryRemove(deleted, out _);
+            foreach (ServedTable table in served)
+            {
+                if (!running.ContainsKey(table.Group.GroupId) && ExpireAsync(table, cancellationToken) is { IsCompleted: false } pass)
+                    running[table.Group.GroupId] = pass;
+            }
+        }
+
+        await Task.WhenAll(running.Values);
+    }
+
+    /// <summary>How long a lease still lasts. Only on the node that leads the table.</summary>
+    /// <param name="renews">Give it its full time again.</param>
+    /// <returns>Zero: there is no such lease. Null: this node does not lead the table.</returns>
+    public async Task<TimeSpan?> LeftAsync(ServedTable table, long id, bool renews, CancellationToken cancellationToken)
+    {
+        long asked = time.GetTimestamp();
+        if (await OfAsync(table, cancellationToken) is not { } times)
+            return null;
+        // Another node may lead by now, and count from an earlier time than this one would promise.
+        if (!(await table.Group.ReadBarrierAsync(cancellationToken)).Succeeded || times.Term != table.Group.Term)
+            return null;
+        times.Follow(table.Group.Reader);
+        return times.Left(id, renews ? asked : null);
+    }
+
+    /// <summary>Revokes the leases of a table whose time is over.</summary>
+    private async Task ExpireAsync(ServedTable table, CancellationToken cancellationToken)
+    {
+        try
+        {
+            if (table.Group.Reader.LeaseChanges == 0 || await OfAsync(table, cancellationToken) is not { } times)
+                return;
+            times.Follow(table.Group.Reader);
+            foreach ((long id, long granted) in times.TakeEnded(Slack))
+            {
+                // If another node leads by now, it has given the lease its full time, and the command has no effect.
+                ProposalOutcome outcome = await table.Group.ProposeAsync(
+                    new RevokeLeaseCommand(id, times.Term, granted), cancellationToken);
+                if (outcome.Result is AcceptedResult)
+                    LogEnded(table.Name, id);
+                else
+                    times.GiveBack(id);
+            }
+        }
+        catch (Exception e) when (e is ObjectDisposedException or OperationCanceledException)
+        {
+            // The table was closed, or the node stops.
+        }
+        catch (Exception e)
+        {
+            LogFailed(e, table.Name);
+        }
+    }
+
+    /// <summary>The times of this node's term as the table's leader; null: it does not lead it.</summary>
+    private async Task<TableTimes?> OfAsync(ServedTable table, CancellationToken cancellationToken)
+    {
+        ITableGroup group = table.Group;
+        if (group.LeaderNodeId != options.RaftNodeId || !leadership.Accepts(table))
+        {
+            _tables.TryRemove(group.GroupId, out _);
+            return null;
+        }
+
+        if (_tables.TryGetValue(group.GroupId, out TableTimes? known) && known.Term == group.Term)
+            return known;
+        // What former leaders have committed must be applied first: it may have ended leases.
+        long term = group.Term;
+        if (!(await group.ReadBarrierAsync(cancellationToken)).Succeeded || term != group.Term)
+            return null;
+        return _tables.AddOrUpdate(
+            group.GroupId, _ => new TableTimes(term, time), (_, present) => present.Term >= term ? present : new TableTimes(term, time));
+    }
+
+    [LoggerMessage(LogLevel.Error, "The leases of table {Table} cannot be ended. The node tries again")]
+    private partial void LogFailed(Exception e, string table);
+
+    [LoggerMessage(LogLevel.Debug, "Lease {Lease:x} of table {Table} has ended")]
+    private partial void LogEnded(string table, long lease);
+
+    /// <summary>When the leases of one table end, in one term of its leader. Thread-safe.</summary>
+    private sealed class TableTimes(long term, TimeProvider time)
+    {
+        private readonly Lock _gate = new();
+        private readonly Dictionary<long, LeaseTime> _leases = [];
+        private long _seen;
+
+        public long Term => term;
+
+        /// <summary>Takes over which leases there are. New ones begin now.</summary>
+        public void Follow(ITableReader reader)
+        {
+            lock (_gate)
+            {
+                long changes = reader.LeaseChanges;
+                if (changes == _seen)
+                    return;
+                long now = time.GetTimestamp();
+                Dictionary<long, TableLease> stored = reader.ReadLeases(withKeys: false).ToDictionary(static lease => lease.Id);
+                foreach (TableLease lease in stored.Values)
+                {
+                    // An id may be used again.
+                    if (!_leases.TryGetValue(lease.Id, out LeaseTime known) || known.Granted != lease.Granted)
+                        _leases[lease.Id] = new LeaseTime(lease.Granted, TimeSpan.FromSeconds(lease.Ttl), now, IsEnding: false);
+                }
+
+                foreach (long gone in _leases.Keys.Where(id => !stored.ContainsKey(id)).ToArray())
+                    _leases.Remove(gone);
+                _seen = changes;
+            }
+        }
+
+        /// <param name="renewed">The lease begins again then; null: it goes on.</param>
+        /// <returns>Zero: it has ended, or there is none.</returns>
+        public TimeSpan Left(long id, long? renewed)
+        {
+            lock (_gate)
+            {
+                if (!_leases.TryGetValue(id, out LeaseTime lease) || lease.IsEnding)
+                    return TimeSpan.Zero;
+                if (renewed is { } began && began > lease.Began)
+                    _leases[id] = lease = lease with { Began = began };
+                return lease.Ttl - time.GetElapsedTime(lease.Began) is var left && left > TimeSpan.Zero
+                    ? left
+                    : TimeSpan.FromMilliseconds(1);
+            }
+        }
+
+        /// <summary>Gives all leases this time back.</summary>
+        public void Extend(TimeSpan lost)
+        {
+            lock (_gate)
+            {
+                foreach ((long id, LeaseTime lease) in _leases.ToArray())
+                    _leases[id] = lease with { Began = lease.Began + (long)(lost.TotalSeconds * time.TimestampFrequency) };
+            }
+        }
+
+        /// <summary>Leases whose time is over for so long. They cannot be renewed any more.</summary>
+        public (long Id, long Granted)[] TakeEnded(TimeSpan slack)
+        {
+            lock (_gate)
+            {
+                long[] ended = [.. _leases
+                    .Where(lease => !lease.Value.IsEnding && time.GetElapsedTime(lease.Value.Began) >= lease.Value.Ttl + slack)
+                    .Select(static lease => lease.Key)];
+                foreach (long id in ended)
+                    _leases[id] = _leases[id] with { IsEnding = true };
+                return [.. ended.Select(id => (id, _leases[id].Granted))];
+            }
+        }
+
+        /// <summary>The lease could not be ended.</summary>
+        public void GiveBack(long id)
+        {
+            lock (_gate)
+            {
+                if (_leases.TryGetValue(id, out LeaseTime lease))
+                    _leases[id] = lease with { IsEnding = false };
+            }
+        }
+    }
+
+    /// <param name="Granted">See <see cref="TableLease"/>.</param>
+    /// <param name="Began">A timestamp.</param>
+    private readonly record struct LeaseTime(long Granted, TimeSpan Ttl, long Began, bool IsEnding);
+}

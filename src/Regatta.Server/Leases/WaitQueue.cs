@@ -1,0 +1,163 @@
+using System.Collections.Immutable;
+using System.Globalization;
+using System.Text;
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Server.Reads;
+using Regatta.Server.Writes;
+using Regatta.Tables;
+
+namespace Regatta.Server.Leases;
+
+/// <summary>A caller's place in a <see cref="WaitQueue"/>.</summary>
+/// <param name="CreateRevision">Of the key. It grows from holder to holder, so it can serve as a fencing token.</param>
+internal sealed record QueuePlace(ReadOnlyMemory<byte> Key, long CreateRevision, long Lease);
+
+/// <summary>
+/// The queues behind locks and elections. Each caller has a key with its lease below the queue's name; the key with the lowest create
+/// revision is the first. etcd's client libraries use the same keys. Works at any site. Thread-safe.
+/// </summary>
+internal sealed class WaitQueue(
+    Authorizer access, WritePipeline writes, ReadPipeline reads, LeaseOperations leases, ServedTables tables, ServerOptions options)
+{
+    /// <summary>In seconds, for callers without a lease, as in etcd.</summary>
+    private const long DefaultTtl = 60;
+
+    private readonly Recency _linearizable = new(options.Etcd.Linearizable);
+
+    /// <summary>Queues the caller, and completes when it is the first.</summary>
+    /// <param name="lease">0: a new one.</param>
+    /// <param name="leavesOnFailure">
+    /// As in etcd, a call that fails or is cancelled deletes its key. That is not safe for callers who repeat the call at another node:
+    /// they may have the lock by then. A key that was the first before the call is never deleted: its owner relies on it.
+    /// </param>
+    /// <exception cref="ServerException">The lease has ended, or a step has failed.</exception>
+    public async Task<(ReplyHeader Header, QueuePlace Place)> WaitAsync(
+        Call call, ByteString table, ByteString name, long lease, ReadOnlyMemory<byte> value, bool leavesOnFailure)
+    {
+        access.Authorize(call, RequiredAccess.Write(table.ToStringUtf8(), KeysOf(name), alsoReads: true));
+        if (lease == 0)
+            (_, lease, _) = await leases.GrantAsync(call, table, id: 0, DefaultTtl);
+        byte[] key = [.. name.Span, (byte)'/', .. Encoding.ASCII.GetBytes(lease.ToString("x", CultureInfo.InvariantCulture))];
+        Selection own = new(KeyRange.Single(key));
+        (_, TxnResult entered) = await IfCreatedAtAsync(
+            call, table, key, 0, new TxnOp.Put(key, value, WantPrevious: false) { Lease = lease }, [new TxnOp.Select(own)]);
+        KeyRecord? present = entered.Succeeded ? null : ((TxnOpResult.Range)entered.Responses[0]).Records[0];
+        QueuePlace place = new(key, present?.Header.CreateRevision ?? entered.Revision, lease);
+        bool mayHaveBeenFirst = present is not null;
+        try
+        {
+            if (present is not null && !present.Value.Span.SequenceEqual(value.Span))
+                await ProclaimAsync(call, table, place, value);
+            while (await FirstAsync(call, table, name, place.CreateRevision - 1) is (_, { } before))
+            {
+                mayHaveBeenFirst = false;
+                await DeletedAsync(table, before, call.Cancellation);
+            }
+
+            // While it waited its lease may have ended.
+            ReadResult last = await reads.ExecuteAsync(call, table, new Query.Sorted(own), _linearizable);
+            return last.Page!.Records is [var found] && found.Header.CreateRevision == place.CreateRevision
+                ? (last.Header, place)
+                : throw new ServerException(ErrorKind.LeaseEndedInQueue, ServerError.LeaseNotFound.Message);
+        }
+        catch (Exception) when (leavesOnFailure && !mayHaveBeenFirst)
+        {
+            await GiveUpAsync(call, table, place);
+            throw;
+        }
+    }
+
+    /// <summary>The first in a queue; null: it is empty.</summary>
+    /// <param name="until">Only of those who came at this revision or earlier; 0: of all.</param>
+    public async Task<(ReplyHeader Header, KeyRecord? First)> FirstAsync(Call call, ByteString table, ByteString name, long until = 0)
+    {
+        Selection first = new(KeysOf(name), Limit: 1)
+        {
+            Target = SelectionTarget.CreateRevision,
+            Order = SelectionOrder.Ascending,
+            MaxCreateRevision = until,
+        };
+        ReadResult read = await reads.ExecuteAsync(call, table, new Query.Sorted(first), _linearizable);
+        return (read.Header, read.Page!.Records.FirstOrDefault());
+    }
+
+    /// <summary>The first in a queue, whenever it or its value changes. Ends only with the call.</summary>
+    public async IAsyncEnumerable<(ReplyHeader Header, KeyRecord First)> ObserveAsync(Call call, ByteString table, ByteString name)
+    {
+        KeyRecord? last = null;
+        while (true)
+        {
+            (ReplyHeader header, KeyRecord? first) = await FirstAsync(call, table, name);
+            if (first is not null && !(first.Header == last?.Header && first.Key.Span.SequenceEqual(last.Key.Span)))
+                yield return (header, last = first);
+            await tables.Get(table).Group.WaitForRevisionAsync(header.Revision + 1, call.Cancellation);
+        }
+    }
+
+    /// <summary>Changes the value of the caller's key.</summary>
+    /// <returns>Null: the key was deleted, or belongs to somebody else by now.</returns>
+    public async Task<ReplyHeader?> ProclaimAsync(Call call, ByteString table, QueuePlace place, ReadOnlyMemory<byte> value)
+    {
+        TxnOp.Put put = new(place.Key, value, WantPrevious: false) { Lease = place.Lease };
+        (ReplyHeader header, TxnResult result) = await IfCreatedAtAsync(call, table, place.Key, place.CreateRevision, put, []);
+        return result.Succeeded ? header : null;
+    }
+
+    /// <summary>Leaves the queue, if the caller is still in it.</summary>
+    public async Task<ReplyHeader> LeaveAsync(Call call, ByteString table, QueuePlace place)
+    {
+        TxnOp.DeleteRange delete = new(KeyRange.Single(place.Key), WantPrevious: false, WantCount: true);
+        return (await IfCreatedAtAsync(call, table, place.Key, place.CreateRevision, delete, [])).Header;
+    }
+
+    // The slash, and the byte after it.
+    private static KeyRange KeysOf(ByteString name) =>
+        KeyRange.Interval((byte[])[.. name.Span, (byte)'/'], (byte[])[.. name.Span, (byte)'/' + 1]);
+
+    private async Task<(ReplyHeader Header, TxnResult Result)> IfCreatedAtAsync(
+        Call call, ByteString table, ReadOnlyMemory<byte> key, long revision, TxnOp then, ImmutableArray<TxnOp> otherwise)
+    {
+        Compare created = new(KeyRange.Single(key), CompareOperator.Equal, CompareTarget.CreateRevision, default, revision);
+        WriteResult written = await writes.ExecuteAsync(call, table, new TxnCommand([created], [then], otherwise) { IsEtcd = true });
+        return (written.Header, (TxnResult)written.Result);
+    }
+
+    /// <summary>Otherwise the caller's key would keep the others waiting for as long as its lease is renewed.</summary>
+    private async Task GiveUpAsync(Call call, ByteString table, QueuePlace place)
+    {
+        call.IsCleaningUp = true;
+        try
+        {
+            await LeaveAsync(call, table, place);
+        }
+        catch (ServerException e) when (e.Error.General is ErrorKind.Unknown or ErrorKind.DeadlineExceeded)
+        {
+            // The key may still be deleted, also after a repeated call has got the lock with it. So no error may invite a repetition.
+            throw new ServerException(ErrorKind.ProposalLost, Failures.FateUnknown);
+        }
+        catch (ServerException)
+        {
+            // The lease will end.
+        }
+    }
+
+    /// <summary>Completes when this node has applied that the key was deleted.</summary>
+    private async Task DeletedAsync(ByteString name, KeyRecord key, CancellationToken cancellationToken)
+    {
+        while (true)
+        {
+            ITableGroup group = tables.Get(name).Group;
+            long revision = group.Reader.Revision;
+            PointRead now = group.Reader.Get(key.Key.Span, withValue: false);
+            // This node may not have the key yet.
+            if (now.Found ? now.Header.CreateRevision > key.Header.CreateRevision : revision >= key.Header.CreateRevision)
+                return;
+            await group.WaitForRevisionAsync(revision + 1, cancellationToken);
+        }
+    }
+}

@@ -1,0 +1,36 @@
+using Regatta.Server.Catalogue;
+
+namespace Regatta.Server.Members;
+
+/// <summary>
+/// Whether the site can have another table. Every node has every table, so the node with the lowest limit decides. Thread-safe.
+/// </summary>
+internal sealed class TableAdmission(ISiteCalls site, ServedTables served)
+{
+    /// <summary>Tables that calls to this node are creating.</summary>
+    private int _creating;
+
+    /// <summary>Creates a table if there is room for it.</summary>
+    /// <exception cref="ServerException">FAILED_PRECONDITION: there are too many tables.</exception>
+    public async Task<T> RunAsync<T>(Func<Task<T>> create, CancellationToken cancellationToken)
+    {
+        int creating = Interlocked.Increment(ref _creating);
+        try
+        {
+            TableSnapshot tables = served.Snapshot;
+            int count = tables.Tables.Count + tables.Faults.Count + creating;
+            foreach ((long nodeId, int most) in await Task.WhenAll(
+                site.Members.Select(async id => (id, await site.MostTablesAsync(id, cancellationToken)))))
+            {
+                if (count > most)
+                    throw TableLimit.TooMany(nodeId, most).ToException();
+            }
+
+            return await create();
+        }
+        finally
+        {
+            Interlocked.Decrement(ref _creating);
+        }
+    }
+}

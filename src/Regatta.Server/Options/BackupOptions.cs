@@ -1,0 +1,13 @@
+namespace Regatta.Server.Options;
+
+/// <summary>Scheduled backups. Immutable.</summary>
+public sealed record BackupOptions
+{
+    /// <summary>A directory or <c>s3://BUCKET/PREFIX</c>. Empty: no backups.</summary>
+    public string Storage { get; init; } = "";
+
+    public TimeSpan Interval { get; init; } = TimeSpan.FromHours(1);
+
+    /// <summary>Number of backups to keep. 0: all.</summary>
+    public long Keep { get; init; } = 168;
+}

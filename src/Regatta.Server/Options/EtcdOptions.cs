@@ -1,0 +1,20 @@
+using System.Collections.Immutable;
+using Regatta.Server.Calls;
+
+namespace Regatta.Server.Options;
+
+/// <summary>What is served to etcd's clients. Immutable.</summary>
+public sealed record EtcdOptions
+{
+    /// <summary>Empty: nothing.</summary>
+    public ImmutableArray<EtcdPort> Ports { get; init; } = [];
+
+    /// <summary>Reads are up to date within their site only, and need no other one.</summary>
+    public bool ReadsSite { get; init; }
+
+    /// <summary>Maximum number of compares in a transaction, and of operations in each branch.</summary>
+    public long MaxTxnOperations { get; init; } = 128;
+
+    /// <summary>The consistency of a read that is not serializable.</summary>
+    internal ReadConsistency Linearizable => ReadsSite ? ReadConsistency.Site : ReadConsistency.Global;
+}

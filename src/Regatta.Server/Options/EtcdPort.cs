@@ -1,0 +1,34 @@
+using System.Collections.Immutable;
+using System.Globalization;
+
+namespace Regatta.Server.Options;
+
+/// <summary>A port that serves one table to etcd's clients, on the interface of <c>api.address</c>.</summary>
+/// <param name="Number">0: the system chooses.</param>
+/// <param name="Table">The table's name.</param>
+public sealed record EtcdPort(int Number, string Table)
+{
+    public override string ToString() => string.Create(CultureInfo.InvariantCulture, $"{Number}={Table}");
+
+    /// <summary>Parses a list such as <c>2379=default,2380=locks</c>.</summary>
+    internal static bool TryParseAll(string text, out ImmutableArray<EtcdPort> value, out string? problem)
+    {
+        ImmutableArray<EtcdPort>.Builder ports = ImmutableArray.CreateBuilder<EtcdPort>();
+        problem = null;
+        foreach (string part in text.Split(',', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries))
+        {
+            string[] sides = part.Split('=', 2);
+            if (sides.Length < 2 || !ushort.TryParse(sides[0], NumberStyles.None, CultureInfo.InvariantCulture, out ushort number))
+                problem = "must be a list of PORT=TABLE separated by commas, such as 2379=default";
+            else if (TableName.Problem(sides[1]) is { } wrong)
+                problem = $"names a table that cannot exist ({wrong})";
+            else if (number > 0 && ports.Any(port => port.Number == number))
+                problem = $"names the port {number} twice";
+            else
+                ports.Add(new EtcdPort(number, sides[1]));
+        }
+
+        value = ports.ToImmutable();
+        return problem is null;
+    }
+}

@@ -1,0 +1,46 @@
+using System.Diagnostics.CodeAnalysis;
+using System.Net;
+
+namespace Regatta.Server.Options;
+
+/// <summary>
+/// An address to listen on: <c>http://IP:PORT</c> or <c>https://IP:PORT</c>. The name localhost means 127.0.0.1; with
+/// port 0 the system chooses one.
+/// </summary>
+/// <param name="Address">Address of the interface; 0.0.0.0 or [::] for all of them.</param>
+/// <param name="Port">0 to 65535.</param>
+public sealed record ListenAddress(IPAddress Address, int Port)
+{
+    internal const string Allowed =
+        "http://ADDRESS:PORT or https://ADDRESS:PORT with a numeric address or localhost, such as http://127.0.0.1:8443";
+
+    /// <summary>Only reachable from this machine.</summary>
+    public bool IsLoopback => IPAddress.IsLoopback(Address);
+
+    /// <summary>The port has TLS. It gets it from the node's certificates; asking for it without one is an error.</summary>
+    public bool UsesTls { get; init; }
+
+    public IPEndPoint EndPoint => new(Address, Port);
+
+    public override string ToString() => (UsesTls ? "https://" : "http://") + EndPoint;
+
+    /// <param name="text">The address as the operator wrote it.</param>
+    /// <param name="address">The address, if the text is valid.</param>
+    /// <param name="error">Otherwise the error, as a clause such as "must be ...".</param>
+    public static bool TryParse(string text, [NotNullWhen(true)] out ListenAddress? address, [NotNullWhen(false)] out string? error)
+    {
+        address = null;
+        error = null;
+        if (!Uri.TryCreate(text, UriKind.Absolute, out Uri? uri) || uri.PathAndQuery != "/" || uri.UserInfo.Length > 0)
+            error = "must be " + Allowed;
+        else if (uri.Scheme is not ("http" or "https"))
+            error = "must be " + Allowed;
+        else if (uri.Host == "localhost")
+            address = new ListenAddress(IPAddress.Loopback, uri.Port) { UsesTls = uri.Scheme == "https" };
+        else if (IPAddress.TryParse(uri.Host.Trim('[', ']'), out IPAddress? ip))
+            address = new ListenAddress(ip, uri.Port) { UsesTls = uri.Scheme == "https" };
+        else
+            error = "must be " + Allowed;
+        return address is not null;
+    }
+}

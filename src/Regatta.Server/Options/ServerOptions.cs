@@ -1,0 +1,90 @@
+using System.Collections.Immutable;
+using System.Net;
+using Regatta.Core;
+using Regatta.Storage;
+
+namespace Regatta.Server.Options;
+
+/// <summary>The options of a node that decide what the server does. The values here are the defaults. Immutable.</summary>
+public record ServerOptions
+{
+    public string ClusterName { get; init; } = DefaultClusterName;
+
+    internal const string DefaultClusterName = "default";
+
+    /// <summary>Empty: "node-" and the node id.</summary>
+    public string NodeName { get; init; } = "";
+
+    /// <summary>Whether the node belongs to a leader site or a follower site; set by the command that starts it.</summary>
+    public NodeRole Role { get; init; } = NodeRole.Leader;
+
+    /// <summary>URL of an OpenTelemetry collector that takes OTLP over HTTP; null: none.</summary>
+    public Uri? TelemetryEndpoint { get; init; }
+
+    public ListenAddress ApiAddress { get; init; } = new(IPAddress.Loopback, 8443);
+
+    /// <summary>Empty: the address that the API listens on.</summary>
+    public string ApiAdvertiseAddress { get; init; } = "";
+
+    /// <summary>Deadline for requests without one.</summary>
+    public TimeSpan ApiDefaultDeadline { get; init; } = TimeSpan.FromSeconds(5);
+
+    /// <summary>How long a stream waits for its client to receive a page.</summary>
+    public TimeSpan ApiStallTimeout { get; init; } = TimeSpan.FromMinutes(5);
+
+    /// <summary>Approximate size of the largest message of changes; a larger single revision is sent alone.</summary>
+    public long ReplicationMessageBytes { get; init; } = 1 << 20;
+
+    public long ReplicationMaxSnapshots { get; init; } = 8;
+
+    /// <summary>The nodes of the leader site, for a follower site; http://HOST:PORT each.</summary>
+    public ImmutableArray<Uri> ReplicationLeaderAddress { get; init; } = [];
+
+    /// <summary>How many tables a node of a follower site restores from snapshots of the leader site at a time.</summary>
+    public long ReplicationMaxRecoveries { get; init; } = 1;
+
+    /// <summary>How often changes are requested from a leader site that ends its streams.</summary>
+    public TimeSpan ReplicationPollInterval { get; init; } = TimeSpan.FromSeconds(1);
+
+    /// <summary>How often the node updates the freshness watermarks of its tables.</summary>
+    public TimeSpan ReplicationProbeInterval { get; init; } = TimeSpan.FromMilliseconds(200);
+
+    /// <summary>How often the tables of a Go Regatta leader site are listed.</summary>
+    public TimeSpan ReplicationReconcileInterval { get; init; } = TimeSpan.FromSeconds(30);
+
+    public long RaftNodeId { get; init; } = 1;
+
+    /// <summary>Node id to host:port. Empty: this node alone. See <see cref="Members"/> for the result.</summary>
+    public ImmutableSortedDictionary<long, string> RaftInitialMembers { get; init; } = ImmutableSortedDictionary<long, string>.Empty;
+
+    public bool TablesEnabled { get; init; } = true;
+
+    /// <summary>Empty: the Tables calls need no token.</summary>
+    public string TablesToken { get; init; } = "";
+
+    public long MaxKeyBytes { get; init; } = 1024;
+
+    public long MaxValueBytes { get; init; } = 2 << 20;
+
+    public long MaxRequestBytes { get; init; } = 4 << 20;
+
+    public long PageBytes { get; init; } = (4 << 20) - (1 << 10);
+
+    public long MaxTxnOperations { get; init; } = 10_000;
+
+    public long MaxIterations { get; init; } = 64;
+
+    public long MaxWatches { get; init; } = 10_000;
+
+    public BackupOptions Backup { get; init; } = new();
+
+    public EtcdOptions Etcd { get; init; } = new();
+
+    /// <summary>This node's share of the process's open files.</summary>
+    public OpenFileLimit OpenFiles { get; init; } = OpenFileLimit.OfProcess();
+
+    /// <summary>The name that is shown to other members and operators.</summary>
+    public string EffectiveNodeName => NodeName.Length > 0 ? NodeName : "node-" + RaftNodeId;
+
+    internal Limits Limits => new((int)MaxKeyBytes, (int)MaxValueBytes, (int)MaxRequestBytes, (int)MaxTxnOperations);
+}

@@ -1,0 +1,12 @@
+using System.Diagnostics.CodeAnalysis;
+
+namespace Regatta.Server.Options;
+
+/// <summary>The URL of a node's replication port, as operators write it and as sites tell it to each other.</summary>
+internal static class SiteAddress
+{
+    /// <summary>Accepts http://HOST:PORT and https://HOST:PORT.</summary>
+    public static bool TryRead(string text, [NotNullWhen(true)] out Uri? address) =>
+        Uri.TryCreate(text, UriKind.Absolute, out address)
+            && address is { Scheme: "http" or "https", PathAndQuery: "/", UserInfo: "", Host.Length: > 0, Port: > 0 };
+}

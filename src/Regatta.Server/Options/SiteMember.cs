@@ -1,0 +1,18 @@
+using System.Net;
+
+namespace Regatta.Server.Options;
+
+/// <summary>A node of the site.</summary>
+/// <param name="Address">HOST:PORT, a numeric IPv6 address in brackets.</param>
+public sealed record SiteMember(long NodeId, string Address)
+{
+    /// <summary>Why other nodes cannot use the address; null: perhaps they can.</summary>
+    internal string? AddressProblem()
+    {
+        if (!HostPort.TrySplit(Address, out string? host, out int port) || port == 0)
+            return $"node {NodeId} has the address {Address}; it must have a port from 1 to 65535, so that the other nodes can connect";
+        return IPAddress.TryParse(host, out IPAddress? ip) && HostPort.IsAny(ip)
+            ? $"node {NodeId} has the address {Address}, which means all interfaces; use an address that the other nodes can connect to"
+            : null;
+    }
+}

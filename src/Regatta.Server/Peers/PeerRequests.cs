@@ -1,0 +1,73 @@
+using Google.Protobuf;
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Catalogue;
+using Regatta.Server.FollowerSite;
+using Regatta.Server.Leases;
+using Regatta.Server.Members;
+using Regatta.Server.Monitoring;
+using Regatta.Server.Options;
+using Regatta.Server.Staleness;
+
+namespace Regatta.Server.Peers;
+
+/// <summary>Answers what the other nodes of this site send by <see cref="SiteRpc"/>. Thread-safe.</summary>
+internal sealed class PeerRequests(
+    SiteNodes nodes, NodeAddresses addresses, ServedTables tables, TableHashing hashing, SiteFollower follower, SiteFollowing following,
+    FreshnessProbes probes, Lessor lessor, SiteReports reports, HotKeys hotKeys, ServerOptions options)
+{
+    private readonly PendingRequests _pending = new();
+
+    public async Task<ReadOnlyMemory<byte>> AnswerAsync(ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
+    {
+        try
+        {
+            return (await AnswerAsync(NodeRequest.Parser.ParseFrom(request.Span), cancellationToken)).ToByteArray();
+        }
+        catch (ServerException e)
+        {
+            return new NodeResponse { Refusal = new Refusal { Code = (int)e.Error.General, Message = e.Message } }.ToByteArray();
+        }
+    }
+
+    private async Task<NodeResponse> AnswerAsync(NodeRequest request, CancellationToken token) => request switch
+    {
+        { Member: not null } => new() { Member = nodes.Self() },
+        { Hash: { } hash } => await HashAsync(request.Id, hash, hashing.HashAsync, token),
+        { Chain: { } chain } => await HashAsync(request.Id, chain, hashing.ChainAsync, token),
+        { HasWithdrawn: true } => Withdraw(request.Withdrawn),
+        { Following: not null } => new() { Following = following.Local() },
+        { Adopt: { } adopt } =>
+            following.AdoptHere(tables.Get(adopt.Table)) is { } refused ? throw refused.ToException() : new() { Adopt = new() },
+        { Reach: { } reach } => new() { Reach = new() { Reaches = await follower.ReachesAsync(reach.Table.ToStringUtf8(), token) } },
+        { TableLimit: not null } => new() { TableLimit = new() { Most = options.OpenFiles.MaxTables } },
+        { RevisionAt: { } at } => new() { RevisionAt = new() { Revision = (ulong)RevisionAt(at) } },
+        { Probe: not null } => new() { Probe = await probes.KnownAsync() },
+        { EtcdUrl: { } url } => new() { EtcdUrl = new() { Url = addresses.EtcdUrlOf(url.Table.ToStringUtf8()) } },
+        { LeaseTime: { } lease } => await lessor.LeftAsync(tables.Get(lease.Table), lease.Id, lease.Renews, token) is { } left
+            ? new() { LeaseTime = new() { LeftMs = (long)Math.Ceiling(left.TotalMilliseconds) } }
+            : throw Lessor.NoLeader.ToException(),
+        { Sites: not null } => new() { Sites = reports.Local() },
+        { HotKeys: not null } => new() { HotKeys = hotKeys.Latest() },
+        { FeatureLevel: not null } => new() { FeatureLevel = new() { Level = FeatureLevel.Current } },
+        _ => throw new ServerException(
+            ErrorKind.Unimplemented, $"node {options.RaftNodeId} does not support this call; it runs an older version"),
+    };
+
+    private async Task<NodeResponse> HashAsync(
+        ByteString id, TableHashRequest request, Func<ServedTable, long, CancellationToken, Task<NodeHashes>> hash, CancellationToken token)
+    {
+        ServedTable table = tables.Get(request.Table);
+        NodeHashes hashes = await _pending.WorkAsync(id, withdrawn => hash(table, (long)request.Revision, withdrawn), token);
+        return hashes.Failure is { } failure ? throw failure.ToException() : new NodeResponse { Hash = hashes.ToMessage() };
+    }
+
+    private long RevisionAt(RevisionAtRequest request) =>
+        RevisionTimes.RevisionAt(tables.Get(request.Table).Group.Reader, DateTimeOffset.FromUnixTimeMilliseconds(request.TimeMs));
+
+    private NodeResponse Withdraw(ByteString id)
+    {
+        _pending.Withdraw(id);
+        return new NodeResponse();
+    }
+}

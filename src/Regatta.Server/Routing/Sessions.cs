@@ -1,0 +1,89 @@
+using Google.Protobuf;
+using Regatta.Protocol.Sessions;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+
+namespace Regatta.Server.Routing;
+
+/// <summary>
+/// Keeps the promises of sessions (G3, G4): a read waits for the revision that its session has seen, and the session learns what each call
+/// has seen. If the table has another incarnation than the session has seen, the call is refused (G7). Thread-safe.
+/// </summary>
+internal sealed class Sessions(ServedTables tables, TableReconciler reconciler, TableCatalogue catalogue, CallDeadlines deadlines)
+{
+    private readonly Guid _history = catalogue.History;
+
+    /// <summary>Waits until this node knows the incarnation of the table that the call's session has seen.</summary>
+    /// <returns>The revision that the session has seen of the table; 0: none, or the call has no session.</returns>
+    public ValueTask<long> BeginAsync(Call call, ByteString name) => call.Session is { } session ? SeenAsync(call, session, name) : default;
+
+    /// <summary>Adds what a reply shows to the call's session, if it has one.</summary>
+    public void Note(Call call, ByteString name, in ReplyHeader header)
+    {
+        if (call.Session is not { } session)
+            return;
+        // Go Regatta's group numbers are not ours. If the table was deleted meanwhile, it is left out of the token.
+        long? number = catalogue.FollowsGoRegatta ? tables.Find(name)?.Incarnation.Number : CatalogueKeys.NumberIn(header.GroupId);
+        if (number is { } incarnation)
+            call.Session = session.With(name.Span, new SeenTable(_history, incarnation, header.Revision));
+    }
+
+    private async ValueTask<long> SeenAsync(Call call, SessionToken session, ByteString name)
+    {
+        if (!session.HasRoomFor(_history, name.Span))
+        {
+            throw ServerError.Precondition(
+                $"the session has seen {session.Count} tables, and its token is full; start a new session, or use one session per task")
+                    .ToException();
+        }
+
+        SeenTable? found = session.Find(_history, name.Span);
+        if (found is { Number: > SeenTable.NoIncarnation } seen)
+        {
+            // If the table was deleted or cannot be served, the call itself reports that.
+            if (await FindAsync(call, name, seen.Number) is not { } table)
+                return 0;
+            return table.Incarnation.Number == seen.Number
+                ? seen.Revision
+                : throw Refused(call, name, table, "the table that the session has seen was deleted and created again");
+        }
+
+        if (found is null && session.OtherHistory(_history, name.Span) is { } other && tables.Find(name) is { } here)
+        {
+            throw Refused(
+                call, name, here,
+                $"the session has seen the table in the history {other:N}, but here it has the history {_history:N}: "
+                + "this is another leader site, or it was created again");
+        }
+
+        return found?.Revision ?? 0;
+    }
+
+    private async ValueTask<ServedTable?> FindAsync(Call call, ByteString name, long number)
+    {
+        ServedTable? table = tables.Find(name);
+        if (table?.Incarnation.Number >= number || tables.Closed is not null)
+            return table;
+        using CallDeadline deadline = deadlines.Start(call);
+        try
+        {
+            await reconciler.WaitForTableAsync(name, number, deadline.Token);
+            return tables.Find(name);
+        }
+        catch (ObjectDisposedException)
+        {
+            throw ServerError.Stopping.ToException();
+        }
+        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
+        {
+            throw deadline.NotArrived("the session has seen a newer table of that name than this node knows");
+        }
+    }
+
+    private ServerException Refused(Call call, ByteString name, ServedTable table, string why)
+    {
+        call.Session = call.Session?.Instead(name.Span, new SeenTable(_history, table.Incarnation.Number, 0));
+        return ServerError.Precondition($"{why}; to continue, use the token in the trailer {SessionToken.MetadataName} of this reply")
+            .ToException();
+    }
+}

@@ -1,0 +1,62 @@
+using Regatta.Protocol.Channels;
+using Regatta.Storage;
+
+namespace Regatta.Server;
+
+/// <summary>Why a call failed: a kind for programs, and a message that says what is wrong and what to do. Immutable.</summary>
+internal sealed record ServerError(ErrorKind Kind, string Message)
+{
+    public static readonly ServerError Stopping = Unavailable("the node is stopping; try another one");
+
+    /// <summary>The node stops, the table was deleted, or a snapshot has replaced its store and the next call finds the new one.</summary>
+    public static readonly ServerError TableClosed = Unavailable("the table was closed while the call ran");
+
+    public static readonly ServerError NotLeaderSite =
+        new(ErrorKind.NotLeaderSite, "the leader site is changing; nothing was written, try again");
+
+    public static readonly ServerError LeaseNotFound = new(ErrorKind.LeaseNotFound, "there is no such lease, or it has ended");
+
+    // These two have the texts of Go Regatta, whose clients may compare them.
+    public static readonly ServerError TableMustBeSet = Invalid("table must be set");
+    public static readonly ServerError TableNotFound = new(ErrorKind.TableNotFound, "table not found");
+
+    /// <summary>The general kind of which <see cref="Kind"/> is a case.</summary>
+    public ErrorKind General => Kind switch
+    {
+        ErrorKind.NotLeaderSite or ErrorKind.NoLeader => ErrorKind.Unavailable,
+        ErrorKind.TableNotFound or ErrorKind.LeaseNotFound or ErrorKind.LeaseEndedInQueue => ErrorKind.NotFound,
+        ErrorKind.KeyMissing or ErrorKind.TooManyOperations or ErrorKind.KeyNotFound or ErrorKind.NodeNotFound => ErrorKind.InvalidArgument,
+        ErrorKind.TooLarge or ErrorKind.LeaseExists => ErrorKind.FailedPrecondition,
+        ErrorKind.DiskFull or ErrorKind.Overloaded => ErrorKind.ResourceExhausted,
+        ErrorKind.ProposalLost => ErrorKind.Unknown,
+        ErrorKind.FutureRevision or ErrorKind.Compacted or ErrorKind.LeaseTtlTooLarge => ErrorKind.OutOfRange,
+        _ => Kind,
+    };
+
+    public static ServerError Invalid(string message) => new(ErrorKind.InvalidArgument, message);
+
+    public static ServerError Precondition(string message) => new(ErrorKind.FailedPrecondition, message);
+
+    public static ServerError NotFound(string message) => new(ErrorKind.NotFound, message);
+
+    public static ServerError Unavailable(string message) => new(ErrorKind.Unavailable, message);
+
+    /// <summary>The error for a table that cannot be read; null: the exception has another cause.</summary>
+    public static ServerError? OfStorage(Exception exception) => exception switch
+    {
+        StorageCorruptionException or InvalidDataException => new ServerError(ErrorKind.DataLoss, exception.Message),
+        StorageException => new ServerError(ErrorKind.Internal, exception.Message),
+        _ => null,
+    };
+
+    public ServerException ToException(WriteOutcome outcome = WriteOutcome.Unknown) => new(Kind, Message, outcome);
+}
+
+/// <summary>Ends a call with a <see cref="ServerError"/>.</summary>
+/// <param name="outcome">What became of the call's write, if that is known.</param>
+internal sealed class ServerException(ErrorKind kind, string message, WriteOutcome outcome = WriteOutcome.Unknown) : Exception(message)
+{
+    public ServerError Error { get; } = new(kind, message);
+
+    public WriteOutcome Outcome => outcome;
+}

@@ -1,0 +1,38 @@
+using System.Collections.Immutable;
+using Regatta.Protocol.Replication;
+using Regatta.Protocol.V1Ext;
+using Regatta.Replication;
+using Regatta.Server.Calls;
+
+namespace Regatta.Server.Sites;
+
+/// <summary>
+/// The node's connections to other sites, for everything but forwarded calls of clients. Without an answer, the methods throw a
+/// <see cref="LeaderSiteException"/>. Thread-safe.
+/// </summary>
+internal interface IRemoteSites : ILeaderSite
+{
+    /// <summary>Replication URLs of the leader site's nodes; empty: not known.</summary>
+    ImmutableArray<Uri> LeaderAddresses { get; }
+
+    /// <summary>Sends later requests for the leader site to these nodes.</summary>
+    void Redirect(ImmutableArray<Uri> addresses);
+
+    /// <summary>Requests freshness watermarks of the leader site. After a failure the next request goes to its next node.</summary>
+    Task<ProbeResponse> ProbeAsync(ProbeRequest request, TimeSpan timeout, CancellationToken cancellationToken);
+
+    /// <summary>Reports this site to the leader site, and returns what that knows of all sites.</summary>
+    Task<SitesResponse> ReportAsync(SiteReport report, CancellationToken cancellationToken);
+
+    /// <summary>Asks the leader site to hand over. After <see cref="LeaderSiteFailure.Unreachable"/> its next node is asked.</summary>
+    Task AppointAsync(AppointRequest request, CallDeadline deadline);
+
+    /// <summary>Exchanges site epochs with a node of any site.</summary>
+    Task<Meeting> GossipAsync(Uri node, Meeting own, CancellationToken cancellationToken);
+
+    /// <summary>Makes one request of a snapshot's transfer from the leader site.</summary>
+    Task<ReadOnlyMemory<byte>> FilesAsync(FilesRequest request, CancellationToken cancellationToken);
+
+    /// <summary>Sends later requests to the next node of the leader site.</summary>
+    void UseNextNode();
+}

@@ -1,0 +1,48 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Tables;
+
+namespace Regatta.Server.Sites;
+
+/// <summary>
+/// Begins the catalogue's epoch in each table, if this site has begun it in the catalogue. Each node does so for the tables whose groups it
+/// leads; it can be repeated at any time, also after a crash.
+/// </summary>
+internal sealed partial class TableEpochs(SiteLeadership leadership, TableCatalogue catalogue, ServedTables served, ServerOptions options,
+    TimeProvider time, ILogger<TableEpochs> logger)
+{
+    private const int Parallelism = 8;
+
+    // Writes wait for the epoch, so a table that lacks it is tried again soon: its leader may have changed.
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(20);
+
+    // A snapshot may take a table back to an earlier epoch without any change of the catalogue.
+    private static readonly TimeSpan IdleDelay = TimeSpan.FromSeconds(1);
+
+    /// <summary>Runs until it is cancelled.</summary>
+    public Task RunAsync(CancellationToken cancellationToken) =>
+        WorkLoop.RunAsync(BeginMissingAsync, [served.Published], time, logger, cancellationToken);
+
+    private async Task<TimeSpan> BeginMissingAsync(CancellationToken cancellationToken)
+    {
+        SiteEpoch epoch = catalogue.Epoch;
+        if (epoch.Number == 0)
+            return IdleDelay;
+        ServedTable[] missing = [.. served.Snapshot.Tables.Where(table => table.Group.Reader.Epoch < epoch && leadership.Begins(table))];
+        ParallelOptions parallel = new() { MaxDegreeOfParallelism = Parallelism, CancellationToken = cancellationToken };
+        await Parallel.ForEachAsync(
+            missing.Where(table => table.Group.LeaderNodeId == options.RaftNodeId), parallel, async (table, token) =>
+            {
+                ProposalOutcome outcome = await table.Group.ProposeAsync(new EpochCommand(epoch, table.Incarnation), token);
+                // Otherwise the next round tries again, unless another node has done it.
+                if (outcome.Result is ReplicatedResult { IsApplied: true })
+                    LogBegun(epoch.Number, epoch.Site, table.Name, outcome.Result.Revision);
+            });
+        return missing.Length > 0 ? RetryDelay : IdleDelay;
+    }
+
+    [LoggerMessage(LogLevel.Information, "Epoch {Epoch} of site {Site:N} begins in table {Table} at revision {Revision}")]
+    private partial void LogBegun(long epoch, Guid site, string table, long revision);
+}

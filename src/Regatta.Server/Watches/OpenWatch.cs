@@ -1,0 +1,41 @@
+using Regatta.Replication;
+using Regatta.Server.Catalogue;
+
+namespace Regatta.Server.Watches;
+
+/// <summary>A watch of a <see cref="WatchStream"/>. It gets its events from the table's <see cref="TableWatches"/>.</summary>
+internal sealed class OpenWatch
+{
+    /// <summary>The client has been told that it is open.</summary>
+    public volatile bool HasBegun;
+
+    /// <summary>The client may know the table's chain hash. With it, one could guess the values of keys that one may not read.</summary>
+    public volatile bool HasHashes;
+
+    /// <summary>Why the client may not have it any more; null: it may.</summary>
+    public volatile ServerError? Forbidden;
+
+    /// <param name="isReady">Called when the watch has something to send.</param>
+    public OpenWatch(WatchCommand.Create request, ServedTable table, TableWatches watches, WatchStart start, Action<OpenWatch> isReady)
+    {
+        (Request, Table, Start) = (request, table, start);
+        Watch = watches.Watch(request.Keys, start, _ => isReady(this));
+    }
+
+    public WatchCommand.Create Request { get; }
+
+    public long Id => Request.Id;
+
+    public ServedTable Table { get; }
+
+    public WatchStart Start { get; }
+
+    public Watch Watch { get; private set; }
+
+    /// <summary>Restarts the watch at events that were not sent.</summary>
+    public void Repeat(WatchItem.Events unsent)
+    {
+        Watch = Watch.Again(unsent);
+        Watch.Start();
+    }
+}

@@ -1,0 +1,136 @@
+using System.Collections.Concurrent;
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Replication;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Storage;
+
+namespace Regatta.Server.Watches;
+
+/// <summary>
+/// Serves the watches of this node, from any API and at any site: opens and authorizes them, and limits their number. Thread-safe.
+/// </summary>
+internal sealed class WatchHub(ServedTables tables, Authorizer access, ServerOptions options, TimeProvider time) : IAsyncDisposable
+{
+    private const string ReadAgain = "read the table, then watch from the revision after that read";
+
+    private readonly ConcurrentDictionary<long, TableWatches> _tables = new();
+    private int _open;
+
+    /// <summary>Serves a client's stream until it is cancelled or a request cannot be received.</summary>
+    public async Task RunAsync(Call call, IWatchClient client, CancellationToken cancellationToken)
+    {
+        tables.ThrowIfClosed();
+        using WatchStream stream = new(this, call, client, access.Changed, time);
+        await stream.RunAsync(cancellationToken);
+    }
+
+    /// <summary>A table's newest revision, and the one before which its clients have compacted it.</summary>
+    public (ReplyHeader Newest, long Compacted) Position(ByteString name)
+    {
+        ServedTable table = tables.Get(name);
+        return (table.Header(), table.Group.Reader.Compacted);
+    }
+
+    /// <summary>Opens a watch, which the caller starts and closes.</summary>
+    /// <exception cref="ServerException">It is refused.</exception>
+    public OpenWatch Open(Call call, WatchCommand.Create request, Action<OpenWatch> isReady)
+    {
+        Validation.ThrowOnForm(request.Table, new RangeQuery(request.Keys.Range, 0, KeysOnly: false, CountOnly: false));
+        Validation.ThrowOnLimits(request.Keys.Range, options.Limits);
+        access.Authorize(call, Required(request));
+        ServedTable table = tables.Get(request.Table);
+        if (request.Known is { } known && known != table.Incarnation)
+            throw OtherIncarnation(known, table.Incarnation).ToException();
+
+        long first = request.Start.Revision > 0 ? request.Start.Revision : table.Group.Reader.Revision + 1;
+        WatchStart start = request.Start with { Revision = first, Chain = request.Start.Chain ?? ChainAt(table, first - 1) };
+        if (Interlocked.Increment(ref _open) > options.MaxWatches)
+        {
+            Interlocked.Decrement(ref _open);
+            throw new ServerException(
+                ErrorKind.ResourceExhausted,
+                $"{options.MaxWatches} watches are open on this node, which is the limit; cancel some, or use another node");
+        }
+
+        return new OpenWatch(request, table, WatchesOf(table), start, isReady) { HasHashes = MayHash(call, table) };
+    }
+
+    public void Close(OpenWatch watch)
+    {
+        watch.Watch.Close();
+        Interlocked.Decrement(ref _open);
+    }
+
+    /// <summary>Applies the present access rules to an open watch.</summary>
+    public void Reauthorize(Call call, OpenWatch watch)
+    {
+        watch.HasHashes = MayHash(call, watch.Table);
+        watch.Forbidden = access.Refusal(call, [Required(watch.Request)]);
+    }
+
+    /// <summary>The last message of a watch that its table has ended.</summary>
+    public WatchMessage.Ended Ended(OpenWatch watch, WatchEnd end) => end switch
+    {
+        WatchEnd.Compacted { Oldest: var oldest } =>
+            new(watch.Id, new ServerError(ErrorKind.Compacted, $"the changes up to revision {oldest - 1} were compacted; {ReadAgain}"),
+                oldest),
+        WatchEnd.OtherHistory =>
+            new(watch.Id, ServerError.Precondition(
+                $"the table was replaced by one with a different history before start_revision; {ReadAgain}")),
+        WatchEnd.Failed failed => new(watch.Id, new ServerError(ErrorKind.DataLoss, failed.Cause.Message)),
+        _ when tables.Snapshot.Find(watch.Table.Name)?.Incarnation == watch.Table.Incarnation =>
+            new(watch.Id, ServerError.Unavailable(
+                "the table was replaced by a snapshot on this node; start the watch again at the same revision")),
+        _ => new(watch.Id, ServerError.TableNotFound),
+    };
+
+    public async ValueTask DisposeAsync()
+    {
+        foreach (TableWatches watches in _tables.Values)
+            await watches.DisposeAsync();
+    }
+
+    private static RequiredAccess Required(WatchCommand.Create watch) =>
+        new(AccessRights.Read, watch.Table.ToStringUtf8(), watch.Keys.Range);
+
+    private static ServerError OtherIncarnation(Incarnation known, Incarnation here) =>
+        known.History == here.History && known.Number > here.Number
+            ? ServerError.Unavailable(
+                $"the table was created again as {known}, and this node does not know it yet; start the watch again at the same revision")
+            : ServerError.Precondition(
+                $"the watched table had the incarnation {known}, but here it is {here}: it was created again, "
+                + $"or belongs to another leader site; {ReadAgain}");
+
+    /// <summary>Null: it is not available.</summary>
+    private static ChainHash? ChainAt(ServedTable table, long revision)
+    {
+        try
+        {
+            ITableReader reader = table.Group.Reader;
+            return revision > 0 && revision <= reader.Revision && reader.ReadChain(revision) is { Found: true } read ? read.Chain : null;
+        }
+        catch (Exception e) when (e is ObjectDisposedException or ArgumentOutOfRangeException or StorageException or InvalidDataException)
+        {
+            // The table was just replaced by a snapshot, or cannot be read; the watch will report that.
+            return null;
+        }
+    }
+
+    private bool MayHash(Call call, ServedTable table) => access.Allows(call, RequiredAccess.ReadAll(table.Name));
+
+    private TableWatches WatchesOf(ServedTable table)
+    {
+        // Forgets deleted tables. Their watches have already ended.
+        if (_tables.Count > tables.Snapshot.Tables.Count)
+        {
+            foreach (long deleted in _tables.Keys.Except(tables.Snapshot.Tables.Select(static served => served.Group.GroupId)))
+                _tables.TryRemove(deleted, out _);
+        }
+
+        return _tables.GetOrAdd(table.Group.GroupId, static (_, own) => new TableWatches(own.Group, own.time), (table.Group, time));
+    }
+}

@@ -1,0 +1,323 @@
+using System.Threading.Channels;
+using Regatta.Replication;
+using Regatta.Server.Calls;
+
+namespace Regatta.Server.Watches;
+
+/// <summary>
+/// A client's stream with its watches. One loop reads the client's requests, another one sends one message at a time from any watch that
+/// has changes. Changes that the client has not received yet stay in the changelog and are not buffered.
+/// </summary>
+internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, Signal rulesChanged, TimeProvider time) : IDisposable
+{
+    // Limits the unsent answers; when it is reached, no further requests are read.
+    private const int MostAnswers = 16;
+
+    // Upper bound of what a protocol adds to the keys and values of an event.
+    private const int EventOverhead = 112;
+
+    private static readonly TimeSpan ProgressInterval = TimeSpan.FromSeconds(10);
+
+    private readonly IReplyMemory _memory = call.Memory;
+    private readonly Lock _gate = new();
+    private readonly Dictionary<long, OpenWatch> _open = [];
+    private readonly SemaphoreSlim _answers = new(MostAnswers);
+
+    /// <summary>The last events of any stream: watches of the same keys get them one after the other.</summary>
+    private static volatile SharedMessage? _last;
+
+    // Bounded in practice: each watch is in it at most once, and the number of answers is limited.
+    private readonly Channel<Work> _work = Channel.CreateUnbounded<Work>(new UnboundedChannelOptions { SingleReader = true });
+
+    public async Task RunAsync(CancellationToken cancellationToken)
+    {
+        using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        using ITimer progress = time.CreateTimer(_ => AskForProgress(), null, ProgressInterval, ProgressInterval);
+        Task reading = ReadAsync(ending.Token);
+        Task revoking = EndForbiddenAsync(ending.Token);
+        try
+        {
+            await WriteAsync(reading, ending.Token);
+        }
+        finally
+        {
+            await ending.CancelAsync();
+            await reading.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await revoking.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            CloseAll();
+        }
+    }
+
+    /// <summary>Call this after <see cref="RunAsync"/> has ended.</summary>
+    public void Dispose() => _answers.Dispose();
+
+    private async Task ReadAsync(CancellationToken cancellationToken)
+    {
+        while (await ReceiveAsync(cancellationToken) is { } request)
+        {
+            switch (request)
+            {
+                case WatchCommand.Create create:
+                    await CreateAsync(create, cancellationToken);
+                    break;
+                case WatchCommand.Refuse refused:
+                    await AnswerAsync(new WatchMessage.Ended(request.Id, refused.Error), cancellationToken);
+                    break;
+                case WatchCommand.Cancel when Close(request.Id):
+                    ServerError cancelled = new(ErrorKind.Cancelled, "the client has cancelled the watch");
+                    await AnswerAsync(new WatchMessage.Ended(request.Id, cancelled), cancellationToken);
+                    break;
+                case WatchCommand.Progress when TryAskForProgress(request.Id):
+                    break;
+                default:
+                    ServerError unknown = ServerError.NotFound($"no watch {request.Id} is open on this stream");
+                    await AnswerAsync(new WatchMessage.Ended(request.Id, unknown), cancellationToken);
+                    break;
+            }
+        }
+    }
+
+    /// <summary>Ends watches that the rules no longer allow.</summary>
+    private async Task EndForbiddenAsync(CancellationToken cancellationToken)
+    {
+        while (true)
+        {
+            Task changed = rulesChanged.Next;
+            OpenWatch[] begun;
+            lock (_gate)
+                begun = [.. _open.Values.Where(static watch => watch.HasBegun)];
+            foreach (OpenWatch watch in begun)
+                Reauthorize(watch);
+            await changed.WaitAsync(cancellationToken);
+        }
+    }
+
+    /// <summary>Applies the present rules. From now on the writer sends nothing of a forbidden watch but its end.</summary>
+    private void Reauthorize(OpenWatch watch)
+    {
+        hub.Reauthorize(call, watch);
+        if (watch.Forbidden is not null)
+            _work.Writer.TryWrite(new Work(watch, null));
+    }
+
+    private async Task<WatchCommand?> ReceiveAsync(CancellationToken cancellationToken)
+    {
+        try
+        {
+            return await client.ReceiveAsync(cancellationToken);
+        }
+        catch (IOException)
+        {
+            // The stream was reset; the call's token may be cancelled only later.
+            throw new ServerException(ErrorKind.Cancelled, "the client has left the stream");
+        }
+    }
+
+    private async Task CreateAsync(WatchCommand.Create request, CancellationToken cancellationToken)
+    {
+        OpenWatch watch;
+        try
+        {
+            watch = Find(request.Id) is null
+                ? hub.Open(call, request, ready => _work.Writer.TryWrite(new Work(ready, null)))
+                : throw new ServerException(
+                    ErrorKind.AlreadyExists,
+                    $"watch {request.Id} already exists on this stream; use another id, or cancel that watch first");
+        }
+        catch (ServerException e)
+        {
+            await AnswerAsync(new WatchMessage.Ended(request.Id, e.Error), cancellationToken);
+            return;
+        }
+
+        lock (_gate)
+            _open.Add(watch.Id, watch);
+        ReplyHeader before = watch.Table.Header(watch.Start.Revision - 1);
+        await AnswerAsync(
+            new WatchMessage.Created(watch.Id, before, watch.Table.Incarnation, watch.HasHashes ? watch.Start.Chain : null),
+            cancellationToken);
+        // Later changes of the rules are noticed by EndForbiddenAsync.
+        watch.HasBegun = true;
+        Reauthorize(watch);
+        watch.Watch.Start();
+    }
+
+    private async Task AnswerAsync(WatchMessage answer, CancellationToken cancellationToken)
+    {
+        await _answers.WaitAsync(cancellationToken);
+        _work.Writer.TryWrite(new Work(null, answer));
+    }
+
+    /// <summary>Sends messages until cancelled, or until reading requests fails.</summary>
+    private async Task WriteAsync(Task reading, CancellationToken cancellationToken)
+    {
+        _ = reading.ContinueWith(
+            task => _work.Writer.TryComplete(task.Exception?.InnerException), CancellationToken.None,
+            TaskContinuationOptions.NotOnRanToCompletion, TaskScheduler.Default);
+        await foreach (Work work in _work.Reader.ReadAllAsync(cancellationToken))
+        {
+            if (work.Answer is { } answer)
+            {
+                await client.SendAsync(answer, cancellationToken);
+                _answers.Release();
+            }
+            else if (work.Watch is { Forbidden: { } forbidden } refused)
+            {
+                if (Close(refused.Id, refused))
+                    await client.SendAsync(new WatchMessage.Ended(refused.Id, forbidden), cancellationToken);
+            }
+            else if (work.Watch is { } watch && IsOpen(watch))
+            {
+                await WriteNextAsync(watch, cancellationToken);
+            }
+        }
+
+        // The loop only ends if reading requests has failed: throw its error.
+        await reading;
+    }
+
+    private async ValueTask WriteNextAsync(OpenWatch watch, CancellationToken cancellationToken)
+    {
+        // Changes that were fed from memory are small.
+        if (!watch.Watch.IsFed)
+            await _memory.TakeToReadAsync(cancellationToken);
+        WatchMessage? message;
+        while (TakeNext(watch, out message) is > 0 and var lacking)
+            await _memory.TakeReplyAsync(lacking, cancellationToken);
+        try
+        {
+            if (message is not null)
+                await client.SendAsync(message, cancellationToken);
+            else
+                // The watch may have read much of the changelog without a match, and will continue: yield the thread to others.
+                await Task.Yield();
+        }
+        finally
+        {
+            _memory.TrimReply(0);
+        }
+    }
+
+    /// <summary>Reads the next message of a watch and reserves memory for it until the client has received it.</summary>
+    /// <returns>0; or the size of a message that did not fit in the memory limit: it was dropped and will be read again.</returns>
+    private long TakeNext(OpenWatch watch, out WatchMessage? message)
+    {
+        WatchItem? item = watch.Watch.Next();
+        message = item is null ? null : Message(watch, item);
+        long bytes = item is WatchItem.Events large ? LargeSize(large) : 0;
+        _memory.TrimReply(bytes);
+        if (item is not WatchItem.Events events || bytes == 0 || _memory.TryTakeReply(bytes))
+            return 0;
+        message = null;
+        lock (_gate)
+        {
+            // The client may have cancelled the watch meanwhile.
+            if (!IsOpen(watch))
+                return 0;
+            watch.Repeat(events);
+        }
+
+        return bytes;
+    }
+
+    private WatchMessage Message(OpenWatch watch, WatchItem item)
+    {
+        switch (item)
+        {
+            case WatchItem.Events events:
+                return _last is { } last && last.IsFor(watch, events)
+                    ? last.Message
+                    : (_last = new SharedMessage(watch, events, Changes(watch, events))).Message;
+            case WatchItem.Progress progress:
+                return new WatchMessage.Changes(
+                    watch.Id, watch.Table.Header(progress.Revision), [], More: false, watch.HasHashes ? progress.Chain : null);
+            case WatchItem.Ended { End: var end }:
+                // The client may have cancelled the watch meanwhile and created another one with the same id.
+                Close(watch.Id, watch);
+                return hub.Ended(watch, end);
+            default:
+                throw new InvalidOperationException($"{item.GetType().Name} is no message");
+        }
+    }
+
+    private static WatchMessage.Changes Changes(OpenWatch watch, WatchItem.Events events) =>
+        new(watch.Id, watch.Table.Header(events.Revision), events.Items, More: !events.IsComplete, watch.HasHashes ? events.Chain : null);
+
+    /// <summary>The memory that a message needs; 0: it is small.</summary>
+    private static long LargeSize(WatchItem.Events events)
+    {
+        long bytes = 0;
+        foreach (ref readonly WatchEvent change in events.Items.AsSpan())
+            bytes += EventOverhead + change.Key.Length + change.Value.Length
+                + (change.Previous is { } old ? old.Key.Length + old.Value.Length : 0);
+        return bytes > IReplyMemory.Small ? bytes : 0;
+    }
+
+    private OpenWatch? Find(long id)
+    {
+        lock (_gate)
+            return _open.GetValueOrDefault(id);
+    }
+
+    private bool IsOpen(OpenWatch watch) => Find(watch.Id) == watch;
+
+    /// <param name="only">Close the watch only if it is this one; null: any watch with the id.</param>
+    private bool Close(long id, OpenWatch? only = null)
+    {
+        OpenWatch? watch;
+        lock (_gate)
+        {
+            if (!_open.TryGetValue(id, out watch) || (only ?? watch) != watch)
+                return false;
+            _open.Remove(id);
+        }
+
+        hub.Close(watch);
+        return true;
+    }
+
+    private void CloseAll()
+    {
+        long[] ids;
+        lock (_gate)
+            ids = [.. _open.Keys];
+        foreach (long id in ids)
+            Close(id);
+    }
+
+    private void AskForProgress()
+    {
+        lock (_gate)
+        {
+            foreach (OpenWatch watch in _open.Values.Where(static watch => watch.HasBegun && watch.Request.WantsProgress))
+                watch.Watch.AskForProgress();
+        }
+    }
+
+    private bool TryAskForProgress(long id)
+    {
+        lock (_gate)
+        {
+            OpenWatch? watch = Find(id);
+            watch?.Watch.AskForProgress();
+            return watch is not null;
+        }
+    }
+
+    /// <summary>A message that nobody changes.</summary>
+    private sealed class SharedMessage(OpenWatch watch, WatchItem.Events events, WatchMessage message)
+    {
+        private readonly bool _hasHashes = watch.HasHashes;
+
+        public WatchMessage Message => message;
+
+        /// <summary>Events from memory are the same objects for all watches.</summary>
+        public bool IsFor(OpenWatch other, WatchItem.Events ofOther) =>
+            other.Id == watch.Id && other.Table == watch.Table && other.HasHashes == _hasHashes && ofOther.IsComplete == events.IsComplete
+                && ofOther.Revision == events.Revision
+            && ofOther.Items.AsSpan().SequenceEqual(events.Items.AsSpan());
+    }
+
+    /// <summary>A task of the writer: a watch with changes, or an answer to a request.</summary>
+    private readonly record struct Work(OpenWatch? Watch, WatchMessage? Answer);
+}

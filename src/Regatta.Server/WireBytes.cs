@@ -1,0 +1,30 @@
+using System.Buffers.Binary;
+using Google.Protobuf;
+using Regatta.Core;
+
+namespace Regatta.Server;
+
+/// <summary>Converts bytes and hashes to fields of messages and back. A hash has 16 bytes, big endian, as it is printed.</summary>
+internal static class WireBytes
+{
+    /// <summary>Wraps the memory without copying it.</summary>
+    public static ByteString Bytes(ReadOnlyMemory<byte> bytes) => bytes.IsEmpty ? ByteString.Empty : UnsafeByteOperations.UnsafeWrap(bytes);
+
+    /// <summary>Empty: unknown.</summary>
+    public static ByteString Hash(ChainHash? chain) => chain is { } known ? Hash(known.Value) : ByteString.Empty;
+
+    public static ByteString Hash(UInt128 value)
+    {
+        byte[] bytes = new byte[ChainHash.Bytes];
+        BinaryPrimitives.WriteUInt128BigEndian(bytes, value);
+        return UnsafeByteOperations.UnsafeWrap(bytes);
+    }
+
+    /// <exception cref="IOException">The field does not have 16 bytes.</exception>
+    public static UInt128 HashOf(ByteString bytes) => bytes.Length == ChainHash.Bytes
+        ? BinaryPrimitives.ReadUInt128BigEndian(bytes.Span)
+        : throw new IOException("a node's answer holds a malformed hash");
+
+    /// <summary>The inverse of <see cref="Hash(ChainHash?)"/>.</summary>
+    public static ChainHash? ChainOf(ByteString bytes) => bytes.IsEmpty ? null : new ChainHash(HashOf(bytes));
+}

@@ -1,0 +1,50 @@
+using Microsoft.Extensions.Logging;
+
+namespace Regatta.Server;
+
+/// <summary>Runs the background work of a node: at once, then whenever a signal is raised or the work is due again.</summary>
+internal static partial class WorkLoop
+{
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
+
+    /// <summary>Runs passes until cancelled. An error is logged and does not end the loop.</summary>
+    /// <param name="pass">Does the work, and returns the longest time until the next pass.</param>
+    /// <param name="signals">Each starts the next pass early.</param>
+    public static async Task RunAsync(
+        Func<CancellationToken, Task<TimeSpan>> pass, Signal[] signals, TimeProvider time, ILogger logger, CancellationToken stopping)
+    {
+        while (!stopping.IsCancellationRequested)
+        {
+            Task[] changes = [.. signals.Select(static signal => signal.Next)];
+            TimeSpan delay = RetryDelay;
+            try
+            {
+                delay = await pass(stopping);
+            }
+            catch (Exception e)
+            {
+                if (!stopping.IsCancellationRequested)
+                    LogFailed(logger, e);
+            }
+
+            using CancellationTokenSource woken = CancellationTokenSource.CreateLinkedTokenSource(stopping);
+            Task due = Task.Delay(delay, time, woken.Token);
+            if (await Task.WhenAny([due, .. changes]) != due)
+                await woken.CancelAsync();
+        }
+    }
+
+    /// <summary>Starts a pass once per interval, until cancelled.</summary>
+    public static Task RunAsync(
+        Func<CancellationToken, Task> pass, TimeSpan interval, TimeProvider time, ILogger logger, CancellationToken stopping) => RunAsync(
+        async token =>
+        {
+            long started = time.GetTimestamp();
+            await pass(token);
+            return TimeSpan.FromTicks(Math.Max(TimeSpan.TicksPerMillisecond, (interval - time.GetElapsedTime(started)).Ticks));
+        },
+        [], time, logger, stopping);
+
+    [LoggerMessage(LogLevel.Warning, "Background work failed; the node tries again")]
+    private static partial void LogFailed(ILogger logger, Exception e);
+}

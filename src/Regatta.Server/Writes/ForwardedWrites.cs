@@ -1,0 +1,95 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Protocol.Channels;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Routing;
+
+namespace Regatta.Server.Writes;
+
+/// <summary>
+/// At a follower site: forwards a write to the leader site, and answers when this node has applied it, so that the client reads its own
+/// writes here. Writes are not queued: without the leader site a write fails at once. If the outcome of a write is unknown, the error says
+/// so, and the write is not repeated. Thread-safe.
+/// </summary>
+internal sealed class ForwardedWrites(
+    Router router, IForwarder leaderSite, Sessions sessions, ServedTables tables, TableCatalogue catalogue, TableReconciler reconciler,
+    TimeProvider time)
+{
+    // A compaction takes no revision, so nothing signals its arrival.
+    private static readonly TimeSpan CompactionPoll = TimeSpan.FromMilliseconds(10);
+
+    public async Task<WriteResult> ForwardAsync(Call call, ByteString table, TableCommand command, CallDeadline deadline)
+    {
+        ForwardedCall forwarded = router.Prepare(call, table);
+        // Go Regatta allows names that no table can have here, so the write could never be read.
+        if (catalogue.FollowsGoRegatta && TableName.Problem(table.ToStringUtf8()) is { } problem)
+            throw ServerError.NotFound($"this site does not replicate a table of that name: {problem}; write to the leader site")
+                .ToException();
+
+        WriteResult written = await leaderSite.WriteAsync(forwarded, command, deadline);
+        try
+        {
+            if (command is CompactCommand compact)
+                await CompactedAsync(table, compact.Revision, deadline.Token);
+            else if (command is not GrantLeaseCommand)
+                await AppliedAsync(table, written.Header, deadline);
+            return written;
+        }
+        catch (ServerException)
+        {
+            sessions.Note(call, table, written.Header);
+            throw;
+        }
+    }
+
+    /// <summary>Waits until this node has applied the write.</summary>
+    private async Task AppliedAsync(ByteString name, ReplyHeader header, CallDeadline deadline)
+    {
+        string applied = $"the write was applied at the leader site at revision {header.Revision}";
+        try
+        {
+            // The leader site's table may be newer than this node's catalogue.
+            if (catalogue.FollowsGoRegatta)
+                await CreatedAsync(name, applied, deadline.Token);
+            else
+                await reconciler.WaitForTableAsync(name, CatalogueKeys.NumberIn(header.GroupId), deadline.Token);
+            // If it is missing now, or has another incarnation, it was deleted meanwhile.
+            if (tables.Find(name) is { } table && (catalogue.FollowsGoRegatta || table.Group.GroupId == header.GroupId))
+                await table.Group.WaitForRevisionAsync(header.Revision, deadline.Token);
+        }
+        catch (ObjectDisposedException)
+        {
+            // The table was deleted meanwhile, or this node stops. The write was done, so the call must not fail as unavailable.
+        }
+        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
+        {
+            throw deadline.Expired($"{applied}, but has not arrived at this node yet", WriteOutcome.Applied);
+        }
+    }
+
+    /// <summary>Waits for a table of Go Regatta, which is created here after the next listing of its tables.</summary>
+    private async Task CreatedAsync(ByteString name, string applied, CancellationToken cancellationToken)
+    {
+        try
+        {
+            for (long reached = reconciler.Reached; tables.Find(name) is null; reached = reconciler.Reached)
+                await reconciler.WaitAsync(reached + 1, cancellationToken);
+        }
+        catch (ObjectDisposedException)
+        {
+            // Its incarnation here is not known yet, so a session token could not make other nodes wait for it.
+            throw new ServerException(
+                ErrorKind.Unknown, $"{applied}; this node is stopping before the write has arrived", WriteOutcome.Applied);
+        }
+    }
+
+    /// <summary>
+    /// Waits until this node refuses reads before the revision, too, or until the deadline: the compaction is done in any case.
+    /// </summary>
+    private async Task CompactedAsync(ByteString name, long revision, CancellationToken deadline)
+    {
+        while (tables.Find(name)?.Group.Reader.Compacted < revision && !deadline.IsCancellationRequested)
+            await Task.Delay(CompactionPoll, time, deadline).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+    }
+}

@@ -1,0 +1,67 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Protocol.Channels;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Members;
+using Regatta.Server.Options;
+using Regatta.Server.Reads;
+using Regatta.Server.Sites;
+using Regatta.Tables;
+
+namespace Regatta.Server.Writes;
+
+/// <summary>At the leader site: checks a write against the limits, and proposes it to the table's Raft group. Thread-safe.</summary>
+/// <param name="features">Whether all nodes can apply commands with etcd's rules.</param>
+internal sealed class LocalWrites(
+    ServedTables tables, SiteLeadership leadership, FeatureCheck features, TxnCost cost, SortedReads sorted, WriteOrigins origins,
+    ServerOptions options)
+{
+    private readonly Limits _limits = options.Limits;
+
+    public async ValueTask<WriteResult> ProposeAsync(Call call, ByteString name, TableCommand command, CallDeadline deadline)
+    {
+        ServedTable table = leadership.Writable(tables.Get(name));
+        ITableReader reader = table.Group.Reader;
+        Validation.ThrowOnLimits(command, _limits);
+        if (call.HasEtcdRules || !command.IsBasic())
+            await leadership.TakeFirstRevisionAsync(table, deadline);
+        if (!command.IsBasic())
+            await features.EnsureAsync(deadline.Token);
+        if (command is TxnCommand txn)
+        {
+            await cost.ThrowIfTooLargeAsync(reader, txn, deadline);
+            SortedReads.ThrowIfLost(txn, reader);
+        }
+
+        // Once the write is applied its reply must be sent, so the memory for that is reserved now.
+        long replyBytes = PreviousRecords.Measure(reader, command, (int)options.PageBytes, deadline);
+        if (replyBytes > IReplyMemory.Small && !call.Memory.TryTakeReply(replyBytes))
+            await call.Memory.TakeReplyAsync(replyBytes, call.Cancellation);
+
+        ProposalOutcome outcome = await table.Group.ProposeAsync(origins.Sign(command, call), deadline.Token);
+        CommandResult result = outcome.Result switch
+        {
+            TxnResult answer => await CompleteAsync(table, (TxnCommand)command, answer, deadline),
+            PutResult or DeleteRangeResult or AcceptedResult => outcome.Result,
+            _ => throw Failures.Proposal(outcome, deadline),
+        };
+        return new WriteResult(table.Header(result.Revision), result);
+    }
+
+    /// <summary>The transaction was applied: no error may say that nothing has happened.</summary>
+    private async ValueTask<TxnResult> CompleteAsync(ServedTable table, TxnCommand txn, TxnResult answer, CallDeadline deadline)
+    {
+        try
+        {
+            return await sorted.CompleteAsync(table, txn, answer, deadline);
+        }
+        catch (Exception e) when (e is ServerException or ObjectDisposedException)
+        {
+            throw new ServerException(
+                ErrorKind.Unknown,
+                $"the transaction was applied at revision {answer.Revision}, but what it reads at earlier revisions is gone: {e.Message}",
+                WriteOutcome.Applied);
+        }
+    }
+}

@@ -1,0 +1,27 @@
+using System.Diagnostics;
+using Regatta.Core;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Members;
+using Regatta.Server.Options;
+
+namespace Regatta.Server.Writes;
+
+/// <summary>Adds the author to a write, for the table's history, and passes on the caller's trace. Thread-safe.</summary>
+internal sealed class WriteOrigins(Authorizer access, SiteNodes nodes, ServerOptions options, TimeProvider time)
+{
+    private readonly FeatureCheck _traces = new(nodes, FeatureLevel.Traces, "traces of writes");
+
+    // A client's header alone must not keep the site from going back to an older version.
+    private bool MayTrace => options.TelemetryEndpoint is not null && _traces.IsKnown;
+
+    public TableCommand Sign(TableCommand command, Call call)
+    {
+        string author = access.CallerOf(call).Name;
+        ActivityContext? trace =
+            Activity.Current is { Recorded: true, IdFormat: ActivityIdFormat.W3C } span && MayTrace ? span.Context : null;
+        return author.Length > 0 || trace is not null
+            ? command with { Origin = new CommandOrigin(author, time.GetUtcNow().ToUnixTimeMilliseconds()) { Trace = trace } }
+            : command;
+    }
+}

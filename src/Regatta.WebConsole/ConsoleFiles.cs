@@ -1,0 +1,68 @@
+using System.Reflection;
+using System.Security.Cryptography;
+using Microsoft.AspNetCore.Builder;
+using Microsoft.AspNetCore.Http;
+using Microsoft.AspNetCore.Routing;
+using Microsoft.Extensions.Primitives;
+
+namespace Regatta.WebConsole;
+
+/// <summary>Serves the web console: the files of wwwroot, which are embedded in the assembly. The console calls the API as JSON.</summary>
+public static class ConsoleFiles
+{
+    private const string Resources = "console/";
+
+    // Everything comes from here, and no other page may show it in a frame.
+    private const string Policy =
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; "
+        + "frame-ancestors 'none'";
+
+    public static void Map(IEndpointRouteBuilder routes)
+    {
+        Assembly assembly = typeof(ConsoleFiles).Assembly;
+        foreach (string resource in assembly.GetManifestResourceNames()
+            .Where(static name => name.StartsWith(Resources, StringComparison.Ordinal)))
+        {
+            string name = resource[Resources.Length..];
+            // Read when it is first asked for: most nodes are never looked at.
+            Lazy<ConsoleFile> file = new(() => ConsoleFile.Read(assembly, resource));
+            routes.MapGet(name == "index.html" ? "/" : "/" + resource, (RequestDelegate)(http => file.Value.SendAsync(http)));
+        }
+    }
+
+    private sealed record ConsoleFile(byte[] Content, string Type, string Tag)
+    {
+        public static ConsoleFile Read(Assembly assembly, string resource)
+        {
+            using Stream stream = assembly.GetManifestResourceStream(resource)!;
+            byte[] content = new byte[stream.Length];
+            stream.ReadExactly(content);
+            string type = Path.GetExtension(resource) switch
+            {
+                ".html" => "text/html; charset=utf-8",
+                ".css" => "text/css; charset=utf-8",
+                ".js" => "text/javascript; charset=utf-8",
+                _ => "image/svg+xml",
+            };
+            return new ConsoleFile(content, type, $"\"{Convert.ToHexStringLower(SHA256.HashData(content).AsSpan(0, 8))}\"");
+        }
+
+        public Task SendAsync(HttpContext http)
+        {
+            http.Response.Headers.ContentSecurityPolicy = Policy;
+            http.Response.Headers.XContentTypeOptions = "nosniff";
+            // The next version of the node may have other files.
+            http.Response.Headers.CacheControl = "no-cache";
+            http.Response.Headers.ETag = Tag;
+            if (http.Request.Headers.IfNoneMatch == new StringValues(Tag))
+            {
+                http.Response.StatusCode = StatusCodes.Status304NotModified;
+                return Task.CompletedTask;
+            }
+
+            http.Response.ContentType = Type;
+            http.Response.ContentLength = Content.Length;
+            return http.Response.Body.WriteAsync(Content, http.RequestAborted).AsTask();
+        }
+    }
+}

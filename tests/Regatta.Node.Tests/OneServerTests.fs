@@ -1,0 +1,128 @@
+/// What holds for both APIs and both roles of a site, because one server is under them.
+module Regatta.Node.Tests.OneServerTests
+
+open System
+open System.Threading.Tasks
+open Expecto
+open Google.Protobuf
+open Grpc.Core
+open Regatta.Api.Messages
+open Regatta.Protocol
+open Regatta.Server
+open Regatta.Testing
+
+let private t = Bytes.text "t"
+
+let private errorTables =
+    testCase "every kind of error has a status in regatta.v1, and every specific kind has an entry in etcd's table" (fun () ->
+        for kind in Enum.GetValues<ErrorKind>() do
+            let error = ServerError(kind, "why")
+            let code = (V1Errors.StatusOf error).StatusCode
+            Expect.isTrue (code <> StatusCode.OK && Enum.IsDefined code) $"{kind} has the code {code}"
+            Expect.equal (string code) (string error.General) $"the code of {kind}"
+            Expect.equal (EtcdErrors.Table.ContainsKey kind) (kind <> error.General) $"{kind} in etcd's table"
+            // Clients repeat a call that ends so.
+            if (EtcdErrors.StatusOf error).StatusCode = StatusCode.Unavailable then
+                Expect.contains [ ErrorKind.Unavailable; ErrorKind.NotFound ] error.General $"{kind} must mean that nothing was written")
+
+let private forwardedTxn =
+    testCase "a transaction of regatta.v1 reaches the leader site as its client has sent it" (fun () ->
+        let key, last = Bytes.text "k", Bytes.text "l"
+        let result = enum<Mvcc.Compare.Types.CompareResult>
+        let sent = V1.TxnRequest(Table = t)
+
+        sent.Compare.AddRange
+            [ Mvcc.Compare(Key = key, Target = Mvcc.Compare.Types.CompareTarget.Value)
+              Mvcc.Compare(Key = key, Target = Mvcc.Compare.Types.CompareTarget.Value, Value = ByteString.Empty, Result = result 3)
+              Mvcc.Compare(Key = key, RangeEnd = last, Target = Mvcc.Compare.Types.CompareTarget.Version, Version = 2L, Result = result 1)
+              Mvcc.Compare(Key = key, RangeEnd = Bytes.zero, Target = Mvcc.Compare.Types.CompareTarget.Create, CreateRevision = 0L)
+              Mvcc.Compare(Key = key, Target = Mvcc.Compare.Types.CompareTarget.Mod, ModRevision = 4L, Result = result 2) ]
+
+        sent.Success.AddRange
+            [ Mvcc.RequestOp(RequestPut = Mvcc.RequestOp.Types.Put(Key = key, Value = last, PrevKv = true))
+              Mvcc.RequestOp(RequestRange = Mvcc.RequestOp.Types.Range(Key = key, RangeEnd = Bytes.zero, Limit = 3L, KeysOnly = true))
+              Mvcc.RequestOp(RequestRange = Mvcc.RequestOp.Types.Range(Key = key, CountOnly = true)) ]
+
+        sent.Failure.AddRange
+            [ Mvcc.RequestOp(RequestDeleteRange = Mvcc.RequestOp.Types.DeleteRange(Key = key, RangeEnd = last, PrevKv = true))
+              Mvcc.RequestOp(RequestDeleteRange = Mvcc.RequestOp.Types.DeleteRange(Key = key, Count = true)) ]
+
+        Expect.equal (V1Requests.Request(t, V1Requests.Command sent)) sent "the forwarded request")
+
+/// One API's put of a key, a value and a lease; it returns the revision and the value before.
+type private Put = RunningNode -> Metadata -> string -> ByteString -> int64 -> Task<int64 * string>
+
+let private nativePut: Put =
+    fun node headers key value lease ->
+        task {
+            let request = V1.PutRequest(Table = t, Key = Bytes.text key, Value = value, Lease = lease, PrevKv = true)
+            let! reply = node.Clients.Kv.PutAsync(request, headers)
+            return int64 reply.Header.Revision, (if isNull reply.PrevKv then "" else reply.PrevKv.Value.ToStringUtf8())
+        }
+
+let private etcdPut: Put =
+    fun node headers key value lease ->
+        task {
+            let request = Etcd.PutRequest(Key = Bytes.text key, Value = value, Lease = lease, PrevKv = true)
+            let! reply = Etcd.KV.KVClient(node.Clients.Etcd).PutAsync(request, headers)
+            return reply.Header.Revision, (if isNull reply.PrevKv then "" else reply.PrevKv.Value.ToStringUtf8())
+        }
+
+let private puts =
+    Nodes.test "a put is authorized, limited, signed and applied alike by both APIs, at both sites, with and without a lease" (fun () ->
+        task {
+            use home = new Scratch()
+            use away = new Scratch()
+            use! leader = Nodes.start home.Path [ "etcd.listen", "0=t"; "limits.max-value-bytes", "100" ]
+            let access = V1Ext.Access.AccessClient leader.Clients.Invoker
+            let! token = access.CreateTokenAsync(V1Ext.CreateTokenRequest(Who = "root"))
+            let root = Metadata()
+            root.Add("authorization", $"Bearer {token.Token}")
+            let! _ = access.GrantAsync(V1Ext.AccessRule(Who = "root", Tables = "*", Admin = true), root)
+            let! _ = access.GrantAsync(V1Ext.AccessRule(Who = "*", Tables = "t", Read = true), root)
+            use! follower = Followers.start away.Path (string leader.Node.ReplicationAddress) [ "etcd.listen", "0=t" ]
+            let! _ = Followers.read follower "t" "none" 0UL
+
+            let! granted =
+                V1Ext.Leases.LeasesClient(follower.Clients.Invoker).GrantAsync(V1Ext.GrantLeaseRequest(Table = t, TtlSeconds = 600L), root)
+
+            let mutable before = 1L, ""
+
+            for site, node in [ "leader", leader; "follower", follower ] do
+                for api, put, tooLarge, noLease in
+                    [ "regatta.v1", nativePut, (StatusCode.FailedPrecondition, "value has 101 bytes"), "there is no such lease"
+                      "etcd",
+                      etcdPut,
+                      (StatusCode.InvalidArgument, "etcdserver: request is too large"),
+                      "etcdserver: requested lease not found" ] do
+                    let refused headers value lease (code, text: string) =
+                        task {
+                            let! status = Status.ofCall (put node headers "k" value lease)
+                            Expect.equal status.StatusCode code $"{api} at the {site} site: {status.Detail}"
+                            Expect.stringContains status.Detail text $"{api} at the {site} site"
+                        }
+
+                    do! refused root ByteString.Empty 7L (StatusCode.NotFound, noLease)
+
+                    for lease in [ 0L; granted.Id ] do
+                        let value = $"{api} at the {site} site with lease {lease}"
+                        do! refused (Metadata()) ByteString.Empty lease (StatusCode.Unauthenticated, "identify yourself")
+                        do! refused root (Bytes.ofLength 101) lease tooLarge
+                        let! written = put node root "k" (Bytes.text value) lease
+                        Expect.equal written (fst before + 1L, snd before) $"{value}: the next revision, and the value before"
+                        before <- fst written, value
+                        let! read = node.Clients.Kv.RangeAsync(V1.RangeRequest(Table = t, Key = Bytes.text "k"))
+                        Expect.equal (read.Kvs[0].Value.ToStringUtf8(), read.Kvs[0].Lease) (value, lease) "read at once at the same node"
+
+            use history =
+                V1Ext.History.HistoryClient(leader.Clients.Invoker).Key(V1Ext.KeyHistoryRequest(Table = t, Key = Bytes.text "k"))
+
+            let authors = ResizeArray()
+
+            while! history.ResponseStream.MoveNext Threading.CancellationToken.None do
+                authors.AddRange(history.ResponseStream.Current.Changes |> Seq.map _.Author)
+
+            Expect.sequenceEqual authors (List.replicate 8 "root") "the authors"
+        })
+
+let tests = testList "one server" [ errorTables; forwardedTxn; puts ]
