@@ -99,7 +99,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
     internal void ThrowIfEnding()
     {
         if (_ending.IsCancellationRequested)
-            throw new ObjectDisposedException(nameof(TableStore), $"The table store in {Directory} is being closed.");
+            throw new ObjectDisposedException("TableStore", $"The table store in {Directory} is being closed.");
     }
 
     /// <summary>As <see cref="Lease"/>, for references that outlive a method; ended by <see cref="SafeHandle.DangerousRelease"/>.</summary>
@@ -114,7 +114,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
         }
         catch (ObjectDisposedException)
         {
-            throw new ObjectDisposedException(nameof(TableStore), $"The table store in {Directory} is closed.");
+            throw new ObjectDisposedException("TableStore", $"The table store in {Directory} is closed.");
         }
     }
 

@@ -36,7 +36,7 @@ internal sealed class SiteDisks(SiteMembers members, DiskSpaceMonitor own, TimeP
     /// The reason why a command may not be proposed because of missing disk space; null: it may. Cheap while no disk is low.
     /// </summary>
     /// <param name="usesReserve">See <see cref="GroupSpec.UsesReserve"/>.</param>
-    public ProposalOutcome? Refusal(TableCommand command, Func<TableCommand, bool> usesReserve)
+    public string? Refusal(TableCommand command, Func<TableCommand, bool> usesReserve)
     {
         if (own.Level == DiskLevel.Normal && !_othersAreLow)
             return null;
@@ -44,7 +44,7 @@ internal sealed class SiteDisks(SiteMembers members, DiskSpaceMonitor own, TimeP
         if (Shortage(isFreeing) is not { } shortage)
             return null;
         string advice = isFreeing ? "Free disk space by other means" : "Deletes are still accepted";
-        return ProposalOutcome.Failed(GroupFailure.DiskFull, $"Disk space is short: {shortage}; nothing was written. {advice}; writes resume by themselves when there is enough space.");
+        return $"Disk space is short: {shortage}; nothing was written. {advice}; writes resume by themselves when there is enough space.";
     }
 
     /// <summary>The disks that prevent a majority from accepting commands, as a clause; null: none do.</summary>

@@ -55,7 +55,7 @@ internal sealed partial class TableGroup
         if (_context.FailStop.Cause is { } cause)
             return ProposalOutcome.Failed(GroupFailure.Stopped, $"The node is stopping after a failure; nothing was written. {cause}");
         if (_context.Disks.Refusal(command, _spec.UsesReserve) is { } refusal)
-            return refusal;
+            return ProposalOutcome.Failed(GroupFailure.DiskFull, refusal);
         return _fault is { } fault ? ProposalOutcome.Failed(GroupFailure.NoLeader, fault) : null;
     }
 

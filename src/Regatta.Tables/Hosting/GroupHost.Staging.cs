@@ -173,7 +173,7 @@ public sealed partial class GroupHost
 
             (slot.State ?? throw Gone(spec.GroupId)).Stage(fetched.Files, paths.State);
             paths.Remove();
-            InstallCommand install = StagedSnapshot.Read(_directory.States(spec.GroupId), fetched.Files) ?? throw Gone(spec.GroupId);
+            InstallCommand install = slot.State.InstallOf(fetched.Files) ?? throw Gone(spec.GroupId);
             LogStaged(spec.Name, spec.GroupId, install.Revision);
             return install;
         }

@@ -1,6 +1,4 @@
 using System.IO.Hashing;
-using Regatta.Core;
-using Regatta.Storage;
 
 namespace Regatta.Tables;
 
@@ -16,19 +14,5 @@ internal static class StagedSnapshot
         (manifest with { Id = Guid.Empty, LeaderTerm = 0 }).WriteTo(writer);
         writer.Flush();
         return XxHash128.HashToUInt128(bytes.GetBuffer().AsSpan(0, (int)bytes.Length));
-    }
-
-    /// <summary>How the snapshot is proposed to the group. Null: it is damaged or being deleted.</summary>
-    public static InstallCommand? Read(TableStates states, UInt128 name)
-    {
-        try
-        {
-            AppliedState state = TableStore.ReadFlushed(states.PathOf(name));
-            return new InstallCommand(state.Incarnation, state.Revision, state.Chain, name) { Epoch = state.Epoch };
-        }
-        catch (StorageCorruptionException)
-        {
-            return null;
-        }
     }
 }

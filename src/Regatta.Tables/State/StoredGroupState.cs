@@ -81,7 +81,7 @@ internal sealed class StoredGroupState : IGroupState
         get
         {
             lock (_exchange)
-                return Staged().Select(name => StagedSnapshot.Read(_states, name)).OfType<InstallCommand>()
+                return Staged().Select(InstallOf).OfType<InstallCommand>()
                     .Where(install => install.Advances(_spec.Incarnation, _store.Revision, _store.Epoch)).MaxBy(static install => (install.Epoch, install.Revision));
         }
     }
@@ -132,6 +132,20 @@ internal sealed class StoredGroupState : IGroupState
     {
         lock (_exchange)
             return Staged().Contains(files) ? _states.PathOf(files) : null;
+    }
+
+    /// <summary>How a staged snapshot is proposed to the group. Null: it is damaged or being deleted.</summary>
+    public InstallCommand? InstallOf(UInt128 name)
+    {
+        try
+        {
+            AppliedState state = TableStore.ReadFlushed(_states.PathOf(name));
+            return new InstallCommand(state.Incarnation, state.Revision, state.Chain, name) { Epoch = state.Epoch };
+        }
+        catch (StorageCorruptionException)
+        {
+            return null;
+        }
     }
 
     /// <inheritdoc cref="TableStates.Stage"/>
