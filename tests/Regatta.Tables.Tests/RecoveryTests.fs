@@ -63,7 +63,7 @@ type private ReelectedPeer(node: ServingNode) =
     member private _.Answer(group, method, request, token) =
         task {
             match method with
-            | PeerMethod.Site when MembersQuestion.Is request -> return MembersQuestion.Answer(request, null, Int64.MaxValue)
+            | PeerMethod.Site when MembersRequest.Is request -> return MembersRequest.Answer(request, null, Int64.MaxValue)
             | PeerMethod.Site -> return GroupRecovery.Answer(Nullable leads)
             | PeerMethod.ReadIndex ->
                 let answer = PeerMessages.Numbers(ReadOnlySpan [| 0L; leads |])

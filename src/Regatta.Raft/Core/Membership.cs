@@ -19,7 +19,7 @@ public readonly record struct Membership(NodeSet Voters, NodeSet Learners)
     /// Why <paramref name="next"/> cannot follow this membership in one step; null if it can. Any majority of the old voters and any of the new ones must share a node, so at
     /// most one voter is added or removed.
     /// </summary>
-    public string? Obstacle(Membership next)
+    public string? WhyNot(Membership next)
     {
         if (next.Voters.Count == 0)
             return "a group needs a voter";

@@ -38,8 +38,8 @@ public sealed partial class RaftCore
         // Section 4.1 and its correction of 2015: a change must not overtake one of an earlier term.
         if (!HasCommittedInTerm || Log.MembershipIndex > Commit)
             return "another change is not committed yet";
-        if (Membership.Obstacle(next) is { } obstacle)
-            return obstacle;
+        if (Membership.WhyNot(next) is { } whyNot)
+            return whyNot;
         foreach (int node in next.Voters.Except(Membership.Voters))
         {
             if (!IsCaughtUp(node))

@@ -132,14 +132,14 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
 
     public async Task<string?> ChangeMembersAsync(GroupMembers next, CancellationToken cancellationToken)
     {
-        string? obstacle = "the node is stopping";
+        string? whyNot = "the node is stopping";
         await Group.RunAsync(core =>
         {
-            obstacle = Obstacle(core, next.Membership) ?? core.ProposeMembership(next.Membership);
-            if (obstacle is null)
+            whyNot = WhyNot(core, next.Membership) ?? core.ProposeMembership(next.Membership);
+            if (whyNot is null)
                 _entries.Propose(core.Term, next);
         }).WaitAsync(cancellationToken).ConfigureAwait(false);
-        return obstacle;
+        return whyNot;
     }
 
     public ValueTask<ReadOnlyMemory<byte>> HandleAsync(long from, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken) =>
@@ -202,7 +202,7 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
     /// <summary>
     /// Voters that have not heard of their membership yet do not vote. If this leader were lost, the others alone have to be a majority of the new voters.
     /// </summary>
-    private static string? Obstacle(RaftCore core, Membership next)
+    private static string? WhyNot(RaftCore core, Membership next)
     {
         NodeSet able = NodeSet.Of(core.Id);
         foreach (ref readonly Progress progress in core.Progress)

@@ -61,17 +61,17 @@ public sealed partial class TablePuller(
             }
             catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.NoTable && name == LeaderSiteTables.Catalogue)
             {
-                Become(PullState.Fenced, "fenced: the leader site has no catalogue, because it runs Go Regatta, but this site has followed one that does not");
+                SetState(PullState.Fenced, "fenced: the leader site has no catalogue, because it runs Go Regatta, but this site has followed one that does not");
                 wait = backoff.Next();
             }
             catch (LeaderSiteException e)
             {
-                Become(StateOf(e.Failure), e.Message);
+                SetState(StateOf(e.Failure), e.Message);
                 wait = backoff.Next();
             }
             catch (Exception e) when (e is InvalidDataException or StorageException)
             {
-                Become(PullState.Refused, e.Message);
+                SetState(PullState.Refused, e.Message);
                 wait = backoff.Next();
             }
             catch (ObjectDisposedException)
@@ -102,7 +102,7 @@ public sealed partial class TablePuller(
         BarrierOutcome barrier = await group.ReadBarrierAsync(cancellationToken).ConfigureAwait(false);
         if (!barrier.Succeeded)
         {
-            Become(PullState.CatchingUp, barrier.Reason ?? "");
+            SetState(PullState.CatchingUp, barrier.Reason ?? "");
             return null;
         }
 
@@ -113,27 +113,27 @@ public sealed partial class TablePuller(
         {
             await foreach (PulledItem item in site.PullAsync(name, Position(history.Revision), ending.Token).ConfigureAwait(false))
             {
-                if (Met(item, history.Revision) is { } obstacle)
+                if (FindInterruption(item, history.Revision) is { } interruption)
                 {
-                    bool givesUp = IsSurplus(obstacle);
-                    bool adopts = IsOrdered(obstacle, history.Revision) && !givesUp;
+                    bool givesUp = IsSurplus(interruption);
+                    bool adopts = IsAdoptionOrdered(interruption, history.Revision) && !givesUp;
                     if (givesUp)
-                        obstacle = new Obstacle(PullState.Snapshot, $"another site leads now, and does not have all writes up to revision {history.Revision} of this site; fetching its table");
+                        interruption = new Interruption(PullState.Snapshot, $"another site leads now, and does not have all writes up to revision {history.Revision} of this site; fetching its table");
                     else if (adopts)
-                        obstacle = obstacle with { State = PullState.Snapshot, Reason = $"adopting the leader site's table, which replaces revision {history.Revision} of this site" };
+                        interruption = interruption with { State = PullState.Snapshot, Reason = $"adopting the leader site's table, which replaces revision {history.Revision} of this site" };
                     // Revisions of another history cannot be compared with this one's.
-                    Become(obstacle, obstacle.State is PullState.Snapshot or PullState.LeaderBehind && !adopts ? item : null);
-                    if (obstacle.State != PullState.Snapshot || snapshots is null)
+                    SetState(interruption, interruption.State is PullState.Snapshot or PullState.LeaderBehind && !adopts ? item : null);
+                    if (interruption.State != PullState.Snapshot || snapshots is null)
                         return null;
                     await InstallAsync(snapshots, givesUp ? 1 : history.Revision + 1, adopts ? history.Revision : null, cancellationToken).ConfigureAwait(false);
-                    Agree();
+                    ClearFork();
                     backoff.Reset();
                     return TimeSpan.Zero;
                 }
 
                 backoff.Reset();
-                Agree();
-                Hear(item);
+                ClearFork();
+                OnItem(item);
                 if (item.Item is FeedItem.Commands { Items: var commands } && history.Next(commands) is { } batch)
                 {
                     if (batch.Commands.Any(HasLease) && await FindOlderAsync(ending.Token).ConfigureAwait(false) is { } older)
@@ -149,7 +149,7 @@ public sealed partial class TablePuller(
         }
         catch (OperationCanceledException) when (window.Failure is not null && !cancellationToken.IsCancellationRequested)
         {
-            Become(PullState.CatchingUp, window.Failure);
+            SetState(PullState.CatchingUp, window.Failure);
             return null;
         }
         finally
@@ -201,7 +201,7 @@ public sealed partial class TablePuller(
     /// <summary>
     /// Takes over the leader site's revision. The stream begins after a read barrier, so a lower revision than before is real.
     /// </summary>
-    private void Hear(PulledItem item)
+    private void OnItem(PulledItem item)
     {
         PullerState before = _current;
         _current = new PullerState(PullState.Following, "", item.LeaderSiteRevision, item.Item.BytesBehind);
@@ -209,11 +209,11 @@ public sealed partial class TablePuller(
             LogFollows(name, group.GroupId);
     }
 
-    private void Become(PullState state, string reason) => Become(new Obstacle(state, reason), heard: null);
+    private void SetState(PullState state, string reason) => SetState(new Interruption(state, reason), heard: null);
 
-    private void Become(Obstacle obstacle, PulledItem? heard)
+    private void SetState(Interruption interruption, PulledItem? heard)
     {
-        (PullState state, string reason, _) = obstacle;
+        (PullState state, string reason, _) = interruption;
         PullerState before = _current;
         // May go back: the leader site may have been restored from an older backup.
         _current = heard is { LeaderSiteRevision: > 0 } item

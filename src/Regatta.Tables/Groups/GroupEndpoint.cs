@@ -27,8 +27,8 @@ internal sealed class GroupEndpoint(
             case PeerMethod.ReadIndex:
                 return await ReadIndexAsync(cancellationToken).ConfigureAwait(false);
             case PeerMethod.Transfer:
-                string? obstacle = await transfer.TransferLeadershipAsync(PeerMessages.DecodeNumber(request), cancellationToken).ConfigureAwait(false);
-                return PeerMessages.EncodeOutcome(obstacle is null ? GroupFailure.None : GroupFailure.NoLeader, obstacle, []);
+                string? whyNot = await transfer.TransferLeadershipAsync(PeerMessages.DecodeNumber(request), cancellationToken).ConfigureAwait(false);
+                return PeerMessages.EncodeOutcome(whyNot is null ? GroupFailure.None : GroupFailure.NoLeader, whyNot, []);
             case PeerMethod.Compare:
                 return HistoryPoint.EncodeVerdict(await judge.VerifyAsync(HistoryPoint.Decode(request), cancellationToken).ConfigureAwait(false));
             default:

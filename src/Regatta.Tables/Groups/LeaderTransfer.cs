@@ -22,17 +22,17 @@ internal sealed class LeaderTransfer(GroupContext context, IConsensus consensus,
         if (!context.Members.Ids.Contains(nodeId))
             return $"Node {nodeId} does not belong to this site.";
         long began = context.Time.GetTimestamp();
-        string obstacle = "The table has no leader that this node can reach.";
+        string whyNot = "The table has no leader that this node can reach.";
         while (consensus.LeaderNodeId != nodeId)
         {
             if (consensus.Leads)
-                obstacle = await TransferLeadershipAsync(nodeId, cancellationToken).ConfigureAwait(false) ?? obstacle;
+                whyNot = await TransferLeadershipAsync(nodeId, cancellationToken).ConfigureAwait(false) ?? whyNot;
             else if (consensus.LeaderNodeId is var leader && leader != 0 && context.Members.Peer(leader) is { } peer)
-                obstacle = await AskAsync(peer, nodeId, cancellationToken).ConfigureAwait(false) ?? obstacle;
+                whyNot = await AskAsync(peer, nodeId, cancellationToken).ConfigureAwait(false) ?? whyNot;
             if (consensus.LeaderNodeId == nodeId)
                 break;
             if (context.Time.GetElapsedTime(began) >= context.Options.LeaderTimeout)
-                return obstacle;
+                return whyNot;
             await Task.Delay(AskAgain, context.Time, cancellationToken).ConfigureAwait(false);
         }
 

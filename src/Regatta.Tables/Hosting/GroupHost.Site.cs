@@ -23,7 +23,7 @@ public sealed partial class GroupHost : ISiteGroups
         TableGroup group = ((ISiteGroups)this).Find(groupId) ?? throw new IOException($"group {groupId} does not run on this node");
         // First: the members may be newer than that.
         long commit = group.Entries.Commit;
-        return MembersQuestion.Answer(request, Membership.MembersFor(group), commit);
+        return MembersRequest.Answer(request, Membership.MembersFor(group), commit);
     }
 
     void ISiteGroups.Leave(long toldBy) => Membership.Leave(toldBy);
@@ -244,7 +244,7 @@ public sealed partial class GroupHost : ISiteGroups
     private async Task<FetchedSnapshot> RunAsync(SnapshotFetch fetch, IPeer peer, SnapshotNeed need, CancellationToken cancellationToken)
     {
         FetchedSnapshot fetched = await fetch.RunAsync(peer, new SnapshotOpenRequest(need.LeastIndex), cancellationToken).ConfigureAwait(false);
-        return fetched with { Members = await MembersQuestion.AskAsync(peer, need.GroupId, fetched.Applied.Index, _context.Members, cancellationToken).ConfigureAwait(false) };
+        return fetched with { Members = await MembersRequest.AskAsync(peer, need.GroupId, fetched.Applied.Index, _context.Members, cancellationToken).ConfigureAwait(false) };
     }
 
     private async Task<FetchedSnapshot> FetchFromAnyAsync(SnapshotFetch fetch, SnapshotNeed need, CancellationToken cancellationToken)

@@ -17,7 +17,7 @@ internal sealed class LeaderCalls(long groupId, GroupContext context, Func<long>
     private static readonly TimeSpan TimeToAnswer = TimeSpan.FromSeconds(1);
 
     /// <summary>Why the last attempt failed.</summary>
-    private volatile string _obstacle = "No leader is known.";
+    private volatile string _lastFailure = "No leader is known.";
 
     /// <param name="leads">Returns whether this node is the leader now; then the caller serves the request itself.</param>
     /// <returns>
@@ -67,7 +67,7 @@ internal sealed class LeaderCalls(long groupId, GroupContext context, Func<long>
         return null;
     }
 
-    public string NoLeader() => $"The table has no leader that this node can reach (waited {context.Options.LeaderTimeout.TotalSeconds:0.#} s); nothing was written, try again. {_obstacle}";
+    public string NoLeader() => $"The table has no leader that this node can reach (waited {context.Options.LeaderTimeout.TotalSeconds:0.#} s); nothing was written, try again. {_lastFailure}";
 
     /// <summary>
     /// Null also if the leader has been silent for longer than heartbeats allow. A write that was not sent to an unresponsive node can go
@@ -80,11 +80,11 @@ internal sealed class LeaderCalls(long groupId, GroupContext context, Func<long>
         {
             if (peer.TimeSinceLastMessage < context.Options.ElectionTimeout / 2)
                 return peer;
-            _obstacle = $"The last known leader, node {id}, does not respond.";
+            _lastFailure = $"The last known leader, node {id}, does not respond.";
         }
         else
         {
-            _obstacle = id == 0 ? "No leader is known." : "This node was elected and is not ready to lead yet.";
+            _lastFailure = id == 0 ? "No leader is known." : "This node was elected and is not ready to lead yet.";
         }
 
         return null;
@@ -107,7 +107,7 @@ internal sealed class LeaderCalls(long groupId, GroupContext context, Func<long>
             (GroupFailure failure, string? reason, ReadOnlyMemory<byte> answer) = PeerMessages.DecodeOutcome(reply);
             if (failure is GroupFailure.NoLeader or GroupFailure.Stopped)
             {
-                _obstacle = $"Node {leader.NodeId}, the expected leader, answered: {reason}";
+                _lastFailure = $"Node {leader.NodeId}, the expected leader, answered: {reason}";
                 return null;
             }
 
@@ -119,7 +119,7 @@ internal sealed class LeaderCalls(long groupId, GroupContext context, Func<long>
         }
         catch (PeerUnavailableException e) when (!e.WasSent)
         {
-            _obstacle = e.Message;
+            _lastFailure = e.Message;
             return null;
         }
         catch (Exception e) when (e is PeerUnavailableException or PeerCallException or InvalidDataException)

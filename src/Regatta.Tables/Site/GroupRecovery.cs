@@ -37,9 +37,9 @@ internal sealed partial class GroupRecovery(
             string problem;
             try
             {
-                if (await TryAsync(spec, cancellationToken).ConfigureAwait(false) is not { } obstacle)
+                if (await TryAsync(spec, cancellationToken).ConfigureAwait(false) is not { } whyNot)
                     return;
-                problem = obstacle;
+                problem = whyNot;
             }
             catch (Exception e) when (e is (IOException and not SyncFailedException) or SnapshotUnavailableException or TimeoutException or InvalidDataException
                 or InvalidOperationException)
@@ -80,7 +80,7 @@ internal sealed partial class GroupRecovery(
             // The lost disk may have voted in the new term.
             if (fetched.Applied.Term > leadership.Term)
                 return $"the table has got another leader than node {peer.NodeId} in term {leadership.Term}";
-            GroupMembers? groupMembers = await MembersQuestion.AskAsync(peer, spec.GroupId, fetched.Applied.Index, members, cancellationToken).ConfigureAwait(false);
+            GroupMembers? groupMembers = await MembersRequest.AskAsync(peer, spec.GroupId, fetched.Applied.Index, members, cancellationToken).ConfigureAwait(false);
             await SnapshotInstall.RunAsync(directory.States(spec.GroupId), log, fetched with { LeaderTerm = leadership.Term, Members = groupMembers }, peer.NodeId).ConfigureAwait(false);
             LogRecovered(spec.Name, spec.GroupId, fetched.Applied.Index, peer.NodeId, leadership.Term);
             return null;

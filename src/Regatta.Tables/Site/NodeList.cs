@@ -64,7 +64,7 @@ internal sealed record NodeList(ImmutableArray<ListedNode> Nodes, NodeSet Former
             using TimeLimit limit = new(patience, time, cancellationToken);
             try
             {
-                return Of(await MembersQuestion.AskAsync(peer, SiteMembership.CatalogueGroup, 0, limit.Token).ConfigureAwait(false));
+                return Of(await MembersRequest.AskAsync(peer, SiteMembership.CatalogueGroup, 0, limit.Token).ConfigureAwait(false));
             }
             catch (Exception e) when (e is IOException or InvalidDataException or OperationCanceledException && !cancellationToken.IsCancellationRequested)
             {

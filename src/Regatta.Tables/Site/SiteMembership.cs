@@ -76,11 +76,11 @@ public sealed partial class SiteMembership
     /// <exception cref="TimeoutException">No leader has confirmed the change in time. It may still be made.</exception>
     public async Task<string?> AddAsync(int id, string address, CancellationToken cancellationToken)
     {
-        string? obstacle = await AskLeaderAsync(new NodeChange(id, address), cancellationToken).ConfigureAwait(false);
+        string? whyNot = await AskLeaderAsync(new NodeChange(id, address), cancellationToken).ConfigureAwait(false);
         // So that Nodes shows the change, which is made whether or not this succeeds. A node that moves gets no entries at its old address.
-        if (obstacle is null && id != _context.NodeId && Committed?.Find(id)?.Address != address && Catalogue is { } catalogue)
+        if (whyNot is null && id != _context.NodeId && Committed?.Find(id)?.Address != address && Catalogue is { } catalogue)
             await catalogue.ReadBarrierAsync(cancellationToken).ConfigureAwait(false);
-        return obstacle;
+        return whyNot;
     }
 
     /// <summary>Removes a node, which may be lost. Can be called on any node, and repeated.</summary>
@@ -118,10 +118,10 @@ public sealed partial class SiteMembership
                 try
                 {
                     ReadOnlyMemory<byte> reply = await peer.CallAsync(0, PeerMethod.ChangeNodes, change.Encode(), cancellationToken).ConfigureAwait(false);
-                    (GroupFailure failure, string? obstacle, _) = PeerMessages.DecodeOutcome(reply);
+                    (GroupFailure failure, string? whyNot, _) = PeerMessages.DecodeOutcome(reply);
                     if (failure != GroupFailure.NoLeader)
-                        return obstacle;
-                    reason = obstacle ?? reason;
+                        return whyNot;
+                    reason = whyNot ?? reason;
                 }
                 catch (Exception e) when (e is IOException or InvalidDataException)
                 {
@@ -231,8 +231,8 @@ public sealed partial class SiteMembership
     {
         GroupMembers next = new(MembershipOf(catalogue.Entries.NewestMembers), list.Encode());
         long term = catalogue.Term;
-        if (await catalogue.Consensus.ChangeMembersAsync(next, cancellationToken).ConfigureAwait(false) is { } obstacle)
-            return new Refusal(obstacle, MayPass: true);
+        if (await catalogue.Consensus.ChangeMembersAsync(next, cancellationToken).ConfigureAwait(false) is { } whyNot)
+            return new Refusal(whyNot, MayPass: true);
         while (!catalogue.Entries.Members?.Note.Span.SequenceEqual(next.Note.Span) ?? true)
         {
             // The entry may be lost.

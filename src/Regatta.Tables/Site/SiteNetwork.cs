@@ -141,7 +141,7 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
         {
             case PeerMethod.Site when group == 0:
                 return _bootstrap.Answer();
-            case PeerMethod.Site when MembersQuestion.Is(request):
+            case PeerMethod.Site when MembersRequest.Is(request):
                 return Volatile.Read(ref _groups).TellMembers(group, request);
             case PeerMethod.Site:
                 return GroupRecovery.Answer(KnownTerm(group));
@@ -221,7 +221,7 @@ internal interface ISiteGroups
     /// <summary>Null: it does not run here.</summary>
     TableGroup? Find(long groupId);
 
-    /// <summary>Answers a <see cref="MembersQuestion"/>.</summary>
+    /// <summary>Answers a <see cref="MembersRequest"/>.</summary>
     /// <exception cref="IOException">The group does not run here, or lags.</exception>
     ReadOnlyMemory<byte> TellMembers(long groupId, ReadOnlyMemory<byte> request);
 

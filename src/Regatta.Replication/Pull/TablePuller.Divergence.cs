@@ -34,62 +34,62 @@ public sealed partial class TablePuller
     }
 
     /// <summary>Whether the operator has ordered an adoption that resolves this.</summary>
-    private bool IsOrdered(Obstacle obstacle, long revision)
+    private bool IsAdoptionOrdered(Interruption interruption, long revision)
     {
-        if (obstacle.IsFork)
+        if (interruption.IsFork)
             Volatile.Write(ref _forkedAt, revision);
-        else if (obstacle.State == PullState.LeaderBehind)
+        else if (interruption.State == PullState.LeaderBehind)
             Volatile.Write(ref _adopts, 0);
-        return obstacle.IsFork && revision == Volatile.Read(ref _adopts);
+        return interruption.IsFork && revision == Volatile.Read(ref _adopts);
     }
 
     /// <summary>The leader site's history contains the beginning of its epoch. If this table's does not, its further revisions are not the leader site's.</summary>
-    private bool IsSurplus(Obstacle obstacle) => (obstacle.IsFork || obstacle.State == PullState.LeaderBehind) && group.Reader.Epoch < Epoch;
+    private bool IsSurplus(Interruption interruption) => (interruption.IsFork || interruption.State == PullState.LeaderBehind) && group.Reader.Epoch < Epoch;
 
-    private void Agree()
+    private void ClearFork()
     {
         Volatile.Write(ref _forkedAt, 0);
         Volatile.Write(ref _adopts, 0);
     }
 
     /// <summary>Why an item ends the stream; null: it does not.</summary>
-    private Obstacle? Met(PulledItem item, long revision) => item.Item switch
+    private Interruption? FindInterruption(PulledItem item, long revision) => item.Item switch
     {
-        _ when !comparesHistory && item.Incarnation is { } other => new Obstacle(
+        _ when !comparesHistory && item.Incarnation is { } other => new Interruption(
             PullState.Fenced,
             $"fenced: this site has followed a leader site that runs Go Regatta, but the one at this address does not (its history is {other.History:N})"),
         FeedItem.Diverged { Theirs: var theirs } => Difference(theirs, revision),
         _ when comparesHistory && item.Incarnation is null =>
-            new Obstacle(PullState.Fenced, "fenced: the leader site sends no history id, because it runs Go Regatta, but this site has followed one that does not"),
+            new Interruption(PullState.Fenced, "fenced: the leader site sends no history id, because it runs Go Regatta, but this site has followed one that does not"),
         _ when comparesHistory && item.Incarnation is { } theirs && theirs != incarnation => Difference(theirs, revision),
-        FeedItem.UseSnapshot when revision > 0 && revision == Volatile.Read(ref _forkedAt) => new Obstacle(
+        FeedItem.UseSnapshot when revision > 0 && revision == Volatile.Read(ref _forkedAt) => new Interruption(
             PullState.Snapshot,
             $"the leader site's changes up to revision {revision} differ from this site's, and are no longer in its changelog; a snapshot replaces this site's table"),
-        FeedItem.UseSnapshot => new Obstacle(
+        FeedItem.UseSnapshot => new Interruption(
             PullState.Snapshot,
             $"the leader site's changelog no longer has revision {revision + 1}; " + (snapshots is null ? "this site cannot fetch a snapshot from it" : "fetching a snapshot")),
-        FeedItem.LeaderBehind => new Obstacle(
+        FeedItem.LeaderBehind => new Interruption(
             PullState.LeaderBehind,
             $"this site has revision {revision}, but the leader site only {item.LeaderSiteRevision}: it was restored from an older backup, or is another leader site; "
                 + "waiting until it has caught up"),
         _ => null,
     };
 
-    private Obstacle Difference(Incarnation theirs, long revision)
+    private Interruption Difference(Incarnation theirs, long revision)
     {
         const string Fenced = "fenced: the leader site's table is not the one that this site has replicated; ";
         if (theirs.History != incarnation.History)
         {
-            return new Obstacle(
+            return new Interruption(
                 PullState.Fenced,
                 $"{Fenced}its history is {theirs.History:N}, but here it is {incarnation.History:N}: it is another leader site, or was created again");
         }
 
         if (theirs.Number > incarnation.Number)
-            return new Obstacle(PullState.CatchingUp, "the leader site has deleted the table and created it again; waiting for its catalogue");
+            return new Interruption(PullState.CatchingUp, "the leader site has deleted the table and created it again; waiting for its catalogue");
         return theirs.Number < incarnation.Number
-            ? new Obstacle(PullState.Fenced, $"{Fenced}its incarnation {theirs.Number} is older than {incarnation.Number} at this site: the leader site was restored from an older backup")
-            : new Obstacle(
+            ? new Interruption(PullState.Fenced, $"{Fenced}its incarnation {theirs.Number} is older than {incarnation.Number} at this site: the leader site was restored from an older backup")
+            : new Interruption(
                 PullState.Fenced,
                 $"{Fenced}its changes up to revision {revision} differ from this site's: the leader site was restored from an older backup and has accepted writes since",
                 IsFork: true);
@@ -97,5 +97,5 @@ public sealed partial class TablePuller
 
     /// <summary>Why a stream ends.</summary>
     /// <param name="IsFork">It is the same incarnation of the table, with other changes.</param>
-    private readonly record struct Obstacle(PullState State, string Reason, bool IsFork = false);
+    private readonly record struct Interruption(PullState State, string Reason, bool IsFork = false);
 }

@@ -7,7 +7,7 @@ namespace Regatta.Tables;
 /// Asks another node who the members of a group are, as its committed entries say: <see cref="PeerMethod.Site"/> with an index. A node that has fetched a snapshot needs them. They may be newer than
 /// the snapshot: that is as if the node had heard of a committed entry early.
 /// </summary>
-internal static class MembersQuestion
+internal static class MembersRequest
 {
     private const byte Format = 2;
     private const int RequestBytes = 1 + sizeof(long);
