@@ -122,6 +122,7 @@ type LoopSite(count: int, options: ConsensusLoopOptions) =
     member _.Nodes = nodes
     member _.Groups = [ 1..count ]
     member _.Clock = clock
+    member _.UntilTick(node: int) = loops[node].UntilTick
     member _.Replica(node: int, group: int) = replicas[node, group]
     member _.Group(node: int, group: int) = groups[node, group]
 

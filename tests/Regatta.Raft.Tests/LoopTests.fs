@@ -162,6 +162,20 @@ let tests =
 
               Expect.equal (idle 100) (idle 1) "frames in ten seconds")
 
+          testCase "an idle node sleeps from one heartbeat to the next, and ticks more often when its leaders are silent" (fun () ->
+              let site = started 100
+
+              let longestSleep () =
+                  List.max
+                      [ for _ in 1..10 do
+                            site.Run 50
+                            site.UntilTick 1 ]
+
+              Expect.isGreaterThan (longestSleep ()) (options.HeartbeatInterval * 0.9) "idle"
+              site.Delivers <- fun _ target -> target <> 1
+              site.Run 1500
+              Expect.isLessThanOrEqual (longestSleep ()) (options.HeartbeatInterval / 4.) "without leaders")
+
           testCase "one round confirms the leadership of all groups" (fun () ->
               let site = started 100
               let led = site.Groups |> List.filter (fun group -> leaderOf site group = 1)

@@ -29,6 +29,7 @@ public sealed partial class ConsensusLoop
     private void Settle(LoopGroup group)
     {
         RaftCore core = group.Core;
+        _timed.Add(group);
         WriteHardState(group);
         // Another node may see the effect of a commit before this node has synced the entries.
         if (core.Commit > group.Committed)

@@ -8,33 +8,70 @@ public sealed partial class ConsensusLoop
 
     private static readonly Random Draw = Random.Shared;
 
+    /// <summary>
+    /// The groups whose time-outs may run. Any other group has a leader and a quorum. That can only change when the group is settled, or
+    /// when a peer's <see cref="Peer.Liveness"/> changes; both put it back.
+    /// </summary>
+    private readonly HashSet<LoopGroup> _timed = [];
+
     private void Tick(long now)
     {
-        _nextTick = After(now, _options.HeartbeatInterval / Resolution);
         foreach (Peer peer in _peers)
         {
-            peer.Asks |= !peer.IsAskedSince(After(now, -_options.HeartbeatInterval));
+            peer.Asks |= now > After(peer.AskedAt, _options.HeartbeatInterval);
             foreach (LoopGroup group in peer.TakeStarved(_options.MaxBytesUnderWay))
                 Reconnect(group, peer);
+            (bool, bool) liveness = (IsHeard(peer, now), IsRecent(peer.Contact, now));
+            if (liveness != peer.Liveness)
+                _timed.UnionWith(_groups.Values);
+            peer.Liveness = liveness;
         }
 
         bool isOffering = now >= _nextOffer;
         if (isOffering)
             _nextOffer = After(now, _options.ElectionTimeout);
-        foreach (LoopGroup group in _groups.Values)
-        {
-            if (isOffering && group.Core.OfferSnapshots())
-                Activate(group);
-            if (group.Core.Role == Role.Leader)
-                CheckQuorum(group, now);
-            else
-                CheckLeader(group, now);
-        }
+        _timed.RemoveWhere(group => !IsRunning(group) || !CheckTimeouts(group, isOffering, now));
     }
+
+    /// <returns>False: the group needs no further tick.</returns>
+    private bool CheckTimeouts(LoopGroup group, bool isOffering, long now)
+    {
+        if (isOffering && group.Core.OfferSnapshots())
+            Activate(group);
+        if (group.Core.Role != Role.Leader)
+            return !CheckLeader(group, now);
+        CheckQuorum(group, now);
+        foreach (ref readonly Progress progress in group.Core.Progress)
+        {
+            if (progress.State == ProgressState.Snapshot)
+                return true;
+        }
+
+        return group.QuorumLostAt != 0;
+    }
+
+    /// <summary>Soon if a time-out may run. Otherwise at the next heartbeat, or when a peer has been silent for too long.</summary>
+    private long NextTick(long now)
+    {
+        bool isBusy = _timed.Count > 0 || Array.Exists(_peers, static peer => peer.HasStarved);
+        long next = After(now, isBusy ? _options.HeartbeatInterval / Resolution : _options.HeartbeatInterval);
+        foreach (Peer peer in _peers)
+        {
+            next = Math.Min(next, After(peer.AskedAt, _options.HeartbeatInterval) + 1);
+            if (peer.Liveness.IsHeard)
+                next = Math.Min(next, After(peer.HeardAt, PatienceWith(peer)));
+        }
+
+        return next;
+    }
+
+    private bool IsHeard(Peer peer, long now) => peer.HeardAt > After(now, -PatienceWith(peer));
+
+    private bool IsRecent(long contact, long now) => contact > After(now, -_options.ElectionTimeout);
 
     private void CheckQuorum(LoopGroup group, long now)
     {
-        if (ContactOf(group.View) > After(now, -_options.ElectionTimeout))
+        if (IsRecent(ContactOf(group.View), now))
         {
             group.QuorumLostAt = 0;
         }
@@ -50,14 +87,15 @@ public sealed partial class ConsensusLoop
         }
     }
 
-    private void CheckLeader(LoopGroup group, long now)
+    /// <returns>True: the group follows a leader that is alive.</returns>
+    private bool CheckLeader(LoopGroup group, long now)
     {
         RaftCore core = group.Core;
-        bool isHeard = PeerOf(core.Leader) is { } leader && leader.HeardAt > After(now, -PatienceWith(leader));
+        bool isHeard = PeerOf(core.Leader) is { Liveness.IsHeard: true };
         if (isHeard && !core.IsLeaderSilent)
         {
             group.CampaignAt = 0;
-            return;
+            return true;
         }
 
         if (core.Leader != 0 && !isHeard && !core.IsLeaderSilent)
@@ -75,10 +113,12 @@ public sealed partial class ConsensusLoop
         {
             AwaitElection(group, now);
             if (group.Replica.DefersElection)
-                return;
+                return false;
             core.Campaign();
             Activate(group);
         }
+
+        return false;
     }
 
     private void AwaitElection(LoopGroup group, long now) =>

@@ -99,9 +99,12 @@ public sealed partial class ConsensusLoop
         foreach (ref readonly Input input in CollectionsMarshal.AsSpan(_taken))
             Process(input, now);
         _taken.Clear();
-        if (now >= _nextTick)
+        bool isDue = now >= _nextTick;
+        if (isDue)
             Tick(now);
         Settle();
+        // Between two ticks the next one can only come nearer.
+        _nextTick = isDue ? NextTick(now) : Math.Min(_nextTick, NextTick(now));
     }
 
     /// <summary>Everything that was queued before the last sync began is on disk.</summary>
@@ -224,6 +227,7 @@ public sealed partial class ConsensusLoop
     {
         Peer[] former = _peers;
         _peers = [.. next.Select(sender => Array.Find(former, peer => peer.Node == sender.Node) ?? new Peer(sender))];
+        _timed.UnionWith(_groups.Values);
         foreach (Peer peer in _peers.Except(former))
         {
             foreach (LoopGroup group in _groups.Values)

@@ -27,7 +27,6 @@ internal sealed class Peer(IPeerSender sender)
     private bool _misses;
     private long _answeredAt;
     private long _contact;
-    private long _askedAt;
     private long _unansweredBytes;
 
     /// <summary>Part of <see cref="_unansweredBytes"/>: of frames that are no longer waited for one by one.</summary>
@@ -52,7 +51,14 @@ internal sealed class Peer(IPeerSender sender)
     /// <summary>Makes the latest answer visible as <see cref="Contact"/>; after everything that came with it.</summary>
     public void PublishContact() => Volatile.Write(ref _contact, _answeredAt);
 
-    public bool IsAskedSince(long at) => _askedAt >= at;
+    /// <summary>Time stamp of the last frame that asked for an answer.</summary>
+    public long AskedAt { get; private set; }
+
+    /// <summary>At the last tick: whether the node had sent a frame in time, and whether it had answered one in time.</summary>
+    public (bool IsHeard, bool HasAnswered) Liveness { get; set; }
+
+    /// <summary>Some group waits for this node to catch up, see <see cref="Starves"/>.</summary>
+    public bool HasStarved => _starved.Count > 0;
 
     /// <summary>Takes the header of a frame.</summary>
     /// <param name="areLost">Messages between the two nodes were lost, in one direction or the other.</param>
@@ -125,7 +131,7 @@ internal sealed class Peer(IPeerSender sender)
         if (_unanswered.Count > MaxUnanswered)
             _forgottenBytes += _unanswered.Dequeue().Bytes;
         if (Asks)
-            _askedAt = now;
+            AskedAt = now;
         (OwesAnswer, Asks, _misses) = (false, false, false);
         if (frame.Capacity > ConsensusLoop.MaxFrameBytes)
             _frame = NewFrame();
