@@ -65,7 +65,9 @@ type private Node(context: SimulationContext, id: int64, site: ILeaderSite, stat
             SitePuller(targets, id, true, site, options, context.Random, context.Time, NullLogger<SitePuller>.Instance, states)
 
         stop <- new CancellationTokenSource()
-        running <- Some(puller, puller.RunAsync stop.Token)
+        // The simulated groups have no signal for a change of their leader.
+        let nextChange () = Task.Delay(TimeSpan.FromMilliseconds 50., context.Time)
+        running <- Some(puller, puller.RunAsync(nextChange, stop.Token))
 
     member _.Stop() =
         match running with

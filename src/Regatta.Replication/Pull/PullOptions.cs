@@ -16,9 +16,6 @@ public sealed record PullOptions
     /// <summary>How often a leader site that ends its streams, like Go Regatta, is polled.</summary>
     public TimeSpan PollInterval { get; init; } = TimeSpan.FromSeconds(1);
 
-    /// <summary>How often the set of groups that this node leads is checked.</summary>
-    public TimeSpan LeadershipInterval { get; init; } = TimeSpan.FromMilliseconds(50);
-
     /// <summary>Maximum number of consecutive revisions that the leader site may skip. They are filled with empty commands.</summary>
     public int LargestGap { get; init; } = 100_000;
 }

@@ -37,14 +37,20 @@ public sealed partial class SitePuller(
     public TablePuller? Find(long groupId) => _running.TryGetValue(groupId, out Running? running) && !running.IsEnding ? running.Puller : null;
 
     /// <summary>Runs until it is cancelled; returns when every puller has ended.</summary>
-    public async Task RunAsync(CancellationToken cancellationToken)
+    /// <param name="nextChange">Returns a task that completes when the targets or their leaders may have changed after the call.</param>
+    public async Task RunAsync(Func<Task> nextChange, CancellationToken cancellationToken)
     {
-        using PeriodicTimer timer = new(options.LeadershipInterval, time);
+        ArgumentNullException.ThrowIfNull(nextChange);
         try
         {
-            do
-                Look();
-            while (await timer.WaitForNextTickAsync(cancellationToken).ConfigureAwait(false));
+            while (true)
+            {
+                Task changed = nextChange();
+                Reconcile();
+                IEnumerable<Task> ended = _running.Values.Select(static running => running.Task);
+                await Task.WhenAny([changed, .. ended]).WaitAsync(cancellationToken).ConfigureAwait(false);
+                cancellationToken.ThrowIfCancellationRequested();
+            }
         }
         catch (OperationCanceledException) when (cancellationToken.IsCancellationRequested)
         {
@@ -60,8 +66,14 @@ public sealed partial class SitePuller(
         }
     }
 
-    private void Look()
+    private void Reconcile()
     {
+        foreach ((long groupId, Running ended) in _running.Where(static running => running.Value.Task.IsCompleted))
+        {
+            _running.TryRemove(groupId, out _);
+            ended.Dispose();
+        }
+
         HashSet<long> led = [];
         foreach (PullTarget target in targets())
         {
@@ -76,16 +88,8 @@ public sealed partial class SitePuller(
 
         foreach ((long groupId, Running running) in _running)
         {
-            if (running.Task.IsCompleted)
-            {
-                // The next pass restarts it if needed.
-                _running.TryRemove(groupId, out _);
-                running.Dispose();
-            }
-            else if (!led.Contains(groupId))
-            {
+            if (!led.Contains(groupId))
                 running.End();
-            }
         }
     }
 
@@ -110,8 +114,9 @@ public sealed partial class SitePuller(
         }
         catch (Exception e)
         {
-            // Only unexpected errors get here. The next pass starts a new puller.
+            // Only unexpected errors get here. A new puller starts when this one has ended.
             LogFailed(e, target.Name, target.Group.GroupId);
+            await puller.PauseAsync(options.FirstWait, cancellationToken).ConfigureAwait(false);
         }
     }
 

@@ -162,7 +162,7 @@ public sealed partial class TablePuller(
     /// Ends at once when it is cancelled, on the cancelling thread. Task.Delay would continue on the thread pool: a simulation has one
     /// thread.
     /// </summary>
-    private async Task PauseAsync(TimeSpan wait, CancellationToken cancellationToken)
+    internal async Task PauseAsync(TimeSpan wait, CancellationToken cancellationToken)
     {
         TaskCompletionSource over = new();
         using ITimer timer = time.CreateTimer(static over => ((TaskCompletionSource)over!).TrySetResult(), over, wait, Timeout.InfiniteTimeSpan);

@@ -9,6 +9,7 @@ using Regatta.Server.Members;
 using Regatta.Server.Options;
 using Regatta.Server.Sites;
 using Regatta.Storage;
+using Regatta.Tables;
 
 namespace Regatta.Server.FollowerSite;
 
@@ -23,6 +24,11 @@ internal sealed class SiteFollower
     // How often to look for changed addresses of the leader site's nodes, if nothing signals a change.
     private static readonly TimeSpan AddressInterval = TimeSpan.FromSeconds(1);
 
+    // While this site takes over, a table leaves the targets when it reaches the new epoch. Nothing signals that.
+    private static readonly TimeSpan TakeoverInterval = TimeSpan.FromMilliseconds(50);
+
+    /// <summary>Raised when <see cref="Targets"/> or their leaders may have changed.</summary>
+    private readonly Signal _targetsChanged = new();
     private readonly TableCatalogue _catalogue;
     private readonly TableReconciler _reconciler;
     private readonly ServedTables _served;
@@ -45,8 +51,9 @@ internal sealed class SiteFollower
     public SiteFollower(
         TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, SiteLeadership leadership, EpochGossip gossip,
         IRemoteSites sites, LeaderSiteSnapshots snapshots, SiteRpc rpc, FeatureCheck features, ServerOptions options, TimeProvider time,
-        ILoggerFactory loggers)
+        IGroupHost groups, ILoggerFactory loggers)
     {
+        groups.LeaderChanged += _ => _targetsChanged.Raise();
         (_catalogue, _reconciler, _served, _leadership, _gossip) = (catalogue, reconciler, served, leadership, gossip);
         (_sites, _features, _hasFounded, _time) = (sites, features, options.Role == NodeRole.Leader, time);
         _logger = loggers.CreateLogger<SiteFollower>();
@@ -113,9 +120,8 @@ internal sealed class SiteFollower
     {
         _hasCatalogue = _catalogue.FollowsGoRegatta || _hasFounded || _catalogue.Group.Reader.Revision > 0;
         return Task.WhenAll(
-            WorkLoop.RunAsync(
-                _ => Task.FromResult(FollowLatest()), [_leadership.Gossiped, _served.Published], _time, _logger, cancellationToken),
-            _puller.RunAsync(cancellationToken),
+            WorkLoop.RunAsync(RefreshAsync, [_leadership.Gossiped, _served.Published], _time, _logger, cancellationToken),
+            _puller.RunAsync(() => _targetsChanged.Next, cancellationToken),
             _handover.RunAsync(cancellationToken),
             _hasFounded ? Task.CompletedTask : _emptyCatalogue.RunAsync(cancellationToken),
             _goCatalogue?.RunAsync(cancellationToken) ?? Task.CompletedTask);
@@ -177,19 +183,26 @@ internal sealed class SiteFollower
             : tables.Prepend(new PullTarget(LeaderSiteTables.Catalogue, _catalogue.Incarnation, _catalogue.Group) { Epoch = epoch });
     }
 
+    private Task<TimeSpan> RefreshAsync(CancellationToken cancellationToken)
+    {
+        bool isTakingOver = _leadership.Leads && !_served.Snapshot.Tables.All(_leadership.HasBegun);
+        FollowLatest();
+        _targetsChanged.Raise();
+        return Task.FromResult(isTakingOver ? TakeoverInterval : AddressInterval);
+    }
+
     /// <summary>Connects to the site that leads now, or of which this site is the successor.</summary>
-    private TimeSpan FollowLatest()
+    private void FollowLatest()
     {
         SiteEpoch latest = _leadership.Latest;
         if (_leadership.Source is not { } source || source == _leadership.Site)
-            return AddressInterval;
+            return;
         ImmutableArray<Uri> addresses = Addresses(source);
         if (!addresses.IsEmpty && !addresses.SequenceEqual(_sites.LeaderAddresses))
             _sites.Redirect(addresses);
         // A successor is connected to the former leader site already.
         if (latest != _followed.Value && (!addresses.IsEmpty || latest.Site == _leadership.Site))
             _followed = new StrongBox<SiteEpoch>(latest);
-        return AddressInterval;
     }
 
     private ImmutableArray<Uri> Addresses(Guid site)
