@@ -16,6 +16,8 @@ public sealed class DotNextEngine : ConsensusEngine
 
     public override string Name => "dotnext";
 
+    public override bool NeedsPolling => true;
+
     internal override INodeConsensus Start(EngineContext node) => new DotNextNode(node);
 }
 

@@ -30,6 +30,9 @@ internal sealed record GroupContext(
     /// </summary>
     public Action<SnapshotNeed> NeedSnapshot { get; init; } = static _ => { };
 
+    /// <summary>Called with a group's id after a commit or a change of its members. From any thread; must be cheap.</summary>
+    public Action<long> Changed { get; init; } = static _ => { };
+
     /// <summary>Called with a group's id after its leader has changed. From any thread; must be cheap.</summary>
     public Action<long> LeaderChanged { get; init; } = static _ => { };
 }

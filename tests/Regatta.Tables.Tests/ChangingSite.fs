@@ -179,7 +179,7 @@ type ChangingSite(root: string, first: int64 list, ?leaderTimeout: TimeSpan) =
                 let say (node: HostedNode) =
                     let groups =
                         [ for group in Seq.sort groups.Keys ->
-                              let table = nonNull ((node.Host :> ISiteGroups).Find group)
+                              let table = nonNull (node.Host.Groups.Find group)
                               $"group {group} led by {table.LeaderNodeId}: {table.Entries.Members} committed, newest {table.Entries.NewestMembers}" ]
 
                     String.Join("; ", [ for one in node.Host.Membership.Nodes -> string one ] @ groups)

@@ -238,3 +238,11 @@ type GroupFixture(directory: string, gate: WriteGate option, options: RaftLogOpt
                 }
                 :> Task
             )
+
+type Regatta.Tables.GroupHost with
+    /// One pass of maintenance over all groups, without the timer.
+    member host.MaintainAsync() : Task =
+        task {
+            for group in host.OnDisk do
+                do! host.Maintenance.MaintainAsync group
+        }

@@ -222,12 +222,12 @@ let private lifecycle =
                   use directory = new TemporaryDirectory()
                   use node = new Node(directory.Path, littleMemory)
                   let! groups = fill node
-                  do! soon (node.Host.FlushMemtablesAsync())
+                  do! soon (node.Host.Maintenance.FlushMemtablesAsync())
                   let flushed = [ for group in groups -> group.Status.FlushedIndex > 1L ]
                   Expect.isTrue (List.exists id (List.take 2 flushed)) "a full table is flushed"
                   Expect.equal (List.skip 2 flushed) (List.replicate 8 false) "tables with little in them are not"
                   let again = [ for group in groups -> group.Status.FlushedIndex ]
-                  do! soon (node.Host.FlushMemtablesAsync())
+                  do! soon (node.Host.Maintenance.FlushMemtablesAsync())
                   Expect.equal [ for group in groups -> group.Status.FlushedIndex ] again "once there is room nothing is flushed"
               }
 
@@ -238,7 +238,7 @@ let private lifecycle =
                   use node = new Node(directory.Path, littleMemory)
                   let! groups = fill node
                   crash node
-                  do! soon (Task.Run<unit>(fun () -> task { do! node.Host.FlushMemtablesAsync() }))
+                  do! soon (Task.Run<unit>(fun () -> task { do! node.Host.Maintenance.FlushMemtablesAsync() }))
                   Expect.all groups (fun group -> group.Status.FlushedIndex <= 1L) "nothing is flushed once the node has failed"
               }
 

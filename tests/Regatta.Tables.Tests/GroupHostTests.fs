@@ -106,6 +106,7 @@ let private basics =
                   do! soon (node.Host.DropAsync(10001L, CancellationToken.None).AsTask())
                   do! soon (node.Host.DropAsync(10001L, CancellationToken.None).AsTask())
                   Expect.sequenceEqual node.Host.OnDisk [ 10002L ] "what is left"
+                  Expect.equal (Seq.length node.Host.Groups.Slots) 1 "the host remembers nothing of the dropped group"
                   Expect.isFalse (Directory.Exists(directory.Sub "tables/10001")) "the directory is gone"
                   let! outcome = propose first "a" "2"
                   Expect.equal outcome.Failure GroupFailure.Stopped "the old handle says so"

@@ -42,7 +42,7 @@ let private killLoop (group: TableGroup) =
 
 let private stalled (node: Node) (group: ITableGroup) =
     task {
-        let dead = nonNull ((node.Host :> ISiteGroups).Find group.GroupId)
+        let dead = nonNull (node.Host.Groups.Find group.GroupId)
         let! _ = killLoop dead
         let last = dead.Entries.Last
         let stuck = propose group "stuck" "1"
@@ -70,7 +70,7 @@ let private restarted =
             let! dead, stuck = stalled node group
             do! soon (node.Host.MaintainAsync())
 
-            Expect.isFalse (Object.ReferenceEquals((node.Host :> ISiteGroups).Find 7L, dead)) "another one is in its place"
+            Expect.isFalse (Object.ReferenceEquals(node.Host.Groups.Find 7L, dead)) "another one is in its place"
             let! outcome = soonResult stuck
             // It was in the log, which the group that came after it took over.
             Expect.equal outcome.Failure GroupFailure.Unknown "the callers of the dead one are told"

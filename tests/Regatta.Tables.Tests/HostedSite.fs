@@ -147,7 +147,7 @@ type HostedSite(root: string, count: int64, engine: ConsensusEngine) =
         | true, found -> nonNull found
         | _ -> failwith $"group {group} does not run on node {id}"
 
-    member _.Table(id: int64, group: int64) : TableGroup = nonNull ((nodes[id].Host :> ISiteGroups).Find group)
+    member _.Table(id: int64, group: int64) : TableGroup = nonNull (nodes[id].Host.Groups.Find group)
 
     /// One of these leads the group, as all of them see it.
     member site.Leader(group: int64, among: int64 list) =

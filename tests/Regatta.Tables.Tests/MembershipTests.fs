@@ -232,7 +232,7 @@ let private changes =
                   let! obstacle = site.Change(1L, 4L, site.Address 4L)
                   Expect.equal obstacle "" "added"
                   do! site.StartNode(4L, [ 1L .. 4L ], true)
-                  let entries () = (nonNull (((site.Host 1L) :> ISiteGroups).Find table)).Entries
+                  let entries () = (nonNull ((site.Host 1L).Groups.Find table)).Entries
 
                   do!
                       untilSo (fun () ->

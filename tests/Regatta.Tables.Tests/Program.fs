@@ -35,6 +35,7 @@ let main argv =
               TableGroupReadTests.tests
               TableGroupCrashTests.tests
               GroupHostTests.tests
+              BackgroundJobTests.tests
               GroupHostLifecycleTests.tests
               GroupHostCrashTests.tests
               QuarantineTests.tests

@@ -15,6 +15,9 @@ public abstract class ConsensusEngine
     /// <summary>The members of a group can change.</summary>
     public virtual bool ChangesMembers => false;
 
+    /// <summary>The engine needs calls of <see cref="INodeConsensus.Tick"/> and <see cref="IConsensus.FindFault"/>, also when idle.</summary>
+    public virtual bool NeedsPolling => false;
+
     public override string ToString() => Name;
 
     /// <summary>Starts the engine on a node, for all its groups.</summary>

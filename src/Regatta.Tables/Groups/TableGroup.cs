@@ -45,7 +45,11 @@ internal sealed partial class TableGroup : ITableGroup
         _applier = new Applier(
             entries, state, _progress, _views, context.FailStop, spec.Name, context.Site(), context.Options.ApplyBytes, index => context.NeedSnapshot(new SnapshotNeed(spec.GroupId, 0, index)));
         _flusher = new GroupFlusher(entries, state, context.Options, context.Time);
-        _entries.OnCommit = _applier.Schedule;
+        _entries.OnCommit = () =>
+        {
+            _applier.Schedule();
+            context.Changed(spec.GroupId);
+        };
         _history = new HistoryCheck(
             spec,
             context,
@@ -176,9 +180,11 @@ internal sealed partial class TableGroup : ITableGroup
     /// <summary>Replicates the group's log.</summary>
     internal IConsensus Consensus => _consensus;
 
-    /// <summary>Compares this node's state with the leader's if it is time; returns at once.</summary>
-    /// <param name="now">A time stamp.</param>
-    public void CheckHistory(long now) => _history.Tick(now);
+    /// <inheritdoc cref="HistoryCheck.Tick"/>
+    public bool CheckHistory(long now) => _history.Tick(now);
+
+    /// <summary>The next entry installs a snapshot that this node does not have yet. Maintenance retries it.</summary>
+    public bool AwaitsSnapshot => _applier.IsStalled;
 
     /// <inheritdoc cref="HistoryCheck.DiffersFrom"/>
     public bool DiffersFrom(long leader) => _history.DiffersFrom(leader);
@@ -186,7 +192,7 @@ internal sealed partial class TableGroup : ITableGroup
     /// <summary>Retries an installation: the staged snapshot may have arrived.</summary>
     public void Resume() => _applier.Schedule();
 
-    /// <summary>Flushes and compacts the log if due, and checks that the group works. Called periodically by the host.</summary>
+    /// <summary>Flushes and compacts the log if due, and checks that the group works. See GroupMaintenance.</summary>
     public Task MaintainAsync() => MaintainAsync(flush: false);
 
     /// <summary>Flushes and compacts the log now, to free memory.</summary>

@@ -41,14 +41,23 @@ internal sealed partial class HistoryCheck(
     /// <summary>Why this node must not serve the table; null: it may.</summary>
     public string? Withheld => _withheld;
 
-    /// <summary>Starts a comparison if one is due. Called at every heartbeat interval; returns at once.</summary>
+    /// <summary>Starts a comparison if one is due; returns at once.</summary>
     /// <param name="now">A time stamp.</param>
-    public void Tick(long now)
+    /// <returns>True: the present state is not compared with the present leader's yet; call again.</returns>
+    public bool Tick(long now)
     {
-        if (context.Members.IsAlone || !IsDue(now) || Interlocked.Exchange(ref _isAsking, 1) != 0)
-            return;
-        _askedAt = now;
-        _ = TickAsync();
+        if (context.Members.IsAlone)
+            return false;
+        Comparison? last = _withheld is null ? Present() : null;
+        if (last?.Index == store.Applied.Index)
+            return false;
+        if ((last is null || context.Time.GetElapsedTime(_askedAt, now) >= Interval) && Interlocked.Exchange(ref _isAsking, 1) == 0)
+        {
+            _askedAt = now;
+            _ = TickAsync();
+        }
+
+        return true;
     }
 
     /// <summary>Completes when this node's state was compared with the current leader's and is equal.</summary>
@@ -91,13 +100,6 @@ internal sealed partial class HistoryCheck(
     private bool IsConfirmed(long index) => Present() is { IsSame: true } last && last.Index >= Math.Min(index, last.Received);
 
     private object? Connection(long leader) => leader == 0 ? null : context.Members.Peer(leader)?.Connection;
-
-    private bool IsDue(long now)
-    {
-        if (_withheld is not null || Present() is not { } last)
-            return true;
-        return last.Index != store.Applied.Index && context.Time.GetElapsedTime(_askedAt, now) >= Interval;
-    }
 
     private async Task TickAsync()
     {

@@ -29,12 +29,12 @@ public sealed record GroupHostOptions
     /// <summary>Low-water mark: with fewer free bytes on the data directory's disk only deletes are accepted; 0: no check.</summary>
     public long LowWaterBytes { get; init; } = 256L << 20;
 
-    /// <summary>How often free space is measured. At full speed a node writes about 100 MB/s, several times over with compaction: see <see cref="LowWaterBytes"/>.</summary>
+    /// <summary>How often free space is measured while tables are written. At full speed a node writes about 100 MB/s, several times over with compaction: see <see cref="LowWaterBytes"/>.</summary>
     public TimeSpan DiskInterval { get; init; } = TimeSpan.FromMilliseconds(250);
 
     /// <summary>How often the limit on unflushed writes (<see cref="StorageOptions.WriteBufferBytes"/>) is checked.</summary>
     public TimeSpan MemoryInterval { get; init; } = TimeSpan.FromMilliseconds(250);
 
-    /// <summary>How often each group is checked: for flushes, log and changelog compaction, and failures.</summary>
+    /// <summary>How often a group that was written lately is checked: for flushes, compaction, and failures.</summary>
     public TimeSpan MaintenanceInterval { get; init; } = TimeSpan.FromSeconds(1);
 }

@@ -1,7 +1,7 @@
 namespace Regatta.Tables;
 
 /// <summary>Transfers the leaderships of a node whose disk is low to nodes with more space. One run at a time.</summary>
-internal sealed class LeadershipMover(SiteDisks disks, Func<IEnumerable<TableGroup>> groups, TimeProvider time)
+internal sealed class LeadershipMover(SiteDisks disks, GroupSet groups, TimeProvider time)
 {
     /// <summary>Groups at a time. Writes to a group wait while its leadership moves.</summary>
     private const int Parallelism = 8;
@@ -13,23 +13,20 @@ internal sealed class LeadershipMover(SiteDisks disks, Func<IEnumerable<TableGro
 
     private readonly Dictionary<long, long> _moved = [];
 
-    public async Task RunAsync(CancellationToken cancellationToken)
+    /// <returns>False: this node may keep its leaderships.</returns>
+    public async Task<bool> RunAsync(CancellationToken cancellationToken)
     {
         if (!disks.ShouldYield)
-            return;
+            return false;
         long now = time.GetTimestamp();
-        TableGroup[] due = [.. groups().Where(group => group.Leads() && !(_moved.TryGetValue(group.GroupId, out long at) && time.GetElapsedTime(at, now) < Pause))];
+        foreach (long paused in _moved.Where(moved => time.GetElapsedTime(moved.Value, now) >= Pause).Select(static moved => moved.Key).ToArray())
+            _moved.Remove(paused);
+        TableGroup[] due = [.. groups.Running.Where(group => group.Leads() && !_moved.ContainsKey(group.GroupId))];
         foreach (TableGroup group in due)
             _moved[group.GroupId] = now;
         ParallelOptions parallel = new() { MaxDegreeOfParallelism = Parallelism, CancellationToken = cancellationToken };
-        try
-        {
-            await Parallel.ForEachAsync(due, parallel, (group, token) => new ValueTask(MoveAsync(group, token))).ConfigureAwait(false);
-        }
-        catch (OperationCanceledException) when (cancellationToken.IsCancellationRequested)
-        {
-            // The node is stopping. GroupHost transfers all leaderships then.
-        }
+        await Parallel.ForEachAsync(due, parallel, (group, token) => new ValueTask(MoveAsync(group, token))).ConfigureAwait(false);
+        return true;
     }
 
     private Task MoveAsync(TableGroup group, CancellationToken cancellationToken)

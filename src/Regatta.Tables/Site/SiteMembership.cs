@@ -1,5 +1,4 @@
 using System.Collections.Immutable;
-using Microsoft.Extensions.Logging;
 using Regatta.Raft;
 using Regatta.RaftLog;
 using Regatta.Transport;
@@ -11,7 +10,7 @@ namespace Regatta.Tables;
 /// time: a new node gets the log first, and votes when it has caught up. The catalogue's group comes last, because new tables begin with its members. Thread-safe.
 /// </summary>
 /// <remarks>See docs/design/decisions/0028.</remarks>
-public sealed partial class SiteMembership
+public sealed class SiteMembership
 {
     /// <summary>The Raft group of the catalogue.</summary>
     public const long CatalogueGroup = 1;
@@ -19,7 +18,7 @@ public sealed partial class SiteMembership
     private const int MostNodes = 7;
 
     /// <summary>A change can be repeated.</summary>
-    private static readonly Refusal LeaderChanged = new("the leader of the catalogue's group has changed", MayPass: true);
+    internal static readonly Refusal LeaderChanged = new("the leader of the catalogue's group has changed", MayPass: true);
 
     /// <summary>Note of members that a node assumes for a new group: no entry of its log has them yet.</summary>
     private static readonly byte[] Assumed = [0];
@@ -29,20 +28,18 @@ public sealed partial class SiteMembership
     private readonly GroupContext _context;
     private readonly SiteNetwork? _network;
     private readonly Func<Guid> _store;
-    private readonly Func<IEnumerable<TableGroup>> _groups;
-    private readonly ILogger _logger;
+    private readonly GroupSet _groups;
     private volatile bool _isDismissed;
 
     /// <param name="network">Null: the node cannot have others.</param>
     /// <param name="store">The id of this node's disk.</param>
     /// <param name="groups">Those that run on this node.</param>
-    internal SiteMembership(GroupContext context, SiteNetwork? network, Func<Guid> store, Func<IEnumerable<TableGroup>> groups)
+    internal SiteMembership(GroupContext context, SiteNetwork? network, Func<Guid> store, GroupSet groups)
     {
         _store = store;
         _context = context;
         _network = network;
         _groups = groups;
-        _logger = context.Loggers.CreateLogger<SiteMembership>();
     }
 
     /// <summary>Greatest id of the tables' groups; null: not every table runs on this node. To be set by the layer that knows the tables.</summary>
@@ -57,17 +54,18 @@ public sealed partial class SiteMembership
         get
         {
             NodeList? list = Committed;
-            Membership[] groups = [.. _groups().Select(group => MembershipOf(group.Entries.Members))];
+            Membership[] groups = [.. _groups.Running.Select(group => MembershipOf(group.Entries.Members))];
             IEnumerable<long> listed = list?.Nodes.Select(static node => (long)node.Id) ?? [];
             return [.. _context.Members.Ids.Union(listed).Order().Select(id => Describe(id, list, groups))];
         }
     }
 
-    private SemaphoreSlim Turn { get; } = new(1);
+    /// <summary>Held while the list of nodes is changed.</summary>
+    internal SemaphoreSlim Turn { get; } = new(1);
 
-    private TableGroup? Catalogue => _groups().FirstOrDefault(static group => group.GroupId == CatalogueGroup);
+    internal TableGroup? Catalogue => _groups.Find(CatalogueGroup);
 
-    private NodeList? Committed => NodeList.Of(Catalogue?.Entries.Members);
+    internal NodeList? Committed => NodeList.Of(Catalogue?.Entries.Members);
 
     /// <summary>Adds a node, or gives one another address. Can be called on any node, and repeated.</summary>
     /// <param name="address">HOST:PORT for the other nodes.</param>
@@ -184,7 +182,7 @@ public sealed partial class SiteMembership
     /// <summary>The members of a group for a node that has fetched it; null: those that the site was founded with, whatever the reader believes.</summary>
     internal GroupMembers? MembersFor(TableGroup group) => group.Entries.Members ?? (Committed is null ? null : new GroupMembers(_context.Members.Founding, default));
 
-    private Membership MembershipOf(GroupMembers? members) => members?.Membership ?? _context.Members.Founding;
+    internal Membership MembershipOf(GroupMembers? members) => members?.Membership ?? _context.Members.Founding;
 
     private MemberNode Describe(long id, NodeList? list, Membership[] groups)
     {
@@ -227,12 +225,14 @@ public sealed partial class SiteMembership
 
     /// <summary>Completes when the list is committed.</summary>
     /// <returns>Null: it is. Otherwise why it was not written.</returns>
-    private async Task<Refusal?> WriteAsync(TableGroup catalogue, NodeList list, CancellationToken cancellationToken)
+    internal async Task<Refusal?> WriteAsync(TableGroup catalogue, NodeList list, CancellationToken cancellationToken)
     {
         GroupMembers next = new(MembershipOf(catalogue.Entries.NewestMembers), list.Encode());
         long term = catalogue.Term;
         if (await catalogue.Consensus.ChangeMembersAsync(next, cancellationToken).ConfigureAwait(false) is { } whyNot)
             return new Refusal(whyNot, MayPass: true);
+        // The entry may name an address that its own commit needs.
+        _context.Changed(CatalogueGroup);
         while (!catalogue.Entries.Members?.Note.Span.SequenceEqual(next.Note.Span) ?? true)
         {
             // The entry may be lost.
@@ -258,7 +258,7 @@ public sealed partial class SiteMembership
     {
         if (list.Nodes.FirstOrDefault(node => node.Store is null && node.Id != except) is { } awaited)
             return new Refusal($"node {awaited.Id} has not joined yet: start it, or remove it");
-        foreach (TableGroup group in _groups())
+        foreach (TableGroup group in _groups.Running)
         {
             Membership members = MembershipOf(group.Entries.Members);
             if (members.Voters.Without(except) != list.Ids.Without(except) || (Committed is not null && !IsInLog(group.Entries.Members)))
@@ -276,8 +276,11 @@ public sealed partial class SiteMembership
             : new Refusal($"only {connected} of the remaining {next.Nodes.Length} nodes can be reached, which is no majority: {string.Join("; ", _network!.Unreachable)}");
     }
 
-    private bool IsConnected(int id) => _context.Members.Peer(id) is not { } peer || peer.IsConnected;
+    /// <summary>False for members that this node only assumes.</summary>
+    internal static bool IsInLog(GroupMembers? members) => members is not null && !members.Note.Span.SequenceEqual(Assumed);
+
+    internal bool IsConnected(int id) => _context.Members.Peer(id) is not { } peer || peer.IsConnected;
 
     /// <param name="MayPass">Trying again may help.</param>
-    private sealed record Refusal(string Reason, bool MayPass = false);
+    internal sealed record Refusal(string Reason, bool MayPass = false);
 }

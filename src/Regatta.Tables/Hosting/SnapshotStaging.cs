@@ -10,18 +10,28 @@ namespace Regatta.Tables;
 
 /// <summary>
 /// Stages snapshots of another site: fetches one to this node, then copies it to a majority of the site. Only then may its installation be
-/// proposed. A node that has confirmed a staged snapshot keeps it until its table has reached that revision.
+/// proposed. A node that has confirmed a staged snapshot keeps it until its table has reached that revision. Thread-safe.
 /// </summary>
-public sealed partial class GroupHost
+internal sealed partial class SnapshotStaging(
+    NodeDirectory directory, StorageEnvironment environment, GroupContext context, GroupSet groups, SnapshotFetches fetches,
+    CancellationToken stopping)
 {
     private static readonly TimeSpan LongestFetchOfFile = TimeSpan.FromMinutes(10);
     private static readonly TimeSpan AskAgain = TimeSpan.FromMilliseconds(100);
 
+    private readonly ILogger _logger = context.Loggers.CreateLogger<SnapshotStaging>();
     private readonly ConcurrentDictionary<long, Task> _staging = new();
 
+    /// <summary>Whether the group is fetching a staged snapshot from another node of this site.</summary>
+    public bool IsFetching(long groupId) => _staging.ContainsKey(groupId);
+
+    /// <summary>Completes when the background fetches have ended. None begins once the host is stopping.</summary>
+    public Task DrainAsync() => Task.WhenAll(_staging.Values);
+
+    /// <inheritdoc cref="IGroupHost.StageAsync"/>
     public async Task<InstallCommand> StageAsync(long groupId, RemoteSiteCall remote, long leastRevision, Incarnation? copied, CancellationToken cancellationToken)
     {
-        GroupSlot slot = SlotOf(groupId);
+        GroupSlot slot = groups.RunningSlot(groupId);
         CancellationToken dropped = slot.Dropped.Token;
         using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, dropped);
         try
@@ -32,43 +42,25 @@ public sealed partial class GroupHost
         }
         catch (OperationCanceledException) when (dropped.IsCancellationRequested && !cancellationToken.IsCancellationRequested)
         {
-            throw Gone(groupId);
+            throw GroupSet.NotRunning(groupId);
         }
         catch (SyncFailedException e)
         {
-            StopIfUnsynced(e);
+            fetches.StopIfUnsynced(e);
             throw;
         }
     }
 
-    public async ValueTask<ReadOnlyMemory<byte>> ServeFilesAsync(Guid asker, long groupId, byte call, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
-    {
-        PeerMethod method = (PeerMethod)call;
-        if (method is not (PeerMethod.SnapshotOpen or PeerMethod.SnapshotRead or PeerMethod.SnapshotClose))
-            throw new InvalidDataException($"Call {call} is not a call for files.");
-        _ = SlotOf(groupId);
-        // Nodes of this site have positive numbers.
-        long node = BitConverter.ToInt64(asker.ToByteArray()) | long.MinValue;
-        return await _source.HandleAsync(node, groupId, method, request, cancellationToken).ConfigureAwait(false);
-    }
-
-    public Task<TableCopy> CopyAsync(long groupId, long leastRevision, CancellationToken cancellationToken)
-    {
-        Guid reader = Guid.NewGuid();
-        RemoteSitePeer here = new((call, request, token) => ServeFilesAsync(reader, groupId, call, request, token).AsTask());
-        return TableCopy.OpenAsync(new SnapshotCalls(here, groupId, FetchOptions, _context.Time), _source.Keep, leastRevision, cancellationToken);
-    }
-
     /// <summary>Fetches a staged snapshot from another node in the background.</summary>
     /// <returns>The node has the staged snapshot.</returns>
-    bool ISiteGroups.Stage(long fromNode, long groupId, UInt128 files)
+    public bool StageFrom(long fromNode, long groupId, UInt128 files)
     {
-        if (!_slots.TryGetValue(groupId, out GroupSlot? slot) || slot.Group is null || _context.Members.Peer(fromNode) is not { } peer)
+        if (!groups.TryGetSlot(groupId, out GroupSlot? slot) || slot.Group is null || context.Members.Peer(fromNode) is not { } peer)
             return false;
         if (Holds(slot, files))
             return true;
         TaskCompletionSource done = new(TaskCreationOptions.RunContinuationsAsynchronously);
-        if (!_stopping.IsCancellationRequested && _staging.TryAdd(groupId, done.Task))
+        if (!stopping.IsCancellationRequested && _staging.TryAdd(groupId, done.Task))
             _ = StageFromAsync(slot, peer, files, done);
         return false;
     }
@@ -78,7 +70,8 @@ public sealed partial class GroupHost
         await slot.Staging.WaitAsync(cancellationToken).ConfigureAwait(false);
         try
         {
-            return slot.State?.NewestStaged ?? await FetchStateAsync(slot, new RemoteSitePeer(remote), new SnapshotOpenRequest(0, leastRevision), copied, Try, cancellationToken).ConfigureAwait(false);
+            SnapshotOpenRequest wanted = new(0, leastRevision);
+            return slot.State?.NewestStaged ?? await fetches.RunAsync(() => FetchStateAsync(slot, new RemoteSitePeer(remote), wanted, copied, Verify, cancellationToken), cancellationToken).ConfigureAwait(false);
         }
         finally
         {
@@ -89,7 +82,8 @@ public sealed partial class GroupHost
     private async Task StageFromAsync(GroupSlot slot, IPeer peer, UInt128 files, TaskCompletionSource done)
     {
         long groupId = slot.Spec!.GroupId;
-        using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(_stopping.Token, slot.Dropped.Token);
+        SnapshotOpenRequest wanted = new(0, 0, files);
+        using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(stopping, slot.Dropped.Token);
         try
         {
             await slot.Staging.WaitAsync(ending.Token).ConfigureAwait(false);
@@ -97,7 +91,7 @@ public sealed partial class GroupHost
             {
                 // It may have been fetched while this call waited.
                 if (!Holds(slot, files))
-                    await FetchStateAsync(slot, peer, new SnapshotOpenRequest(0, 0, files), copied: null, static _ => { }, ending.Token).ConfigureAwait(false);
+                    await fetches.RunAsync(() => FetchStateAsync(slot, peer, wanted, copied: null, static _ => { }, ending.Token), ending.Token).ConfigureAwait(false);
                 slot.Group?.Current.Resume();
             }
             finally
@@ -112,7 +106,7 @@ public sealed partial class GroupHost
         catch (Exception e)
         {
             // The other node repeats its request, and the fetch continues where it stopped.
-            StopIfUnsynced(e);
+            fetches.StopIfUnsynced(e);
             LogNotStaged(e, groupId, peer.NodeId);
         }
         finally
@@ -122,78 +116,53 @@ public sealed partial class GroupHost
         }
     }
 
-    /// <summary>Cancels the group's fetches, then runs <paramref name="action"/> while no new one can start.</summary>
-    private static async Task EndStagingAsync(GroupSlot slot, Action action)
-    {
-        await slot.Dropped.CancelAsync().ConfigureAwait(false);
-        await slot.Staging.WaitAsync(CancellationToken.None).ConfigureAwait(false);
-        await slot.Fetching.WaitAsync(CancellationToken.None).ConfigureAwait(false);
-        try
-        {
-            await Task.Run(action, CancellationToken.None).ConfigureAwait(false);
-        }
-        finally
-        {
-            slot.Fetching.Release();
-            slot.Staging.Release();
-        }
-    }
-
     /// <param name="copied">As for <see cref="StageAsync"/>.</param>
     /// <param name="check">Validates the fetched snapshot; throws to reject it.</param>
     private async Task<InstallCommand> FetchStateAsync(
         GroupSlot slot, IPeer peer, SnapshotOpenRequest wanted, Incarnation? copied, Action<FetchedSnapshot> check, CancellationToken cancellationToken)
     {
         GroupSpec spec = slot.Spec!;
-        await _fetches.WaitAsync(cancellationToken).ConfigureAwait(false);
+        SnapshotPaths paths = SnapshotPaths.OfStaged(directory, spec.GroupId);
+        // A client may first have to fetch a file from elsewhere.
+        SnapshotFetchOptions options = copied is null ? fetches.Options : fetches.Options with { CallTimeout = LongestFetchOfFile };
+        SnapshotFetch fetch = new(paths, spec.GroupId, copied ?? spec.Incarnation, options, context.Time, context.Loggers.CreateLogger<SnapshotFetch>());
+        FetchedSnapshot fetched = await fetch.RunAsync(peer, wanted, cancellationToken).ConfigureAwait(false);
         try
         {
-            SnapshotPaths paths = SnapshotPaths.OfStaged(_directory, spec.GroupId);
-            // A client may first have to fetch a file from elsewhere.
-            SnapshotFetchOptions options = copied is null ? FetchOptions : FetchOptions with { CallTimeout = LongestFetchOfFile };
-            SnapshotFetch fetch = new(paths, spec.GroupId, copied ?? spec.Incarnation, options, _context.Time, _context.Loggers.CreateLogger<SnapshotFetch>());
-            FetchedSnapshot fetched = await fetch.RunAsync(peer, wanted, cancellationToken).ConfigureAwait(false);
-            try
-            {
-                // The table may have caught up during the fetch.
-                SiteEpoch epoch = TableStore.ReadFlushed(paths.State).Epoch;
-                if (slot.State is { } state && (epoch, fetched.Applied.Revision).CompareTo((state.Store.Epoch, state.Store.Revision)) <= 0 && copied is null)
-                    throw new SnapshotUnavailableException(
-                        SnapshotRefusal.Behind, $"The snapshot is at revision {fetched.Applied.Revision}, but the table is already at {state.Store.Revision}.");
-                await Task.Run(() => check(fetched), cancellationToken).ConfigureAwait(false);
-                if (copied is not null)
-                    fetched = await Task.Run(() => Rename(fetched, spec.Incarnation, cancellationToken), cancellationToken).ConfigureAwait(false);
-            }
-            catch (Exception e) when (e is SnapshotUnavailableException or InvalidDataException)
-            {
-                // Otherwise the next attempt would find it complete and reject it again.
-                paths.Remove();
-                throw;
-            }
-
-            (slot.State ?? throw Gone(spec.GroupId)).Stage(fetched.Files, paths.State);
-            paths.Remove();
-            InstallCommand install = slot.State.InstallOf(fetched.Files) ?? throw Gone(spec.GroupId);
-            LogStaged(spec.Name, spec.GroupId, install.Revision);
-            return install;
+            // The table may have caught up during the fetch.
+            SiteEpoch epoch = TableStore.ReadFlushed(paths.State).Epoch;
+            if (slot.State is { } state && (epoch, fetched.Applied.Revision).CompareTo((state.Store.Epoch, state.Store.Revision)) <= 0 && copied is null)
+                throw new SnapshotUnavailableException(
+                    SnapshotRefusal.Behind, $"The snapshot is at revision {fetched.Applied.Revision}, but the table is already at {state.Store.Revision}.");
+            await Task.Run(() => check(fetched), cancellationToken).ConfigureAwait(false);
+            if (copied is not null)
+                fetched = await Task.Run(() => Rename(fetched, spec.Incarnation, cancellationToken), cancellationToken).ConfigureAwait(false);
         }
-        finally
+        catch (Exception e) when (e is SnapshotUnavailableException or InvalidDataException)
         {
-            _fetches.Release();
+            // Otherwise the next attempt would find it complete and reject it again.
+            paths.Remove();
+            throw;
         }
+
+        (slot.State ?? throw GroupSet.NotRunning(spec.GroupId)).Stage(fetched.Files, paths.State);
+        paths.Remove();
+        InstallCommand install = slot.State.InstallOf(fetched.Files) ?? throw GroupSet.NotRunning(spec.GroupId);
+        LogStaged(spec.Name, spec.GroupId, install.Revision);
+        return install;
     }
 
     /// <summary>
     /// Opens a copy of a snapshot of another site (hard links). If an installation cannot be applied, every node stops, again after each
     /// restart. So a snapshot is confirmed only if it can be opened and contains what its manifest says.
     /// </summary>
-    private void Try(FetchedSnapshot fetched)
+    private void Verify(FetchedSnapshot fetched)
     {
-        string copy = Path.Combine(_directory.ScratchPath, $"try{fetched.Group}");
+        string copy = Path.Combine(directory.ScratchPath, $"try{fetched.Group}");
         try
         {
             DurableFile.LinkFiles(fetched.Paths.State, copy);
-            using TableStore store = TableStore.Open(copy, fetched.Applied.Incarnation, _environment);
+            using TableStore store = TableStore.Open(copy, fetched.Applied.Incarnation, environment);
             if (store.Applied != fetched.Applied)
                 throw new InvalidDataException($"The snapshot was announced as {fetched.Applied}, but contains {store.Applied}.");
         }
@@ -211,13 +180,13 @@ public sealed partial class GroupHost
     /// <summary>Makes a copy of another table one of this incarnation. All nodes get the changed files.</summary>
     private FetchedSnapshot Rename(FetchedSnapshot fetched, Incarnation incarnation, CancellationToken cancellationToken)
     {
-        string copy = Path.Combine(_directory.ScratchPath, $"rename{fetched.Group}");
+        string copy = Path.Combine(directory.ScratchPath, $"rename{fetched.Group}");
         try
         {
             DurableFile.LinkFiles(fetched.Paths.State, copy);
-            TableStore.Rename(copy, incarnation, _environment);
+            TableStore.Rename(copy, incarnation, environment);
             Directory.Delete(fetched.Paths.State, recursive: true);
-            using TableStore store = TableStore.Open(copy, incarnation, _environment);
+            using TableStore store = TableStore.Open(copy, incarnation, environment);
             // Every node gets these files, and a damaged one would stop them all.
             store.Verify();
             store.Checkpoint(fetched.Paths.State);
@@ -243,7 +212,7 @@ public sealed partial class GroupHost
     private async Task SpreadAsync(GroupSlot slot, InstallCommand install, CancellationToken cancellationToken)
     {
         long groupId = slot.Spec!.GroupId;
-        SiteMembers members = _context.Members;
+        SiteMembers members = context.Members;
         IPeer[] others = [.. members.Others];
         int needed = members.Ids.Length / 2;
         byte[] request = new byte[16];
@@ -253,13 +222,13 @@ public sealed partial class GroupHost
             bool[] have = await Task.WhenAll(others.Where(static peer => peer.IsConnected).Select(peer => HasAsync(peer, groupId, request, cancellationToken))).ConfigureAwait(false);
             if (have.Count(static one => one) >= needed)
                 return;
-            await Task.Delay(AskAgain, _context.Time, cancellationToken).ConfigureAwait(false);
+            await Task.Delay(AskAgain, context.Time, cancellationToken).ConfigureAwait(false);
         }
     }
 
     private async Task<bool> HasAsync(IPeer peer, long groupId, ReadOnlyMemory<byte> files, CancellationToken cancellationToken)
     {
-        using TimeLimit limit = new(_context.Options.AppendTimeout, _context.Time, cancellationToken);
+        using TimeLimit limit = new(context.Options.AppendTimeout, context.Time, cancellationToken);
         try
         {
             ReadOnlyMemory<byte> reply = await peer.CallAsync(groupId, PeerMethod.Stage, files, limit.Token).ConfigureAwait(false);
@@ -272,10 +241,6 @@ public sealed partial class GroupHost
     }
 
     private static bool Holds(GroupSlot slot, UInt128 files) => slot.State?.Holds(files) ?? false;
-
-    private GroupSlot SlotOf(long groupId) => _slots.TryGetValue(groupId, out GroupSlot? slot) && slot.Group is not null ? slot : throw Gone(groupId);
-
-    private static ObjectDisposedException Gone(long groupId) => new($"group {groupId}", "The table's group does not run on this node.");
 
     [LoggerMessage(Level = LogLevel.Information, Message = "Snapshot of table {Table} (group {Group}) at revision {Revision} is staged")]
     private partial void LogStaged(string table, long group, long revision);

@@ -6,40 +6,47 @@ using Regatta.Transport;
 
 namespace Regatta.Tables;
 
-/// <summary>How connections and groups follow the list of nodes: each pass goes one step, and a step that is lost is repeated by the next leader.</summary>
-public sealed partial class SiteMembership
+/// <summary>
+/// Makes connections and groups follow the site's list of nodes. Each pass goes one step; the next leader repeats a step that is lost.
+/// </summary>
+internal sealed partial class MembershipReconciler(GroupContext context, SiteMembership site, SiteNetwork network, GroupSet groups)
 {
-    /// <summary>Brings connections and groups nearer to the list. Called again and again; one call at a time.</summary>
-    internal async Task PassAsync(CancellationToken cancellationToken)
+    private readonly ILogger _logger = context.Loggers.CreateLogger<MembershipReconciler>();
+
+    /// <summary>Brings connections and groups nearer to the list. One call at a time.</summary>
+    /// <returns>True: they have not reached it yet.</returns>
+    public async Task<bool> PassAsync(CancellationToken cancellationToken)
     {
-        if (_network is null || Catalogue is not { } catalogue)
-            return;
+        if (site.Catalogue is not { } catalogue)
+            return false;
         // While this node was away all that it knows may have left.
         if (catalogue.LeaderNodeId == 0)
         {
-            NodeList[] lists = await NodeList.AskAsync(_context.Members.Others, _context.Options.VoteTimeout, _context.Time, cancellationToken).ConfigureAwait(false);
-            await _network.MeetAsync(lists, forgets: false, cancellationToken).ConfigureAwait(false);
+            NodeList[] lists = await NodeList.AskAsync(context.Members.Others, context.Options.VoteTimeout, context.Time, cancellationToken).ConfigureAwait(false);
+            await network.MeetAsync(lists, forgets: false, cancellationToken).ConfigureAwait(false);
         }
         else if (NodeList.Of(catalogue.Entries.NewestMembers) is { } newest)
         {
             await ConnectAsync(newest, cancellationToken).ConfigureAwait(false);
         }
 
-        if (Committed is not { } list)
-            return;
+        if (site.Committed is not { } list)
+            return catalogue.LeaderNodeId == 0;
         if (catalogue.Leads())
             await AdmitAsync(list, cancellationToken).ConfigureAwait(false);
-        foreach (TableGroup group in _groups().Where(static group => group.Leads()))
+        TableGroup[] due = [.. groups.Running.Where(group => group.Leads() && NextStep(group, list) is not null)];
+        foreach (TableGroup group in due)
             await StepAsync(group, list, cancellationToken).ConfigureAwait(false);
+        return due.Length > 0 || catalogue.LeaderNodeId == 0 || list.Nodes.Any(static node => node.Store is null);
     }
 
     /// <summary>A node that is still a member of some group stays connected.</summary>
     private async Task ConnectAsync(NodeList list, CancellationToken cancellationToken)
     {
-        NodeSet used = NodeSet.Of((int)_context.NodeId);
-        foreach (TableGroup group in _groups())
-            used = used.Union(MembershipOf(group.Entries.Members).All).Union(MembershipOf(group.Entries.NewestMembers).All);
-        IReadOnlyDictionary<long, string> now = _network!.Addresses;
+        NodeSet used = NodeSet.Of((int)context.NodeId);
+        foreach (TableGroup group in groups.Running)
+            used = used.Union(site.MembershipOf(group.Entries.Members).All).Union(site.MembershipOf(group.Entries.NewestMembers).All);
+        IReadOnlyDictionary<long, string> now = network.Addresses;
         ImmutableSortedDictionary<long, string> next = now.Where(node => used.Contains((int)node.Key)).ToImmutableSortedDictionary()
             .SetItems(list.Nodes.Select(static node => KeyValuePair.Create((long)node.Id, node.Address)));
         if (next.Count == now.Count && next.All(node => now.GetValueOrDefault(node.Key) == node.Value))
@@ -47,20 +54,20 @@ public sealed partial class SiteMembership
         foreach (long left in now.Keys.Where(id => !next.ContainsKey(id)))
         {
             // Others are not known yet, or were given up.
-            if (Committed?.Former.Contains((int)left) ?? false)
+            if (site.Committed?.Former.Contains((int)left) ?? false)
                 await DismissAsync(left, cancellationToken).ConfigureAwait(false);
         }
 
         LogNodes(string.Join(", ", next.Select(static node => $"{node.Key} ({node.Value})")));
-        await _network.SetNodesAsync(next, cancellationToken).ConfigureAwait(false);
+        await network.SetNodesAsync(next, cancellationToken).ConfigureAwait(false);
     }
 
     /// <summary>The node is to stop: its callers would wait for changes that it does not get any more.</summary>
     private async Task DismissAsync(long id, CancellationToken cancellationToken)
     {
-        if (_context.Members.Peer(id) is not { IsConnected: true } peer)
+        if (context.Members.Peer(id) is not { IsConnected: true } peer)
             return;
-        using TimeLimit limit = new(_context.Options.VoteTimeout, _context.Time, cancellationToken);
+        using TimeLimit limit = new(context.Options.VoteTimeout, context.Time, cancellationToken);
         try
         {
             await peer.CallAsync(0, PeerMethod.Removed, default, limit.Token).ConfigureAwait(false);
@@ -76,17 +83,17 @@ public sealed partial class SiteMembership
     {
         foreach (ListedNode node in list.Nodes.Where(static node => node.Store is null))
         {
-            if (await _network!.StoreOfAsync(node.Id, cancellationToken).ConfigureAwait(false) is not { } store)
+            if (await network.StoreOfAsync(node.Id, cancellationToken).ConfigureAwait(false) is not { } store)
                 continue;
-            await Turn.WaitAsync(cancellationToken).ConfigureAwait(false);
+            await site.Turn.WaitAsync(cancellationToken).ConfigureAwait(false);
             try
             {
-                if (Catalogue is { } catalogue && NodeList.Of(catalogue.Entries.NewestMembers) is { } newest && newest.Find(node.Id) is { Store: null } awaited)
-                    await WriteAsync(catalogue, newest with { Nodes = newest.Nodes.Replace(awaited, awaited with { Store = store }) }, cancellationToken).ConfigureAwait(false);
+                if (site.Catalogue is { } catalogue && NodeList.Of(catalogue.Entries.NewestMembers) is { } newest && newest.Find(node.Id) is { Store: null } awaited)
+                    await site.WriteAsync(catalogue, newest with { Nodes = newest.Nodes.Replace(awaited, awaited with { Store = store }) }, cancellationToken).ConfigureAwait(false);
             }
             finally
             {
-                Turn.Release();
+                site.Turn.Release();
             }
         }
     }
@@ -94,23 +101,19 @@ public sealed partial class SiteMembership
     /// <summary>Changes the members of a group that this node leads by one step, if there is one to do.</summary>
     private async Task StepAsync(TableGroup group, NodeList list, CancellationToken cancellationToken)
     {
-        GroupMembers? known = group.Entries.NewestMembers;
-        Membership now = MembershipOf(known);
-        // First the log says who the members are. Other nodes may have begun with others.
-        Membership next = IsInLog(known) ? Next(now, list) : now;
-        if (next == now && IsInLog(known))
+        if (!group.Leads() || NextStep(group, list) is not (var now, var next))
             return;
-        if (list.Find(_context.NodeId) is null)
+        if (list.Find(context.NodeId) is null)
         {
             // The next leader removes this node, which does not hear of that.
-            await group.TransferLeadershipAsync([.. _context.Disks.Successors.Where(id => list.Find(id) is not null && now.Voters.Contains((int)id))], cancellationToken).ConfigureAwait(false);
+            await group.TransferLeadershipAsync([.. context.Disks.Successors.Where(id => list.Find(id) is not null && now.Voters.Contains((int)id))], cancellationToken).ConfigureAwait(false);
             return;
         }
 
-        if (group.GroupId == CatalogueGroup && next.Voters != now.Voters)
+        if (group.GroupId == SiteMembership.CatalogueGroup && next.Voters != now.Voters)
         {
             // New tables begin with these voters. Others must not depend on what the catalogue's were.
-            if (LastGroup() is not { } last || _groups().Any(other => other != group && !(IsInLog(other.Entries.Members) && MembershipOf(other.Entries.Members).Voters == next.Voters)))
+            if (site.LastGroup() is not { } last || groups.Running.Any(other => other != group && !(SiteMembership.IsInLog(other.Entries.Members) && site.MembershipOf(other.Entries.Members).Voters == next.Voters)))
                 return;
             list = list with { LastGroup = last };
         }
@@ -124,23 +127,31 @@ public sealed partial class SiteMembership
     /// <returns>As <see cref="IConsensus.ChangeMembersAsync"/>.</returns>
     private async Task<string?> ProposeAsync(TableGroup group, Membership next, long lastGroup, CancellationToken cancellationToken)
     {
-        if (group.GroupId != CatalogueGroup)
+        if (group.GroupId != SiteMembership.CatalogueGroup)
             return await group.Consensus.ChangeMembersAsync(new GroupMembers(next, default), cancellationToken).ConfigureAwait(false);
-        await Turn.WaitAsync(cancellationToken).ConfigureAwait(false);
+        await site.Turn.WaitAsync(cancellationToken).ConfigureAwait(false);
         try
         {
             // An operator may have changed it meanwhile.
             NodeList? newest = NodeList.Of(group.Entries.NewestMembers);
-            return newest is null ? LeaderChanged.Reason
+            return newest is null ? SiteMembership.LeaderChanged.Reason
                 : await group.Consensus.ChangeMembersAsync(new GroupMembers(next, (newest with { LastGroup = lastGroup }).Encode()), cancellationToken).ConfigureAwait(false);
         }
         finally
         {
-            Turn.Release();
+            site.Turn.Release();
         }
     }
 
-    private static bool IsInLog(GroupMembers? members) => members is not null && !members.Note.Span.SequenceEqual(Assumed);
+    /// <summary>Null: the group has the members of the list.</summary>
+    private (Membership Now, Membership Next)? NextStep(TableGroup group, NodeList list)
+    {
+        GroupMembers? known = group.Entries.NewestMembers;
+        Membership now = site.MembershipOf(known);
+        // First the log says who the members are. Other nodes may have begun with others.
+        Membership next = SiteMembership.IsInLog(known) ? Next(now, list) : now;
+        return next == now && SiteMembership.IsInLog(known) ? null : (now, next);
+    }
 
     private static Membership Next(Membership now, NodeList list)
     {
@@ -159,7 +170,7 @@ public sealed partial class SiteMembership
     {
         NodeSet connected = NodeSet.Empty;
         foreach (int id in voters)
-            connected = IsConnected(id) ? connected.With(id) : connected;
+            connected = site.IsConnected(id) ? connected.With(id) : connected;
         return connected.IsMajorityOf(voters);
     }
 

@@ -1,0 +1,51 @@
+namespace Regatta.Tables;
+
+/// <summary>The state of one group id. Its lock serializes starts, drops, restarts and stops of the group.</summary>
+internal sealed class GroupSlot
+{
+    private volatile HostedGroup? _group;
+
+    public SemaphoreSlim Lock { get; } = new(1);
+
+    /// <summary>Null: the group does not run.</summary>
+    public HostedGroup? Group
+    {
+        get => _group;
+        set => _group = value;
+    }
+
+    /// <summary>The specification of the started group.</summary>
+    public GroupSpec? Spec { get; set; }
+
+    /// <summary>State of the group. Stays open while the group is restarted.</summary>
+    public StoredGroupState? State { get; set; }
+
+    /// <summary>Held while a staged snapshot is fetched.</summary>
+    public SemaphoreSlim Staging { get; } = new(1);
+
+    /// <summary>Held while a snapshot is fetched from the group's leader.</summary>
+    public SemaphoreSlim Fetching { get; } = new(1);
+
+    /// <summary>Timestamp since when a state of another history is being replaced; null if none is.</summary>
+    public long? OtherHistorySince { get; set; }
+
+    /// <summary>Cancelled when the group is dropped, to end its fetches.</summary>
+    public CancellationTokenSource Dropped { get; } = new();
+
+    /// <summary>Cancels the group's fetches, then runs <paramref name="action"/> while no new one can start.</summary>
+    public async Task EndFetchesAsync(Action action)
+    {
+        await Dropped.CancelAsync().ConfigureAwait(false);
+        await Staging.WaitAsync(CancellationToken.None).ConfigureAwait(false);
+        await Fetching.WaitAsync(CancellationToken.None).ConfigureAwait(false);
+        try
+        {
+            await Task.Run(action, CancellationToken.None).ConfigureAwait(false);
+        }
+        finally
+        {
+            Fetching.Release();
+            Staging.Release();
+        }
+    }
+}

@@ -1,0 +1,86 @@
+using Microsoft.Extensions.Logging;
+
+namespace Regatta.Tables;
+
+/// <summary>
+/// Work that runs one delay after it was scheduled, and again as long as it asks for that. Runs never overlap. While it is not scheduled
+/// it has no timer, so it causes no wake-up. Thread-safe.
+/// </summary>
+internal sealed partial class BackgroundJob : IAsyncDisposable
+{
+    private readonly Lock _gate = new();
+    private readonly CancellationTokenSource _stopping = new();
+    private readonly TimeSpan _delay;
+    private readonly Func<CancellationToken, Task<bool>> _work;
+    private readonly ILogger _logger;
+    private readonly ITimer _timer;
+    private volatile bool _isScheduled;
+    private bool _isDisposed;
+    private TaskCompletionSource? _running;
+
+    /// <param name="work">Returns whether to run again. After an exception it runs again, too.</param>
+    public BackgroundJob(TimeSpan delay, Func<CancellationToken, Task<bool>> work, TimeProvider time, ILogger logger)
+    {
+        (_delay, _work, _logger) = (delay, work, logger);
+        _timer = time.CreateTimer(_ => _ = RunAsync(), null, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
+    }
+
+    /// <summary>Makes sure that a run begins after this call. Cheap if one is scheduled already.</summary>
+    public void Schedule()
+    {
+        if (_isScheduled)
+            return;
+        lock (_gate)
+        {
+            if (!_isScheduled && _running is null && !_isDisposed)
+                _timer.Change(_delay, Timeout.InfiniteTimeSpan);
+            _isScheduled = true;
+        }
+    }
+
+    /// <summary>Cancels the present run and waits for it. No further one begins.</summary>
+    public async ValueTask DisposeAsync()
+    {
+        Task running;
+        lock (_gate)
+            (_isDisposed, running) = (true, _running?.Task ?? Task.CompletedTask);
+        await _stopping.CancelAsync().ConfigureAwait(false);
+        await _timer.DisposeAsync().ConfigureAwait(false);
+        await running.ConfigureAwait(false);
+        _stopping.Dispose();
+    }
+
+    private async Task RunAsync()
+    {
+        TaskCompletionSource done = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        lock (_gate)
+        {
+            if (_isDisposed)
+                return;
+            (_isScheduled, _running) = (false, done);
+        }
+
+        bool again = true;
+        try
+        {
+            again = await _work(_stopping.Token).ConfigureAwait(false);
+        }
+        catch (Exception e)
+        {
+            if (!_stopping.IsCancellationRequested)
+                LogFailed(e);
+        }
+
+        lock (_gate)
+        {
+            (_isScheduled, _running) = (_isScheduled || again, null);
+            if (_isScheduled && !_isDisposed)
+                _timer.Change(_delay, Timeout.InfiniteTimeSpan);
+        }
+
+        done.SetResult();
+    }
+
+    [LoggerMessage(Level = LogLevel.Error, Message = "Group maintenance failed")]
+    private partial void LogFailed(Exception cause);
+}

@@ -1,0 +1,278 @@
+using System.Collections.Concurrent;
+using System.Globalization;
+using System.Runtime.ExceptionServices;
+using Microsoft.Extensions.Logging;
+using Regatta.RaftLog;
+using Regatta.Storage;
+
+namespace Regatta.Tables;
+
+/// <summary>Starts, restarts, stops, drops and quarantines groups. Thread-safe.</summary>
+/// <param name="network">Null: a site of one node.</param>
+internal sealed partial class GroupLifecycle(
+    NodeDirectory directory, GroupHostOptions options, StorageEnvironment environment, GroupContext context, GroupSet groups,
+    SiteMembership membership, SiteNetwork? network, CancellationToken stopping)
+{
+    /// <summary>Groups that are stopped in parallel. Each may flush.</summary>
+    private const int StopParallelism = 8;
+
+    private static readonly TimeSpan TransferTime = TimeSpan.FromSeconds(3);
+
+    private readonly ILogger _logger = context.Loggers.CreateLogger<GroupLifecycle>();
+    private readonly ConcurrentDictionary<long, byte> _onDisk = new(
+        context.Log.Groups().Union(Numbers(directory.TablesPath)).Union(Numbers(directory.SnapshotsPath))
+            .Select(static group => KeyValuePair.Create(group, (byte)0)));
+
+    /// <inheritdoc cref="IGroupHost.OnDisk"/>
+    public IReadOnlyCollection<long> OnDisk => [.. _onDisk.Keys.Order()];
+
+    /// <inheritdoc cref="IGroupHost.StartAsync"/>
+    public async ValueTask<ITableGroup> StartAsync(GroupSpec spec, CancellationToken cancellationToken)
+    {
+        ArgumentNullException.ThrowIfNull(spec);
+        ArgumentOutOfRangeException.ThrowIfLessThan(spec.GroupId, 1, nameof(spec));
+        GroupSlot slot = await groups.LockAsync(spec.GroupId, cancellationToken).ConfigureAwait(false);
+        try
+        {
+            ObjectDisposedException.ThrowIf(stopping.IsCancellationRequested, typeof(GroupHost));
+            if (slot.Group is { } running)
+                return running;
+            // From here on the group may have files on disk, even if the start fails.
+            _onDisk.TryAdd(spec.GroupId, 0);
+            // On the thread pool: opening reads and checks the group's whole log, and many groups are opened in parallel.
+            slot.Group = new HostedGroup(await Task.Run(() => OpenGroupAsync(slot, spec, cancellationToken), cancellationToken).ConfigureAwait(false));
+            AbortIfFailed(slot.Group);
+            context.LeaderChanged(spec.GroupId);
+            return slot.Group;
+        }
+        catch (StorageCorruptionException e)
+        {
+            throw new InvalidDataException(e.Message, e);
+        }
+        finally
+        {
+            slot.Lock.Release();
+        }
+    }
+
+    /// <inheritdoc cref="IGroupHost.DropAsync"/>
+    /// <remarks>
+    /// Deletes the log first (one synced write), then the state's directory (one rename). A crash in between leaves a state without a log, which
+    /// can never be opened: a state with applied entries is refused without its log. In the reverse order, a log that was never compacted
+    /// would recreate the deleted table.
+    /// </remarks>
+    public async ValueTask DropAsync(long groupId, CancellationToken cancellationToken)
+    {
+        GroupSlot slot = await groups.LockAsync(groupId, cancellationToken).ConfigureAwait(false);
+        try
+        {
+            if (slot.Group is { } running)
+            {
+                slot.Group = null;
+                await running.Current.DiscardAsync().ConfigureAwait(false);
+            }
+
+            await context.Log.DropAsync(groupId).ConfigureAwait(false);
+            await slot.EndFetchesAsync(() => Remove(groupId)).ConfigureAwait(false);
+            _onDisk.TryRemove(groupId, out _);
+            LogDropped(groupId);
+        }
+        finally
+        {
+            groups.Remove(groupId);
+            slot.Lock.Release();
+        }
+    }
+
+    /// <inheritdoc cref="IGroupHost.QuarantineAsync"/>
+    public async ValueTask<string> QuarantineAsync(long groupId, long epoch, CancellationToken cancellationToken)
+    {
+        GroupSlot slot = await groups.LockAsync(groupId, cancellationToken).ConfigureAwait(false);
+        try
+        {
+            if (slot.Group is { } running)
+            {
+                slot.Group = null;
+                await running.DisposeAsync().ConfigureAwait(false);
+                if (epoch > 0 && slot.State is { Store.Revision: > 0 and var last } state)
+                    new ReplacedHistory(slot.Spec!.Name, 1, last, 0, context.Time.GetUtcNow()) { Epoch = epoch }.Write(state.Directory);
+            }
+
+            string target = await Task.Run(() => GroupQuarantine.MoveAsync(directory, context.Log, groupId), CancellationToken.None).ConfigureAwait(false);
+            // Partly fetched snapshots. Other nodes have the originals.
+            SnapshotPaths.RemoveAll(directory, groupId);
+            _onDisk.TryRemove(groupId, out _);
+            return target;
+        }
+        finally
+        {
+            slot.Lock.Release();
+        }
+    }
+
+    /// <summary>
+    /// Stops the group, runs <paramref name="change"/>, and starts the group again, also if the change has failed. Reads continue meanwhile. Does
+    /// nothing if the group was dropped.
+    /// </summary>
+    /// <param name="change">Receives the stopped group. Returns whether its state is known to be part of a leader's history.</param>
+    public async Task RestartAsync(GroupSlot slot, Func<TableGroup, bool> change)
+    {
+        Exception? refused = null;
+        await slot.Lock.WaitAsync(CancellationToken.None).ConfigureAwait(false);
+        try
+        {
+            if (slot.Group is not { } group || context.FailStop.Cause is not null || stopping.IsCancellationRequested)
+                return;
+            TableGroup stopped = group.Current;
+            await group.SwapAsync(
+                async () =>
+                {
+                    bool isCompared = false;
+                    try
+                    {
+                        isCompared = change(stopped);
+                    }
+                    catch (Exception e)
+                    {
+                        refused = e;
+                    }
+
+                    return await TableGroup.StartAsync(slot.Spec!, context, slot.State!, isCompared).ConfigureAwait(false);
+                },
+                // Without this group the node would serve only a part of its tables.
+                e => context.FailStop.Trigger($"Group {slot.Spec?.GroupId} could not be started again: {(refused ?? e).Message}")).ConfigureAwait(false);
+            AbortIfFailed(group);
+            context.LeaderChanged(group.GroupId);
+        }
+        finally
+        {
+            slot.Lock.Release();
+        }
+
+        if (refused is not null)
+            ExceptionDispatchInfo.Throw(refused);
+    }
+
+    /// <summary>Restarts a group whose consensus has failed in the background. Its state is intact.</summary>
+    public async Task RestartBrokenAsync(GroupSlot slot)
+    {
+        try
+        {
+            await RestartAsync(slot, static group => group.Withheld is null).ConfigureAwait(false);
+            LogRestarted(slot.Spec!.Name, slot.Spec.GroupId);
+        }
+        catch (Exception e)
+        {
+            context.FailStop.Trigger($"Table '{slot.Spec?.Name}' (group {slot.Spec?.GroupId}) failed and could not be restarted: {e.Message}");
+        }
+    }
+
+    /// <summary>
+    /// Transfers the leadership of all groups that this node leads, in parallel and within a time limit, so that slow nodes cannot delay a
+    /// stop.
+    /// </summary>
+    public async Task TransferLeadershipAsync()
+    {
+        if (context.Members.IsAlone || context.FailStop.Cause is not null)
+            return;
+        using CancellationTokenSource limit = new(TransferTime, context.Time);
+        try
+        {
+            await Task.WhenAll(groups.Running.Select(group => group.TransferLeadershipAsync(context.Disks.Successors, limit.Token))).ConfigureAwait(false);
+        }
+        catch (OperationCanceledException)
+        {
+            LogTransferIncomplete(TransferTime.TotalSeconds);
+        }
+    }
+
+    /// <summary>Stops all groups, for good.</summary>
+    public Task StopAllAsync() => Parallel.ForEachAsync(
+        groups.Slots, new ParallelOptions { MaxDegreeOfParallelism = StopParallelism }, static (slot, _) => new ValueTask(StopAsync(slot)));
+
+    /// <summary>Fails the waiting calls of all groups, because the node must stop.</summary>
+    public void AbortAll()
+    {
+        string cause = context.FailStop.Cause ?? "";
+        LogFailStop(cause);
+        foreach (TableGroup group in groups.Running)
+            group.Abort(cause);
+    }
+
+    private async Task<TableGroup> OpenGroupAsync(GroupSlot slot, GroupSpec spec, CancellationToken cancellationToken)
+    {
+        bool isLost = directory.Identity.State == NodeState.Recovering && !directory.States(spec.GroupId).Holds(StateOf(spec.GroupId) ?? TableStates.First);
+        if (isLost && network is not null)
+        {
+            // This may wait for other nodes without a limit. It must end when the host closes or the disk fails.
+            using CancellationTokenSource any = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, stopping, context.FailStop.Token);
+            try
+            {
+                await network.Recovery.RunAsync(spec, () => membership.Begins(spec.GroupId), any.Token).ConfigureAwait(false);
+            }
+            catch (OperationCanceledException) when (context.FailStop.Cause is { } cause)
+            {
+                throw new IOException(cause);
+            }
+        }
+
+        GroupMembers? first = StateOf(spec.GroupId) is null ? membership.FirstOf(spec.GroupId) : null;
+        slot.State = StoredGroupState.Open(spec, directory, StateOf(spec.GroupId), environment, options.Changelog, () => context.Disk.Level != DiskLevel.Normal);
+        slot.Spec = spec;
+        return await TableGroup.StartAsync(spec, context, slot.State, isCompared: isLost, first).ConfigureAwait(false);
+    }
+
+    /// <summary>The name of the table's state; null: the log does not know the group.</summary>
+    private UInt128? StateOf(long groupId) => context.Log.ReadHardState(groupId)?.State;
+
+    private void Remove(long groupId)
+    {
+        directory.States(groupId).Drop();
+        SnapshotPaths.RemoveAll(directory, groupId);
+    }
+
+    /// <summary>Ids of the groups that have a directory there.</summary>
+    private static IEnumerable<long> Numbers(string path)
+    {
+        if (!Directory.Exists(path))
+            yield break;
+        foreach (string directory in Directory.EnumerateDirectories(path))
+        {
+            if (long.TryParse(Path.GetFileNameWithoutExtension(directory), NumberStyles.None, CultureInfo.InvariantCulture, out long group))
+                yield return group;
+        }
+    }
+
+    private static async Task StopAsync(GroupSlot slot)
+    {
+        await slot.Lock.WaitAsync().ConfigureAwait(false);
+        try
+        {
+            if (slot.Group is { } group)
+                await group.DisposeAsync().ConfigureAwait(false);
+        }
+        finally
+        {
+            slot.Lock.Release();
+        }
+    }
+
+    /// <summary>Aborts a group that was opened while AbortAll ran.</summary>
+    private void AbortIfFailed(HostedGroup group)
+    {
+        if (context.FailStop.Cause is { } cause)
+            group.Current.Abort(cause);
+    }
+
+    [LoggerMessage(Level = LogLevel.Critical, Message = "Node must stop: {Cause}")]
+    private partial void LogFailStop(string cause);
+
+    [LoggerMessage(Level = LogLevel.Information, Message = "Group {Group} deleted with its log and state")]
+    private partial void LogDropped(long group);
+
+    [LoggerMessage(Level = LogLevel.Warning, Message = "Not all leaderships could be transferred within {Seconds} s. The other nodes elect leaders after the election timeout")]
+    private partial void LogTransferIncomplete(double seconds);
+
+    [LoggerMessage(Level = LogLevel.Error, Message = "Table {Table} (group {Group}) had failed and has been restarted")]
+    private partial void LogRestarted(string table, long group);
+}

@@ -1,0 +1,117 @@
+using System.Collections.Concurrent;
+using Microsoft.Extensions.Logging;
+using Regatta.Storage;
+
+namespace Regatta.Tables;
+
+/// <summary>
+/// Flushes, compacts and checks the groups in a dirty set. A group is dirty for a while after a commit or a change of its leader. Idle
+/// groups share one pass a minute, for what depends on their age. Thread-safe.
+/// </summary>
+internal sealed class GroupMaintenance : IAsyncDisposable
+{
+    /// <summary>Covers what follows a write: RocksDB's compactions, and the mark that gives the revision a time within a minute.</summary>
+    private static readonly TimeSpan DirtyTime = TimeSpan.FromSeconds(62);
+
+    private static readonly TimeSpan MaxIdleInterval = TimeSpan.FromMinutes(1);
+
+    /// <summary>Group ids, with the timestamp from which they are idle.</summary>
+    private readonly ConcurrentDictionary<long, long> _dirty = new();
+    private readonly GroupContext _context;
+    private readonly GroupSet _groups;
+    private readonly GroupLifecycle _lifecycle;
+    private readonly TimeSpan _idleInterval;
+    private readonly MemtableFlusher _memtables;
+    private readonly BackgroundJob _pass;
+    private readonly BackgroundJob _memory;
+    private readonly BackgroundJob _histories;
+    private object?[] _connections = [];
+    private long _idlePassAt;
+
+    public GroupMaintenance(GroupContext context, GroupHostOptions options, StorageEnvironment environment, GroupSet groups, GroupLifecycle lifecycle)
+    {
+        (_context, _groups, _lifecycle) = (context, groups, lifecycle);
+        // A short age limit of the changelog is exceeded by at most a tenth.
+        _idleInterval = new[] { MaxIdleInterval, options.Changelog.Age / 10 ?? MaxIdleInterval }.Min();
+        _idlePassAt = context.Time.GetTimestamp();
+        _memtables = new MemtableFlusher(environment, groups);
+        ILogger logger = context.Loggers.CreateLogger<GroupMaintenance>();
+        _pass = new BackgroundJob(options.MaintenanceInterval, MaintainDirtyAsync, context.Time, logger);
+        _memory = new BackgroundJob(options.MemoryInterval, _ => _memtables.RunAsync(), context.Time, logger);
+        _histories = new BackgroundJob(options.Groups.HeartbeatInterval, _ => Task.FromResult(CheckHistories()), context.Time, logger);
+    }
+
+    /// <summary>Cheap enough for every commit.</summary>
+    public void MarkDirty(long groupId)
+    {
+        _dirty[groupId] = _context.Time.GetTimestamp() + (long)(DirtyTime.TotalSeconds * _context.Time.TimestampFrequency);
+        _pass.Schedule();
+        _memory.Schedule();
+        if (!_context.Members.IsAlone)
+            _histories.Schedule();
+    }
+
+    /// <summary>Gives all groups one pass if something concerns them all. To be called every second, by one thread at a time.</summary>
+    public void Tick()
+    {
+        long now = _context.Time.GetTimestamp();
+        // A node that has restarted has a new connection, and its history must be compared again.
+        object?[] connections = [.. _context.Members.Others.Select(static peer => peer.Connection)];
+        bool isDue = _context.Time.GetElapsedTime(_idlePassAt, now) >= _idleInterval || !connections.SequenceEqual(_connections);
+        if (!isDue && _context.Disk.Level == DiskLevel.Normal && !_context.Options.Engine.NeedsPolling)
+            return;
+        (_idlePassAt, _connections) = (now, connections);
+        foreach (TableGroup group in _groups.Running)
+            _dirty.TryAdd(group.GroupId, now);
+        _pass.Schedule();
+    }
+
+    /// <summary>Maintains a group now, and restarts it if it is broken.</summary>
+    public async Task MaintainAsync(long groupId)
+    {
+        if (!_groups.TryGetSlot(groupId, out GroupSlot? slot) || slot.Group is not { } group)
+            return;
+        await group.Current.MaintainAsync().ConfigureAwait(false);
+        if (group.Current.IsBroken)
+            await _lifecycle.RestartBrokenAsync(slot).ConfigureAwait(false);
+    }
+
+    /// <summary>Enforces the limit on unflushed writes now.</summary>
+    public Task FlushMemtablesAsync() => _memtables.RunAsync();
+
+    public async ValueTask DisposeAsync()
+    {
+        await _pass.DisposeAsync().ConfigureAwait(false);
+        await _memory.DisposeAsync().ConfigureAwait(false);
+        await _histories.DisposeAsync().ConfigureAwait(false);
+    }
+
+    private async Task<bool> MaintainDirtyAsync(CancellationToken cancellationToken)
+    {
+        // One by one: parallel flushes would only compete for the disk.
+        foreach (KeyValuePair<long, long> dirty in _dirty)
+        {
+            cancellationToken.ThrowIfCancellationRequested();
+            await MaintainAsync(dirty.Key).ConfigureAwait(false);
+            long now = _context.Time.GetTimestamp();
+            TableGroup? group = _groups.Find(dirty.Key);
+            // The removal fails if the group was marked again meanwhile.
+            if (group?.CheckHistory(now) == true)
+                _histories.Schedule();
+            else if (group is null || (now >= dirty.Value && !group.AwaitsSnapshot))
+                _dirty.TryRemove(dirty);
+        }
+
+        return !_dirty.IsEmpty;
+    }
+
+    /// <returns>True: some group has not been compared with its leader yet.</returns>
+    private bool CheckHistories()
+    {
+        long now = _context.Time.GetTimestamp();
+        bool isPending = false;
+        foreach ((long groupId, _) in _dirty)
+            isPending |= _groups.Find(groupId)?.CheckHistory(now) ?? false;
+        return isPending;
+    }
+}

@@ -1,0 +1,28 @@
+using Regatta.RaftLog;
+
+namespace Regatta.Tables;
+
+/// <summary>Routes what other nodes ask of this node's groups.</summary>
+internal sealed class GroupRequests(GroupContext context, GroupSet groups, SiteMembership membership, SnapshotStaging staging) : ISiteGroups
+{
+    public SiteDisks Disks => context.Disks;
+
+    public INodeConsensus Consensus => context.Consensus;
+
+    public TableGroup? Find(long groupId) => groups.Find(groupId);
+
+    public ReadOnlyMemory<byte> TellMembers(long groupId, ReadOnlyMemory<byte> request)
+    {
+        TableGroup group = Find(groupId) ?? throw new IOException($"group {groupId} does not run on this node");
+        // First: the members may be newer than that.
+        long commit = group.Entries.Commit;
+        return MembersRequest.Answer(request, membership.MembersFor(group), commit);
+    }
+
+    public void Leave(long toldBy) => membership.Leave(toldBy);
+
+    public Task<ReadOnlyMemory<byte>> ChangeNodesAsync(ReadOnlyMemory<byte> request, CancellationToken cancellationToken) =>
+        membership.HandleAsync(request, cancellationToken);
+
+    public bool Stage(long fromNode, long groupId, UInt128 files) => staging.StageFrom(fromNode, groupId, files);
+}

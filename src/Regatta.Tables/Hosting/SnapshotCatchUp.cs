@@ -1,0 +1,201 @@
+using System.Collections.Concurrent;
+using Microsoft.Extensions.Logging;
+using Regatta.RaftLog;
+using Regatta.Storage;
+using Regatta.Transport;
+
+namespace Regatta.Tables;
+
+/// <summary>
+/// Replaces a group's state by a snapshot of another node of the site: because the log entries that it needs are gone, or because its
+/// history differs from the leader's. Thread-safe.
+/// </summary>
+internal sealed partial class SnapshotCatchUp(
+    NodeDirectory directory, GroupContext context, GroupSet groups, GroupLifecycle lifecycle, SnapshotFetches fetches,
+    SnapshotStaging staging, CancellationToken stopping)
+{
+    private readonly ILogger _logger = context.Loggers.CreateLogger<SnapshotCatchUp>();
+    private readonly ConcurrentDictionary<long, Task> _catchingUp = new();
+
+    /// <summary>Completes when the running fetches have ended. None begins once the host is stopping.</summary>
+    public Task DrainAsync() => Task.WhenAll(_catchingUp.Values);
+
+    /// <inheritdoc cref="GroupContext.NeedSnapshot"/>
+    public void Begin(SnapshotNeed need)
+    {
+        // The leader repeats this with every AppendEntries. One fetch is enough.
+        if (stopping.IsCancellationRequested || !groups.TryGetSlot(need.GroupId, out GroupSlot? slot))
+            return;
+        // A staged snapshot is being fetched already. If that fails, the group asks again.
+        if (need.LeaderNodeId == 0 && staging.IsFetching(need.GroupId))
+            return;
+        if (need.LeaderNodeId == 0 && context.Members.IsAlone)
+        {
+            context.FailStop.Trigger(
+                $"Table '{slot.Spec?.Name}' (group {need.GroupId}): the snapshot that log entry {need.LeastIndex} installs is missing from "
+                    + $"{Path.Combine(directory.TablesPath, $"{need.GroupId}")}, and no other node has it. Put it back, or start the node with an empty data "
+                    + "directory: it then fetches all tables from the leader site.");
+            return;
+        }
+
+        TaskCompletionSource done = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        if (_catchingUp.TryAdd(need.GroupId, done.Task))
+            // Not on the log's thread, which may have called this: fetching begins with work on files.
+            _ = Task.Run(() => CatchUpAsync(slot, need, done));
+    }
+
+    private async Task CatchUpAsync(GroupSlot slot, SnapshotNeed need, TaskCompletionSource done)
+    {
+        using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(stopping, slot.Dropped.Token);
+        try
+        {
+            FetchedSnapshot fetched = await fetches.RunAsync(() => FetchAsync(slot, need, ending.Token), ending.Token).ConfigureAwait(false);
+            if (need.IsOtherHistory)
+            {
+                await ReplaceHistoryAsync(slot, need, fetched, ending.Token).ConfigureAwait(false);
+            }
+            else
+            {
+                await lifecycle.RestartAsync(
+                    slot,
+                    _ =>
+                    {
+                        SnapshotInstall.Run(slot.State!, context.Log, fetched, replaced: null);
+                        // A missing staged snapshot may have come from any node, not only from the leader.
+                        return need.LeaderNodeId != 0;
+                    }).ConfigureAwait(false);
+                LogCaughtUp(need.GroupId, fetched.Applied.Index, need.LeaderNodeId);
+            }
+        }
+        catch (OperationCanceledException) when (ending.IsCancellationRequested)
+        {
+            // The host is closing, or the table is deleted.
+        }
+        catch (Exception e)
+        {
+            // The next attempt continues this fetch; the leader triggers it.
+            fetches.StopIfUnsynced(e);
+            LogNotCaughtUp(e, need.GroupId, need.LeaderNodeId);
+        }
+        finally
+        {
+            _catchingUp.TryRemove(need.GroupId, out _);
+            done.SetResult();
+        }
+    }
+
+    /// <summary>
+    /// Entries that this node acknowledged may be committed because of that, so the leader's state must contain them. After BarrierTimeout
+    /// any state is accepted: a leader that has no quorum without this node would never commit them.
+    /// </summary>
+    private SnapshotNeed BeginOtherHistory(GroupSlot slot, SnapshotNeed need)
+    {
+        // An earlier fetch may contain the history that is to be replaced.
+        if (slot.OtherHistorySince is null)
+            SnapshotPaths.OfLeader(directory, need.GroupId).Remove();
+        long since = slot.OtherHistorySince ??= context.Time.GetTimestamp();
+        return context.Time.GetElapsedTime(since) < context.Options.BarrierTimeout ? need : need with { LeastIndex = 0 };
+    }
+
+    /// <summary>Replaces a state that differs from the leader's history by the leader's, and moves it to quarantine.</summary>
+    private async Task ReplaceHistoryAsync(GroupSlot slot, SnapshotNeed need, FetchedSnapshot fetched, CancellationToken cancellationToken)
+    {
+        if (slot.State?.Store is not { } former || context.Members.Peer(need.LeaderNodeId) is not { } leader)
+            return;
+        ReplacedHistory replaced;
+        using (TimeLimit limit = new(context.Options.BarrierTimeout, context.Time, cancellationToken))
+        {
+            long first = await HistoryFork.FindAsync(former, need.GroupId, leader, limit.Token).ConfigureAwait(false);
+            replaced = new ReplacedHistory(slot.Spec!.Name, first, former.Revision, need.LeaderNodeId, context.Time.GetUtcNow());
+        }
+
+        bool isReplaced = false;
+        await lifecycle.RestartAsync(
+            slot,
+            group =>
+            {
+                // The group has stopped, so the answer cannot change any more. During the fetch this node may have become the leader, or
+                // follow another one.
+                isReplaced = group.DiffersFrom(need.LeaderNodeId);
+                if (!isReplaced)
+                {
+                    fetched.Paths.Remove();
+                    return group.Withheld is null;
+                }
+
+                SnapshotInstall.Run(slot.State!, context.Log, fetched, replaced);
+                slot.State!.Quarantine();
+                return true;
+            }).ConfigureAwait(false);
+        slot.OtherHistorySince = null;
+        if (!isReplaced)
+            return;
+        if (replaced.HasLostRevisions)
+            LogRevisionsLost(replaced.Table, need.GroupId, replaced.FirstRevision, replaced.LastRevision, need.LeaderNodeId, directory.QuarantineRoot);
+        else
+            LogHistoryReplaced(replaced.Table, need.GroupId, need.LeaderNodeId, directory.QuarantineRoot);
+    }
+
+    private async Task<FetchedSnapshot> FetchAsync(GroupSlot slot, SnapshotNeed need, CancellationToken cancellationToken)
+    {
+        await slot.Fetching.WaitAsync(cancellationToken).ConfigureAwait(false);
+        try
+        {
+            return await FetchOneAsync(slot, need, cancellationToken).ConfigureAwait(false);
+        }
+        finally
+        {
+            slot.Fetching.Release();
+        }
+    }
+
+    private async Task<FetchedSnapshot> FetchOneAsync(GroupSlot slot, SnapshotNeed need, CancellationToken cancellationToken)
+    {
+        GroupSpec spec = slot.Spec ?? throw new InvalidOperationException($"Group {need.GroupId} was never started.");
+        if (need.IsOtherHistory)
+            need = BeginOtherHistory(slot, need);
+        SnapshotFetch fetch = new(
+            SnapshotPaths.OfLeader(directory, need.GroupId), need.GroupId, spec.Incarnation, fetches.Options, context.Time, context.Loggers.CreateLogger<SnapshotFetch>());
+        if (need.LeaderNodeId == 0)
+            return await FetchFromAnyAsync(fetch, need, cancellationToken).ConfigureAwait(false);
+        IPeer leader = context.Members.Peer(need.LeaderNodeId) ?? throw new InvalidOperationException($"Group {need.GroupId} cannot fetch from itself.");
+        return await RunAsync(fetch, leader, need, cancellationToken).ConfigureAwait(false);
+    }
+
+    private async Task<FetchedSnapshot> RunAsync(SnapshotFetch fetch, IPeer peer, SnapshotNeed need, CancellationToken cancellationToken)
+    {
+        FetchedSnapshot fetched = await fetch.RunAsync(peer, new SnapshotOpenRequest(need.LeastIndex), cancellationToken).ConfigureAwait(false);
+        return fetched with { Members = await MembersRequest.AskAsync(peer, need.GroupId, fetched.Applied.Index, context.Members, cancellationToken).ConfigureAwait(false) };
+    }
+
+    private async Task<FetchedSnapshot> FetchFromAnyAsync(SnapshotFetch fetch, SnapshotNeed need, CancellationToken cancellationToken)
+    {
+        Exception? cause = null;
+        foreach (IPeer peer in context.Members.Others)
+        {
+            try
+            {
+                return await RunAsync(fetch, peer, need, cancellationToken).ConfigureAwait(false);
+            }
+            catch (Exception e) when (!cancellationToken.IsCancellationRequested)
+            {
+                cause = e;
+            }
+        }
+
+        throw new InvalidOperationException($"Group {need.GroupId}: no other node has a snapshot up to index {need.LeastIndex}.", cause);
+    }
+
+    [LoggerMessage(Level = LogLevel.Information, Message = "Group {Group} installed a snapshot at index {Index} from its leader, node {Node}")]
+    private partial void LogCaughtUp(long group, long index, long node);
+
+    [LoggerMessage(Level = LogLevel.Error, Message = "Table {Table} (group {Group}) lost revisions {First} to {Last}, because older copies of data directories were restored on a majority of the nodes. This node "
+        + "now has the state of node {Node}; its former state is kept in {Directory}")]
+    private partial void LogRevisionsLost(string table, long group, long first, long last, long node, string directory);
+
+    [LoggerMessage(Level = LogLevel.Warning, Message = "Table {Table} (group {Group}) was replaced by the state of node {Node}; its former state is kept in {Directory}")]
+    private partial void LogHistoryReplaced(string table, long group, long node, string directory);
+
+    [LoggerMessage(Level = LogLevel.Warning, Message = "Group {Group} could not fetch a snapshot from its leader, node {Node}. The node tries again")]
+    private partial void LogNotCaughtUp(Exception cause, long group, long node);
+}

@@ -1,0 +1,36 @@
+using Regatta.Storage;
+
+namespace Regatta.Tables;
+
+/// <summary>Limits the snapshots that this node fetches at a time, for catch-up and for staging together. Thread-safe.</summary>
+internal sealed class SnapshotFetches(GroupContext context, int limit) : IDisposable
+{
+    private readonly SemaphoreSlim _free = new(limit);
+
+    public SnapshotFetchOptions Options => new() { LeastFreeBytes = context.Disk.LeastBytes };
+
+    /// <summary>Runs a fetch when fewer than the limit are running.</summary>
+    public async Task<T> RunAsync<T>(Func<Task<T>> fetch, CancellationToken cancellationToken)
+    {
+        await _free.WaitAsync(cancellationToken).ConfigureAwait(false);
+        try
+        {
+            return await fetch().ConfigureAwait(false);
+        }
+        finally
+        {
+            _free.Release();
+        }
+    }
+
+    /// <summary>
+    /// After a failed sync the node must stop. A retry would find complete files and sync them without an error, although data may be lost.
+    /// </summary>
+    public void StopIfUnsynced(Exception cause)
+    {
+        if (cause is SyncFailedException)
+            context.FailStop.Trigger(cause.Message);
+    }
+
+    public void Dispose() => _free.Dispose();
+}

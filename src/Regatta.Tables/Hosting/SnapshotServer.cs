@@ -1,0 +1,58 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Storage;
+using Regatta.Transport;
+
+namespace Regatta.Tables;
+
+/// <summary>Serves the files of this node's tables: to other nodes, to other sites, and to backups. Thread-safe.</summary>
+internal sealed class SnapshotServer : IAsyncDisposable
+{
+    private readonly GroupSet _groups;
+    private readonly TimeProvider _time;
+
+    /// <param name="bytesPerSecond">0: unlimited.</param>
+    public SnapshotServer(GroupContext context, GroupSet groups, long bytesPerSecond)
+    {
+        (_groups, _time) = (groups, context.Time);
+        SnapshotSourceOptions options = new() { BytesPerSecond = bytesPerSecond };
+        Source = new SnapshotSource(context.ScratchPath, Origin, options, context.Time, context.Loggers.CreateLogger<SnapshotSource>());
+    }
+
+    public SnapshotSource Source { get; }
+
+    /// <inheritdoc cref="IGroupHost.ServeFilesAsync"/>
+    public async ValueTask<ReadOnlyMemory<byte>> ServeFilesAsync(Guid asker, long groupId, byte call, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
+    {
+        PeerMethod method = (PeerMethod)call;
+        if (method is not (PeerMethod.SnapshotOpen or PeerMethod.SnapshotRead or PeerMethod.SnapshotClose))
+            throw new InvalidDataException($"Call {call} is not a call for files.");
+        _ = _groups.RunningSlot(groupId);
+        // Nodes of this site have positive numbers.
+        long node = BitConverter.ToInt64(asker.ToByteArray()) | long.MinValue;
+        return await Source.HandleAsync(node, groupId, method, request, cancellationToken).ConfigureAwait(false);
+    }
+
+    /// <inheritdoc cref="IGroupHost.CopyAsync"/>
+    public Task<TableCopy> CopyAsync(long groupId, long leastRevision, CancellationToken cancellationToken)
+    {
+        Guid reader = Guid.NewGuid();
+        RemoteSitePeer here = new((call, request, token) => ServeFilesAsync(reader, groupId, call, request, token).AsTask());
+        return TableCopy.OpenAsync(new SnapshotCalls(here, groupId, new SnapshotFetchOptions(), _time), Source.Keep, leastRevision, cancellationToken);
+    }
+
+    public ValueTask DisposeAsync() => Source.DisposeAsync();
+
+    /// <param name="staged">As <see cref="SnapshotOpenRequest.Staged"/>.</param>
+    private SnapshotOrigin? Origin(long groupId, UInt128 staged)
+    {
+        if (!_groups.TryGetSlot(groupId, out GroupSlot? slot) || slot is not { Group: { } group, State: { } state })
+            return null;
+        if (staged == 0)
+            return new SnapshotOrigin(state.Checkpoint, () => state.Store.Applied, () => group.Term);
+        if (state.PathOfStaged(staged) is not { } directory)
+            return null;
+        AppliedState applied = TableStore.ReadFlushed(directory);
+        return new SnapshotOrigin(target => DurableFile.LinkFiles(directory, target), () => applied, () => applied.Term);
+    }
+}
