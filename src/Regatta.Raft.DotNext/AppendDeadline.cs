@@ -4,9 +4,10 @@ using Regatta.Transport;
 namespace Regatta.Raft.DotNext;
 
 /// <summary>
-/// How long a leader waits for one member's answer to one message: for a member that is at work, on a slow disk say, up to <see cref="GroupOptions.AppendTimeout"/>;
-/// for one of which nothing at all is heard, no longer than the others would wait for a leader. One for each member, used for message after message, without a source
-/// and a timer for each of them. <see cref="Begin"/> and <see cref="TryEnd"/> are called in turn, from one thread at a time.
+/// How long a leader waits for one member's answer to one message: for a member that is at work, on a slow disk say, up to
+/// <see cref="GroupOptions.AppendTimeout"/>; for one of which nothing at all is heard, no longer than the others would wait for a leader.
+/// One for each member, used for message after message, without a source and a timer for each of them. <see cref="Begin"/> and
+/// <see cref="TryEnd"/> are called in turn, from one thread at a time.
 /// </summary>
 internal sealed class AppendDeadline : IDisposable
 {
@@ -24,7 +25,8 @@ internal sealed class AppendDeadline : IDisposable
     public AppendDeadline(IPeer peer, GroupOptions options, TimeProvider time)
     {
         (_peer, _options, _time) = (peer, options, time);
-        _timer = time.CreateTimer(static state => ((AppendDeadline)state!).Look(), this, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
+        _timer = time.CreateTimer(
+            static state => ((AppendDeadline)state!).Look(), this, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
     }
 
     /// <param name="token">Its cancellation ends the wait, too.</param>

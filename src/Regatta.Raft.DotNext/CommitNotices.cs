@@ -4,8 +4,9 @@ using Regatta.Transport;
 namespace Regatta.Raft.DotNext;
 
 /// <summary>
-/// Tells the other nodes what is committed in the groups that this node leads, so that they apply it at once and not with the next entry or heartbeat. One small message for all groups that have news, one
-/// at a time to each node: the busier the site, the more it says. A notice that is lost is made good by the next heartbeat. Thread-safe.
+/// Tells the other nodes what is committed in the groups that this node leads, so that they apply it at once and not with the next entry or
+/// heartbeat. One small message for all groups that have news, one at a time to each node: the busier the site, the more it says. A notice
+/// that is lost is made good by the next heartbeat. Thread-safe.
 /// </summary>
 internal sealed class CommitNotices
 {

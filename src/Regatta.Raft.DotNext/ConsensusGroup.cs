@@ -49,8 +49,8 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     protected override ILogger Logger => _logger;
 
     /// <summary>
-    /// Starts the group. The only member of one leads at once, in a term of its own: entries of different lives of a node never share index and term.
-    /// Of several, each begins as a follower in the term that it has stored.
+    /// Starts the group. The only member of one leads at once, in a term of its own: entries of different lives of a node never share index
+    /// and term. Of several, each begins as a follower in the term that it has stored.
     /// </summary>
     public override async Task StartAsync(CancellationToken token = default)
     {
@@ -76,7 +76,8 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         ForgetLeader(vote.IsTransfer);
         if (IsFar(vote.Term))
             return RaftMessages.EncodeVoteReply(await ApproachAsync(from, token).ConfigureAwait(false), 0);
-        Result<bool> reply = await VoteAsync(GroupMember.IdOf(from), vote.Term, vote.LastIndex, vote.LastTerm, 0, token).ConfigureAwait(false);
+        Result<bool> reply = await VoteAsync(GroupMember.IdOf(from), vote.Term, vote.LastIndex, vote.LastTerm, 0, token)
+            .ConfigureAwait(false);
         return RaftMessages.EncodeVoteReply(reply.Term, reply.Value ? 1 : 0);
     }
 
@@ -85,7 +86,8 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         if (vote.IsTransfer && vote.Term > _entries.Term && _entries.IsUpToDate(vote.LastIndex, vote.LastTerm))
             return RaftMessages.EncodeVoteReply(_entries.Term, (long)PreVoteResult.Accepted);
         ForgetLeader(isAsked: false);
-        Result<PreVoteResult> reply = await PreVoteAsync(GroupMember.IdOf(from), vote.Term, vote.LastIndex, vote.LastTerm, 0, token).ConfigureAwait(false);
+        Result<PreVoteResult> reply = await PreVoteAsync(GroupMember.IdOf(from), vote.Term, vote.LastIndex, vote.LastTerm, 0, token)
+            .ConfigureAwait(false);
         return RaftMessages.EncodeVoteReply(reply.Term, (long)reply.Value);
     }
 
@@ -99,7 +101,8 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
 
         request = AfterSnapshot(request);
         Result<ReplicationStatus> reply = await AppendEntriesAsync(
-            GroupMember.IdOf(from), request.Term, new ReceivedEntries(request.Entries), request.PreviousIndex, request.PreviousTerm, request.Commit, 0, token).ConfigureAwait(false);
+            GroupMember.IdOf(from), request.Term, new ReceivedEntries(request.Entries), request.PreviousIndex, request.PreviousTerm,
+            request.Commit, 0, token).ConfigureAwait(false);
         // DotNext answers with the term before the message; this node has taken over the leader's if it accepts.
         if (reply.Value.Result is HeartbeatResult.Replicated or HeartbeatResult.ReplicatedWithLeaderTerm)
         {
@@ -141,7 +144,9 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     /// <summary>When DotNext last began a round, as a time stamp; 0: never.</summary>
     public long LastBroadcast => _members.Max(static member => member.AskedAt);
 
-    /// <summary>The leader begins a round at once, or as soon as the one that runs is over, instead of with the next heartbeat. Nothing on others.</summary>
+    /// <summary>
+    /// The leader begins a round at once, or as soon as the one that runs is over, instead of with the next heartbeat. Nothing on others.
+    /// </summary>
     public void Broadcast()
     {
         if (Leader is not { IsRemote: false })
@@ -151,11 +156,15 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     }
 
     /// <summary>
-    /// If this node leads, begins a round when something is not committed yet, when no majority is known to have followed lately, or when there was none for long. For the rest <see cref="Heartbeats"/> will do:
-    /// they tell others that there is a leader, and nothing to DotNext.
+    /// If this node leads, begins a round when something is not committed yet, when no majority is known to have
+    /// followed lately, or when there was none for long. For the rest <see cref="Heartbeats"/> will do: they tell
+    /// others that there is a leader, and nothing to DotNext.
     /// </summary>
     /// <param name="now">A time stamp.</param>
-    /// <returns>Heartbeats will do: this node leads, and a round that was asked for begins. If it did not, they would only hide that another node had better lead.</returns>
+    /// <returns>
+    /// Heartbeats will do: this node leads, and a round that was asked for begins. If it did not, they would only hide
+    /// that another node had better lead.
+    /// </returns>
     /// <exception cref="System.Diagnostics.UnreachableException">The group is broken and must be made anew.</exception>
     public bool Tick(long now)
     {
@@ -191,8 +200,9 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     }
 
     /// <summary>
-    /// Returns when a majority has followed this leader in a round that began after the call. DotNext's read barrier waits for such a round too, but now and then for none: who asks in the very moment
-    /// in which a round begins may look at the old side of a valve that has just been switched, and is let through at once. What is let through without waiting is asked again.
+    /// Returns when a majority has followed this leader in a round that began after the call. DotNext's read barrier waits for such a round
+    /// too, but now and then for none: who asks in the very moment in which a round begins may look at the old side of a valve that has
+    /// just been switched, and is let through at once. What is let through without waiting is asked again.
     /// </summary>
     /// <exception cref="NotLeaderException">This node does not lead, or does not any more.</exception>
     public ValueTask ConfirmLeadershipAsync(CancellationToken token) => WaitForOneAsync(() =>
@@ -202,8 +212,9 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     });
 
     /// <summary>
-    /// A moment at which this node was certainly the leader, known from the rounds that there were anyway: a majority has answered, in its term, what was sent then or later. None of those could have helped another
-    /// one to be elected before, so what was committed before that moment is in the commit index that is read behind this call.
+    /// A moment at which this node was certainly the leader, known from the rounds that there were anyway: a majority has answered, in its
+    /// term, what was sent then or later. None of those could have helped another one to be elected before, so what was committed before
+    /// that moment is in the commit index that is read behind this call.
     /// </summary>
     /// <returns>A time stamp; null: this node does not lead, or no majority has answered yet.</returns>
     /// <exception cref="System.Diagnostics.UnreachableException">The group is broken and must be made anew.</exception>
@@ -232,8 +243,9 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     }
 
     /// <summary>
-    /// Who has heard of no leader for the shortest election time-out votes for another one (Raft dissertation, section 4.2.3). DotNext's member does not until the time-out is over that
-    /// it has drawn itself: then the candidate that stood first, and may be the only one with all entries, has to wait for its time-out once more.
+    /// Who has heard of no leader for the shortest election time-out votes for another one (Raft dissertation, section 4.2.3). DotNext's
+    /// member does not until the time-out is over that it has drawn itself: then the candidate that stood first, and may be the only one
+    /// with all entries, has to wait for its time-out once more.
     /// </summary>
     /// <param name="isAsked">The leader itself wants another one.</param>
     private void ForgetLeader(bool isAsked)
@@ -254,8 +266,8 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     }
 
     /// <summary>
-    /// DotNext ignores the terms in the answers to its pre-votes, and in those of a leader's slower followers. A candidate whose term is two or more behind is refused by all, and a follower with a later term
-    /// never follows. Both would last for ever.
+    /// DotNext ignores the terms in the answers to its pre-votes, and in those of a leader's slower followers. A candidate whose term is
+    /// two or more behind is refused by all, and a follower with a later term never follows. Both would last for ever.
     /// </summary>
     private async Task FollowTermAsync(long from, long term)
     {
@@ -270,7 +282,9 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         }
     }
 
-    /// <summary>This node takes over a greater term, and nothing else: to DotNext it hears of a candidate whose log is older than any.</summary>
+    /// <summary>
+    /// This node takes over a greater term, and nothing else: to DotNext it hears of a candidate whose log is older than any.
+    /// </summary>
     private ValueTask<Result<bool>> TakeTermAsync(long from, long term, CancellationToken token) =>
         VoteAsync(GroupMember.IdOf(from), term, lastLogIndex: -1, lastLogTerm: -1, 0, token);
 
@@ -297,8 +311,9 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     }
 
     /// <summary>
-    /// What a leader sends of entries that are cut here, it need not have sent: they are committed and applied. But this log knows no terms below its cut, so DotNext
-    /// would find that the entry before the first is another one, and refuse for ever: behind a snapshot, say, that is newer than the leader's own cut.
+    /// What a leader sends of entries that are cut here, it need not have sent: they are committed and applied. But this log knows no terms
+    /// below its cut, so DotNext would find that the entry before the first is another one, and refuse for ever: behind a snapshot, say,
+    /// that is newer than the leader's own cut.
     /// </summary>
     private AppendRequest AfterSnapshot(in AppendRequest request)
     {
@@ -312,8 +327,8 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     }
 
     /// <summary>
-    /// DotNext has no call for it. Its follower stands when the time-out ends that it was started with, unless a heartbeat comes before; so it is started again with a
-    /// time-out that is shorter than any heartbeat's.
+    /// DotNext has no call for it. Its follower stands when the time-out ends that it was started with, unless a heartbeat comes before; so
+    /// it is started again with a time-out that is shorter than any heartbeat's.
     /// </summary>
     private async Task StartElectionAsync(CancellationToken token)
     {
@@ -344,7 +359,10 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
 
     private sealed class Configuration(GroupOptions options, bool isPreferredLeader) : IClusterMemberConfiguration
     {
-        /// <summary>In parts of the lower bound of the time-out; above 1, which DotNext does not mean it to be, and does not mind. DotNext begins a round by itself only when the host is late; what keeps the others from standing are the <see cref="Heartbeats"/>.</summary>
+        /// <summary>
+        /// In parts of the lower bound of the time-out; above 1, which DotNext does not mean it to be, and does not mind. DotNext begins a
+        /// round by itself only when the host is late; what keeps the others from standing are the <see cref="Heartbeats"/>.
+        /// </summary>
         public double HeartbeatThreshold { get; } = 1.25 * options.BroadcastInterval / Lower(options, isPreferredLeader);
 
         public ElectionTimeout ElectionTimeout { get; } = new()
@@ -358,9 +376,10 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         public bool AggressiveLeaderStickiness => true;
 
         /// <summary>
-        /// A member that has so many rounds to answer counts as not there in those that follow, and is not sent them. At DotNext's 16 that is one which is behind by a few milliseconds;
-        /// and when the other one of three, with which those rounds go on, falls silent in that moment, the round that runs waits for it, and no other begins: nothing is committed
-        /// although two of three are there, until the leader gives up.
+        /// A member that has so many rounds to answer counts as not there in those that follow, and is not sent them. At DotNext's 16 that
+        /// is one which is behind by a few milliseconds; and when the other one of three, with which those rounds go on, falls silent in
+        /// that moment, the round that runs waits for it, and no other begins: nothing is committed although two of three are there, until
+        /// the leader gives up.
         /// </summary>
         public int MaxReplicationLag => 1024;
 
@@ -368,6 +387,7 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         public bool IsLeaderLeaseEnabled => false;
 
         // A leader that lives is not disturbed by it: the others still wait their time before they vote for anybody.
-        private static TimeSpan Lower(GroupOptions options, bool isPreferredLeader) => isPreferredLeader ? options.ElectionTimeout / 2 : options.ElectionTimeout;
+        private static TimeSpan Lower(GroupOptions options, bool isPreferredLeader) =>
+            isPreferredLeader ? options.ElectionTimeout / 2 : options.ElectionTimeout;
     }
 }

@@ -15,7 +15,8 @@ internal sealed class ConsensusLogger(ILogger inner, long group) : ILogger
 
     public bool IsEnabled(LogLevel logLevel) => inner.IsEnabled(Quieter(logLevel));
 
-    public void Log<TState>(LogLevel logLevel, EventId eventId, TState state, Exception? exception, Func<TState, Exception?, string> formatter)
+    public void Log<TState>(
+        LogLevel logLevel, EventId eventId, TState state, Exception? exception, Func<TState, Exception?, string> formatter)
     {
         LogLevel level = eventId.Id == InstallingSnapshot ? LogLevel.Debug : Quieter(logLevel);
         if (inner.IsEnabled(level))

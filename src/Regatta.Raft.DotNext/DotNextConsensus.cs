@@ -26,7 +26,8 @@ internal sealed class DotNextConsensus : IConsensus
     {
         (_context, _node, _replica, _groupId, _entries) = (context, node, replica, replica.GroupId, replica.Log);
         _stopToken = _stopping.Token;
-        _log = new GroupLog(Path.Combine(context.ScratchPath, _groupId.ToString(CultureInfo.InvariantCulture)), _entries, replica.Progress, replica.Flushed);
+        _log = new GroupLog(Path.Combine(context.ScratchPath, _groupId.ToString(CultureInfo.InvariantCulture)), _entries, replica.Progress,
+            replica.Flushed);
         _group = new ConsensusGroup(_log, context, replica, new ConsensusLogger(context.Loggers.CreateLogger<ConsensusGroup>(), _groupId));
         _group.LeaderChanged += (_, leader) => LeaderChanged?.Invoke(leader?.NodeId ?? 0);
         _stall = new StallDetector(_entries, context.Options.StallTimeout, context.Time);
@@ -61,7 +62,9 @@ internal sealed class DotNextConsensus : IConsensus
     {
         try
         {
-            return _group.Leads && _stall.IsStalled(_group.LastBroadcast) ? "commits nothing although its log is synced; restart the node." : null;
+            return _group.Leads && _stall.IsStalled(_group.LastBroadcast)
+                ? "commits nothing although its log is synced; restart the node."
+                : null;
         }
         catch (Exception e)
         {
@@ -151,18 +154,21 @@ internal sealed class DotNextConsensus : IConsensus
 
     public Task CompactAsync(long flushed, long retainBytes) => _entries.CompactAsync(flushed, retainBytes);
 
-    public async ValueTask<ReadOnlyMemory<byte>> HandleAsync(long from, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
+    public async ValueTask<ReadOnlyMemory<byte>> HandleAsync(
+        long from, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
     {
         switch (method)
         {
             case PeerMethod.Append:
-                return RaftMessages.Encode(await AppendAsync(from, RaftMessages.DecodeAppend(request), cancellationToken).ConfigureAwait(false));
+                return RaftMessages.Encode(
+                    await AppendAsync(from, RaftMessages.DecodeAppend(request), cancellationToken).ConfigureAwait(false));
             case PeerMethod.Vote:
                 return await _group.OnVoteAsync(from, RaftMessages.DecodeVote(request), cancellationToken).ConfigureAwait(false);
             case PeerMethod.PreVote:
                 return await _group.OnPreVoteAsync(from, RaftMessages.DecodeVote(request), cancellationToken).ConfigureAwait(false);
             case PeerMethod.InstallSnapshot:
-                return RaftMessages.Encode(await OnSnapshotAsync(from, RaftMessages.DecodeSnapshot(request), cancellationToken).ConfigureAwait(false));
+                return RaftMessages.Encode(
+                    await OnSnapshotAsync(from, RaftMessages.DecodeSnapshot(request), cancellationToken).ConfigureAwait(false));
             case PeerMethod.Campaign:
                 bool leads = await _group.CampaignAsync(_context.Options.CampaignTimeout, cancellationToken).ConfigureAwait(false);
                 return PeerMessages.Numbers(leads ? 1 : 0);
@@ -175,7 +181,9 @@ internal sealed class DotNextConsensus : IConsensus
     /// <param name="now">A time stamp.</param>
     /// <returns>Null: this node is not the leader, or the other node needs no heartbeat now.</returns>
     public Heartbeat? HeartbeatFor(long node, long now) =>
-        _group.IsDue(node, now) && _log.LeaderTerm is var term && _entries.EndIn(term) is { } end ? new Heartbeat(_groupId, term, end.Last, end.Commit) : null;
+        _group.IsDue(node, now) && _log.LeaderTerm is var term && _entries.EndIn(term) is { } end
+            ? new Heartbeat(_groupId, term, end.Last, end.Commit)
+            : null;
 
     /// <summary>Periodic work of a leader: starts an AppendEntries broadcast if one is due.</summary>
     /// <param name="now">A time stamp.</param>
@@ -195,7 +203,8 @@ internal sealed class DotNextConsensus : IConsensus
 
     /// <summary>Handles the answer to a heartbeat.</summary>
     /// <param name="sentAt">A time stamp from before it was sent.</param>
-    public void OnHeartbeatReply(long node, Heartbeat heartbeat, HeartbeatReply reply, long sentAt) => _group.OnHeartbeatReply(node, heartbeat.Term, reply, sentAt);
+    public void OnHeartbeatReply(long node, Heartbeat heartbeat, HeartbeatReply reply, long sentAt) =>
+        _group.OnHeartbeatReply(node, heartbeat.Term, reply, sentAt);
 
     /// <summary>While a heartbeat is still being processed, further ones get an empty answer.</summary>
     public async ValueTask<HeartbeatReply> OnHeartbeatAsync(long from, Heartbeat heartbeat, CancellationToken cancellationToken)
@@ -214,7 +223,8 @@ internal sealed class DotNextConsensus : IConsensus
 
     private async ValueTask<AppendReply> AppendAsync(long from, AppendRequest request, CancellationToken cancellationToken)
     {
-        if (!_replica.Leaders.Refuses(from, request.Term) && !_entries.IsContradictedBy(request.Term, request.PreviousIndex, request.PreviousTerm, request.Entries.Select(static entry => entry.Content)))
+        if (!_replica.Leaders.Refuses(from, request.Term) && !_entries.IsContradictedBy(
+            request.Term, request.PreviousIndex, request.PreviousTerm, request.Entries.Select(static entry => entry.Content)))
             return await _group.OnAppendAsync(from, request, cancellationToken).ConfigureAwait(false);
         _replica.Leaders.OnContradiction(from, request.Term);
         await FollowAsync(from, request.Term, cancellationToken).ConfigureAwait(false);

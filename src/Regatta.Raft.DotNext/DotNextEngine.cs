@@ -42,7 +42,8 @@ internal sealed class DotNextNode : INodeConsensus
 
     public void Tick() => _heartbeats.Send();
 
-    public async ValueTask<ReadOnlyMemory<byte>> HandleAsync(long fromNode, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
+    public async ValueTask<ReadOnlyMemory<byte>> HandleAsync(
+        long fromNode, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
     {
         switch (method)
         {
@@ -50,7 +51,8 @@ internal sealed class DotNextNode : INodeConsensus
                 await CommitNotices.ReceiveAsync(request, group => Find(group)?.Log).ConfigureAwait(false);
                 return default;
             case PeerMethod.Heartbeats:
-                return await Heartbeats.ReceiveAsync(fromNode, request, Find, _context.Options.HeartbeatInterval, _context.Time, cancellationToken).ConfigureAwait(false);
+                return await Heartbeats.ReceiveAsync(
+                    fromNode, request, Find, _context.Options.HeartbeatInterval, _context.Time, cancellationToken).ConfigureAwait(false);
             default:
                 throw new NotSupportedException($"This node does not serve {method}: node {fromNode} runs another consensus engine.");
         }

@@ -1,6 +1,8 @@
 namespace Regatta.Raft.DotNext;
 
-/// <summary>Until when a member certainly followed a leader: it has answered in the leader's term, and what it answered was sent then. Thread-safe.</summary>
+/// <summary>
+/// Until when a member certainly followed a leader: it has answered in the leader's term, and what it answered was sent then. Thread-safe.
+/// </summary>
 internal sealed class FollowerContact
 {
     private readonly Lock _gate = new();

@@ -94,7 +94,8 @@ internal sealed class GroupLog(string shellDirectory, EntryLog entries, AppliedP
         {
             // Snapshot files are transferred separately. The log skips entries only if the state on disk contains them.
             if (flushed() < startIndex)
-                throw new InvalidOperationException($"Group {entries.Group}: the snapshot up to {startIndex} is not on this node's disk yet.");
+                throw new InvalidOperationException(
+                    $"Group {entries.Group}: the snapshot up to {startIndex} is not on this node's disk yet.");
             if (startIndex > entries.Snapshot.Index)
                 await entries.SwitchAsync(new StateSwitch(State: null, startIndex, entry.Term)).ConfigureAwait(false);
             return;
@@ -142,7 +143,8 @@ internal sealed class GroupLog(string shellDirectory, EntryLog entries, AppliedP
     /// Passes entries to DotNext: an empty list for an empty range, one snapshot entry if the range was compacted, else what
     /// <see cref="EntryLog.Read"/> returns.
     /// </summary>
-    public ValueTask<TResult> ReadEntriesAsync<TResult>(ILogEntryConsumer<IRaftLogEntry, TResult> reader, long startIndex, long endIndex, CancellationToken token)
+    public ValueTask<TResult> ReadEntriesAsync<TResult>(
+        ILogEntryConsumer<IRaftLogEntry, TResult> reader, long startIndex, long endIndex, CancellationToken token)
     {
         LogRead read = entries.Read(startIndex, endIndex, isExact: reader.LogEntryMetadataOnly);
         return read.Entries is { } found

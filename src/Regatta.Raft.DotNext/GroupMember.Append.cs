@@ -24,15 +24,20 @@ internal sealed partial class GroupMember
     /// <summary>When DotNext last began a round with the member, as a time stamp; 0: never.</summary>
     public long AskedAt => Volatile.Read(ref _askedAt);
 
-    /// <summary>Nothing has just told the member that this node leads, and nothing is on its way that will. Whoever is passed over once waits until the next time, hence the short while.</summary>
+    /// <summary>
+    /// Nothing has just told the member that this node leads, and nothing is on its way that will. Whoever is passed over once waits until
+    /// the next time, hence the short while.
+    /// </summary>
     /// <param name="now">A time stamp.</param>
     public bool IsDue(long now) =>
-        Volatile.Read(ref _underWay) == 0 && context.Time.GetElapsedTime(Volatile.Read(ref _toldAt), now) >= context.Options.HeartbeatInterval / 8;
+        Volatile.Read(ref _underWay) == 0
+            && context.Time.GetElapsedTime(Volatile.Read(ref _toldAt), now) >= context.Options.HeartbeatInterval / 8;
 
     /// <summary>
-    /// A member that lacks the entry before the first is sent what it lacks at once, as part of the same round. DotNext would do so in the next round; but a refusal is neither an
-    /// acknowledgement nor an absence, so its round does not end before every member has answered or its time is up. A new leader's first message is always refused, as it
-    /// takes for granted that the others have its first entry: with one of three members standing still nothing would be committed for as long as that one is waited for.
+    /// A member that lacks the entry before the first is sent what it lacks at once, as part of the same round. DotNext would do so in the
+    /// next round; but a refusal is neither an acknowledgement nor an absence, so its round does not end before every member has answered
+    /// or its time is up. A new leader's first message is always refused, as it takes for granted that the others have its first entry:
+    /// with one of three members standing still nothing would be committed for as long as that one is waited for.
     /// </summary>
     public async Task<Result<ReplicationStatus>> AppendEntriesAsync<TEntry, TList>(
         long term, TList entries, long prevLogIndex, long prevLogTerm, long commitIndex, CancellationToken token)
@@ -42,32 +47,40 @@ internal sealed partial class GroupMember
         Volatile.Write(ref _askedAt, context.Time.GetTimestamp());
         if (Volatile.Read(ref _acknowledged) is { } known && entries is EntryBatch asked && known.Answers(term, prevLogIndex, asked))
             return known.Answer;
-        Appended answer = await SendAsync<TEntry, TList>(term, entries, prevLogIndex, prevLogTerm, commitIndex, token).ConfigureAwait(false);
+        Appended answer = await SendAsync<TEntry, TList>(term, entries, prevLogIndex, prevLogTerm, commitIndex, token)
+            .ConfigureAwait(false);
         bool isShort = answer.IsShort;
         if (answer.IsRefused(term))
-            answer = await StepBackAsync(term, prevLogIndex, prevLogIndex + entries.Count, commitIndex, answer, token).ConfigureAwait(false);
+            answer = await StepBackAsync(term, prevLogIndex, prevLogIndex + entries.Count, commitIndex, answer, token)
+                .ConfigureAwait(false);
         AppendReply reply = answer.Reply;
         // DotNext looks at the terms of the first majority that answers. A slower member with a later term would never have a leader.
         if (reply.Term > term)
             context.HeardOfTerm(nodeId, reply.Term);
-        // DotNext begins a round when somebody writes or one is due: a member that lags would get one batch, or one step back, per heartbeat.
+        // DotNext begins a round when somebody writes or one is due: a member that lags would get one batch, or one
+        // step back, per heartbeat.
         if (reply.Term <= term && (isShort || reply.Result == HeartbeatResult.Rejected))
             context.Lags();
         ReplicationStatus status = new() { Result = Counted(reply.Result, isShort, answer.LastTerm == term), LastIndex = reply.LastIndex };
         Result<ReplicationStatus> result = new() { Term = reply.Term, Value = status };
         if (status.Result == HeartbeatResult.ReplicatedWithLeaderTerm)
             context.Trace?.Counted(groupId, term, nodeId, prevLogIndex + entries.Count);
-        Volatile.Write(ref _acknowledged, status.Result == HeartbeatResult.ReplicatedWithLeaderTerm ? new Acknowledgement(term, prevLogIndex + entries.Count, result) : null);
+        Volatile.Write(ref _acknowledged, status.Result == HeartbeatResult.ReplicatedWithLeaderTerm
+            ? new Acknowledgement(term, prevLogIndex + entries.Count, result)
+            : null);
         return result;
     }
 
-    /// <returns>Accepted when the member has everything up to <paramref name="end"/>; else a refusal that says where DotNext is to go on.</returns>
+    /// <returns>
+    /// Accepted when the member has everything up to <paramref name="end"/>; else a refusal that says where DotNext is to go on.
+    /// </returns>
     private async Task<Appended> StepBackAsync(long term, long previous, long end, long commit, Appended refusal, CancellationToken token)
     {
         for (int step = 0; step < MaxStepsBack && previous > 0; step++)
         {
             previous = Math.Min(previous - 1, refusal.Reply.LastIndex);
-            long previousTerm = previous == 0 ? 0 : await context.Log.ReadEntriesAsync(TermOf.Instance, previous, previous, token).ConfigureAwait(false);
+            long previousTerm =
+                previous == 0 ? 0 : await context.Log.ReadEntriesAsync(TermOf.Instance, previous, previous, token).ConfigureAwait(false);
             Missing missing = new(this, context.Log, term, previous, previousTerm, commit);
             if (await context.Log.ReadEntriesAsync(missing, previous + 1, end, token).ConfigureAwait(false) is not { } answer)
                 return refusal;
@@ -88,20 +101,24 @@ internal sealed partial class GroupMember
         IPeer other = Present();
         byte[] request = RaftMessages.EncodeAppend<TEntry, TList>(term, entries, previous, previousTerm, commit);
         long sentAt = context.Time.GetTimestamp();
-        AppendReply reply = Bounded(RaftMessages.DecodeAppendReply(await TellAsync(other, PeerMethod.Append, request, token).ConfigureAwait(false)), term);
+        AppendReply reply = Bounded(
+            RaftMessages.DecodeAppendReply(await TellAsync(other, PeerMethod.Append, request, token).ConfigureAwait(false)), term);
         if (reply.Term == term)
             Followed.Note(term, sentAt);
         return new Appended(reply, entries is EntryBatch { IsShort: true }, entries.Count > 0 ? entries[^1].Term : previousTerm);
     }
 
     /// <summary>
-    /// DotNext queues a member's rounds while it waits for an answer, and sends them one by one; so a member that did not answer gets no further ones until something is heard of it.
+    /// DotNext queues a member's rounds while it waits for an answer, and sends them one by one; so a member that did not answer gets no
+    /// further ones until something is heard of it.
     /// </summary>
     /// <exception cref="MemberUnavailableException">There is no connection to it, or it fell silent.</exception>
     private IPeer Present()
     {
         IPeer other = Other();
-        return other.IsConnected && !(Volatile.Read(ref _fellSilent) && IsSilent(other)) ? other : throw new MemberUnavailableException(this);
+        return other.IsConnected && !(Volatile.Read(ref _fellSilent) && IsSilent(other))
+            ? other
+            : throw new MemberUnavailableException(this);
     }
 
     /// <summary>A message of a leader.</summary>
@@ -127,12 +144,15 @@ internal sealed partial class GroupMember
     private bool IsSilent(IPeer other) => other.TimeSinceLastMessage >= AppendDeadline.Patience(context.Options);
 
     /// <summary>
-    /// DotNext commits by the median of the replies that it has. With more than three members two of three replies are no majority: one that holds less than the round was about must
-    /// not count as an index. And nothing counts that does not end in an entry of this term (Raft, section 5.4.2): a member says so of a batch that is cut short,
-    /// but DotNext's answer to that is true for ever once it was true.
+    /// DotNext commits by the median of the replies that it has. With more than three members two of three replies are
+    /// no majority: one that holds less than the round was about must not count as an index. And nothing counts that
+    /// does not end in an entry of this term (Raft, section 5.4.2): a member says so of a batch that is cut short, but
+    /// DotNext's answer to that is true for ever once it was true.
     /// </summary>
     private HeartbeatResult Counted(HeartbeatResult result, bool isShort, bool isOfThisTerm) =>
-        result == HeartbeatResult.ReplicatedWithLeaderTerm && ((isShort && context.MembersCount > 3) || !isOfThisTerm) ? HeartbeatResult.Replicated : result;
+        result == HeartbeatResult.ReplicatedWithLeaderTerm && ((isShort && context.MembersCount > 3) || !isOfThisTerm)
+            ? HeartbeatResult.Replicated
+            : result;
 
     /// <param name="IsShort">The log has more of what the message was about.</param>
     /// <param name="LastTerm">Of the last entry that the member has if it accepted the message.</param>
@@ -142,16 +162,22 @@ internal sealed partial class GroupMember
     }
 
     /// <summary>
-    /// A member has acknowledged a message that ended in an entry of its leader's term. Each round of DotNext has an end of its own, where the log ended when the round began; rounds that wait while the member is
-    /// busy and that end before the message did had all begun before it was sent, for the log was longer by then. What the member said afterwards answers them, too: it follows that leader, and has all that the
-    /// rounds were about. A member that takes longer than the other one of three would else get ever further behind, by empty messages.
+    /// A member has acknowledged a message that ended in an entry of its leader's term. Each round of DotNext has an
+    /// end of its own, where the log ended when the round began; rounds that wait while the member is busy and that end
+    /// before the message did had all begun before it was sent, for the log was longer by then. What the member said
+    /// afterwards answers them, too: it follows that leader, and has all that the rounds were about. A member that
+    /// takes longer than the other one of three would else get ever further behind, by empty messages.
     /// </summary>
     private sealed record Acknowledgement(long Term, long Last, Result<ReplicationStatus> Answer)
     {
-        public bool Answers(long term, long previous, EntryBatch broadcast) => term == Term && previous == Last && broadcast.Count == 0 && broadcast.End < Last;
+        public bool Answers(long term, long previous, EntryBatch broadcast) =>
+            term == Term && previous == Last && broadcast.Count == 0 && broadcast.End < Last;
     }
 
-    /// <summary>Sends what is read from the log; nothing when the member needs a snapshot, or this node leads in that term no more and the log may be another one's.</summary>
+    /// <summary>
+    /// Sends what is read from the log; nothing when the member needs a snapshot, or this node leads in that term no
+    /// more and the log may be another one's.
+    /// </summary>
     private sealed class Missing(GroupMember member, GroupLog log, long term, long previous, long previousTerm, long commit)
         : ILogEntryConsumer<IRaftLogEntry, Appended?>
     {

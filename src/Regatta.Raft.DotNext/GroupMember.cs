@@ -9,8 +9,8 @@ using Regatta.Transport;
 namespace Regatta.Raft.DotNext;
 
 /// <summary>
-/// A member of a group as DotNext sees it. The node itself grants its own vote and is never sent anything; a member on another node is asked by
-/// calls, each with a deadline, and whatever goes wrong with one is "unavailable".
+/// A member of a group as DotNext sees it. The node itself grants its own vote and is never sent anything; a member on another node is
+/// asked by calls, each with a deadline, and whatever goes wrong with one is "unavailable".
 /// </summary>
 /// <param name="peer">The node of the member; null: this node.</param>
 internal sealed partial class GroupMember(long groupId, long nodeId, IPeer? peer, MemberContext context) : IRaftClusterMember, IDisposable
@@ -37,7 +37,8 @@ internal sealed partial class GroupMember(long groupId, long nodeId, IPeer? peer
 
     public bool IsLeader => ReferenceEquals(context.Leader(), this);
 
-    public ClusterMemberStatus Status => peer is null or { IsConnected: true } ? ClusterMemberStatus.Available : ClusterMemberStatus.Unavailable;
+    public ClusterMemberStatus Status =>
+        peer is null or { IsConnected: true } ? ClusterMemberStatus.Available : ClusterMemberStatus.Unavailable;
 
     ref IRaftClusterMember.ReplicationState IRaftClusterMember.State => ref _replication;
 
@@ -61,7 +62,8 @@ internal sealed partial class GroupMember(long groupId, long nodeId, IPeer? peer
     public async Task<Result<bool>> VoteAsync(long term, long lastLogIndex, long lastLogTerm, CancellationToken token)
     {
         VoteRequest question = new(term, lastLogIndex, lastLogTerm, context.IsTransfer());
-        (long theirs, long answer) = await AskAsync(context.Votes, PeerMethod.Vote, question, (term, 1), static answer => answer == 1, token).ConfigureAwait(false);
+        (long theirs, long answer) = await AskAsync(
+            context.Votes, PeerMethod.Vote, question, (term, 1), static answer => answer == 1, token).ConfigureAwait(false);
         return new Result<bool> { Term = theirs, Value = answer == 1 };
     }
 
@@ -71,15 +73,19 @@ internal sealed partial class GroupMember(long groupId, long nodeId, IPeer? peer
         if (!context.IsTransfer() && context.DefersElection())
             return new Result<PreVoteResult> { Term = term, Value = PreVoteResult.RejectedByFollower };
         VoteRequest question = new(term + 1, lastLogIndex, lastLogTerm, context.IsTransfer());
-        (long theirs, long answer) = await AskAsync(context.PreVotes, PeerMethod.PreVote, question, (term, Accepted), static answer => answer == Accepted, token).ConfigureAwait(false);
+        (long theirs, long answer) = await AskAsync(context.PreVotes, PeerMethod.PreVote, question, (term, Accepted),
+            static answer => answer == Accepted, token).ConfigureAwait(false);
         if (theirs > question.Term)
             context.HeardOfTerm(nodeId, theirs);
         return new Result<PreVoteResult> { Term = theirs, Value = (PreVoteResult)answer };
     }
 
-    /// <summary>Tells the member that it needs the state up to the cut; it fetches that by itself and is not up to date meanwhile.</summary>
+    /// <summary>
+    /// Tells the member that it needs the state up to the cut; it fetches that by itself and is not up to date meanwhile.
+    /// </summary>
     public async Task<Result<HeartbeatResult>> InstallSnapshotAsync(
-        long term, IRaftLogEntry snapshot, long snapshotIndex, IDataTransferObject configuration, long configurationVersion, CancellationToken token)
+        long term, IRaftLogEntry snapshot, long snapshotIndex, IDataTransferObject configuration, long configurationVersion,
+        CancellationToken token)
     {
         Volatile.Write(ref _askedAt, context.Time.GetTimestamp());
         byte[] request = RaftMessages.Encode(new SnapshotNotice(term, snapshotIndex, snapshot.Term));
@@ -90,8 +96,12 @@ internal sealed partial class GroupMember(long groupId, long nodeId, IPeer? peer
         return new Result<HeartbeatResult> { Term = reply.Term, Value = result };
     }
 
-    /// <summary>DotNext's own read barrier of a follower, which no quorum confirms: not used. Nodes ask the leader by <see cref="PeerMethod.ReadIndex"/>.</summary>
-    public Task<long?> SynchronizeAsync(long commitIndex, CancellationToken token) => throw new NotSupportedException("Followers read by ReadIndex.");
+    /// <summary>
+    /// DotNext's own read barrier of a follower, which no quorum confirms: not used. Nodes ask the leader by
+    /// <see cref="PeerMethod.ReadIndex"/>.
+    /// </summary>
+    public Task<long?> SynchronizeAsync(long commitIndex, CancellationToken token) =>
+        throw new NotSupportedException("Followers read by ReadIndex.");
 
     /// <summary>Not used: a leader hands over to a node that is ready, see <see cref="IConsensus.HandOverAsync"/>.</summary>
     public Task<bool> ResignAsync(CancellationToken token) => Task.FromResult(false);
@@ -101,7 +111,8 @@ internal sealed partial class GroupMember(long groupId, long nodeId, IPeer? peer
     public void Dispose() => Interlocked.Exchange(ref _deadline, null)?.Dispose();
 
     private async Task<(long Term, long Answer)> AskAsync(
-        VoteTallies tallies, PeerMethod method, VoteRequest question, (long Term, long Answer) own, Func<long, bool> isFor, CancellationToken token)
+        VoteTallies tallies, PeerMethod method, VoteRequest question, (long Term, long Answer) own, Func<long, bool> isFor,
+        CancellationToken token)
     {
         VoteTally tally = tallies.Ask(nodeId);
         (long Term, long Answer) reply = own;
@@ -109,10 +120,14 @@ internal sealed partial class GroupMember(long groupId, long nodeId, IPeer? peer
         {
             if (peer is not null)
             {
-                // A candidate has to wait for every answer that may decide; a member that stands still must not take up all of its time, and one that is back answers at once.
-                TimeSpan timeout = peer.TimeSinceLastMessage < context.Options.ElectionTimeout / 2 ? context.Options.VoteTimeout : context.Options.HeartbeatInterval;
+                // A candidate has to wait for every answer that may decide; a member that stands still must not take up all of its time,
+                // and one that is back answers at once.
+                TimeSpan timeout = peer.TimeSinceLastMessage < context.Options.ElectionTimeout / 2
+                    ? context.Options.VoteTimeout
+                    : context.Options.HeartbeatInterval;
                 using TimeLimit deadline = new(timeout, context.Time, token, tally.Decided);
-                reply = RaftMessages.DecodeVoteReply(await CallAsync(peer, method, RaftMessages.Encode(question), deadline.Token, token).ConfigureAwait(false));
+                reply = RaftMessages.DecodeVoteReply(
+                    await CallAsync(peer, method, RaftMessages.Encode(question), deadline.Token, token).ConfigureAwait(false));
                 reply.Term = TermBound.Of(reply.Term, question.Term);
             }
         }
@@ -132,7 +147,8 @@ internal sealed partial class GroupMember(long groupId, long nodeId, IPeer? peer
     private IPeer Other() => peer ?? throw new InvalidOperationException($"Node {nodeId} was about to send a Raft message to itself.");
 
     /// <param name="token">The caller's own.</param>
-    private async Task<ReadOnlyMemory<byte>> CallAsync(IPeer other, PeerMethod method, byte[] request, CancellationToken deadline, CancellationToken token)
+    private async Task<ReadOnlyMemory<byte>> CallAsync(
+        IPeer other, PeerMethod method, byte[] request, CancellationToken deadline, CancellationToken token)
     {
         try
         {

@@ -3,17 +3,22 @@ using Regatta.RaftLog;
 
 namespace Regatta.Raft.DotNext;
 
-/// <summary>A round without entries of one group, in the words of Raft: term, prevLogIndex, leaderCommit. prevLogTerm is the term: a leader has an entry of its own at the end of its log.</summary>
+/// <summary>
+/// A round without entries of one group, in the words of Raft: term, prevLogIndex, leaderCommit. prevLogTerm is the term: a leader has an
+/// entry of its own at the end of its log.
+/// </summary>
 /// <param name="Last">The leader's last entry.</param>
 internal readonly record struct Heartbeat(long Group, long Term, long Last, long Commit)
 {
     private const int Fields = 4;
 
-    public static byte[] Encode(IEnumerable<Heartbeat> heartbeats) => PeerMessages.Numbers([.. heartbeats.SelectMany(static heartbeat => (long[])[heartbeat.Group, heartbeat.Term, heartbeat.Last, heartbeat.Commit])]);
+    public static byte[] Encode(IEnumerable<Heartbeat> heartbeats) => PeerMessages.Numbers(
+        [.. heartbeats.SelectMany(static heartbeat => (long[])[heartbeat.Group, heartbeat.Term, heartbeat.Last, heartbeat.Commit])]);
 
     /// <exception cref="InvalidDataException">The message is malformed.</exception>
     public static Heartbeat[] Decode(ReadOnlyMemory<byte> message) =>
-        [.. PeerMessages.DecodeRows(message, Fields).Select(static row => new Heartbeat(row[0], TermBound.Checked(row[1]), row[2], row[3]))];
+        [.. PeerMessages.DecodeRows(message, Fields)
+            .Select(static row => new Heartbeat(row[0], TermBound.Checked(row[1]), row[2], row[3]))];
 
     public AppendRequest ToRequest() => new(Term, Last, Term, Commit, []);
 }
@@ -26,12 +31,16 @@ internal readonly record struct HeartbeatReply(long Term, bool IsAccepted)
 
     public static HeartbeatReply Of(in AppendReply reply) => new(reply.Term, reply.Result != HeartbeatResult.Rejected);
 
-    public static byte[] Encode(IEnumerable<HeartbeatReply> replies) => PeerMessages.Numbers([.. replies.SelectMany(static reply => (long[])[reply.Term, reply.IsAccepted ? 1 : 0])]);
+    public static byte[] Encode(IEnumerable<HeartbeatReply> replies) =>
+        PeerMessages.Numbers([.. replies.SelectMany(static reply => (long[])[reply.Term, reply.IsAccepted ? 1 : 0])]);
 
     /// <exception cref="InvalidDataException">The message is malformed, or does not answer as much as was asked.</exception>
     public static HeartbeatReply[] Decode(ReadOnlyMemory<byte> message, int count)
     {
-        HeartbeatReply[] replies = [.. PeerMessages.DecodeRows(message, Fields).Select(static row => new HeartbeatReply(row[0], row[1] == 1))];
-        return replies.Length == count ? replies : throw new InvalidDataException($"A message between nodes answers {replies.Length} heartbeats, and there were {count}.");
+        HeartbeatReply[] replies = [.. PeerMessages.DecodeRows(message, Fields)
+            .Select(static row => new HeartbeatReply(row[0], row[1] == 1))];
+        return replies.Length == count
+            ? replies
+            : throw new InvalidDataException($"A message between nodes answers {replies.Length} heartbeats, and there were {count}.");
     }
 }

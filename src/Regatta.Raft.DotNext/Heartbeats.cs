@@ -4,8 +4,9 @@ using Regatta.Transport;
 namespace Regatta.Raft.DotNext;
 
 /// <summary>
-/// Tells the other nodes that this one leads: one message to each for all groups that have nothing to say to it, and one answer. To the other node an entry of it is what a round of the group without entries
-/// would be, at a tenth of the cost. Thread-safe; there is one round at a time.
+/// Tells the other nodes that this one leads: one message to each for all groups that have nothing to say to it, and
+/// one answer. To the other node an entry of it is what a round of the group without entries would be, at a tenth of
+/// the cost. Thread-safe; there is one round at a time.
 /// </summary>
 internal sealed class Heartbeats
 {
@@ -36,7 +37,8 @@ internal sealed class Heartbeats
     /// <returns>The answer.</returns>
     /// <exception cref="InvalidDataException">The bytes are malformed; nothing was changed.</exception>
     public static async ValueTask<ReadOnlyMemory<byte>> ReceiveAsync(
-        long from, ReadOnlyMemory<byte> message, Func<long, DotNextConsensus?> find, TimeSpan patience, TimeProvider time, CancellationToken token)
+        long from, ReadOnlyMemory<byte> message, Func<long, DotNextConsensus?> find, TimeSpan patience, TimeProvider time,
+        CancellationToken token)
     {
         Heartbeat[] heartbeats = Heartbeat.Decode(message);
         HeartbeatReply[] replies = new HeartbeatReply[heartbeats.Length];
@@ -47,7 +49,8 @@ internal sealed class Heartbeats
         return HeartbeatReply.Encode(answers.Select((answer, i) => answer.IsCompleted ? replies[i] : default));
     }
 
-    private static async Task AnswerAsync(long from, Heartbeat heartbeat, DotNextConsensus? group, HeartbeatReply[] replies, int place, CancellationToken token)
+    private static async Task AnswerAsync(
+        long from, Heartbeat heartbeat, DotNextConsensus? group, HeartbeatReply[] replies, int place, CancellationToken token)
     {
         try
         {
@@ -89,12 +92,15 @@ internal sealed class Heartbeats
             using CancellationTokenSource deadline = new(timeout, time);
             try
             {
-                ReadOnlyMemory<byte> answer = await peer.CallAsync(0, PeerMethod.Heartbeats, Heartbeat.Encode(heartbeats.Select(static one => one.Heartbeat)), deadline.Token).ConfigureAwait(false);
+                ReadOnlyMemory<byte> answer = await peer
+                    .CallAsync(0, PeerMethod.Heartbeats, Heartbeat.Encode(heartbeats.Select(static one => one.Heartbeat)), deadline.Token)
+                    .ConfigureAwait(false);
                 HeartbeatReply[] replies = HeartbeatReply.Decode(answer, heartbeats.Count);
                 for (int i = 0; i < replies.Length; i++)
                     heartbeats[i].Group.OnHeartbeatReply(peer.NodeId, heartbeats[i].Heartbeat, replies[i], sentAt);
             }
-            catch (Exception e) when (e is PeerUnavailableException or PeerCallException or OperationCanceledException or InvalidDataException)
+            catch (Exception e)
+                when (e is PeerUnavailableException or PeerCallException or OperationCanceledException or InvalidDataException)
             {
                 // The groups' own rounds find out.
             }

@@ -18,21 +18,23 @@ internal readonly record struct SnapshotNotice(long Term, long Index, long Index
 internal readonly record struct AppendReply(long Term, HeartbeatResult Result, long LastIndex);
 
 /// <summary>
-/// Raft's messages as bytes: <c>[format u8 = 1]</c>, then the fields as i64 LE in the order of the types above. Entries follow as <c>[length u32][record
-/// without its checksum]</c>, see <see cref="LogRecord"/>: a checksum depends on nothing that the receiver does not know. Malformed bytes are an
-/// <see cref="InvalidDataException"/>.
+/// Raft's messages as bytes: <c>[format u8 = 1]</c>, then the fields as i64 LE in the order of the types above. Entries follow as
+/// <c>[length u32][record without its checksum]</c>, see <see cref="LogRecord"/>: a checksum depends on nothing that the receiver does not
+/// know. Malformed bytes are an <see cref="InvalidDataException"/>.
 /// </summary>
 internal static class RaftMessages
 {
     private const byte Format = 1;
     private const int EntryOverhead = sizeof(uint);
 
-    public static byte[] Encode(in VoteRequest vote) => PeerMessages.Numbers(vote.Term, vote.LastIndex, vote.LastTerm, vote.IsTransfer ? 1 : 0);
+    public static byte[] Encode(in VoteRequest vote) =>
+        PeerMessages.Numbers(vote.Term, vote.LastIndex, vote.LastTerm, vote.IsTransfer ? 1 : 0);
 
     public static VoteRequest DecodeVote(ReadOnlyMemory<byte> message)
     {
         ReadOnlySpan<byte> body = PeerMessages.Whole(message, 4);
-        return new VoteRequest(TermBound.Checked(PeerMessages.At(body, 0)), PeerMessages.At(body, 1), PeerMessages.At(body, 2), PeerMessages.At(body, 3) == 1);
+        return new VoteRequest(
+            TermBound.Checked(PeerMessages.At(body, 0)), PeerMessages.At(body, 1), PeerMessages.At(body, 2), PeerMessages.At(body, 3) == 1);
     }
 
     public static byte[] Encode(in SnapshotNotice notice) => PeerMessages.Numbers(notice.Term, notice.Index, notice.IndexTerm);
@@ -92,7 +94,8 @@ internal static class RaftMessages
     public static AppendRequest DecodeAppend(ReadOnlyMemory<byte> message)
     {
         const int Head = 1 + (5 * sizeof(long));
-        ReadOnlySpan<byte> head = message.Length >= Head ? PeerMessages.Checked(message.Span) : throw PeerMessages.Malformed("it is too short");
+        ReadOnlySpan<byte> head =
+            message.Length >= Head ? PeerMessages.Checked(message.Span) : throw PeerMessages.Malformed("it is too short");
         long count = PeerMessages.At(head, 4);
         if (count < 0 || count > (message.Length - Head) / (EntryOverhead + LogRecord.BytesWithoutChecksum(0)))
             throw PeerMessages.Malformed($"{count} entries are announced in {message.Length} bytes");
@@ -113,7 +116,9 @@ internal static class RaftMessages
 
     private static ReadOnlyMemory<byte> PayloadOf<TEntry>(TEntry entry)
         where TEntry : IRaftLogEntry =>
-        entry.TryGetMemory(out ReadOnlyMemory<byte> payload) ? payload : throw new InvalidOperationException("An entry of the log has no bytes.");
+        entry.TryGetMemory(out ReadOnlyMemory<byte> payload)
+            ? payload
+            : throw new InvalidOperationException("An entry of the log has no bytes.");
 
     private static ReceivedEntry ReadEntry(ReadOnlyMemory<byte> message, ref int offset)
     {
@@ -125,9 +130,13 @@ internal static class RaftMessages
             throw PeerMessages.Malformed("an entry is truncated");
         ReadOnlyMemory<byte> record = message.Slice(offset, (int)bytes);
         offset += (int)bytes;
-        return LogRecord.HasKnownFormat(record.Span) ? new ReceivedEntry(record) : throw PeerMessages.Malformed("an entry has an unknown format");
+        return LogRecord.HasKnownFormat(record.Span)
+            ? new ReceivedEntry(record)
+            : throw PeerMessages.Malformed("an entry has an unknown format");
     }
 
     private static HeartbeatResult Outcome(long number) =>
-        number is >= 0 and <= byte.MaxValue && Enum.IsDefined((HeartbeatResult)number) ? (HeartbeatResult)number : throw PeerMessages.Malformed($"result {number} is unknown");
+        number is >= 0 and <= byte.MaxValue && Enum.IsDefined((HeartbeatResult)number)
+            ? (HeartbeatResult)number
+            : throw PeerMessages.Malformed($"result {number} is unknown");
 }

@@ -3,8 +3,9 @@ using System.Diagnostics.CodeAnalysis;
 namespace Regatta.Raft.DotNext;
 
 /// <summary>
-/// One question of a candidate to all members. DotNext counts the answers when all members have given theirs, so one node that hangs would take up the whole time that a candidate has, at
-/// every election. Here a question is over when enough have answered that the others change nothing; those then count as unavailable. Thread-safe.
+/// One question of a candidate to all members. DotNext counts the answers when all members have given theirs, so one node that hangs would
+/// take up the whole time that a candidate has, at every election. Here a question is over when enough have answered that the others change
+/// nothing; those then count as unavailable. Thread-safe.
 /// </summary>
 [SuppressMessage("Design", "CA1001", Justification = "A source without a timer that hands out its token only holds nothing to give back.")]
 internal sealed class VoteTally(int members)

@@ -11,7 +11,10 @@ public enum GroupFailure
     /// <summary>Queues are full; nothing happened, try again later.</summary>
     Overloaded,
 
-    /// <summary>Free disk space is below the low-water mark, and the command may add data; nothing happened, writes resume by themselves when there is room.</summary>
+    /// <summary>
+    /// Free disk space is below the low-water mark, and the command may add data; nothing happened, writes resume by
+    /// themselves when there is room.
+    /// </summary>
     DiskFull,
 
     /// <summary>The group or the node is stopping or has stopped; nothing happened.</summary>

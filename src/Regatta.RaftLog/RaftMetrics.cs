@@ -21,7 +21,10 @@ internal static class RaftMetrics
         "s",
         "Duration of one write and sync of the Raft log",
         tags: null,
-        new InstrumentAdvice<double> { HistogramBucketBoundaries = [.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10] });
+        new InstrumentAdvice<double>
+        {
+            HistogramBucketBoundaries = [.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10],
+        });
 
     public static readonly Counter<long> Commands =
         Meter.CreateCounter<long>("regatta.raft.commands", "{command}", "Writes proposed to the Raft log");

@@ -51,14 +51,17 @@ public static class CommandMessages
     }
 
     /// <summary>A command of a leader site. Regatta sends effects, Go Regatta the original requests.</summary>
-    /// <exception cref="InvalidDataException">The message is of a kind that leader sites do not send, or lacks what its kind needs.</exception>
+    /// <exception cref="InvalidDataException">
+    /// The message is of a kind that leader sites do not send, or lacks what its kind needs.
+    /// </exception>
     public static TableCommand Read(Command message)
     {
         ArgumentNullException.ThrowIfNull(message);
         switch (message)
         {
             case { Type: Command.Types.CommandType.Dummy, Epoch: { } begun }:
-                return new EpochCommand(Read(begun.Epoch), new Incarnation(Id(begun.HistoryId), (long)Math.Min(begun.Incarnation, long.MaxValue)));
+                return new EpochCommand(
+                    Read(begun.Epoch), new Incarnation(Id(begun.HistoryId), (long)Math.Min(begun.Incarnation, long.MaxValue)));
             case { Type: Command.Types.CommandType.Dummy }:
                 return new DummyCommand();
             case { Type: Command.Types.CommandType.Put, Kv: { } pair }:
@@ -68,24 +71,30 @@ public static class CommandMessages
             case { Type: Command.Types.CommandType.PutBatch, Batch: var batch }:
                 return Always(batch.Select(static pair => new TxnOp.Put(pair.Key.Memory, pair.Value.Memory, WantPrevious: false)));
             case { Type: Command.Types.CommandType.DeleteBatch, Batch: var batch }:
-                return Always(batch.Select(static pair => new TxnOp.DeleteRange(KeyRange.Single(pair.Key.Memory), WantPrevious: false, WantCount: false)));
+                return Always(batch.Select(
+                    static pair => new TxnOp.DeleteRange(KeyRange.Single(pair.Key.Memory), WantPrevious: false, WantCount: false)));
             case { Type: Command.Types.CommandType.Txn, Txn: { } txn }:
-                return new TxnCommand([.. txn.Compare.Where(IsKnown).Select(WireOperations.Compare)], Operations(txn.Success), Operations(txn.Failure));
+                return new TxnCommand(
+                    [.. txn.Compare.Where(IsKnown).Select(WireOperations.Compare)], Operations(txn.Success), Operations(txn.Failure));
             default:
-                throw new InvalidDataException($"the command is of kind {message.Type}, or lacks what that kind needs; a leader site sends no such command");
+                throw new InvalidDataException(
+                    $"the command is of kind {message.Type}, or lacks what that kind needs; a leader site sends no such command");
         }
     }
 
     public static WireEpoch Of(SiteEpoch epoch) => new() { Number = (ulong)epoch.Number, Site = Id(epoch.Site), By = Id(epoch.By) };
 
     /// <exception cref="InvalidDataException">An id does not have 16 bytes.</exception>
-    public static SiteEpoch Read(WireEpoch? epoch) => epoch is null ? default : new SiteEpoch((long)Math.Min(epoch.Number, long.MaxValue), Id(epoch.Site), Id(epoch.By));
+    public static SiteEpoch Read(WireEpoch? epoch) =>
+        epoch is null ? default : new SiteEpoch((long)Math.Min(epoch.Number, long.MaxValue), Id(epoch.Site), Id(epoch.By));
 
     /// <summary>16 bytes, big endian, as it is printed.</summary>
     public static ByteString Id(Guid id) => ByteString.CopyFrom(id.ToByteArray(bigEndian: true));
 
     /// <exception cref="InvalidDataException">It does not have 16 bytes.</exception>
-    public static Guid Id(ByteString id) => id.Length == 16 ? new Guid(id.Span, bigEndian: true) : throw new InvalidDataException("an id in a message of another site does not have 16 bytes");
+    public static Guid Id(ByteString id) => id.Length == 16
+        ? new Guid(id.Span, bigEndian: true)
+        : throw new InvalidDataException("an id in a message of another site does not have 16 bytes");
 
     /// <summary>The range end of a request, the inverse of <see cref="KeyRange.FromWire"/>.</summary>
     public static ByteString End(KeyRange range) => range.Kind switch
@@ -104,7 +113,8 @@ public static class CommandMessages
     private static TxnCommand Always(IEnumerable<TxnOp> operations) => new([], [.. operations], []);
 
     private static ImmutableArray<TxnOp> Operations(IEnumerable<RequestOp> operations) =>
-        [.. operations.Select(static operation => Leased(operation) ?? WireOperations.Operation(operation) ?? throw new InvalidDataException("a transaction of the leader site has an operation of an unknown kind"))];
+        [.. operations.Select(static operation => Leased(operation) ?? WireOperations.Operation(operation)
+            ?? throw new InvalidDataException("a transaction of the leader site has an operation of an unknown kind"))];
 
     /// <returns>Null: it puts no key with a lease.</returns>
     private static TxnOp.Put? Leased(RequestOp operation) => operation.RequestPut is { Lease: not 0, LeaseTtl: > 0 } put
@@ -117,8 +127,15 @@ public static class CommandMessages
 
     private static RequestOp Operation(TxnOp operation) => operation switch
     {
-        TxnOp.Put put => new RequestOp { RequestPut = new RequestOp.Types.Put { Key = Bytes(put.Key), Value = Bytes(put.Value), Lease = put.Lease, LeaseTtl = put.LeaseTtl } },
-        TxnOp.DeleteRange delete => new RequestOp { RequestDeleteRange = new RequestOp.Types.DeleteRange { Key = Bytes(delete.Keys.Start), RangeEnd = End(delete.Keys) } },
+        TxnOp.Put put => new RequestOp
+        {
+            RequestPut =
+                new RequestOp.Types.Put { Key = Bytes(put.Key), Value = Bytes(put.Value), Lease = put.Lease, LeaseTtl = put.LeaseTtl },
+        },
+        TxnOp.DeleteRange delete => new RequestOp
+        {
+            RequestDeleteRange = new RequestOp.Types.DeleteRange { Key = Bytes(delete.Keys.Start), RangeEnd = End(delete.Keys) },
+        },
         _ => throw new ArgumentException($"A changelog has no {operation.GetType().Name}.", nameof(operation)),
     };
 

@@ -41,7 +41,8 @@ public static class WireOperations
             WireCompare.TargetUnionOneofCase.Version => new Compare(keys, relation, CompareTarget.Version, default, compare.Version),
             WireCompare.TargetUnionOneofCase.CreateRevision =>
                 new Compare(keys, relation, CompareTarget.CreateRevision, default, compare.CreateRevision),
-            WireCompare.TargetUnionOneofCase.ModRevision => new Compare(keys, relation, CompareTarget.ModRevision, default, compare.ModRevision),
+            WireCompare.TargetUnionOneofCase.ModRevision =>
+                new Compare(keys, relation, CompareTarget.ModRevision, default, compare.ModRevision),
             _ => new Compare(keys, relation, CompareTarget.Exists, default, 0),
         };
     }

@@ -49,7 +49,8 @@ internal static partial class LibC
     internal static long OpenFiles()
     {
         if (GetLimit(FileLimit, out ResourceLimit limit) != 0)
-            throw new IOException($"The limit of open files cannot be read: {Marshal.GetPInvokeErrorMessage(Marshal.GetLastPInvokeError())}.");
+            throw new IOException(
+                $"The limit of open files cannot be read: {Marshal.GetPInvokeErrorMessage(Marshal.GetLastPInvokeError())}.");
         return (long)Math.Min(limit.Soft, long.MaxValue);
     }
 

@@ -20,7 +20,8 @@ public sealed record StorageOptions
     public long WriteBufferBytes { get; init; } = 64 * MiB;
 
     /// <summary>
-    /// Bytes of unflushed writes at which one table is flushed by itself. Every put looks for its key in them, so more is slower. 64 KiB to 4 GiB.
+    /// Bytes of unflushed writes at which one table is flushed by itself. Every put looks for its key in them, so more
+    /// is slower. 64 KiB to 4 GiB.
     /// </summary>
     public long TableWriteBufferBytes { get; init; } = 8 * MiB;
 

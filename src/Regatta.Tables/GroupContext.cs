@@ -19,7 +19,8 @@ internal sealed record GroupContext(
     public SiteDisks Disks { get; } = new(Members, Disk, Time);
 
     /// <summary>Replicates the groups' logs.</summary>
-    public INodeConsensus Consensus { get; } = Options.Engine.Start(new EngineContext(NodeId, Members, Log, ScratchPath, FailStop, Options, Loggers, Time));
+    public INodeConsensus Consensus { get; } = Options.Engine.Start(
+        new EngineContext(NodeId, Members, Log, ScratchPath, FailStop, Options, Loggers, Time));
 
     /// <summary>Returns the id of this site, once the node belongs to one.</summary>
     public Func<Guid> Site { get; init; } = static () => Guid.Empty;

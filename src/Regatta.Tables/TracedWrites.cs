@@ -4,8 +4,8 @@ using Regatta.Core;
 namespace Regatta.Tables;
 
 /// <summary>
-/// The newest writes whose clients trace them, so that other sites can continue the traces. A revision has the same trace everywhere, so that a process with several nodes
-/// needs one list. Thread-safe.
+/// The newest writes whose clients trace them, so that other sites can continue the traces. A revision has the same trace everywhere, so
+/// that a process with several nodes needs one list. Thread-safe.
 /// </summary>
 public static class TracedWrites
 {

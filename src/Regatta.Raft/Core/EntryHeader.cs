@@ -3,7 +3,7 @@ namespace Regatta.Raft;
 /// <summary>All that consensus has to know of an entry. What it carries is none of its business.</summary>
 /// <param name="Term">Term of the leader that appended it.</param>
 /// <param name="Membership">
-/// Empty: the entry does not change the membership. A member is a node with the disk with which it was added. A node that has another disk now is not in the set, as that node has to
-/// read it.
+/// Empty: the entry does not change the membership. A member is a node with the disk with which it was added. A node that has another disk
+/// now is not in the set, as that node has to read it.
 /// </param>
 public readonly record struct EntryHeader(long Term, Membership Membership = default);

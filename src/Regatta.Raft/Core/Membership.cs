@@ -1,8 +1,8 @@
 namespace Regatta.Raft;
 
 /// <summary>
-/// Who takes part in a group. Voters elect leaders and count for commits; learners receive the log. A node uses the newest membership of its log, committed or not
-/// (Raft dissertation, section 4.1).
+/// Who takes part in a group. Voters elect leaders and count for commits; learners receive the log. A node uses the newest membership of
+/// its log, committed or not (Raft dissertation, section 4.1).
 /// </summary>
 public readonly record struct Membership(NodeSet Voters, NodeSet Learners)
 {
@@ -16,8 +16,8 @@ public readonly record struct Membership(NodeSet Voters, NodeSet Learners)
     public NodeSet All => Voters.Union(Learners);
 
     /// <summary>
-    /// Why <paramref name="next"/> cannot follow this membership in one step; null if it can. Any majority of the old voters and any of the new ones must share a node, so at
-    /// most one voter is added or removed.
+    /// Why <paramref name="next"/> cannot follow this membership in one step; null if it can. Any majority of the old voters and any of the
+    /// new ones must share a node, so at most one voter is added or removed.
     /// </summary>
     public string? WhyNot(Membership next)
     {

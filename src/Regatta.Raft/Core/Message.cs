@@ -4,7 +4,9 @@ namespace Regatta.Raft;
 
 public enum MessageKind
 {
-    /// <summary>Would you vote for me in the next term? <see cref="Message.Index"/> and <see cref="Message.LogTerm"/>: the sender's last entry.</summary>
+    /// <summary>
+    /// Would you vote for me in the next term? <see cref="Message.Index"/> and <see cref="Message.LogTerm"/>: the sender's last entry.
+    /// </summary>
     PreVote = 1,
     PreVoteReply,
 
@@ -13,17 +15,20 @@ public enum MessageKind
     VoteReply,
 
     /// <summary>
-    /// Raft's AppendEntries: <see cref="Message.Entries"/> follow the entry <see cref="Message.Index"/>, whose term is <see cref="Message.LogTerm"/>. Without entries it tells the commit index.
+    /// Raft's AppendEntries: <see cref="Message.Entries"/> follow the entry <see cref="Message.Index"/>, whose term is
+    /// <see cref="Message.LogTerm"/>. Without entries it tells the commit index.
     /// </summary>
     Append,
 
     /// <summary>
-    /// Accepted: the sender's log is durable, and equal to the leader's, up to <see cref="Message.Index"/>. Refused: it has no such entry <see cref="Message.Index"/>; try again after
-    /// <see cref="Message.Commit"/>.
+    /// Accepted: the sender's log is durable, and equal to the leader's, up to <see cref="Message.Index"/>. Refused: it has no such entry
+    /// <see cref="Message.Index"/>; try again after <see cref="Message.Commit"/>.
     /// </summary>
     AppendReply,
 
-    /// <summary>The entries that the receiver needs are compacted: it has to fetch the state up to <see cref="Message.Index"/> or later.</summary>
+    /// <summary>
+    /// The entries that the receiver needs are compacted: it has to fetch the state up to <see cref="Message.Index"/> or later.
+    /// </summary>
     Snapshot,
 
     /// <summary>The leader asks the receiver to take over its leadership (Raft's TimeoutNow).</summary>
@@ -36,7 +41,10 @@ public enum MessageKind
     NewTerm,
 }
 
-/// <summary>What one node's <see cref="RaftCore"/> tells another's. Every message carries its sender's term; a receiver with a lower one takes it over.</summary>
+/// <summary>
+/// What one node's <see cref="RaftCore"/> tells another's. Every message carries its sender's term; a receiver with a
+/// lower one takes it over.
+/// </summary>
 public sealed record Message(MessageKind Kind, int From, int To, long Term)
 {
     public long Index { get; init; }
@@ -49,7 +57,10 @@ public sealed record Message(MessageKind Kind, int From, int To, long Term)
     /// <summary>A vote is granted, or entries are accepted.</summary>
     public bool IsGranted { get; init; }
 
-    /// <summary>In a reply to entries: the sender is a member by its own log. A node that lost its disk may have promised another leader not to accept them, so its reply does not count.</summary>
+    /// <summary>
+    /// In a reply to entries: the sender is a member by its own log. A node that lost its disk may have promised another leader not to
+    /// accept them, so its reply does not count.
+    /// </summary>
     public bool IsMember { get; init; }
 
     public ImmutableArray<EntryHeader> Entries { get; init; } = [];

@@ -6,7 +6,9 @@ public sealed partial class RaftCore
     /// <summary>Who has granted this candidate, or pre-candidate, its vote.</summary>
     public NodeSet Votes { get; private set; }
 
-    /// <summary>No leader was heard of for an election time-out, or an election took longer. Starts one if a majority would take part in it.</summary>
+    /// <summary>
+    /// No leader was heard of for an election time-out, or an election took longer. Starts one if a majority would take part in it.
+    /// </summary>
     public void Campaign()
     {
         if (Role == Role.Leader || !IsVoter)
@@ -65,11 +67,12 @@ public sealed partial class RaftCore
     }
 
     /// <summary>
-    /// The candidate's log is at least as new as this one (section 3.6.1). A node that lost its disk may have lost a vote of this term: it does not vote until the
-    /// others have removed it and added it again, see <see cref="EntryHeader"/>.
+    /// The candidate's log is at least as new as this one (section 3.6.1). A node that lost its disk may have lost a vote of this term: it
+    /// does not vote until the others have removed it and added it again, see <see cref="EntryHeader"/>.
     /// </summary>
     private bool CanVoteFor(Message request) =>
-        (Membership.All.Contains(Id) || Former.All.Contains(Id)) && (request.LogTerm, request.Index).CompareTo((Log.LastTerm, Log.Last)) >= 0;
+        (Membership.All.Contains(Id) || Former.All.Contains(Id))
+            && (request.LogTerm, request.Index).CompareTo((Log.LastTerm, Log.Last)) >= 0;
 
     private void Lead()
     {

@@ -7,7 +7,8 @@ public sealed partial class RaftCore
     public long Matched { get; private set; }
 
     /// <summary>
-    /// The table's state on disk was replaced by a snapshot. The log continues after it; entries that it had there stay if they follow the snapshot.
+    /// The table's state on disk was replaced by a snapshot. The log continues after it; entries that it had there stay
+    /// if they follow the snapshot.
     /// </summary>
     /// <param name="index">Of the last entry that the snapshot covers.</param>
     /// <param name="membership">As of that entry, as this node has to read it, see <see cref="EntryHeader"/>.</param>
@@ -75,7 +76,9 @@ public sealed partial class RaftCore
         return default;
     }
 
-    /// <summary>Accepting a leader is as good as a vote for it: a node never helps to elect another one in the same term, even if it restarts.</summary>
+    /// <summary>
+    /// Accepting a leader is as good as a vote for it: a node never helps to elect another one in the same term, even if it restarts.
+    /// </summary>
     private void Accept(int leader)
     {
         if (HardState.Vote == 0)
@@ -120,7 +123,12 @@ public sealed partial class RaftCore
     }
 
     private void Acknowledge() =>
-        _messages.Add(new Message(MessageKind.AppendReply, Id, Leader, Term) { IsGranted = true, Index = Math.Min(Matched, Durable), IsMember = Membership.All.Contains(Id) });
+        _messages.Add(new Message(MessageKind.AppendReply, Id, Leader, Term)
+        {
+            IsGranted = true,
+            Index = Math.Min(Matched, Durable),
+            IsMember = Membership.All.Contains(Id),
+        });
 
     /// <param name="continueAfter">The leader's log may have the same entry there.</param>
     private Received Refuse(Message message, long continueAfter)

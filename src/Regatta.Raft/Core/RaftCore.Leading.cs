@@ -14,8 +14,8 @@ public sealed partial class RaftCore
     public int Successor { get; private set; }
 
     /// <summary>
-    /// Everything that was acknowledged before a leader's term is in its log, but it knows that it is committed only when an entry of its own term is. Until then it can serve no read
-    /// and change no member: the caller appends an entry when this node begins to lead.
+    /// Everything that was acknowledged before a leader's term is in its log, but it knows that it is committed only when an entry of its
+    /// own term is. Until then it can serve no read and change no member: the caller appends an entry when this node begins to lead.
     /// </summary>
     public bool HasCommittedInTerm => Role == Role.Leader && Log.TermAt(Commit) == Term;
 
@@ -51,7 +51,10 @@ public sealed partial class RaftCore
         return null;
     }
 
-    /// <summary>Asks a follower to take over as soon as it has the whole log (section 3.10). If it does not, the caller ends the attempt with node 0.</summary>
+    /// <summary>
+    /// Asks a follower to take over as soon as it has the whole log (section 3.10). If it does not, the caller ends the
+    /// attempt with node 0.
+    /// </summary>
     public void TransferLeadership(int successor)
     {
         if (Role != Role.Leader || (successor != 0 && !Membership.Voters.Without(Id).Contains(successor)))
@@ -60,7 +63,9 @@ public sealed partial class RaftCore
         AskSuccessor();
     }
 
-    /// <summary>No majority has answered this leader for an election time-out: it stops leading, so that clients do not wait for it.</summary>
+    /// <summary>
+    /// No majority has answered this leader for an election time-out: it stops leading, so that clients do not wait for it.
+    /// </summary>
     public void StepDown()
     {
         if (Role != Role.Leader)
@@ -77,7 +82,8 @@ public sealed partial class RaftCore
             IsLeaderSilent = true;
         int at = IndexOf(node);
         if (at >= 0)
-            _progress[at] = _progress[at] with { Next = _progress[at].Match + 1, State = ProgressState.Probe, Told = 0, IsFollowing = false };
+            _progress[at] =
+                _progress[at] with { Next = _progress[at].Match + 1, State = ProgressState.Probe, Told = 0, IsFollowing = false };
     }
 
     /// <summary>Tells members that need a snapshot to fetch one, although they were told before: an attempt may have failed.</summary>
@@ -105,7 +111,9 @@ public sealed partial class RaftCore
     {
         List<Progress> next = [];
         foreach (int node in Membership.All.Without(Id))
-            next.Add(IndexOf(node) is >= 0 and int at ? _progress[at] : new Progress(node, 0, Log.Last + 1, ProgressState.Probe, Told: 0, IsFollowing: false, IsMember: false));
+            next.Add(IndexOf(node) is >= 0 and int at
+                ? _progress[at]
+                : new Progress(node, 0, Log.Last + 1, ProgressState.Probe, Told: 0, IsFollowing: false, IsMember: false));
         _progress = [.. next];
     }
 
@@ -138,7 +146,13 @@ public sealed partial class RaftCore
 
         long last = HasRoom(to) ? Math.Min(Log.Last, previous + _options.MaxEntriesPerMessage) : previous;
         ImmutableArray<EntryHeader> entries = Log.Headers(to.Next, last);
-        _messages.Add(new Message(MessageKind.Append, Id, to.Node, Term) { Index = previous, LogTerm = Log.TermAt(previous), Commit = Commit, Entries = entries });
+        _messages.Add(new Message(MessageKind.Append, Id, to.Node, Term)
+        {
+            Index = previous,
+            LogTerm = Log.TermAt(previous),
+            Commit = Commit,
+            Entries = entries,
+        });
         Progress sent = to with { Told = Math.Min(Commit, last) };
         return to.State == ProgressState.Probe ? sent with { State = ProgressState.ProbeSent } : sent with { Next = last + 1 };
     }
@@ -167,7 +181,10 @@ public sealed partial class RaftCore
             : member with { Match = index, Next = index + 1, State = ProgressState.Replicate };
     }
 
-    /// <summary>Replies to messages that were sent before the last step back are old. A follower that refuses what it had acknowledged has lost entries, and gets them again.</summary>
+    /// <summary>
+    /// Replies to messages that were sent before the last step back are old. A follower that refuses what it had acknowledged has lost
+    /// entries, and gets them again.
+    /// </summary>
     private static Progress StepBack(Progress member, Message refusal)
     {
         bool isNews = member.State switch
@@ -181,7 +198,9 @@ public sealed partial class RaftCore
             : member;
     }
 
-    /// <summary>Commits what a majority of the voters has on disk, if it is of this term (section 3.6.2); entries before it are committed with it.</summary>
+    /// <summary>
+    /// Commits what a majority of the voters has on disk, if it is of this term (section 3.6.2); entries before it are committed with it.
+    /// </summary>
     private void AdvanceCommit()
     {
         Span<long> durable = stackalloc long[NodeSet.MaxNodeId];

@@ -11,13 +11,14 @@ public enum Role
 }
 
 /// <summary>
-/// One group's Raft on one node as a deterministic state machine: no I/O, clock, thread or random number. An input is a call; the outputs are <see cref="TakeMessages"/>, what the call
-/// returns, and the properties that have changed. The rules are those of Ongaro's dissertation, with pre-votes, learners and changes of one member at a time. tla/RaftCore.tla specifies
-/// the same steps. Not thread-safe.
+/// One group's Raft on one node as a deterministic state machine: no I/O, clock, thread or random number. An input is a call; the outputs
+/// are <see cref="TakeMessages"/>, what the call returns, and the properties that have changed. The rules are those of Ongaro's
+/// dissertation, with pre-votes, learners and changes of one member at a time. tla/RaftCore.tla specifies the same steps. Not thread-safe.
 /// </summary>
 /// <remarks>
-/// The caller keeps the order on disk: <see cref="HardState"/> is durable before entries of its term are, and before any message leaves; a leader's <see cref="MessageKind.Append"/> need
-/// not wait for its own entries. It applies entries up to the lower of <see cref="Commit"/> and <see cref="Durable"/>. The invariants are <c>Log.Start &lt;= Commit &lt;= Log.Last</c> and <c>Durable &lt;= Log.Last</c>.
+/// The caller keeps the order on disk: <see cref="HardState"/> is durable before entries of its term are, and before any message leaves; a
+/// leader's <see cref="MessageKind.Append"/> need not wait for its own entries. It applies entries up to the lower of <see cref="Commit"/>
+/// and <see cref="Durable"/>. The invariants are <c>Log.Start &lt;= Commit &lt;= Log.Last</c> and <c>Durable &lt;= Log.Last</c>.
 /// </remarks>
 public sealed partial class RaftCore
 {
@@ -113,7 +114,10 @@ public sealed partial class RaftCore
             Acknowledge();
     }
 
-    /// <param name="accepts">False: the committed entries of this node are known to differ from those of the leader that sends the message. Nothing is accepted or acknowledged.</param>
+    /// <param name="accepts">
+    /// False: the committed entries of this node are known to differ from those of the leader that sends the message.
+    /// Nothing is accepted or acknowledged.
+    /// </param>
     public Received Receive(Message message, bool accepts = true)
     {
         ArgumentNullException.ThrowIfNull(message);
@@ -168,8 +172,8 @@ public sealed partial class RaftCore
     }
 
     /// <summary>
-    /// Who relied on this node in the former term hears of the new one at once: idle groups exchange no messages, so a leader would not notice that a follower has left, nor a follower
-    /// that its leader has.
+    /// Who relied on this node in the former term hears of the new one at once: idle groups exchange no messages, so a leader would not
+    /// notice that a follower has left, nor a follower that its leader has.
     /// </summary>
     private void BeginTerm(long term, int vote)
     {

@@ -113,7 +113,8 @@ public sealed partial class ConsensusLoop
 
         // A node that was just elected is the leader for others when it can serve, and one that is silent is none.
         int leader = core.IsLeaderSilent || (core.Role == Role.Leader && !isReady) ? 0 : core.Leader;
-        if (before.Term == core.Term && before.Leader == leader && before.IsReady == isReady && before.Following == following && before.Voters == core.Membership.Voters)
+        if (before.Term == core.Term && before.Leader == leader && before.IsReady == isReady && before.Following == following
+            && before.Voters == core.Membership.Voters)
             return;
         GroupView view = new(core.Term, leader, isReady, core.Membership.Voters, following);
         group.Show(view);
@@ -134,7 +135,8 @@ public sealed partial class ConsensusLoop
             (group.OwesReply, group.Acknowledged) = (false, (message.Term, message.Index));
             _trace?.Matched(group.Id, message.Term, message.Index);
             // The leader cannot count more than it has sent.
-            group.Replica.OnAcknowledged(message.Term, Math.Min(message.Index, group.Received.Term == message.Term ? group.Received.Index : 0));
+            group.Replica.OnAcknowledged(
+                message.Term, Math.Min(message.Index, group.Received.Term == message.Term ? group.Received.Index : 0));
         }
 
         bool isReplicating = message.Kind == MessageKind.Append && StateOf(group.Core, message.To) == ProgressState.Replicate;

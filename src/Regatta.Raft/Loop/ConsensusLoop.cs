@@ -3,12 +3,14 @@ using System.Runtime.InteropServices;
 namespace Regatta.Raft;
 
 /// <summary>
-/// Steps the <see cref="RaftCore"/>s of all groups of a node. One thread, which also writes the log, calls <see cref="Step"/>, then writes and syncs what all groups have queued, then calls
-/// <see cref="Synced"/>. So any number of groups share one sync, one frame to each node, and one set of heartbeats. All other public members are thread-safe.
+/// Steps the <see cref="RaftCore"/>s of all groups of a node. One thread, which also writes the log, calls <see cref="Step"/>, then writes
+/// and syncs what all groups have queued, then calls <see cref="Synced"/>. So any number of groups share one sync, one frame to each node,
+/// and one set of heartbeats. All other public members are thread-safe.
 /// </summary>
 /// <remarks>
-/// A node answers frames only after it has processed them, and says that it leaves a leader before it answers anything later. So an answer to a frame proves, for all groups at once, that the node still
-/// followed this one when the frame was sent: that is all that read barriers and check-quorum need.
+/// A node answers frames only after it has processed them, and says that it leaves a leader before it answers anything later. So an answer
+/// to a frame proves, for all groups at once, that the node still followed this one when the frame was sent: that is all that read barriers
+/// and check-quorum need.
 /// </remarks>
 public sealed partial class ConsensusLoop
 {
@@ -41,7 +43,8 @@ public sealed partial class ConsensusLoop
     private long _nextOffer;
 
     /// <param name="wake">Called when there is work for <see cref="Step"/>.</param>
-    public ConsensusLoop(int node, IEnumerable<IPeerSender> peers, ConsensusLoopOptions options, TimeProvider time, Action wake, IConsensusTrace? trace = null)
+    public ConsensusLoop(int node, IEnumerable<IPeerSender> peers, ConsensusLoopOptions options, TimeProvider time, Action wake,
+        IConsensusTrace? trace = null)
     {
         ArgumentNullException.ThrowIfNull(peers);
         _node = node;
@@ -50,7 +53,8 @@ public sealed partial class ConsensusLoop
     }
 
     /// <summary>Time until <see cref="Step"/> is due although nothing has happened.</summary>
-    public TimeSpan UntilTick => _time.GetElapsedTime(_time.GetTimestamp(), _nextTick) is var left && left > TimeSpan.Zero ? left : TimeSpan.Zero;
+    public TimeSpan UntilTick =>
+        _time.GetElapsedTime(_time.GetTimestamp(), _nextTick) is var left && left > TimeSpan.Zero ? left : TimeSpan.Zero;
 
     public CoreOptions CoreOptions => _options.Core;
 
@@ -83,7 +87,8 @@ public sealed partial class ConsensusLoop
             {
                 // Later nothing could refuse it: the log would fail, and the node with it.
                 if (!_options.IsEntry(item.Message!.Entries[i].Term, item.Contents[i]))
-                    throw new InvalidDataException($"Entry {item.Message.Index + 1 + i} of group {item.Group} cannot be read; a newer version may have sent it.");
+                    throw new InvalidDataException(
+                        $"Entry {item.Message.Index + 1 + i} of group {item.Group} cannot be read; a newer version may have sent it.");
             }
         }
 
@@ -187,7 +192,8 @@ public sealed partial class ConsensusLoop
         Span<long> contacts = stackalloc long[NodeSet.MaxNodeId];
         int count = 0;
         foreach (int voter in view.Voters)
-            contacts[count++] = voter == _node ? long.MaxValue : view.Following.Contains(voter) && PeerOf(voter) is { } peer ? peer.Contact : 0;
+            contacts[count++] =
+                voter == _node ? long.MaxValue : view.Following.Contains(voter) && PeerOf(voter) is { } peer ? peer.Contact : 0;
         contacts = contacts[..count];
         contacts.Sort();
         long contact = count == 0 ? 0 : contacts[(count - 1) / 2];
@@ -304,7 +310,8 @@ public sealed partial class ConsensusLoop
             AwaitElection(group, now);
         WriteHardState(group);
         if (isLeaders && message.Term == core.Term)
-            group.Received = (core.Term, Math.Max(message.Index + item.Contents.Length, group.Received.Term == core.Term ? group.Received.Index : 0));
+            group.Received =
+                (core.Term, Math.Max(message.Index + item.Contents.Length, group.Received.Term == core.Term ? group.Received.Index : 0));
         if (received.IsContradiction)
             group.Replica.OnContradiction(message.From, message.Term);
         else if (received.AppendFrom > 0)

@@ -2,10 +2,14 @@ namespace Regatta.Raft;
 
 public sealed record ConsensusLoopOptions
 {
-    /// <summary>A node that was silent for this long does not lead any more; a leader that no majority has answered for this long steps down.</summary>
+    /// <summary>
+    /// A node that was silent for this long does not lead any more; a leader that no majority has answered for this long steps down.
+    /// </summary>
     public required TimeSpan ElectionTimeout { get; init; }
 
-    /// <summary>Maximum time until a node stands for election. Nodes choose at random, so that they rarely do so at the same time.</summary>
+    /// <summary>
+    /// Maximum time until a node stands for election. Nodes choose at random, so that they rarely do so at the same time.
+    /// </summary>
     public required TimeSpan MaxElectionTimeout { get; init; }
 
     /// <summary>How often nodes ask each other whether they are alive. Once for all groups.</summary>

@@ -32,8 +32,9 @@ internal readonly record struct FrameItem(long Group, Message? Message, ReadOnly
 
 /// <summary>
 /// What one node tells another in one go, for all groups: <c>[format u8 = 1][flags u8][4 numbers]</c>, then the items as
-/// <c>[group][kind u8]</c> and, but for a start, <c>[flags u8][term][index][log term][commit][count u32]</c> with <c>[term][length u32][content]</c> per entry.
-/// An entry with a membership has the highest bit of its length set, and two sets before its content. Numbers are little-endian, 64 bits unless it says otherwise.
+/// <c>[group][kind u8]</c> and, but for a start, <c>[flags u8][term][index][log term][commit][count u32]</c> with
+/// <c>[term][length u32][content]</c> per entry. An entry with a membership has the highest bit of its length set, and two sets before its
+/// content. Numbers are little-endian, 64 bits unless it says otherwise.
 /// </summary>
 internal sealed record Frame(FrameHeader Header, FrameItem[] Items)
 {
@@ -62,7 +63,8 @@ internal sealed record Frame(FrameHeader Header, FrameItem[] Items)
 
     /// <param name="contents">Of the message's entries.</param>
     /// <param name="needsReply">See <see cref="FrameItem"/>.</param>
-    public static void WriteMessage(IBufferWriter<byte> target, long group, Message message, ReadOnlySpan<ReadOnlyMemory<byte>> contents, bool needsReply = true)
+    public static void WriteMessage(
+        IBufferWriter<byte> target, long group, Message message, ReadOnlySpan<ReadOnlyMemory<byte>> contents, bool needsReply = true)
     {
         Write(target, group);
         Write(target, (byte)message.Kind);
@@ -93,7 +95,8 @@ internal sealed record Frame(FrameHeader Header, FrameItem[] Items)
         Reader reader = new(bytes);
         if (reader.Byte() != Format)
             throw new InvalidDataException("A message between nodes has an unknown format; a newer version may have sent it.");
-        FrameHeader header = new((FrameFlags)reader.Byte(), (ulong)reader.Number(), reader.Number(), (ulong)reader.Number(), reader.Number());
+        FrameHeader header = new(
+            (FrameFlags)reader.Byte(), (ulong)reader.Number(), reader.Number(), (ulong)reader.Number(), reader.Number());
         List<FrameItem> items = [];
         while (!reader.IsAtEnd)
             items.Add(ReadItem(ref reader, from, to));
@@ -128,10 +131,12 @@ internal sealed record Frame(FrameHeader Header, FrameItem[] Items)
         {
             long term = reader.Number();
             if (term < previous || term < 1 || term > message.Term)
-                throw new InvalidDataException($"The leader of term {message.Term} sends an entry of term {term} after one of term {previous}.");
+                throw new InvalidDataException(
+                    $"The leader of term {message.Term} sends an entry of term {term} after one of term {previous}.");
             previous = term;
             uint length = reader.UInt();
-            Membership membership = (length & MembershipFlag) == 0 ? default : new(new NodeSet((ulong)reader.Number()), new NodeSet((ulong)reader.Number()));
+            Membership membership =
+                (length & MembershipFlag) == 0 ? default : new(new NodeSet((ulong)reader.Number()), new NodeSet((ulong)reader.Number()));
             headers.Add(new EntryHeader(term, membership));
             contents.Add(reader.Take((int)(length & ~MembershipFlag)));
         }

@@ -2,6 +2,8 @@ namespace Regatta.Raft;
 
 /// <summary>What other threads may know of a group on this node. Immutable.</summary>
 /// <param name="Leader">Node id; 0: none is known.</param>
-/// <param name="IsReady">This node leads, and everything that was committed before its term is committed here: it can serve linearizable reads.</param>
+/// <param name="IsReady">
+/// This node leads, and everything that was committed before its term is committed here: it can serve linearizable reads.
+/// </param>
 /// <param name="Following">Other members that follow this node as their leader.</param>
 public sealed record GroupView(long Term, int Leader, bool IsReady, NodeSet Voters, NodeSet Following);

@@ -1,6 +1,8 @@
 namespace Regatta.Raft;
 
-/// <summary>One group's log and state machine on this node. Only the loop's thread calls it; the members must be fast and must not block.</summary>
+/// <summary>
+/// One group's log and state machine on this node. Only the loop's thread calls it; the members must be fast and must not block.
+/// </summary>
 public interface IReplica
 {
     /// <summary>This node is to stand for election before the others, so that leaders are spread over the nodes.</summary>
@@ -9,7 +11,10 @@ public interface IReplica
     /// <summary>Another node would be a better leader now. Asked before each election.</summary>
     bool DefersElection { get; }
 
-    /// <summary>Writes that wait are appended with <see cref="RaftCore.Propose"/>, or refused if this node does not lead. Follows <see cref="LoopGroup.RequestTurn"/>.</summary>
+    /// <summary>
+    /// Writes that wait are appended with <see cref="RaftCore.Propose"/>, or refused if this node does not lead. Follows
+    /// <see cref="LoopGroup.RequestTurn"/>.
+    /// </summary>
     void TakeTurn(RaftCore core);
 
     /// <summary>Queues term and vote for the next sync.</summary>
@@ -21,7 +26,9 @@ public interface IReplica
     /// <summary>Queues entries of a leader. They replace what the log had from <paramref name="first"/> on.</summary>
     void Write(long first, ReadOnlySpan<ReadOnlyMemory<byte>> contents);
 
-    /// <summary>The content of an entry, as the other nodes' <see cref="Write(long, ReadOnlySpan{ReadOnlyMemory{byte}})"/> gets it.</summary>
+    /// <summary>
+    /// The content of an entry, as the other nodes' <see cref="Write(long, ReadOnlySpan{ReadOnlyMemory{byte}})"/> gets it.
+    /// </summary>
     ReadOnlyMemory<byte> Read(long index);
 
     /// <summary>Entries up to <paramref name="index"/> are committed, and synced on this node: they can be applied.</summary>
@@ -33,7 +40,9 @@ public interface IReplica
     /// <summary>This node acknowledges to the leader of that term that its log matches up to <paramref name="index"/>.</summary>
     void OnAcknowledged(long term, long index);
 
-    /// <summary>This node's committed entries are known to differ from those of that leader, so it must not accept entries from it.</summary>
+    /// <summary>
+    /// This node's committed entries are known to differ from those of that leader, so it must not accept entries from it.
+    /// </summary>
     bool RefusesLeader(int leader, long term);
 
     /// <summary>A message of that leader contradicts this node's committed entries. See <see cref="Received.IsContradiction"/>.</summary>

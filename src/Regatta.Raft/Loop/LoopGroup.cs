@@ -67,7 +67,9 @@ public sealed class LoopGroup
     /// <summary>Asks the loop to call <see cref="IReplica.TakeTurn"/>.</summary>
     public void RequestTurn() => _loop.RequestTurn(this);
 
-    /// <summary>Completes when a majority has certainly followed this leader after the call; false: this node does not lead, or not any more.</summary>
+    /// <summary>
+    /// Completes when a majority has certainly followed this leader after the call; false: this node does not lead, or not any more.
+    /// </summary>
     public Task<bool> ConfirmAsync() => _loop.ConfirmAsync(this);
 
     /// <summary>Hands the leadership to another voter when it has the whole log; 0: gives the attempt up.</summary>

@@ -4,8 +4,8 @@ using System.Security.Cryptography;
 namespace Regatta.Raft;
 
 /// <summary>
-/// Another node as the loop sees it: what is to be sent to it, and when it was heard of. One frame in each direction tells for all groups that both nodes are alive. Used by the loop's thread, except
-/// <see cref="Contact"/>.
+/// Another node as the loop sees it: what is to be sent to it, and when it was heard of. One frame in each direction tells for all groups
+/// that both nodes are alive. Used by the loop's thread, except <see cref="Contact"/>.
 /// </summary>
 internal sealed class Peer(IPeerSender sender)
 {

@@ -28,7 +28,9 @@ internal sealed class AppliedProgress
 
     /// <summary>Completes when readers see at least <paramref name="revision"/>.</summary>
     public ValueTask WaitForRevisionAsync(long revision, CancellationToken cancellationToken) =>
-        Volatile.Read(ref _revision) >= revision ? default : new ValueTask(WaitAsync(_byRevision, revision, byIndex: false, cancellationToken));
+        Volatile.Read(ref _revision) >= revision
+            ? default
+            : new ValueTask(WaitAsync(_byRevision, revision, byIndex: false, cancellationToken));
 
     public void Advance(long index, long revision)
     {
@@ -65,7 +67,8 @@ internal sealed class AppliedProgress
             waiter.TrySetException(failure);
     }
 
-    private async Task WaitAsync(PriorityQueue<TaskCompletionSource, long> queue, long target, bool byIndex, CancellationToken cancellationToken)
+    private async Task WaitAsync(
+        PriorityQueue<TaskCompletionSource, long> queue, long target, bool byIndex, CancellationToken cancellationToken)
     {
         cancellationToken.ThrowIfCancellationRequested();
         TaskCompletionSource waiter = new(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -78,7 +81,8 @@ internal sealed class AppliedProgress
             queue.Enqueue(waiter, target);
         }
 
-        await using CancellationTokenRegistration registration = cancellationToken.UnsafeRegister(_ => Cancel(queue, waiter, cancellationToken), null);
+        await using CancellationTokenRegistration registration = cancellationToken.UnsafeRegister(
+            _ => Cancel(queue, waiter, cancellationToken), null);
         await waiter.Task.ConfigureAwait(false);
     }
 

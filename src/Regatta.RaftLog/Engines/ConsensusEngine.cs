@@ -15,7 +15,9 @@ public abstract class ConsensusEngine
     /// <summary>The members of a group can change.</summary>
     public virtual bool ChangesMembers => false;
 
-    /// <summary>The engine needs calls of <see cref="INodeConsensus.Tick"/> and <see cref="IConsensus.FindFault"/>, also when idle.</summary>
+    /// <summary>
+    /// The engine needs calls of <see cref="INodeConsensus.Tick"/> and <see cref="IConsensus.FindFault"/>, also when idle.
+    /// </summary>
     public virtual bool NeedsPolling => false;
 
     public override string ToString() => Name;
@@ -36,7 +38,8 @@ internal interface INodeConsensus
     /// <summary>Serves a call of the same engine on another node that concerns several groups.</summary>
     /// <exception cref="InvalidDataException">The request is malformed.</exception>
     /// <exception cref="NotSupportedException">The engine has no such call.</exception>
-    ValueTask<ReadOnlyMemory<byte>> HandleAsync(long fromNode, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken);
+    ValueTask<ReadOnlyMemory<byte>> HandleAsync(
+        long fromNode, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken);
 
     /// <inheritdoc cref="IPeerHandler.Receive"/>
     void Receive(long fromNode, PeerMethod method, ReadOnlyMemory<byte> message);
@@ -45,7 +48,8 @@ internal interface INodeConsensus
 /// <summary>What an engine needs of its node.</summary>
 /// <param name="ScratchPath">A directory that is emptied at every start.</param>
 internal sealed record EngineContext(
-    long NodeId, SiteMembers Members, RaftLogStore Log, string ScratchPath, FailStop FailStop, GroupOptions Options, ILoggerFactory Loggers, TimeProvider Time);
+    long NodeId, SiteMembers Members, RaftLogStore Log, string ScratchPath, FailStop FailStop, GroupOptions Options, ILoggerFactory Loggers,
+    TimeProvider Time);
 
 /// <summary>What an engine needs of a group on this node.</summary>
 /// <param name="Log">Opened.</param>
@@ -60,8 +64,8 @@ internal sealed record GroupReplica(long GroupId, EntryLog Log, AppliedProgress 
     public required Func<bool> DefersElection { get; init; }
 
     /// <summary>
-    /// The leader (first argument) has compacted its log past this node's last entry. This node needs a snapshot at the given index (second) or
-    /// later. May be called repeatedly.
+    /// The leader (first argument) has compacted its log past this node's last entry. This node needs a snapshot at the given index
+    /// (second) or later. May be called repeatedly.
     /// </summary>
     public required Action<long, long> NeedSnapshot { get; init; }
 }
@@ -69,7 +73,9 @@ internal sealed record GroupReplica(long GroupId, EntryLog Log, AppliedProgress 
 /// <summary>Whether this node and a leader have the same history. Members are cheap.</summary>
 internal interface ILeaderCheck
 {
-    /// <summary>Whether messages of that leader must be refused, because this node's committed entries are known not to be the leader's.</summary>
+    /// <summary>
+    /// Whether messages of that leader must be refused, because this node's committed entries are known not to be the leader's.
+    /// </summary>
     bool Refuses(long leader, long term);
 
     /// <summary>A message of that leader contradicts this node's committed entries.</summary>

@@ -48,7 +48,9 @@ public sealed record GroupOptions
     /// </summary>
     public TimeSpan AppendTimeout { get; init; } = TimeSpan.FromSeconds(5);
 
-    /// <summary>How long a node may take to win an election after the leader has asked it to stand. Writes wait for about this long at most.</summary>
+    /// <summary>
+    /// How long a node may take to win an election after the leader has asked it to stand. Writes wait for about this long at most.
+    /// </summary>
     public TimeSpan CampaignTimeout { get; init; } = TimeSpan.FromSeconds(1.5);
 
     /// <summary>How long a request waits for a leader before it fails.</summary>

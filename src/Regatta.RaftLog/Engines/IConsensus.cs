@@ -2,7 +2,9 @@ using Regatta.Transport;
 
 namespace Regatta.RaftLog;
 
-/// <summary>The consensus of one table's group on this node: the interface between tables and the engines that replicate their logs. Thread-safe.</summary>
+/// <summary>
+/// The consensus of one table's group on this node: the interface between tables and the engines that replicate their logs. Thread-safe.
+/// </summary>
 /// <remarks>After its disposal the engine calls nothing of the group any more.</remarks>
 internal interface IConsensus : IAsyncDisposable
 {
@@ -23,7 +25,10 @@ internal interface IConsensus : IAsyncDisposable
     /// <returns>This node is the only voter, and leads.</returns>
     Task<bool> StartAsync(CancellationToken cancellationToken);
 
-    /// <summary>Writes are waiting: runs the batcher, which builds an entry and passes it to <see cref="ReplicateAsync"/>, when the engine is ready for one.</summary>
+    /// <summary>
+    /// Writes are waiting: runs the batcher, which builds an entry and passes it to <see cref="ReplicateAsync"/>, when
+    /// the engine is ready for one.
+    /// </summary>
     void Schedule(IThreadPoolWorkItem batcher);
 
     /// <summary>Replicates an entry. Completes when nothing more will happen to its callers; never throws.</summary>
@@ -37,7 +42,8 @@ internal interface IConsensus : IAsyncDisposable
     ValueTask<bool> ConfirmLeadershipAsync(CancellationToken cancellationToken);
 
     /// <summary>
-    /// A moment at which this node was certainly the leader. What was committed before it is below the commit index that is read after the call.
+    /// A moment at which this node was certainly the leader. What was committed before it is below the commit index
+    /// that is read after the call.
     /// </summary>
     /// <returns>A time stamp; null: this node does not lead, or no majority has answered yet.</returns>
     long? LastQuorumContact();
@@ -52,11 +58,14 @@ internal interface IConsensus : IAsyncDisposable
     /// <summary>Deletes entries that the table's state on disk has, see <see cref="EntryLog.CompactAsync"/>.</summary>
     Task CompactAsync(long flushed, long retainBytes);
 
-    /// <summary>Appends an entry that changes the group's members, as the leader. At most one voter can be added or removed at a time.</summary>
+    /// <summary>
+    /// Appends an entry that changes the group's members, as the leader. At most one voter can be added or removed at a time.
+    /// </summary>
     /// <returns>Null: it is in the log. Otherwise why not.</returns>
     Task<string?> ChangeMembersAsync(GroupMembers next, CancellationToken cancellationToken);
 
     /// <summary>Serves a call of the same engine on another node.</summary>
     /// <exception cref="NotSupportedException">The engine has no such call.</exception>
-    ValueTask<ReadOnlyMemory<byte>> HandleAsync(long from, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken);
+    ValueTask<ReadOnlyMemory<byte>> HandleAsync(
+        long from, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken);
 }

@@ -91,7 +91,8 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
         // The core does.
     }
 
-    public async ValueTask<bool> ConfirmLeadershipAsync(CancellationToken cancellationToken) => await Group.ConfirmAsync().WaitAsync(cancellationToken).ConfigureAwait(false);
+    public async ValueTask<bool> ConfirmLeadershipAsync(CancellationToken cancellationToken) =>
+        await Group.ConfirmAsync().WaitAsync(cancellationToken).ConfigureAwait(false);
 
     public long? LastQuorumContact() => _group?.LastQuorumContact();
 
@@ -142,7 +143,8 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
         return whyNot;
     }
 
-    public ValueTask<ReadOnlyMemory<byte>> HandleAsync(long from, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken) =>
+    public ValueTask<ReadOnlyMemory<byte>> HandleAsync(
+        long from, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken) =>
         throw new NotSupportedException($"A group does not serve {method}: node {from} runs another consensus engine.");
 
     void IReplica.TakeTurn(RaftCore core)
@@ -200,14 +202,17 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
     private partial void LogLeader(long group, long leader, long term);
 
     /// <summary>
-    /// Voters that have not heard of their membership yet do not vote. If this leader were lost, the others alone have to be a majority of the new voters.
+    /// Voters that have not heard of their membership yet do not vote. If this leader were lost, the others alone have
+    /// to be a majority of the new voters.
     /// </summary>
     private static string? WhyNot(RaftCore core, Membership next)
     {
         NodeSet able = NodeSet.Of(core.Id);
         foreach (ref readonly Progress progress in core.Progress)
             able = progress.IsMember ? able.With(progress.Node) : able;
-        return next.Voters == core.Membership.Voters || able.IsMajorityOf(next.Voters) ? null : "too few of the new voters know their membership yet";
+        return next.Voters == core.Membership.Voters || able.IsMajorityOf(next.Voters)
+            ? null
+            : "too few of the new voters know their membership yet";
     }
 
     private async Task<long> WaitForLeaderAsync(Func<long, bool> isAwaited, CancellationToken cancellationToken)

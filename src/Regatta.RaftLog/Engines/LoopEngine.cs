@@ -35,7 +35,8 @@ internal sealed class LoopEngine : ConsensusEngine
             // The loop has its own clock.
         }
 
-        public ValueTask<ReadOnlyMemory<byte>> HandleAsync(long fromNode, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken) =>
+        public ValueTask<ReadOnlyMemory<byte>> HandleAsync(
+            long fromNode, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken) =>
             throw new NotSupportedException($"This node does not serve {method}: node {fromNode} runs another consensus engine.");
 
         public void Receive(long fromNode, PeerMethod method, ReadOnlyMemory<byte> message)

@@ -30,7 +30,9 @@ internal static class PeerMessages
         if (message.IsEmpty || message.Span[0] > (byte)GroupFailure.Cancelled)
             throw Malformed("it names no known outcome");
         GroupFailure failure = (GroupFailure)message.Span[0];
-        return failure == GroupFailure.None ? (failure, null, message[1..]) : (failure, Encoding.UTF8.GetString(message.Span[1..]), default);
+        return failure == GroupFailure.None
+            ? (failure, null, message[1..])
+            : (failure, Encoding.UTF8.GetString(message.Span[1..]), default);
     }
 
     public static byte[] Numbers(params ReadOnlySpan<long> numbers)
@@ -73,7 +75,8 @@ internal static class PeerMessages
         message[0] == Format ? message[1..] : throw Malformed($"format {message[0]} is unknown; a newer version may have sent it");
 
     /// <summary>A field.</summary>
-    public static long At(ReadOnlySpan<byte> body, int position) => BinaryPrimitives.ReadInt64LittleEndian(body[(position * sizeof(long))..]);
+    public static long At(ReadOnlySpan<byte> body, int position) =>
+        BinaryPrimitives.ReadInt64LittleEndian(body[(position * sizeof(long))..]);
 
     public static InvalidDataException Malformed(string what) => new($"A message between nodes is malformed: {what}.");
 }

@@ -37,12 +37,15 @@ internal sealed class SiteMembers
 
     public IEnumerable<IPeer> Others => Ids.Select(Peer).OfType<IPeer>();
 
-    public static SiteMembers Alone(long self) => new(self, [self], id => throw new InvalidOperationException($"Node {id} does not exist."));
+    public static SiteMembers Alone(long self) =>
+        new(self, [self], id => throw new InvalidOperationException($"Node {id} does not exist."));
 
     /// <summary>Null: this node.</summary>
     public IPeer? Peer(long id) => id == _self ? null : _peers(id);
 
-    /// <summary>Whether this node stands for election earlier than the others in that group, so that leaders are spread over the nodes.</summary>
+    /// <summary>
+    /// Whether this node stands for election earlier than the others in that group, so that leaders are spread over the nodes.
+    /// </summary>
     public bool IsPreferredLeader(long groupId) => Ids is var ids && ids[(int)(groupId % ids.Length)] == _self;
 
     /// <summary>Sets all nodes. Call from one thread at a time.</summary>

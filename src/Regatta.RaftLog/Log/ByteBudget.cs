@@ -62,7 +62,8 @@ public sealed class ByteBudget(long limit)
 
     private async Task AwaitAsync(Waiter waiter, CancellationToken cancellationToken)
     {
-        await using CancellationTokenRegistration registration = cancellationToken.UnsafeRegister(_ => Cancel(waiter, cancellationToken), null);
+        await using CancellationTokenRegistration registration = cancellationToken.UnsafeRegister(
+            _ => Cancel(waiter, cancellationToken), null);
         await waiter.Completion.Task.ConfigureAwait(false);
     }
 

@@ -70,11 +70,13 @@ internal sealed partial class EntryLog
     }
 
     /// <summary>
-    /// Makes a snapshot the table's state, and continues the log after it, in one write: a crash leaves the former state with its log, or the
-    /// new one with its. Later entries stay only if this log has the snapshot's last entry with the same term; otherwise they are part of another
-    /// history. Completes when the write is synced.
+    /// Makes a snapshot the table's state, and continues the log after it, in one write: a crash leaves the former state with its log, or
+    /// the new one with its. Later entries stay only if this log has the snapshot's last entry with the same term; otherwise they are part
+    /// of another history. Completes when the write is synced.
     /// </summary>
-    /// <exception cref="InvalidOperationException">The log starts after the snapshot, or has committed another entry at its index. Nothing was changed.</exception>
+    /// <exception cref="InvalidOperationException">
+    /// The log starts after the snapshot, or has committed another entry at its index. Nothing was changed.
+    /// </exception>
     public Task SwitchAsync(in StateSwitch next)
     {
         List<StoredEntry>? replaced = null;
@@ -82,7 +84,8 @@ internal sealed partial class EntryLog
         lock (_gate)
         {
             bool keep = !next.IsOtherHistory && ThrowUnlessItFits(next);
-            LogOp delete = LogOp.Delete(group, next.IsOtherHistory ? 1 : _hard.SnapshotIndex + 1, keep ? next.Index : Math.Max(_last, next.Index));
+            LogOp delete = LogOp.Delete(
+                group, next.IsOtherHistory ? 1 : _hard.SnapshotIndex + 1, keep ? next.Index : Math.Max(_last, next.Index));
             if (next.LeaderTerm > _hard.Term)
                 _hard = _hard with { Term = next.LeaderTerm, Vote = next.Vote };
             _hard = _hard with { SnapshotIndex = next.Index, SnapshotTerm = next.Term, State = next.State ?? _hard.State };
@@ -122,10 +125,14 @@ internal sealed partial class EntryLog
     private bool ThrowUnlessItFits(in StateSwitch next)
     {
         if (next.Index < _hard.SnapshotIndex)
-            throw new InvalidOperationException($"Group {group}: the snapshot is at {next.Index}, but the log starts after {_hard.SnapshotIndex}; a newer snapshot is needed.");
+            throw new InvalidOperationException(
+                $"Group {group}: the snapshot is at {next.Index}, but the log starts after {_hard.SnapshotIndex}; "
+                    + "a newer snapshot is needed.");
         if (next.Index <= _last && TermAtCore(next.Index) == next.Term)
             return true;
-        return next.Index > _commit ? false : throw new InvalidOperationException($"Group {group}: a snapshot at {next.Index} disagrees with a committed entry.");
+        return next.Index > _commit
+            ? false
+            : throw new InvalidOperationException($"Group {group}: a snapshot at {next.Index} disagrees with a committed entry.");
     }
 
     /// <summary>Throws if the records cannot follow this log. Nothing is changed then.</summary>
@@ -149,7 +156,8 @@ internal sealed partial class EntryLog
     private int CountKnown(ReadOnlySpan<byte[]> records, long start)
     {
         if (start > _last + 1)
-            throw new ArgumentOutOfRangeException(nameof(start), start, $"Group {group}: the log ends at {_last}; entries must follow it without a gap.");
+            throw new ArgumentOutOfRangeException(
+                nameof(start), start, $"Group {group}: the log ends at {_last}; entries must follow it without a gap.");
         int known = 0;
         for (; known < records.Length && start + known <= _last; known++)
         {
@@ -195,7 +203,8 @@ internal sealed partial class EntryLog
         {
             long term = LogRecord.Term(record);
             if (term < Math.Max(previous, 1) || term > _hard.Term)
-                throw new InvalidOperationException($"Group {group}: an entry of term {term} cannot follow one of term {previous} in term {_hard.Term}.");
+                throw new InvalidOperationException(
+                    $"Group {group}: an entry of term {term} cannot follow one of term {previous} in term {_hard.Term}.");
             previous = term;
         }
     }

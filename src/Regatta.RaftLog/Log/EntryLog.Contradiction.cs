@@ -1,6 +1,8 @@
 namespace Regatta.RaftLog;
 
-/// <summary>Detects that this log's committed entries differ from the leader's. For DotNext; the other engine's core does it itself.</summary>
+/// <summary>
+/// Detects that this log's committed entries differ from the leader's. For DotNext; the other engine's core does it itself.
+/// </summary>
 internal sealed partial class EntryLog
 {
     /// <summary>

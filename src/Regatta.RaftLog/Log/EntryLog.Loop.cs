@@ -2,7 +2,9 @@ using Regatta.Raft;
 
 namespace Regatta.RaftLog;
 
-/// <summary>The log as <see cref="LoopConsensus"/> uses it. The loop knows itself when a write is synced, because it runs on the thread that writes.</summary>
+/// <summary>
+/// The log as <see cref="LoopConsensus"/> uses it. The loop knows itself when a write is synced, because it runs on the thread that writes.
+/// </summary>
 internal sealed partial class EntryLog
 {
     /// <summary>Terms and the first index of each, as the log was when it was opened.</summary>

@@ -43,7 +43,8 @@ internal sealed partial class EntryLog
         return FinishAsync(end, term, durable);
     }
 
-    private async ValueTask FinishAsync(long end, long term, Task durable) => await CommitDurableAsync(end, term, durable, CancellationToken.None).ConfigureAwait(false);
+    private async ValueTask FinishAsync(long end, long term, Task durable) =>
+        await CommitDurableAsync(end, term, durable, CancellationToken.None).ConfigureAwait(false);
 
     /// <summary>An index of the leader of a term. A later term outweighs a greater index.</summary>
     private readonly record struct Position(long Term, long Index)

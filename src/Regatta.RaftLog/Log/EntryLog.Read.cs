@@ -39,8 +39,8 @@ internal sealed partial class EntryLog
     }
 
     /// <summary>
-    /// Reads entries, at most <see cref="MaxReadBytes"/>; none for an empty range. May include entries after the range: a follower that lags
-    /// by many broadcasts then gets them in one message, with one sync.
+    /// Reads entries, at most <see cref="MaxReadBytes"/>; none for an empty range. May include entries after the range: a follower that
+    /// lags by many broadcasts then gets them in one message, with one sync.
     /// </summary>
     /// <param name="isExact">No entries after the range.</param>
     public LogRead Read(long from, long to, bool isExact)
@@ -67,7 +67,10 @@ internal sealed partial class EntryLog
         }
     }
 
-    /// <summary>Committed entries from <paramref name="from"/> on, at least one if there is any and at most about <paramref name="maxBytes"/>. For the applier.</summary>
+    /// <summary>
+    /// Committed entries from <paramref name="from"/> on, at least one if there is any and at most about
+    /// <paramref name="maxBytes"/>. For the applier.
+    /// </summary>
     public List<StoredEntry> ReadCommitted(long from, long maxBytes)
     {
         long to;
@@ -129,7 +132,8 @@ internal sealed partial class EntryLog
         _tail.Restart(_hard.SnapshotIndex + 1);
         _sizes.Restart(_hard.SnapshotIndex);
         long previous = _hard.SnapshotTerm;
-        store.Scan(group, _hard.SnapshotIndex + 1, long.MaxValue - 1, (index, record) => Load(index, record, stored is not null, ref previous));
+        store.Scan(
+            group, _hard.SnapshotIndex + 1, long.MaxValue - 1, (index, record) => Load(index, record, stored is not null, ref previous));
     }
 
     private bool Load(long index, byte[] record, bool isKnown, ref long previousTerm)
@@ -155,7 +159,8 @@ internal sealed partial class EntryLog
     private void CheckAgainst(in AppliedState applied)
     {
         if (applied.Index < _hard.SnapshotIndex)
-            throw store.Damaged(group, $"entry {applied.Index + 1}", $"the table's state on disk needs it, but the log starts after {_hard.SnapshotIndex}");
+            throw store.Damaged(
+                group, $"entry {applied.Index + 1}", $"the table's state on disk needs it, but the log starts after {_hard.SnapshotIndex}");
         if (applied.Index > _last)
             throw store.Damaged(group, $"entry {_last + 1}", $"it is missing; the table's state on disk is already at {applied.Index}");
         long term = TermAtCore(applied.Index);

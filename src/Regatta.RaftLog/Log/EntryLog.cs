@@ -165,7 +165,9 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
         }
     }
 
-    /// <summary>No further entry will be applied: the outcome of all writes in the log is unknown, also of those that are appended later.</summary>
+    /// <summary>
+    /// No further entry will be applied: the outcome of all writes in the log is unknown, also of those that are appended later.
+    /// </summary>
     public void Abandon(string reason)
     {
         lock (_gate)

@@ -27,7 +27,8 @@ internal sealed record GroupMembers(Membership Membership, ReadOnlyMemory<byte> 
     /// <exception cref="InvalidDataException">They are no members.</exception>
     public static GroupMembers Decode(ReadOnlyMemory<byte> bytes) => IsKnown(bytes.Span)
         ? new GroupMembers(
-            new Membership(new NodeSet(BinaryPrimitives.ReadUInt64LittleEndian(bytes.Span[1..])), new NodeSet(BinaryPrimitives.ReadUInt64LittleEndian(bytes.Span[(1 + sizeof(ulong))..]))),
+            new Membership(new NodeSet(BinaryPrimitives.ReadUInt64LittleEndian(bytes.Span[1..])), new NodeSet(
+                BinaryPrimitives.ReadUInt64LittleEndian(bytes.Span[(1 + sizeof(ulong))..]))),
             bytes[NoteAt..])
         : throw new InvalidDataException("A list of a group's members has an unknown format; a newer version may have written it.");
 }

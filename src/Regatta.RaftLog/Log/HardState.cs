@@ -3,8 +3,9 @@ using System.Buffers.Binary;
 namespace Regatta.RaftLog;
 
 /// <summary>
-/// Term, vote, snapshot index and state of a group: one record, so that all of it changes in one write. Stored under index 0 as <c>[checksum
-/// u64 LE][format u8 = 2][term i64 LE][snapshot index i64 LE][snapshot term i64 LE][state u128 LE][vote i64 LE]</c>, in format 3 followed by <see cref="Members"/>.
+/// Term, vote, snapshot index and state of a group: one record, so that all of it changes in one write. Stored under index 0 as
+/// <c>[checksum u64 LE][format u8 = 2][term i64 LE][snapshot index i64 LE][snapshot term i64 LE][state u128 LE][vote i64 LE]</c>, in format
+/// 3 followed by <see cref="Members"/>.
 /// </summary>
 /// <param name="Term">Raft's currentTerm.</param>
 /// <param name="Vote">Raft's votedFor in that term, a node id; 0: none.</param>
@@ -26,8 +27,8 @@ internal readonly record struct HardState(long Term, long Vote, long SnapshotInd
     public UInt128 State { get; init; }
 
     /// <summary>
-    /// The group's <see cref="GroupMembers"/> as of the snapshot index, if its log says who they are there. Null: nor does any later entry. Otherwise older versions must not open the group:
-    /// they would believe that it still has its first members.
+    /// The group's <see cref="GroupMembers"/> as of the snapshot index, if its log says who they are there. Null: nor does any later entry.
+    /// Otherwise older versions must not open the group: they would believe that it still has its first members.
     /// </summary>
     public byte[]? Members { get; init; }
 
@@ -49,7 +50,8 @@ internal readonly record struct HardState(long Term, long Vote, long SnapshotInd
     public static string? Decode(ReadOnlySpan<byte> record, long group, out HardState state)
     {
         state = default;
-        if (record.Length <= FormatAt || BinaryPrimitives.ReadUInt64LittleEndian(record) != LogRecord.Checksum(record, group, LogKey.HardState))
+        if (record.Length <= FormatAt
+            || BinaryPrimitives.ReadUInt64LittleEndian(record) != LogRecord.Checksum(record, group, LogKey.HardState))
             return "its checksum does not match";
         bool hasMembers = record[FormatAt] == FormatWithMembers;
         if (record[FormatAt] != Format && !hasMembers)

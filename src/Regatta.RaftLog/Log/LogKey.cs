@@ -2,7 +2,10 @@ using System.Buffers.Binary;
 
 namespace Regatta.RaftLog;
 
-/// <summary>Keys of the log database: <c>[group i64 BE][index i64 BE]</c>, so that a group's records lie together and in order. Index 0 is its hard state.</summary>
+/// <summary>
+/// Keys of the log database: <c>[group i64 BE][index i64 BE]</c>, so that a group's records lie together and in order.
+/// Index 0 is its hard state.
+/// </summary>
 internal static class LogKey
 {
     public const int Bytes = 16;

@@ -40,7 +40,8 @@ internal static class LogRecord
     }
 
     /// <summary>Null: the entry does not change the members.</summary>
-    public static GroupMembers? Members(byte[] record) => (record[FlagsAt] & MembersFlag) != 0 ? GroupMembers.Decode(Payload(record)) : null;
+    public static GroupMembers? Members(byte[] record) =>
+        (record[FlagsAt] & MembersFlag) != 0 ? GroupMembers.Decode(Payload(record)) : null;
 
     public static void Seal(Span<byte> record, long group, long index) =>
         BinaryPrimitives.WriteUInt64LittleEndian(record, Checksum(record, group, index));
@@ -62,7 +63,9 @@ internal static class LogRecord
 
     public static bool IsConfiguration(ReadOnlySpan<byte> record) => (record[FlagsAt] & ConfigurationFlag) != 0;
 
-    /// <summary>A sealed record as it is sent to other nodes: without its checksum, which depends on nothing that the receiver does not know.</summary>
+    /// <summary>
+    /// A sealed record as it is sent to other nodes: without its checksum, which depends on nothing that the receiver does not know.
+    /// </summary>
     public static ReadOnlyMemory<byte> Content(byte[] record) => record.AsMemory(FormatAt);
 
     /// <summary>Whether bytes from another node are the content of an entry of that term.</summary>
@@ -96,7 +99,8 @@ internal static class LogRecord
 
     public static bool HasKnownFormat(ReadOnlySpan<byte> withoutChecksum) => withoutChecksum[0] == Format;
 
-    public static long TermWithoutChecksum(ReadOnlySpan<byte> record) => BinaryPrimitives.ReadInt64LittleEndian(record[(TermAt - FormatAt)..]);
+    public static long TermWithoutChecksum(ReadOnlySpan<byte> record) =>
+        BinaryPrimitives.ReadInt64LittleEndian(record[(TermAt - FormatAt)..]);
 
     public static bool IsConfigurationWithoutChecksum(ReadOnlySpan<byte> record) => (record[FlagsAt - FormatAt] & ConfigurationFlag) != 0;
 

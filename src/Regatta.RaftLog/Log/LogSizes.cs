@@ -33,7 +33,10 @@ internal sealed class LogSizes
         return _total - (at < 0 ? _start : _marks[at].Total);
     }
 
-    /// <summary>The largest index not above <paramref name="limit"/> that leaves at least <paramref name="bytes"/> between itself and <paramref name="limit"/>; 0 if none is known.</summary>
+    /// <summary>
+    /// The largest index not above <paramref name="limit"/> that leaves at least <paramref name="bytes"/> between itself and
+    /// <paramref name="limit"/>; 0 if none is known.
+    /// </summary>
     public long IndexLeaving(long bytes, long limit)
     {
         if (bytes == 0)

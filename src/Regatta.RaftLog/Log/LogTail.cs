@@ -1,6 +1,8 @@
 namespace Regatta.RaftLog;
 
-/// <summary>The newest entries of a log, in memory: indices <see cref="First"/> up to <see cref="Last"/> without holes. Not thread-safe.</summary>
+/// <summary>
+/// The newest entries of a log, in memory: indices <see cref="First"/> up to <see cref="Last"/> without holes. Not thread-safe.
+/// </summary>
 internal sealed class LogTail
 {
     /// <summary>Dropped slots are reclaimed when there are at least this many and they are the larger part.</summary>

@@ -29,7 +29,8 @@ internal sealed class RaftLogStore : IDisposable
     private bool _disposed;
 
     private RaftLogStore(
-        RocksDb database, Cache cache, SyncCounter syncCounter, string directory, RaftLogOptions options, FailStop failStop, Action? beforeWrite, GroupTrace? trace)
+        RocksDb database, Cache cache, SyncCounter syncCounter, string directory, RaftLogOptions options, FailStop failStop,
+        Action? beforeWrite, GroupTrace? trace)
     {
         _database = database;
         _family = Native.Instance.rocksdb_get_default_column_family_handle(database.Handle);
@@ -58,7 +59,8 @@ internal sealed class RaftLogStore : IDisposable
     /// <param name="trace">Stays the caller's.</param>
     /// <exception cref="InvalidDataException">A file is damaged: a checksum does not match, or a write-ahead log is truncated.</exception>
     /// <exception cref="IOException">The files cannot be read or written.</exception>
-    public static RaftLogStore Open(string directory, RaftLogOptions options, FailStop failStop, Action? beforeWrite = null, GroupTrace? trace = null)
+    public static RaftLogStore Open(
+        string directory, RaftLogOptions options, FailStop failStop, Action? beforeWrite = null, GroupTrace? trace = null)
     {
         System.IO.Directory.CreateDirectory(directory);
         if (RecordHeaders.FindDamage(directory) is { } damage)
@@ -174,7 +176,9 @@ internal sealed class RaftLogStore : IDisposable
         DeletedKeys.Compact(_database.Handle, _family, LogKey.Of(LogKey.GroupCommits, 0), LogKey.Of(long.MaxValue, long.MaxValue));
     }
 
-    /// <summary>Writes and syncs what is queued, waits for reads, then closes. Later reads fail with <see cref="ObjectDisposedException"/>.</summary>
+    /// <summary>
+    /// Writes and syncs what is queued, waits for reads, then closes. Later reads fail with <see cref="ObjectDisposedException"/>.
+    /// </summary>
     public void Dispose()
     {
         if (_disposed)
@@ -223,7 +227,9 @@ internal sealed class RaftLogStore : IDisposable
         : new IOException($"The Raft log in '{directory}' cannot be opened: {cause.Message}", cause);
 
     private static string InFile(string directory, Exception cause) =>
-        !cause.Message.Contains(directory, StringComparison.Ordinal) && WriteAheadLogs.GivenUp(directory) is { } path ? $" in the file '{path}'" : "";
+        !cause.Message.Contains(directory, StringComparison.Ordinal) && WriteAheadLogs.GivenUp(directory) is { } path
+            ? $" in the file '{path}'"
+            : "";
 
     /// <param name="newest">The newest write-ahead log before the database was opened, if any.</param>
     private long CheckGroupCommits(string? newest)
@@ -234,7 +240,8 @@ internal sealed class RaftLogStore : IDisposable
             return groupCommits;
         throw new InvalidDataException(
             $"The Raft log in '{Directory}' is damaged: it ends with sync {groupCommits}, but sync {_syncCounter.Count} was completed. "
-            + (newest is null ? "Its newest write-ahead log (*.log) is missing" : $"The end of the file '{newest}' is damaged") + $". {Advice}");
+            + (newest is null ? "Its newest write-ahead log (*.log) is missing" : $"The end of the file '{newest}' is damaged")
+            + $". {Advice}");
     }
 
     private byte[]? Get(long group, long index)

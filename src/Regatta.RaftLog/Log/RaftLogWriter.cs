@@ -8,12 +8,13 @@ namespace Regatta.RaftLog;
 
 /// <summary>
 /// The only thread that writes the log. It takes the queued operations of all groups, writes them as one batch with one sync (group
-/// commit), and completes their tasks. After the first failure all pending and later writes fail, and the node stops. The same thread steps the
-/// groups' consensus before each group commit and after it, see <see cref="ConsensusLoop"/>.
+/// commit), and completes their tasks. After the first failure all pending and later writes fail, and the node stops. The same thread steps
+/// the groups' consensus before each group commit and after it, see <see cref="ConsensusLoop"/>.
 /// </summary>
 /// <param name="beforeWrite">Tests delay or fail a group commit here; null in production.</param>
 internal sealed class RaftLogWriter(
-    RocksDb database, string directory, SyncCounter syncCounter, ByteBudget budget, FailStop failStop, Action? beforeWrite, GroupTrace? trace) : IDisposable
+    RocksDb database, string directory, SyncCounter syncCounter, ByteBudget budget, FailStop failStop, Action? beforeWrite,
+    GroupTrace? trace) : IDisposable
 {
     /// <summary>The batch's buffer is reused unless it is larger than this.</summary>
     private const int BatchBytesKept = 4 << 20;

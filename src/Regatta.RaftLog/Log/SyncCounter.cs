@@ -43,8 +43,8 @@ internal sealed class SyncCounter : IDisposable
             return new SyncCounter(file, BinaryPrimitives.ReadInt64LittleEndian(content[sizeof(ulong)..]));
         file.Dispose();
         throw new InvalidDataException(
-            $"The file '{path}' is damaged: its checksum does not match. It records how much of the Raft log was synced. Check the disk first. The node starts "
-                + "without this file, but then cannot detect missing entries at the end of its log.");
+            $"The file '{path}' is damaged: its checksum does not match. It records how much of the Raft log was synced. "
+                + "Check the disk first. The node starts without this file, but then cannot detect missing entries at the end of its log.");
     }
 
     public void Advance(long count)

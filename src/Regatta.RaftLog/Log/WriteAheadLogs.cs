@@ -23,7 +23,8 @@ internal static class WriteAheadLogs
     {
         string journal = Path.Combine(directory, "LOG");
         // Each attempt starts a new LOG file, so it is short.
-        string? line = File.Exists(journal) ? File.ReadLines(journal).LastOrDefault(line => line.Contains(Dropping, StringComparison.Ordinal)) : null;
+        string? line =
+            File.Exists(journal) ? File.ReadLines(journal).LastOrDefault(line => line.Contains(Dropping, StringComparison.Ordinal)) : null;
         if (line is null)
             return null;
         int end = line.IndexOf(Dropping, StringComparison.Ordinal);

@@ -24,7 +24,8 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
     /// <param name="follow">Wait for further revisions at the end of the changelog.</param>
     /// <exception cref="ObjectDisposedException">The table was deleted, or the node stops.</exception>
     /// <exception cref="OperationCanceledException">Cancelled.</exception>
-    public async IAsyncEnumerable<FeedItem> ReadAsync(FeedPosition position, bool follow, [EnumeratorCancellation] CancellationToken cancellationToken)
+    public async IAsyncEnumerable<FeedItem> ReadAsync(
+        FeedPosition position, bool follow, [EnumeratorCancellation] CancellationToken cancellationToken)
     {
         ArgumentOutOfRangeException.ThrowIfLessThan(position.Next, 1, nameof(position));
         if (Refusal(position) is { } refusal)
@@ -61,7 +62,8 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
                 // The state may be replaced by one of another history at any time.
                 chain = position.Incarnation is null ? null : ChangeCodec.ReadChain(records[^1].Record);
                 next = records[^1].Revision + 1;
-                yield return new FeedItem.Commands([.. records.Select(static record => new RevisedCommand(record.Revision, ChangeCodec.Read(record.Record).ToCommand()))])
+                yield return new FeedItem.Commands(
+                    [.. records.Select(static record => new RevisedCommand(record.Revision, ChangeCodec.Read(record.Record).ToCommand()))])
                 {
                     BytesBehind = source.BytesLeft,
                 };
@@ -109,7 +111,8 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
         if (position.Next - 1 > revision)
             return new FeedItem.LeaderBehind();
         // At the newest revision there may be no further record for a long time that would show the difference.
-        bool isDivergent = ChainBefore(position) is { } chain && position.Next > 1 && group.Reader.ReadChain(position.Next - 1) is { Found: true } ours && ours.Chain != chain;
+        bool isDivergent = ChainBefore(position) is { } chain && position.Next > 1
+            && group.Reader.ReadChain(position.Next - 1) is { Found: true } ours && ours.Chain != chain;
         return isDivergent ? new FeedItem.Diverged(incarnation) : null;
     }
 

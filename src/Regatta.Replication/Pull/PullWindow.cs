@@ -105,7 +105,8 @@ internal sealed class PullWindow(ITableGroup group, long mostBytes, Cancellation
             }
 
             ReplicatedBatch first = _waiting[0];
-            ReplicatedBatch all = _waiting.Count == 1 ? first : first with { Commands = [.. _waiting.SelectMany(static batch => batch.Commands)] };
+            ReplicatedBatch all =
+                _waiting.Count == 1 ? first : first with { Commands = [.. _waiting.SelectMany(static batch => batch.Commands)] };
             _waiting.Clear();
             _waitingBytes = 0;
             return all;

@@ -42,7 +42,8 @@ internal sealed class PulledHistory(Incarnation incarnation, long revision, int 
     private void Fill(ImmutableArray<TableCommand>.Builder commands, long last)
     {
         if (last - Revision > largestGap)
-            throw new InvalidDataException($"the leader site left out {last - Revision} revisions after {Revision}; at most {largestGap} are allowed");
+            throw new InvalidDataException(
+                $"the leader site left out {last - Revision} revisions after {Revision}; at most {largestGap} are allowed");
         for (; Revision < last; Revision++)
             commands.Add(new DummyCommand());
     }

@@ -25,7 +25,8 @@ public sealed record PullTarget(string Name, Incarnation Incarnation, ITableGrou
 /// <param name="nodeId">This node's.</param>
 /// <param name="snapshots">As <see cref="TablePuller"/> has it.</param>
 public sealed partial class SitePuller(
-    Func<IEnumerable<PullTarget>> targets, long nodeId, bool comparesHistory, ILeaderSite site, PullOptions options, Random random, TimeProvider time, ILogger<SitePuller> logger,
+    Func<IEnumerable<PullTarget>> targets, long nodeId, bool comparesHistory, ILeaderSite site, PullOptions options, Random random,
+    TimeProvider time, ILogger<SitePuller> logger,
     ISnapshotSource? snapshots = null)
 {
     private readonly ConcurrentDictionary<long, Running> _running = new();
@@ -34,7 +35,8 @@ public sealed partial class SitePuller(
     public PullStatus? Status(long groupId) => Find(groupId)?.Status;
 
     /// <summary>A table's puller on this node; null: another node pulls the table, or none.</summary>
-    public TablePuller? Find(long groupId) => _running.TryGetValue(groupId, out Running? running) && !running.IsEnding ? running.Puller : null;
+    public TablePuller? Find(long groupId) =>
+        _running.TryGetValue(groupId, out Running? running) && !running.IsEnding ? running.Puller : null;
 
     /// <summary>Runs until it is cancelled; returns when every puller has ended.</summary>
     /// <param name="nextChange">Returns a task that completes when the targets or their leaders may have changed after the call.</param>
@@ -60,7 +62,8 @@ public sealed partial class SitePuller(
         {
             foreach (Running running in _running.Values)
                 running.End();
-            await Task.WhenAll(_running.Values.Select(static running => running.Task)).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await Task.WhenAll(_running.Values.Select(static running => running.Task))
+                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             foreach (Running running in _running.Values)
                 running.Dispose();
         }
@@ -95,7 +98,8 @@ public sealed partial class SitePuller(
 
     private Running Start(PullTarget target)
     {
-        TablePuller puller = new(target.Group, target.Name, target.Incarnation, comparesHistory, site, options, random, time, logger, snapshots)
+        TablePuller puller = new(
+            target.Group, target.Name, target.Incarnation, comparesHistory, site, options, random, time, logger, snapshots)
         {
             Epoch = target.Epoch,
             FindOlderAsync = target.FindOlderAsync,

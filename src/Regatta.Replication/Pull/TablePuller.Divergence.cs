@@ -24,8 +24,8 @@ public sealed partial class TablePuller
         if (revision == 0 || Volatile.Read(ref _forkedAt) != revision)
         {
             return _current.State == PullState.Fenced
-                ? "the leader site's table has a different incarnation, and a site has tables of one history only; to follow another leader site, start the nodes with "
-                    + "empty data directories"
+                ? "the leader site's table has a different incarnation, and a site has tables of one history only; "
+                    + "to follow another leader site, start the nodes with empty data directories"
                 : "the table is not fenced: there is nothing to adopt";
         }
 
@@ -43,8 +43,12 @@ public sealed partial class TablePuller
         return interruption.IsFork && revision == Volatile.Read(ref _adopts);
     }
 
-    /// <summary>The leader site's history contains the beginning of its epoch. If this table's does not, its further revisions are not the leader site's.</summary>
-    private bool IsSurplus(Interruption interruption) => (interruption.IsFork || interruption.State == PullState.LeaderBehind) && group.Reader.Epoch < Epoch;
+    /// <summary>
+    /// The leader site's history contains the beginning of its epoch. If this table's does not, its further revisions
+    /// are not the leader site's.
+    /// </summary>
+    private bool IsSurplus(Interruption interruption) =>
+        (interruption.IsFork || interruption.State == PullState.LeaderBehind) && group.Reader.Epoch < Epoch;
 
     private void ClearFork()
     {
@@ -57,21 +61,25 @@ public sealed partial class TablePuller
     {
         _ when !comparesHistory && item.Incarnation is { } other => new Interruption(
             PullState.Fenced,
-            $"fenced: this site has followed a leader site that runs Go Regatta, but the one at this address does not (its history is {other.History:N})"),
+            "fenced: this site has followed a leader site that runs Go Regatta, "
+                + $"but the one at this address does not (its history is {other.History:N})"),
         FeedItem.Diverged { Theirs: var theirs } => Difference(theirs, revision),
         _ when comparesHistory && item.Incarnation is null =>
-            new Interruption(PullState.Fenced, "fenced: the leader site sends no history id, because it runs Go Regatta, but this site has followed one that does not"),
+            new Interruption(PullState.Fenced,
+                "fenced: the leader site sends no history id, because it runs Go Regatta, but this site has followed one that does not"),
         _ when comparesHistory && item.Incarnation is { } theirs && theirs != incarnation => Difference(theirs, revision),
         FeedItem.UseSnapshot when revision > 0 && revision == Volatile.Read(ref _forkedAt) => new Interruption(
             PullState.Snapshot,
-            $"the leader site's changes up to revision {revision} differ from this site's, and are no longer in its changelog; a snapshot replaces this site's table"),
+            $"the leader site's changes up to revision {revision} differ from this site's, and are no longer in its changelog; "
+                + "a snapshot replaces this site's table"),
         FeedItem.UseSnapshot => new Interruption(
             PullState.Snapshot,
-            $"the leader site's changelog no longer has revision {revision + 1}; " + (snapshots is null ? "this site cannot fetch a snapshot from it" : "fetching a snapshot")),
+            $"the leader site's changelog no longer has revision {revision + 1}; "
+                + (snapshots is null ? "this site cannot fetch a snapshot from it" : "fetching a snapshot")),
         FeedItem.LeaderBehind => new Interruption(
             PullState.LeaderBehind,
-            $"this site has revision {revision}, but the leader site only {item.LeaderSiteRevision}: it was restored from an older backup, or is another leader site; "
-                + "waiting until it has caught up"),
+            $"this site has revision {revision}, but the leader site only {item.LeaderSiteRevision}: it was restored from an older backup, "
+                + "or is another leader site; waiting until it has caught up"),
         _ => null,
     };
 
@@ -82,16 +90,21 @@ public sealed partial class TablePuller
         {
             return new Interruption(
                 PullState.Fenced,
-                $"{Fenced}its history is {theirs.History:N}, but here it is {incarnation.History:N}: it is another leader site, or was created again");
+                $"{Fenced}its history is {theirs.History:N}, but here it is {incarnation.History:N}: it is another leader site, "
+                    + "or was created again");
         }
 
         if (theirs.Number > incarnation.Number)
-            return new Interruption(PullState.CatchingUp, "the leader site has deleted the table and created it again; waiting for its catalogue");
+            return new Interruption(
+                PullState.CatchingUp, "the leader site has deleted the table and created it again; waiting for its catalogue");
         return theirs.Number < incarnation.Number
-            ? new Interruption(PullState.Fenced, $"{Fenced}its incarnation {theirs.Number} is older than {incarnation.Number} at this site: the leader site was restored from an older backup")
+            ? new Interruption(PullState.Fenced,
+                $"{Fenced}its incarnation {theirs.Number} is older than {incarnation.Number} at this site: "
+                    + "the leader site was restored from an older backup")
             : new Interruption(
                 PullState.Fenced,
-                $"{Fenced}its changes up to revision {revision} differ from this site's: the leader site was restored from an older backup and has accepted writes since",
+                $"{Fenced}its changes up to revision {revision} differ from this site's: "
+                    + "the leader site was restored from an older backup and has accepted writes since",
                 IsFork: true);
     }
 

@@ -15,14 +15,15 @@ namespace Regatta.Replication;
 /// <param name="comparesHistory">False: the leader site runs Go Regatta, which has neither incarnations nor hashes.</param>
 /// <param name="snapshots">Null: snapshots are not available; a table that needs one stops and reports that.</param>
 public sealed partial class TablePuller(
-    ITableGroup group, string name, Incarnation incarnation, bool comparesHistory, ILeaderSite site, PullOptions options, Random random, TimeProvider time, ILogger logger,
+    ITableGroup group, string name, Incarnation incarnation, bool comparesHistory, ILeaderSite site, PullOptions options, Random random,
+    TimeProvider time, ILogger logger,
     ISnapshotSource? snapshots = null)
 {
     private volatile PullerState _current = new(PullState.CatchingUp, "", 0, 0);
 
     /// <summary>
-    /// The site epoch that this site follows. A table whose history does not have its beginning may have writes that the leader site lacks; it gives
-    /// them up.
+    /// The site epoch that this site follows. A table whose history does not have its beginning may have writes that
+    /// the leader site lacks; it gives them up.
     /// </summary>
     public SiteEpoch Epoch { get; init; }
 
@@ -61,7 +62,8 @@ public sealed partial class TablePuller(
             }
             catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.NoTable && name == LeaderSiteTables.Catalogue)
             {
-                SetState(PullState.Fenced, "fenced: the leader site has no catalogue, because it runs Go Regatta, but this site has followed one that does not");
+                SetState(PullState.Fenced,
+                    "fenced: the leader site has no catalogue, because it runs Go Regatta, but this site has followed one that does not");
                 wait = backoff.Next();
             }
             catch (LeaderSiteException e)
@@ -84,7 +86,8 @@ public sealed partial class TablePuller(
         }
     }
 
-    private static bool HasLease(TableCommand command) => command is TxnCommand txn && txn.Success.Any(static operation => operation is TxnOp.Put { Lease: not 0 });
+    private static bool HasLease(TableCommand command) =>
+        command is TxnCommand txn && txn.Success.Any(static operation => operation is TxnOp.Put { Lease: not 0 });
 
     private static PullState StateOf(LeaderSiteFailure failure) => failure switch
     {
@@ -118,14 +121,21 @@ public sealed partial class TablePuller(
                     bool givesUp = IsSurplus(interruption);
                     bool adopts = IsAdoptionOrdered(interruption, history.Revision) && !givesUp;
                     if (givesUp)
-                        interruption = new Interruption(PullState.Snapshot, $"another site leads now, and does not have all writes up to revision {history.Revision} of this site; fetching its table");
+                        interruption = new Interruption(PullState.Snapshot,
+                            $"another site leads now, and does not have all writes up to revision {history.Revision} of this site; "
+                                + "fetching its table");
                     else if (adopts)
-                        interruption = interruption with { State = PullState.Snapshot, Reason = $"adopting the leader site's table, which replaces revision {history.Revision} of this site" };
+                        interruption = interruption with
+                        {
+                            State = PullState.Snapshot,
+                            Reason = $"adopting the leader site's table, which replaces revision {history.Revision} of this site",
+                        };
                     // Revisions of another history cannot be compared with this one's.
                     SetState(interruption, interruption.State is PullState.Snapshot or PullState.LeaderBehind && !adopts ? item : null);
                     if (interruption.State != PullState.Snapshot || snapshots is null)
                         return null;
-                    await InstallAsync(snapshots, givesUp ? 1 : history.Revision + 1, adopts ? history.Revision : null, cancellationToken).ConfigureAwait(false);
+                    await InstallAsync(snapshots, givesUp ? 1 : history.Revision + 1, adopts ? history.Revision : null, cancellationToken)
+                        .ConfigureAwait(false);
                     ClearFork();
                     backoff.Reset();
                     return TimeSpan.Zero;
@@ -141,7 +151,8 @@ public sealed partial class TablePuller(
                     await window.AddAsync(batch, ending.Token).ConfigureAwait(false);
                 }
 
-                if (item.Compacted > group.Reader.Compacted && item.Compacted <= group.Reader.Revision && await FindOlderAsync(ending.Token).ConfigureAwait(false) is null)
+                if (item.Compacted > group.Reader.Compacted && item.Compacted <= group.Reader.Revision
+                    && await FindOlderAsync(ending.Token).ConfigureAwait(false) is null)
                     await group.ProposeAsync(new CompactCommand(item.Compacted), ending.Token).ConfigureAwait(false);
             }
 
@@ -165,8 +176,10 @@ public sealed partial class TablePuller(
     internal async Task PauseAsync(TimeSpan wait, CancellationToken cancellationToken)
     {
         TaskCompletionSource over = new();
-        using ITimer timer = time.CreateTimer(static over => ((TaskCompletionSource)over!).TrySetResult(), over, wait, Timeout.InfiniteTimeSpan);
-        using CancellationTokenRegistration cancelled = cancellationToken.UnsafeRegister(static over => ((TaskCompletionSource)over!).TrySetResult(), over);
+        using ITimer timer = time.CreateTimer(
+            static over => ((TaskCompletionSource)over!).TrySetResult(), over, wait, Timeout.InfiniteTimeSpan);
+        using CancellationTokenRegistration cancelled = cancellationToken.UnsafeRegister(
+            static over => ((TaskCompletionSource)over!).TrySetResult(), over);
         await over.Task.ConfigureAwait(false);
     }
 
@@ -226,7 +239,8 @@ public sealed partial class TablePuller(
     /// <param name="Bytes">Lag in bytes at the last message.</param>
     private sealed record PullerState(PullState State, string Reason, long LeaderSiteRevision, long Bytes);
 
-    [LoggerMessage(LogLevel.Information, "Table {Table} (group {GroupId}) was replaced by a snapshot of the leader site at revision {Revision}")]
+    [LoggerMessage(
+        LogLevel.Information, "Table {Table} (group {GroupId}) was replaced by a snapshot of the leader site at revision {Revision}")]
     private partial void LogInstalled(string table, long groupId, long revision);
 
     [LoggerMessage(LogLevel.Information, "Replication of table {Table} (group {GroupId}) resumed")]

@@ -4,8 +4,9 @@ using Regatta.Core;
 namespace Regatta.Replication;
 
 /// <summary>
-/// Looks up previous values: a change has the revision that wrote the previous value, and the changelog has the value, see <see cref="PastValues"/>, unless it was
-/// compacted. Reads the current state; the caller must check afterwards that it has the watched history. Not thread-safe.
+/// Looks up previous values: a change has the revision that wrote the previous value, and the changelog has the value, see
+/// <see cref="PastValues"/>, unless it was compacted. Reads the current state; the caller must check afterwards that it has the watched
+/// history. Not thread-safe.
 /// </summary>
 /// <param name="open">The changelog from a revision on.</param>
 internal sealed class PreviousValues(Func<long, ChangeParts, IChangeReader> open)
@@ -21,7 +22,8 @@ internal sealed class PreviousValues(Func<long, ChangeParts, IChangeReader> open
     public long BytesRead => _past.BytesRead + _bytesRead;
 
     /// <summary>The previous record if its value was compacted.</summary>
-    public static KeyRecord? NotKept(in WatchEvent change) => change.Replaced == 0 ? null : new KeyRecord(change.Key, new RecordHeader(0, change.Replaced, 0), default);
+    public static KeyRecord? NotKept(in WatchEvent change) =>
+        change.Replaced == 0 ? null : new KeyRecord(change.Key, new RecordHeader(0, change.Replaced, 0), default);
 
     /// <returns>See <see cref="WatchEvent.Previous"/>.</returns>
     /// <exception cref="ObjectDisposedException">The table was closed, or its state is just being replaced.</exception>
@@ -36,7 +38,8 @@ internal sealed class PreviousValues(Func<long, ChangeParts, IChangeReader> open
         for (int at = change.Position - 1; at >= 0; at--)
         {
             if (at < _changes.Length && _changes[at] is Change.Put put && put.Key.Span.SequenceEqual(change.Key.Span))
-                return new KeyRecord(put.Key, new RecordHeader(put.CreateRevision, change.Replaced, put.Version) { Lease = put.Lease }, put.Value);
+                return new KeyRecord(
+                    put.Key, new RecordHeader(put.CreateRevision, change.Replaced, put.Version) { Lease = put.Lease }, put.Value);
         }
 
         return NotKept(change);

@@ -56,7 +56,8 @@ internal sealed class RevisionEvents(ChainHash? before)
     {
         RemovedKeys removed = ChangeCodec.ReadRemovedKeys(record.Record);
         if (IsComplete || record.Revision != Revision || removed.Position != _at || removed.Keys.Length > _removed)
-            throw new InvalidDataException($"The changelog's revision {record.Revision} has removed keys in part {record.Part} that no change of it has removed.");
+            throw new InvalidDataException(
+                $"The changelog's revision {record.Revision} has removed keys in part {record.Part} that no change of it has removed.");
         foreach (RemovedKey key in removed.Keys)
             events.Add(new WatchEvent(_current!, _at, key.Key, default, 0, 0, key.Replaced));
         _removed -= removed.Keys.Length;
@@ -74,7 +75,9 @@ internal sealed class RevisionEvents(ChainHash? before)
             switch (_changes[_at])
             {
                 case Change.Put put:
-                    events.Add(new WatchEvent(_current!, _at, put.Key, put.Value, put.CreateRevision, put.Version, put.Replaced) { Lease = put.Lease });
+                    events.Add(new WatchEvent(
+                        _current!, _at, put.Key, put.Value, put.CreateRevision, put.Version, put.Replaced)
+                    { Lease = put.Lease });
                     break;
                 case Change.Delete delete:
                     events.Add(new WatchEvent(_current!, _at, delete.Key, default, 0, 0, delete.Replaced));

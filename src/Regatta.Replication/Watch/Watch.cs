@@ -90,7 +90,9 @@ public sealed class Watch
     /// <summary>True if it was closed. For <see cref="TableWatches"/>, under its lock.</summary>
     internal bool IsClosed { get; set; }
 
-    /// <summary>The revision from which on it is to be fed. For <see cref="TableWatches"/>, under its lock, while it feeds the watch.</summary>
+    /// <summary>
+    /// The revision from which on it is to be fed. For <see cref="TableWatches"/>, under its lock, while it feeds the watch.
+    /// </summary>
     internal long Awaited => _next;
 
     /// <summary>Starts the watch.</summary>
@@ -139,7 +141,8 @@ public sealed class Watch
     {
         _beforeLast = _withLast;
         int ofLast = events.Items.Count(change => change.Revision == events.Revision);
-        _withLast = events.IsComplete ? default : (events.Revision, ofLast + (_beforeLast.Revision == events.Revision ? _beforeLast.Events : 0));
+        _withLast =
+            events.IsComplete ? default : (events.Revision, ofLast + (_beforeLast.Revision == events.Revision ? _beforeLast.Events : 0));
     }
 
     private WatchItem? NextEvents()

@@ -10,7 +10,8 @@ namespace Regatta.Replication;
 /// <param name="Version">The value after the change; 0: the key was deleted.</param>
 /// <param name="Replaced">Mod revision of the previous record; 0: there was none.</param>
 public readonly record struct WatchEvent(
-    WatchedRevision In, int Position, ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte> Value, long CreateRevision, long Version, long Replaced)
+    WatchedRevision In, int Position, ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte> Value, long CreateRevision, long Version,
+    long Replaced)
 {
     // Approximate memory of an event besides its bytes.
     private const int Overhead = 80;

@@ -17,7 +17,8 @@ internal static class CopyDetector
     public static bool IsCopy(string root)
     {
         string file = Path.Combine(root, FileName);
-        return File.Exists(file) && PlaceOf(file) is { } place && File.ReadAllText(file).Trim() is var written && written.Length > 0 && written != place;
+        return File.Exists(file) && PlaceOf(file) is { } place && File.ReadAllText(file).Trim() is var written && written.Length > 0
+            && written != place;
     }
 
     /// <summary>Marks the directory as an original. Durable when it returns.</summary>
@@ -58,6 +59,8 @@ internal static class CopyDetector
             ? null
             : string.Create(
                 CultureInfo.InvariantCulture,
-                $"{BinaryPrimitives.ReadUInt64LittleEndian(status[LibC.InodeAt..])} {BinaryPrimitives.ReadInt64LittleEndian(status[LibC.BirthAt..])}.{BinaryPrimitives.ReadUInt32LittleEndian(status[(LibC.BirthAt + 8)..]):d9}");
+                $"{BinaryPrimitives.ReadUInt64LittleEndian(status[LibC.InodeAt..])} "
+                    + $"{BinaryPrimitives.ReadInt64LittleEndian(status[LibC.BirthAt..])}."
+                    + $"{BinaryPrimitives.ReadUInt32LittleEndian(status[(LibC.BirthAt + 8)..]):d9}");
     }
 }

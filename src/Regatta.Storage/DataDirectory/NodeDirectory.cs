@@ -111,7 +111,8 @@ public sealed class NodeDirectory : IDisposable
     /// <exception cref="StorageRefusedException">The directory is in use, or belongs to another node or role.</exception>
     /// <exception cref="StorageCorruptionException"><c>node.json</c> is damaged, or missing beside stored data.</exception>
     public static NodeDirectory OpenInSite(string path, NodeRole role, long nodeId) =>
-        Open(path, role, nodeId, null, static (role, nodeId) => new NodeIdentity(role, nodeId, Guid.Empty, Guid.NewGuid(), NodeState.New, []));
+        Open(path, role, nodeId, null, static (role, nodeId) =>
+            new NodeIdentity(role, nodeId, Guid.Empty, Guid.NewGuid(), NodeState.New, []));
 
     /// <summary>
     /// Makes this directory the only one of a new site. Durable when it returns. Call once, from one thread, instead of <see cref="Join"/>.
@@ -134,10 +135,12 @@ public sealed class NodeDirectory : IDisposable
     }
 
     /// <summary>Ends the recovery: the node has fetched every table. Durable when it returns.</summary>
-    public void Admit() => Change(static identity => identity.State == NodeState.Recovering ? identity with { State = NodeState.Member } : identity);
+    public void Admit() =>
+        Change(static identity => identity.State == NodeState.Recovering ? identity with { State = NodeState.Member } : identity);
 
     /// <summary>Stores with which nodes the site was founded, unless that is known. Durable when it returns.</summary>
-    public void SetFirstNodes(ImmutableArray<long> ids) => Change(identity => identity.FirstNodes.IsEmpty ? identity with { FirstNodes = ids } : identity);
+    public void SetFirstNodes(ImmutableArray<long> ids) =>
+        Change(identity => identity.FirstNodes.IsEmpty ? identity with { FirstNodes = ids } : identity);
 
     /// <summary>Stores the site's present nodes. Durable when it returns.</summary>
     /// <param name="nodes">HOST:PORT by id.</param>
@@ -172,7 +175,9 @@ public sealed class NodeDirectory : IDisposable
     public void Dispose() => _lock.Dispose();
 
     private NodeIdentity ThrowUnlessNew(NodeIdentity identity) =>
-        identity.State == NodeState.New ? identity : throw new InvalidOperationException($"{Root} belongs to history {identity.History:N} already.");
+        identity.State == NodeState.New
+            ? identity
+            : throw new InvalidOperationException($"{Root} belongs to history {identity.History:N} already.");
 
     private static void CreateRoot(string root)
     {
@@ -214,7 +219,8 @@ public sealed class NodeDirectory : IDisposable
             .FirstOrDefault(name => name is not ("lock" or "node.json.tmp" or "lost+found"));
         if (other is "log" or "tables")
             throw new StorageCorruptionException(
-                $"{IdentityPath(root)} is missing, but {root} holds a node's data: restore node.json from a copy, or give the node an empty data directory.");
+                $"{IdentityPath(root)} is missing, but {root} holds a node's data: restore node.json from a copy, "
+                    + "or give the node an empty data directory.");
         if (other is not null)
             throw new StorageRefusedException($"{root} is no data directory and not empty (it holds {other}): choose an empty directory.");
         DurableFile.Replace(IdentityPath(root), NodeIdentityFile.Encode(identity));
@@ -225,8 +231,8 @@ public sealed class NodeDirectory : IDisposable
     {
         if (stored.Role != role)
             throw new StorageRefusedException(
-                $"{root} belongs to a node of a {NodeIdentityFile.RoleName(stored.Role)} site and cannot be started as {NodeIdentityFile.RoleName(role)}: " +
-                "the roles keep different data. Choose another data directory.");
+                $"{root} belongs to a node of a {NodeIdentityFile.RoleName(stored.Role)} site and cannot be started as "
+                    + $"{NodeIdentityFile.RoleName(role)}: the roles keep different data. Choose another data directory.");
         if (stored.NodeId != nodeId)
             throw new StorageRefusedException(
                 $"{root} belongs to node {stored.NodeId} and cannot be started as node {nodeId}: its votes and log are that node's. " +

@@ -43,7 +43,10 @@ public sealed record NodeIdentity(NodeRole Role, long NodeId, Guid History, Guid
     /// <summary>As <see cref="Founders"/>, and for a site of one node that node's store.</summary>
     public ImmutableArray<Guid> AllFounders => Founders.IsEmpty && State == NodeState.Member ? [Store] : Founders;
 
-    /// <summary>Ids of the nodes that the site was founded with, as this node was told at its first start; empty: it has joined later, or an older version did not store them.</summary>
+    /// <summary>
+    /// Ids of the nodes that the site was founded with, as this node was told at its first start; empty: it has joined later, or an older
+    /// version did not store them.
+    /// </summary>
     public ImmutableArray<long> FirstNodes { get; init; } = [];
 
     /// <summary>HOST:PORT of the site's nodes by id, since they were changed; empty: they are those of the configuration.</summary>

@@ -54,11 +54,13 @@ internal static class NodeIdentityFile
             int version = root.GetProperty("formatVersion").GetInt32();
             if (version > FormatVersion)
                 throw new StorageRefusedException(
-                    $"{path} has format version {version}; this program knows versions up to {FormatVersion}. Start it with a newer program.");
+                    $"{path} has format version {version}; this program knows versions up to {FormatVersion}. "
+                        + "Start it with a newer program.");
             if (version < FormatVersion)
                 throw new StorageRefusedException(
-                    $"{path} was written by an earlier development version, whose data this program cannot read. Start the node with an empty data directory: it fetches its tables from the "
-                        + "other nodes or from its leader site. If they do not have them, dump the tables with the earlier program first.");
+                    $"{path} was written by an earlier development version, whose data this program cannot read. Start the node with an "
+                        + "empty data directory: it fetches its tables from the other nodes or from its leader site. "
+                        + "If they do not have them, dump the tables with the earlier program first.");
             NodeIdentity identity = Read(root);
             if (root.GetProperty("check").GetString() != Check(identity))
                 throw Damaged(path, null);
@@ -99,10 +101,12 @@ internal static class NodeIdentityFile
     }
 
     private static ImmutableArray<long> FirstNodes(JsonElement root) =>
-        [.. (root.GetProperty("firstNodes").GetString() ?? "").Split(',', StringSplitOptions.RemoveEmptyEntries).Select(static id => long.Parse(id, CultureInfo.InvariantCulture))];
+        [.. (root.GetProperty("firstNodes").GetString() ?? "").Split(',', StringSplitOptions.RemoveEmptyEntries)
+            .Select(static id => long.Parse(id, CultureInfo.InvariantCulture))];
 
     private static ImmutableSortedDictionary<long, string> Nodes(JsonElement root) =>
-        root.GetProperty("nodes").EnumerateObject().ToImmutableSortedDictionary(static node => long.Parse(node.Name, CultureInfo.InvariantCulture), static node => node.Value.GetString() ?? "");
+        root.GetProperty("nodes").EnumerateObject().ToImmutableSortedDictionary(
+            static node => long.Parse(node.Name, CultureInfo.InvariantCulture), static node => node.Value.GetString() ?? "");
 
     internal static string RoleName(NodeRole role) => role == NodeRole.Leader ? "leader" : "follower";
 
@@ -122,10 +126,13 @@ internal static class NodeIdentityFile
     };
 
     private static string Check(NodeIdentity identity) =>
-        Check($"{FormatVersion} {RoleName(identity.Role)} {identity.NodeId} {identity.History:N} {identity.Store:N} {StateName(identity.State)} "
-            + string.Join(',', identity.Founders.Select(founder => founder.ToString("N"))));
+        Check(
+            $"{FormatVersion} {RoleName(identity.Role)} {identity.NodeId} {identity.History:N} {identity.Store:N} "
+            + $"{StateName(identity.State)} "
+                + string.Join(',', identity.Founders.Select(founder => founder.ToString("N"))));
 
-    private static string NodesCheck(NodeIdentity identity) => Check($"{string.Join(',', identity.FirstNodes)} {string.Join(',', identity.Nodes.Select(static node => $"{node.Key}={node.Value}"))}");
+    private static string NodesCheck(NodeIdentity identity) => Check(
+        $"{string.Join(',', identity.FirstNodes)} {string.Join(',', identity.Nodes.Select(static node => $"{node.Key}={node.Value}"))}");
 
     private static string Check(string fields)
     {

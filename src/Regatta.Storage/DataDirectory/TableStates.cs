@@ -19,7 +19,8 @@ public sealed class TableStates(string root)
     public static readonly UInt128 First = 0;
 
     /// <summary>The names of all states.</summary>
-    public IReadOnlyList<UInt128> Names => Directory.Exists(root) ? [.. Directory.EnumerateDirectories(root).Select(NameOf).OfType<UInt128>()] : [];
+    public IReadOnlyList<UInt128> Names =>
+        Directory.Exists(root) ? [.. Directory.EnumerateDirectories(root).Select(NameOf).OfType<UInt128>()] : [];
 
     /// <summary>True for the name of a staged snapshot, whether it was installed or not.</summary>
     public static bool IsContentHash(UInt128 name) => name > ulong.MaxValue;
@@ -63,8 +64,8 @@ public sealed class TableStates(string root)
     }
 
     /// <summary>
-    /// The directories that nobody needs any more: all but the table's state and staged snapshots that it can install. Damaged snapshots are
-    /// obsolete, too: if one is requested again, it is fetched again.
+    /// The directories that nobody needs any more: all but the table's state and staged snapshots that it can install. Damaged snapshots
+    /// are obsolete, too: if one is requested again, it is fetched again.
     /// </summary>
     /// <param name="current">The table's state.</param>
     /// <param name="isNewer">Whether the table can install a snapshot of that state.</param>
@@ -72,7 +73,8 @@ public sealed class TableStates(string root)
     {
         if (!Directory.Exists(root)) return [];
         TableDirectory.CompleteInterrupted(root);
-        return [.. Names.Where(name => name != current && !(IsContentHash(name) && StateOf(PathOf(name)) is { } staged && isNewer(staged))).Select(PathOf)];
+        return [.. Names.Where(name => name != current && !(IsContentHash(name) && StateOf(PathOf(name)) is { } staged && isNewer(staged)))
+            .Select(PathOf)];
     }
 
     /// <summary>Moves all states elsewhere, durably; no error if there are none. Nothing may be open.</summary>

@@ -4,9 +4,9 @@ using Microsoft.Win32.SafeHandles;
 namespace Regatta.Storage;
 
 /// <summary>
-/// Writes files so that they survive a power loss. .NET's flush calls ignore fsync errors (docs/design/track-record.md); these methods throw
-/// <see cref="SyncFailedException"/>. After a failed sync the kernel may have dropped the data, and a second sync could succeed without it.
-/// So callers must not retry but stop. All members are thread-safe.
+/// Writes files so that they survive a power loss. .NET's flush calls ignore fsync errors (docs/design/track-record.md); these methods
+/// throw <see cref="SyncFailedException"/>. After a failed sync the kernel may have dropped the data, and a second sync could succeed
+/// without it. So callers must not retry but stop. All members are thread-safe.
 /// </summary>
 public static class DurableFile
 {
@@ -44,7 +44,9 @@ public static class DurableFile
         }
     }
 
-    /// <summary>Replaces a whole file atomically: after a crash it holds the old bytes or the new ones, and the new ones once this returned.</summary>
+    /// <summary>
+    /// Replaces a whole file atomically: after a crash it holds the old bytes or the new ones, and the new ones once this returned.
+    /// </summary>
     public static void Replace(string path, ReadOnlySpan<byte> content)
     {
         string full = Path.GetFullPath(path);

@@ -72,7 +72,11 @@ internal static class AppliedRecord
             new Incarnation(new Guid(record.Slice(25, 16), bigEndian: true), BinaryPrimitives.ReadInt64LittleEndian(record[41..])),
             new ChainHash(BinaryPrimitives.ReadUInt128LittleEndian(record[49..])));
         if (check >= EpochCheckOffset)
-            state = state with { Epoch = new SiteEpoch(BinaryPrimitives.ReadInt64LittleEndian(record[65..]), new Guid(record.Slice(73, 16), bigEndian: true), new Guid(record.Slice(89, 16), bigEndian: true)) };
+            state = state with
+            {
+                Epoch = new SiteEpoch(BinaryPrimitives.ReadInt64LittleEndian(record[65..]), new Guid(record.Slice(73, 16), bigEndian: true),
+                    new Guid(record.Slice(89, 16), bigEndian: true)),
+            };
         if (check == CompactedCheckOffset)
             state = state with { Compacted = BinaryPrimitives.ReadInt64LittleEndian(record[EpochCheckOffset..]) };
         return true;

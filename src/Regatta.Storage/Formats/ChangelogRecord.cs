@@ -28,7 +28,8 @@ internal static class ChangelogRecord
     /// <exception cref="StorageCorruptionException">The key is not a changelog key.</exception>
     internal static (long Revision, int Part) DecodeKey(ReadOnlySpan<byte> key, string directory)
     {
-        if (key.Length != KeyBytes) throw FormatError.Of(directory, "changelog", key, $"has a key of {key.Length} bytes instead of {KeyBytes}");
+        if (key.Length != KeyBytes)
+            throw FormatError.Of(directory, "changelog", key, $"has a key of {key.Length} bytes instead of {KeyBytes}");
         return (BinaryPrimitives.ReadInt64BigEndian(key), BinaryPrimitives.ReadInt32BigEndian(key[8..]));
     }
 

@@ -5,11 +5,13 @@ using Regatta.Core;
 namespace Regatta.Storage.Formats;
 
 /// <summary>
-/// The history of keys, in the meta family: which record a revision has replaced. The record's value is in the changelog. Also leases and their keys.
+/// The history of keys, in the meta family: which record a revision has replaced. The record's value is in the
+/// changelog. Also leases and their keys.
 /// <code>
-/// key 04                        start: 0 u8 format 1, 1 i64 the history is complete after this revision, 9 i64 0, 17 u32 check over key and the bytes before it
+/// key 04 start: 0 u8 format 1, 1 i64 the history is complete after this revision, 9 i64 0, 17 u32 check over key and the bytes before it
 /// key 05, user key, 00 01, u64 revision BE
-///                               0 u8 format 1, 1 i64 create revision, 9 i64 mod revision, 17 i64 version, 25 i64 lease, 33 u32 check likewise
+///                               0 u8 format 1, 1 i64 create revision, 9 i64 mod revision, 17 i64 version, 25 i64 lease,
+///                               33 u32 check likewise
 /// key 06, i64 lease             0 u8 format 1, 1 i64 TTL in seconds, 9 i64 index of the entry that has granted it, 17 u32 check likewise
 /// key 07, i64 lease, user key   nothing: the key has the lease
 /// </code>
@@ -91,10 +93,12 @@ internal static class HistoryRecord
     /// <exception cref="StorageCorruptionException">Not what was stored.</exception>
     internal static RecordHeader Decode(ReadOnlySpan<byte> record, ReadOnlySpan<byte> key, string directory)
     {
-        if (record.Length != RecordBytes || record[0] != Format || BinaryPrimitives.ReadUInt32LittleEndian(record[33..]) != Check(key, record[..33]))
+        if (record.Length != RecordBytes || record[0] != Format
+            || BinaryPrimitives.ReadUInt32LittleEndian(record[33..]) != Check(key, record[..33]))
             throw FormatError.Of(directory, "meta", key, "(history) is damaged");
         return new RecordHeader(
-            BinaryPrimitives.ReadInt64LittleEndian(record[1..]), BinaryPrimitives.ReadInt64LittleEndian(record[9..]), BinaryPrimitives.ReadInt64LittleEndian(record[17..]))
+            BinaryPrimitives.ReadInt64LittleEndian(record[1..]), BinaryPrimitives.ReadInt64LittleEndian(record[9..]),
+            BinaryPrimitives.ReadInt64LittleEndian(record[17..]))
         {
             Lease = BinaryPrimitives.ReadInt64LittleEndian(record[25..]),
         };
@@ -110,9 +114,11 @@ internal static class HistoryRecord
     }
 
     /// <summary>The bounds of all leases, or of all their keys.</summary>
-    internal static (byte[] Start, byte[] End) Leases(bool ofKeys) => ofKeys ? ([LeasedKeyPrefix], [LeasedKeyPrefix + 1]) : ([LeasePrefix], [LeasePrefix + 1]);
+    internal static (byte[] Start, byte[] End) Leases(bool ofKeys) =>
+        ofKeys ? ([LeasedKeyPrefix], [LeasedKeyPrefix + 1]) : ([LeasePrefix], [LeasePrefix + 1]);
 
-    internal static (long Lease, byte[] UserKey) DecodeLeaseKey(ReadOnlySpan<byte> key) => (BinaryPrimitives.ReadInt64BigEndian(key[1..]), key[LeaseKeyBytes..].ToArray());
+    internal static (long Lease, byte[] UserKey) DecodeLeaseKey(ReadOnlySpan<byte> key) =>
+        (BinaryPrimitives.ReadInt64BigEndian(key[1..]), key[LeaseKeyBytes..].ToArray());
 
     /// <summary>The start of the history, or a lease's TTL.</summary>
     internal static void EncodeNumbers(Span<byte> target, ReadOnlySpan<byte> key, long first, long second)
@@ -126,7 +132,8 @@ internal static class HistoryRecord
     /// <exception cref="StorageCorruptionException">Not what was stored.</exception>
     internal static (long First, long Second) DecodeNumbers(ReadOnlySpan<byte> record, ReadOnlySpan<byte> key, string directory)
     {
-        if (record.Length != NumberBytes || record[0] != Format || BinaryPrimitives.ReadUInt32LittleEndian(record[17..]) != Check(key, record[..17]))
+        if (record.Length != NumberBytes || record[0] != Format
+            || BinaryPrimitives.ReadUInt32LittleEndian(record[17..]) != Check(key, record[..17]))
             throw FormatError.Of(directory, "meta", key, "(history or lease) is damaged");
         return (BinaryPrimitives.ReadInt64LittleEndian(record[1..]), BinaryPrimitives.ReadInt64LittleEndian(record[9..]));
     }

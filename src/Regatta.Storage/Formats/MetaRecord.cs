@@ -43,7 +43,8 @@ internal static class MetaRecord
     /// <exception cref="StorageCorruptionException">Not what was stored.</exception>
     internal static long DecodeFloor(ReadOnlySpan<byte> record, string directory)
     {
-        if (record.Length != FloorBytes || record[0] != Format || BinaryPrimitives.ReadUInt32LittleEndian(record[9..]) != Check(FloorKey, record[..9]))
+        if (record.Length != FloorBytes || record[0] != Format
+            || BinaryPrimitives.ReadUInt32LittleEndian(record[9..]) != Check(FloorKey, record[..9]))
             throw FormatError.Of(directory, "meta", FloorKey, "(changelog floor) is damaged");
         return BinaryPrimitives.ReadInt64LittleEndian(record[1..]);
     }

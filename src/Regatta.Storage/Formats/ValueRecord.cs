@@ -46,7 +46,8 @@ internal static class ValueRecord
     {
         bool isLeased = record is [LeasedFormat, ..];
         int check = CheckOf(isLeased);
-        if (record.Length < check + sizeof(uint) || (record[0] != Format && !isLeased)) throw FormatError.Of(directory, "data", key, "has no known format");
+        if (record.Length < check + sizeof(uint) || (record[0] != Format && !isLeased))
+            throw FormatError.Of(directory, "data", key, "has no known format");
         value = record[(check + sizeof(uint))..];
         if (BinaryPrimitives.ReadUInt32LittleEndian(record[check..]) != Check(key, record[..check], value))
             throw FormatError.Of(directory, "data", key, "does not have the checksum it was written with");

@@ -24,7 +24,9 @@ internal static class DamagedTableFiles
                 File.CreateSymbolicLink(Path.Combine(links, Path.GetFileName(file)), file);
             Native.Instance.rocksdb_repair_db(options, links, out nint error);
             if (error != 0) RocksError.Text(error);
-            return Directory.Exists(lost) ? [.. Directory.EnumerateFiles(lost, "*.sst").Select(Path.GetFileName).Order(StringComparer.Ordinal)!] : [];
+            return Directory.Exists(lost)
+                ? [.. Directory.EnumerateFiles(lost, "*.sst").Select(Path.GetFileName).Order(StringComparer.Ordinal)!]
+                : [];
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {

@@ -18,7 +18,8 @@ internal sealed unsafe class FamilyIterator : IDisposable
 
     /// <param name="snapshot">0: the newest state.</param>
     /// <param name="end">First key after the range, if <paramref name="bounded"/>.</param>
-    internal FamilyIterator(TableDatabase database, Family family, nint snapshot, ReadOnlySpan<byte> start, ReadOnlySpan<byte> end, bool bounded)
+    internal FamilyIterator(
+        TableDatabase database, Family family, nint snapshot, ReadOnlySpan<byte> start, ReadOnlySpan<byte> end, bool bounded)
     {
         _database = database;
         _options = Rocks.rocksdb_readoptions_create();

@@ -8,7 +8,8 @@ namespace Regatta.Storage.Rocks;
 internal static class RocksError
 {
     private const string Damaged =
-        "The files of this table are damaged; nothing was changed. Check the disk, then restore the directory from another node or from a checkpoint.";
+        "The files of this table are damaged; nothing was changed. Check the disk, "
+        + "then restore the directory from another node or from a checkpoint.";
 
     /// <summary>Copies the text from native memory and frees it.</summary>
     internal static string Text(nint error)
@@ -20,14 +21,17 @@ internal static class RocksError
 
     /// <summary>An error of a database that was open.</summary>
     internal static StorageException Of(string text, string directory) =>
-        IsCorruption(text) ? Corrupt(directory, text) : new StorageException($"{directory}: {text}. Check the disk and its free space, then restart the node.");
+        IsCorruption(text)
+            ? Corrupt(directory, text)
+            : new StorageException($"{directory}: {text}. Check the disk and its free space, then restart the node.");
 
     /// <summary>An error while opening an existing database. Missing files and invalid references count as damage, too.</summary>
     internal static StorageException OfOpen(string text, string directory)
     {
         if (text.Contains("lock hold", StringComparison.OrdinalIgnoreCase) || text.Contains("While lock file", StringComparison.Ordinal))
             return new StorageRefusedException(
-                $"{directory} is open already, here or in another process ({text}). Close it there (a view that is still open keeps it open).");
+                $"{directory} is open already, here or in another process ({text}). "
+                    + "Close it there (a view that is still open keeps it open).");
         bool damaged = IsCorruption(text)
             || text.Contains("No such file", StringComparison.Ordinal)
             || text.StartsWith("Invalid argument", StringComparison.Ordinal)

@@ -124,7 +124,8 @@ internal sealed class TableDatabaseOptions : IDisposable
         Rocks.rocksdb_options_set_level_compaction_dynamic_level_bytes(options, 1);
         Rocks.rocksdb_options_set_target_file_size_base(options, 64ul << 20);
         Rocks.rocksdb_options_set_force_consistency_checks(options, 1);
-        // RocksDB would write every file of the last level once more, soon after it was made, to save a few bytes. Each backup would send them again.
+        // RocksDB would write every file of the last level once more, soon after it was made, to save a few bytes. Each
+        // backup would send them again.
         Rocks.rocksdb_options_set_bottommost_file_compaction_delay(options, (uint)TimeSpan.FromDays(30).TotalSeconds);
         return options;
     }

@@ -40,7 +40,8 @@ internal sealed class Changelog
         using (var records = new FamilyIterator(database, Family.Changelog, 0, start, default, bounded: false))
             first = records.MoveNext() ? ChangelogRecord.DecodeKey(records.Key, database.Directory).Revision : applied + 1;
         VerifyEnd(database, first, applied);
-        return new Changelog(database, environment.Clock, ChangelogMarks.Load(database, environment.Options.ChangelogMarkBytes, applied), first);
+        return new Changelog(
+            database, environment.Clock, ChangelogMarks.Load(database, environment.Options.ChangelogMarkBytes, applied), first);
     }
 
     /// <summary>Adds a changelog mark to a batch if one is due.</summary>
@@ -152,6 +153,7 @@ internal sealed class Changelog
         long last = key is null ? 0 : ChangelogRecord.DecodeKey(key, database.Directory).Revision;
         bool together = first > applied ? last <= applied : last == applied;
         if (!together)
-            throw RocksError.Corrupt(database.Directory, $"the changelog ends with revision {last}, but revision {applied} is applied: they are written together");
+            throw RocksError.Corrupt(database.Directory,
+                $"the changelog ends with revision {last}, but revision {applied} is applied: they are written together");
     }
 }

@@ -5,7 +5,9 @@ namespace Regatta.Storage;
 /// and watchers that need older revisions read another node or start from a snapshot.
 /// </summary>
 /// <param name="Revisions">Newest revisions to keep; 1 or more. Exact.</param>
-/// <param name="Bytes">Bytes of keys and records to keep; 0 or more. Up to one mark (<see cref="StorageOptions.ChangelogMarkBytes"/>) more may stay.</param>
+/// <param name="Bytes">
+/// Bytes of keys and records to keep; 0 or more. Up to one mark (<see cref="StorageOptions.ChangelogMarkBytes"/>) more may stay.
+/// </param>
 /// <param name="Age">
 /// How long to keep a revision after this node has written it, by the wall clock. May be exceeded by the interval between two compactions,
 /// at least one minute.

@@ -71,7 +71,8 @@ internal sealed class ChangelogMarks
             if (revision >= Revision) return 0;
             int at = _marks.FindLastIndex(mark => mark.Revision <= revision);
             (long Revision, long Bytes) before = at < 0 ? (0, 0) : (_marks[at].Revision, _marks[at].Bytes);
-            (long Revision, long Bytes) after = at + 1 < _marks.Count ? (_marks[at + 1].Revision, _marks[at + 1].Bytes) : (Revision, TotalBytes);
+            (long Revision, long Bytes) after =
+                at + 1 < _marks.Count ? (_marks[at + 1].Revision, _marks[at + 1].Bytes) : (Revision, TotalBytes);
             double part = after.Revision == before.Revision ? 1 : (double)(revision - before.Revision) / (after.Revision - before.Revision);
             return TotalBytes - before.Bytes - (long)((after.Bytes - before.Bytes) * part);
         }
@@ -83,7 +84,8 @@ internal sealed class ChangelogMarks
         get
         {
             lock (_gate)
-                return [.. _marks.Select(static mark => new RevisionTime(mark.Revision, DateTimeOffset.FromUnixTimeMilliseconds(mark.Time)))];
+                return [.. _marks.Select(
+                    static mark => new RevisionTime(mark.Revision, DateTimeOffset.FromUnixTimeMilliseconds(mark.Time)))];
         }
     }
 

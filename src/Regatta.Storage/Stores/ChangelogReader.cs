@@ -40,7 +40,9 @@ public sealed class ChangelogReader(TableStore store, long from, ChangeParts par
         // The next record is missing: it was compacted since the check above, or it is lost.
         if (_revision < store.ChangelogFloor) return new ChangelogRead.Compacted(store.ChangelogFloor);
         throw RocksError.Corrupt(
-            store.Directory, $"the changelog misses revision {_revision} part {_part}, although its oldest is {store.ChangelogFloor} and its newest {newest}");
+            store.Directory,
+            $"the changelog misses revision {_revision} part {_part}, "
+                + $"although its oldest is {store.ChangelogFloor} and its newest {newest}");
     }
 
     /// <summary>Reads until the byte limit or the end is reached, or a record is missing.</summary>

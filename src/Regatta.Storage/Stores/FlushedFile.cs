@@ -34,6 +34,7 @@ internal static class FlushedFile
         bool reached = found.Index >= flushed.Index && found.Term >= flushed.Term && found.Revision >= flushed.Revision;
         bool same = found.Index != flushed.Index || found == flushed;
         if (!reached || !same || found.Incarnation != flushed.Incarnation)
-            throw RocksError.Corrupt(directory, $"the files hold {found}, but {flushed} had been flushed: a MANIFEST or table file has lost what was in it");
+            throw RocksError.Corrupt(
+                directory, $"the files hold {found}, but {flushed} had been flushed: a MANIFEST or table file has lost what was in it");
     }
 }

@@ -4,8 +4,8 @@ using Regatta.Storage.Rocks;
 namespace Regatta.Storage;
 
 /// <summary>
-/// The history of a table's keys: says which record a change has replaced, so that earlier revisions can be read. The values are in the changelog, which keeps them for its newer half. Writers
-/// hold the store's gate; <see cref="Start"/> may be read from any thread.
+/// The history of a table's keys: says which record a change has replaced, so that earlier revisions can be read. The values are in the
+/// changelog, which keeps them for its newer half. Writers hold the store's gate; <see cref="Start"/> may be read from any thread.
 /// </summary>
 internal sealed class KeyHistoryIndex(TableDatabase database)
 {
@@ -41,7 +41,9 @@ internal sealed class KeyHistoryIndex(TableDatabase database)
 
         // A version that does not know the history has written to the table, or it is a copy under another name.
         bool hasGap = stored.Found && !StoredState.HasHistory(database);
-        long start = stored.Found && !hasGap ? HistoryRecord.DecodeNumbers(stored.Bytes, HistoryRecord.StartKey, database.Directory).First : revision;
+        long start = stored.Found && !hasGap
+            ? HistoryRecord.DecodeNumbers(stored.Bytes, HistoryRecord.StartKey, database.Directory).First
+            : revision;
         Volatile.Write(ref _start, start);
         if (stored.Found && !hasGap) return false;
         PutStart(start, batch);

@@ -50,5 +50,6 @@ internal sealed unsafe class RangeCursor : ITableCursor
         _view.CursorClosed();
     }
 
-    private static InvalidOperationException NoRecord() => new("The cursor is not on a record: MoveNext was not called, returned false, or the cursor is disposed.");
+    private static InvalidOperationException NoRecord() =>
+        new("The cursor is not on a record: MoveNext was not called, returned false, or the cursor is disposed.");
 }

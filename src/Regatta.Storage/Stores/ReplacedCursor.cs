@@ -23,13 +23,16 @@ internal sealed class ReplacedCursor : ITableCursor
     private bool _closed;
 
     /// <param name="value">Reads the value of a key that was written at the first revision and replaced at the second one.</param>
-    internal ReplacedCursor(TableView view, TableDatabase database, KeyRange range, long revision, Func<ReadOnlyMemory<byte>, long, long, ReadOnlyMemory<byte>> value)
+    internal ReplacedCursor(TableView view, TableDatabase database, KeyRange range, long revision,
+        Func<ReadOnlyMemory<byte>, long, long, ReadOnlyMemory<byte>> value)
     {
         (_view, _database, _revision, _value) = (view, database, revision, value);
         _bound = new byte[HistoryRecord.MaxKeyBytes(Math.Max(range.Start.Length, range.End.Length))];
         // Not on the stack: the caller chooses the length.
         Span<byte> end = new byte[_bound.Length];
-        int start = range.IsSingle ? HistoryRecord.EncodeKey(_bound, range.Start.Span, revision + 1) : HistoryRecord.EncodeBound(_bound, range.Start.Span);
+        int start = range.IsSingle
+            ? HistoryRecord.EncodeKey(_bound, range.Start.Span, revision + 1)
+            : HistoryRecord.EncodeBound(_bound, range.Start.Span);
         if (range.IsSingle)
             end = end[..HistoryRecord.EncodeKey(end, range.Start.Span, long.MaxValue)];
         else if (range.Kind == KeyRangeKind.Interval)

@@ -39,6 +39,7 @@ internal static class StoredState
         if (!stored.Found) throw RocksError.Corrupt(directory, "the applied state is missing");
         return AppliedRecord.TryDecode(stored.Bytes, out AppliedState state)
             ? state
-            : throw FormatError.Of(directory, "meta", MetaRecord.AppliedKey, "(applied state) is damaged, or was written by a newer version");
+            : throw FormatError.Of(
+                directory, "meta", MetaRecord.AppliedKey, "(applied state) is damaged, or was written by a newer version");
     }
 }

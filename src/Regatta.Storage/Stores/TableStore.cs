@@ -95,7 +95,8 @@ public sealed class TableStore : ITableStore, IDisposable
             using DatabaseLease lease = _database.Lease();
             long bytes = 0;
             foreach (Family family in (ReadOnlySpan<Family>)[Family.Data, Family.Changelog, Family.Meta])
-                bytes += _database.Property(family, "rocksdb.live-sst-files-size") + _database.Property(family, "rocksdb.cur-size-all-mem-tables");
+                bytes += _database.Property(family, "rocksdb.live-sst-files-size")
+                    + _database.Property(family, "rocksdb.cur-size-all-mem-tables");
             return bytes;
         }
     }
@@ -129,14 +130,16 @@ public sealed class TableStore : ITableStore, IDisposable
         AppliedState flushed = FlushedFile.Read(full);
         if (flushed.Incarnation != incarnation)
             throw new StorageRefusedException(
-                $"{full} has incarnation {flushed.Incarnation}, not {incarnation}: it belongs to another table, or to a deleted one of the same name.");
+                $"{full} has incarnation {flushed.Incarnation}, not {incarnation}: it belongs to another table, "
+                    + "or to a deleted one of the same name.");
         TableDatabase database = TableDatabase.Open(full, environment, create: false);
         try
         {
             using DatabaseLease lease = database.Lease();
             AppliedState applied = StoredState.Read(database, database.PointOptions);
             FlushedFile.Verify(full, flushed, applied);
-            return new TableStore(database, Changelog.Load(database, environment, applied.Revision), new Durability(database, flushed), applied);
+            return new TableStore(
+                database, Changelog.Load(database, environment, applied.Revision), new Durability(database, flushed), applied);
         }
         catch
         {
@@ -209,7 +212,8 @@ public sealed class TableStore : ITableStore, IDisposable
 
     public void Write(ITableBatch batch, in AppliedState next)
     {
-        if (batch is not TableBatch own || own.Database != _database) throw new ArgumentException("This batch is not of this store.", nameof(batch));
+        if (batch is not TableBatch own || own.Database != _database)
+            throw new ArgumentException("This batch is not of this store.", nameof(batch));
         own.ThrowIfDisposed();
         using DatabaseLease lease = _database.Lease();
         lock (_writing)
@@ -242,7 +246,9 @@ public sealed class TableStore : ITableStore, IDisposable
         }
 
         // Absent at `published`, unless a concurrent write has deleted it.
-        return Volatile.Read(ref _pending) == published ? new PointRead(published, false, default, default) : GetFromSnapshot(key, withValue);
+        return Volatile.Read(ref _pending) == published
+            ? new PointRead(published, false, default, default)
+            : GetFromSnapshot(key, withValue);
     }
 
     public ITableView OpenView()
@@ -276,7 +282,8 @@ public sealed class TableStore : ITableStore, IDisposable
 
         PastValues values = new(OpenChanges);
         return new PastView(view, revision, range => view.ScanReplaced(range, revision, (key, written, replaced) =>
-            values.Find(key, written, replaced)?.Value ?? throw new RevisionCompactedException($"the changelog has lost a value of revision {written}")));
+            values.Find(key, written, replaced)?.Value
+                ?? throw new RevisionCompactedException($"the changelog has lost a value of revision {written}")));
     }
 
     public IReadOnlyList<TableLease> ReadLeases(bool withKeys)
@@ -312,7 +319,8 @@ public sealed class TableStore : ITableStore, IDisposable
     }
 
     /// <summary>
-    /// Whether earlier revisions can be read from now on. To be called when the table was opened, before anything is written: changes that are not noted leave a gap.
+    /// Whether earlier revisions can be read from now on. To be called when the table was opened, before anything is written: changes that
+    /// are not noted leave a gap.
     /// </summary>
     public void KeepHistory(bool isKept)
     {
@@ -342,7 +350,8 @@ public sealed class TableStore : ITableStore, IDisposable
         long oldest = Math.Min(_changelog.Floor, applied.Revision);
         if (revision == 0) return new ChainRead(true, default, oldest);
         if (revision == applied.Revision) return new ChainRead(true, applied.Chain, oldest);
-        return new ChangelogReader(this, revision, ChangeParts.Effects).Read(1) is ChangelogRead.Records { Items: [StoredChange record, ..] }
+        return new ChangelogReader(this, revision, ChangeParts.Effects)
+            .Read(1) is ChangelogRead.Records { Items: [StoredChange record, ..] }
             ? new ChainRead(true, ChangeCodec.ReadChain(record.Record), oldest)
             : new ChainRead(false, default, Math.Min(_changelog.Floor, applied.Revision));
     }
@@ -502,14 +511,18 @@ public sealed class TableStore : ITableStore, IDisposable
     {
         _durability.ThrowIfFailed();
         AppliedState now = _applied.State;
-        bool forward = next.Index >= now.Index && next.Term >= now.Term && next.Revision >= now.Revision && next.Incarnation == now.Incarnation;
+        bool forward = next.Index >= now.Index && next.Term >= now.Term && next.Revision >= now.Revision
+            && next.Incarnation == now.Incarnation;
         if (!forward) throw new ArgumentException($"A step cannot lead from {now} to {next}.", nameof(next));
         // Readers identify states by their revision.
-        if (batch.HasChanges && next.Revision == now.Revision) throw new ArgumentException($"Changes need a revision after {now.Revision}.", nameof(next));
+        if (batch.HasChanges && next.Revision == now.Revision)
+            throw new ArgumentException($"Changes need a revision after {now.Revision}.", nameof(next));
         bool inStep = batch.LastRevision == 0 || (batch.FirstRevision > now.Revision && batch.LastRevision <= next.Revision);
         if (!inStep)
             throw new ArgumentException(
-                $"Changelog records {batch.FirstRevision} to {batch.LastRevision} do not belong to the step from {now.Revision} to {next.Revision}.", nameof(batch));
+                $"Changelog records {batch.FirstRevision} to {batch.LastRevision} do not belong to the step from "
+                    + $"{now.Revision} to {next.Revision}.",
+                nameof(batch));
     }
 
     private void GiveBack(TableBatch batch)

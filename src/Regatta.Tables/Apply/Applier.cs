@@ -32,7 +32,8 @@ internal sealed class Applier : IThreadPoolWorkItem
     /// Called when the staged snapshot that the entry at this index installs is missing on this node and must be fetched. May be called
     /// repeatedly; must be cheap.
     /// </param>
-    public Applier(EntryLog log, IGroupState state, AppliedProgress progress, ViewRequests views, FailStop failStop, string table, Guid site, long maxBytes, Action<long> needState)
+    public Applier(EntryLog log, IGroupState state, AppliedProgress progress, ViewRequests views, FailStop failStop, string table,
+        Guid site, long maxBytes, Action<long> needState)
     {
         _log = log;
         _state = state;
@@ -118,7 +119,8 @@ internal sealed class Applier : IThreadPoolWorkItem
             catch (Exception e)
             {
                 _stopped = true;
-                _failStop.Trigger($"Applying the log to table '{_table}' (group {_log.Group}) after entry {_progress.Index} failed: {e.Message}");
+                _failStop.Trigger(
+                    $"Applying the log to table '{_table}' (group {_log.Group}) after entry {_progress.Index} failed: {e.Message}");
                 return false;
             }
         }

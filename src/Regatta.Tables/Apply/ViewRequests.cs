@@ -42,7 +42,8 @@ internal sealed class ViewRequests(ITableStore store)
 
         if (applied == revision)
             Open(waiter);
-        await using CancellationTokenRegistration registration = cancellationToken.UnsafeRegister(_ => Cancel(waiter, cancellationToken), null);
+        await using CancellationTokenRegistration registration = cancellationToken.UnsafeRegister(
+            _ => Cancel(waiter, cancellationToken), null);
         return await waiter.Task.ConfigureAwait(false);
     }
 

@@ -1,10 +1,13 @@
 namespace Regatta.Tables;
 
 /// <summary>
-/// Measures the free space on this node's disk. Called by a timer, not by every write: the distance between the marks must be larger than what a node
-/// writes within one period. Thread-safe.
+/// Measures the free space on this node's disk. Called by a timer, not by every write: the distance between the marks must be larger than
+/// what a node writes within one period. Thread-safe.
 /// </summary>
-/// <param name="lowWater">In bytes; the level is <see cref="DiskLevel.Low"/> below it, and <see cref="DiskLevel.Full"/> below a quarter of it. 0: always <see cref="DiskLevel.Normal"/>.</param>
+/// <param name="lowWater">
+/// In bytes; the level is <see cref="DiskLevel.Low"/> below it, and <see cref="DiskLevel.Full"/> below a quarter of it. 0: always
+/// <see cref="DiskLevel.Normal"/>.
+/// </param>
 /// <param name="available">Free bytes.</param>
 internal sealed class DiskSpaceMonitor(long lowWater, Func<long> available)
 {

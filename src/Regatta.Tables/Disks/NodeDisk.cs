@@ -6,7 +6,10 @@ public enum DiskLevel : byte
     /// <summary>Everything.</summary>
     Normal = 0,
 
-    /// <summary>Below the low-water mark. What is left is the reserve: for deletes, flushes and compactions, and for entries that a majority with more space commits.</summary>
+    /// <summary>
+    /// Below the low-water mark. What is left is the reserve: for deletes, flushes and compactions, and for entries
+    /// that a majority with more space commits.
+    /// </summary>
     Low = 1,
 
     /// <summary>The reserve is nearly used up: not even deletes.</summary>

@@ -18,7 +18,8 @@ internal sealed class GroupEndpoint(
 {
     /// <exception cref="InvalidDataException">The request is malformed.</exception>
     /// <exception cref="NotSupportedException">A group does not serve that method.</exception>
-    public async ValueTask<ReadOnlyMemory<byte>> HandleAsync(long from, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
+    public async ValueTask<ReadOnlyMemory<byte>> HandleAsync(
+        long from, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
     {
         switch (method)
         {
@@ -27,10 +28,12 @@ internal sealed class GroupEndpoint(
             case PeerMethod.ReadIndex:
                 return await ReadIndexAsync(cancellationToken).ConfigureAwait(false);
             case PeerMethod.Transfer:
-                string? whyNot = await transfer.TransferLeadershipAsync(PeerMessages.DecodeNumber(request), cancellationToken).ConfigureAwait(false);
+                string? whyNot = await transfer.TransferLeadershipAsync(PeerMessages.DecodeNumber(request), cancellationToken)
+                    .ConfigureAwait(false);
                 return PeerMessages.EncodeOutcome(whyNot is null ? GroupFailure.None : GroupFailure.NoLeader, whyNot, []);
             case PeerMethod.Compare:
-                return HistoryPoint.EncodeVerdict(await judge.VerifyAsync(HistoryPoint.Decode(request), cancellationToken).ConfigureAwait(false));
+                return HistoryPoint.EncodeVerdict(
+                    await judge.VerifyAsync(HistoryPoint.Decode(request), cancellationToken).ConfigureAwait(false));
             default:
                 return await consensus.HandleAsync(from, method, request, cancellationToken).ConfigureAwait(false);
         }
@@ -49,6 +52,7 @@ internal sealed class GroupEndpoint(
     private async ValueTask<byte[]> ProposeAsync(ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
     {
         ProposalOutcome outcome = await propose(ProposalEncoding.Decode(request), cancellationToken).ConfigureAwait(false);
-        return PeerMessages.EncodeOutcome(outcome.Failure, outcome.Reason, outcome.Result is { } result ? CommandResultEncoding.Encode(result).Span : default);
+        return PeerMessages.EncodeOutcome(
+            outcome.Failure, outcome.Reason, outcome.Result is { } result ? CommandResultEncoding.Encode(result).Span : default);
     }
 }

@@ -18,7 +18,8 @@ internal sealed class GroupSet
     public bool TryGetSlot(long groupId, [NotNullWhen(true)] out GroupSlot? slot) => _slots.TryGetValue(groupId, out slot);
 
     /// <exception cref="ObjectDisposedException">The group does not run here.</exception>
-    public GroupSlot RunningSlot(long groupId) => _slots.GetValueOrDefault(groupId) is { Group: not null } slot ? slot : throw NotRunning(groupId);
+    public GroupSlot RunningSlot(long groupId) =>
+        _slots.GetValueOrDefault(groupId) is { Group: not null } slot ? slot : throw NotRunning(groupId);
 
     /// <summary>Returns a group's slot, perhaps a new one, with its lock held. The caller releases the lock.</summary>
     public async Task<GroupSlot> LockAsync(long groupId, CancellationToken cancellationToken)
@@ -36,5 +37,6 @@ internal sealed class GroupSet
     /// <summary>Forgets a dropped group. The caller holds the lock of its slot.</summary>
     public void Remove(long groupId) => _slots.TryRemove(groupId, out _);
 
-    public static ObjectDisposedException NotRunning(long groupId) => new($"group {groupId}", "The table's group does not run on this node.");
+    public static ObjectDisposedException NotRunning(long groupId) =>
+        new($"group {groupId}", "The table's group does not run on this node.");
 }

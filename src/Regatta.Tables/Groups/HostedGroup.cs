@@ -51,9 +51,11 @@ internal sealed class HostedGroup(TableGroup group) : ITableGroup
         }
     }
 
-    public ValueTask<long?> LastQuorumContactAsync(CancellationToken cancellationToken) => _current.LastQuorumContactAsync(cancellationToken);
+    public ValueTask<long?> LastQuorumContactAsync(CancellationToken cancellationToken) =>
+        _current.LastQuorumContactAsync(cancellationToken);
 
-    public ValueTask<string?> MoveLeaderAsync(long nodeId, CancellationToken cancellationToken) => _current.MoveLeaderAsync(nodeId, cancellationToken);
+    public ValueTask<string?> MoveLeaderAsync(long nodeId, CancellationToken cancellationToken) =>
+        _current.MoveLeaderAsync(nodeId, cancellationToken);
 
     public async ValueTask WaitForRevisionAsync(long revision, CancellationToken cancellationToken) => await WaitAsync(
         async group =>
@@ -68,7 +70,9 @@ internal sealed class HostedGroup(TableGroup group) : ITableGroup
 
     public ValueTask DisposeAsync() => _current.DisposeAsync();
 
-    /// <summary>Stops the group and replaces it by the one that <paramref name="make"/> starts over the same state. Not to be called concurrently.</summary>
+    /// <summary>
+    /// Stops the group and replaces it by the one that <paramref name="make"/> starts over the same state. Not to be called concurrently.
+    /// </summary>
     /// <param name="failed">Called if no new group could be opened, before the waiting requests fail.</param>
     public async Task SwapAsync(Func<Task<TableGroup>> make, Action<Exception> failed)
     {

@@ -72,7 +72,8 @@ internal sealed class LeaderTransfer(GroupContext context, IConsensus consensus,
     {
         try
         {
-            ReadOnlyMemory<byte> reply = await leader.CallAsync(groupId, PeerMethod.Transfer, PeerMessages.Numbers(nodeId), cancellationToken)
+            ReadOnlyMemory<byte> reply = await leader
+                .CallAsync(groupId, PeerMethod.Transfer, PeerMessages.Numbers(nodeId), cancellationToken)
                 .WaitAsync(context.Options.LeaderTimeout, context.Time, cancellationToken).ConfigureAwait(false);
             return PeerMessages.DecodeOutcome(reply).Reason;
         }

@@ -6,7 +6,8 @@ namespace Regatta.Tables;
 /// <summary>Serves writes, linearizable reads and exact views. The first two are forwarded if another node leads.</summary>
 internal sealed partial class TableGroup
 {
-    public ValueTask<ExactView?> OpenViewAsync(long revision, CancellationToken cancellationToken) => _applier.OpenViewAsync(revision, cancellationToken);
+    public ValueTask<ExactView?> OpenViewAsync(long revision, CancellationToken cancellationToken) =>
+        _applier.OpenViewAsync(revision, cancellationToken);
 
     public async ValueTask<long?> LastQuorumContactAsync(CancellationToken cancellationToken)
     {
@@ -29,7 +30,8 @@ internal sealed partial class TableGroup
 
     private ValueTask<ProposalOutcome> ProposeAsLeaderAsync(TableCommand command, CancellationToken cancellationToken) => Leads()
         ? _batcher.ProposeAsync(command, cancellationToken)
-        : new ValueTask<ProposalOutcome>(ProposalOutcome.Failed(GroupFailure.NoLeader, "This node is not the table's leader; nothing was written."));
+        : new ValueTask<ProposalOutcome>(
+            ProposalOutcome.Failed(GroupFailure.NoLeader, "This node is not the table's leader; nothing was written."));
 
     /// <summary>Proposes at the leader, wherever it is. Follows leader changes as long as nothing has happened.</summary>
     private async ValueTask<ProposalOutcome> ProposeAnywhereAsync(TableCommand command, CancellationToken cancellationToken)
@@ -103,8 +105,8 @@ internal sealed partial class TableGroup
                 return new BarrierOutcome(GroupFailure.NoLeader, "This node is not the table's leader.");
             if (!await _consensus.ConfirmLeadershipAsync(deadline.Token).ConfigureAwait(false))
                 return new BarrierOutcome(GroupFailure.NoLeader, "The table has no leader.");
-            // Read after the confirmation: followers can apply an entry while the leader still syncs it, and only then does its log count it
-            // as committed. A leader's commit index includes everything committed before its term.
+            // Read after the confirmation: followers can apply an entry while the leader still syncs it, and only then does its log count
+            // it as committed. A leader's commit index includes everything committed before its term.
             await _progress.WaitForIndexAsync(_entries.Commit, deadline.Token).ConfigureAwait(false);
             return default;
         }
@@ -112,7 +114,8 @@ internal sealed partial class TableGroup
         {
             return _stopToken.IsCancellationRequested || _context.FailStop.Cause is not null
                 ? new BarrierOutcome(GroupFailure.Stopped, "The table's group has stopped.")
-                : new BarrierOutcome(GroupFailure.NoLeader, $"Leadership was not confirmed within {_context.Options.BarrierTimeout.TotalSeconds} s.");
+                : new BarrierOutcome(
+                    GroupFailure.NoLeader, $"Leadership was not confirmed within {_context.Options.BarrierTimeout.TotalSeconds} s.");
         }
     }
 }

@@ -125,9 +125,11 @@ internal sealed partial class TableGroup
         await _progress.WaitForIndexAsync(_entries.Commit, CancellationToken.None).ConfigureAwait(false);
     }
 
-    [LoggerMessage(Level = LogLevel.Warning, Message = "Table {Table} (group {Group}) stopped with writes in flight. Their callers get an unknown outcome")]
+    [LoggerMessage(Level = LogLevel.Warning,
+        Message = "Table {Table} (group {Group}) stopped with writes in flight. Their callers get an unknown outcome")]
     private partial void LogNotDrained(string table, long group);
 
-    [LoggerMessage(Level = LogLevel.Warning, Message = "Table {Table} (group {Group}) stopped while a read is in progress. Its files stay open until the read ends")]
+    [LoggerMessage(Level = LogLevel.Warning,
+        Message = "Table {Table} (group {Group}) stopped while a read is in progress. Its files stay open until the read ends")]
     private partial void LogStillRead(string table, long group);
 }

@@ -43,7 +43,8 @@ internal sealed partial class TableGroup : ITableGroup
         _progress = new AppliedProgress(applied.Index, applied.Revision);
         _views = new ViewRequests(state.Store);
         _applier = new Applier(
-            entries, state, _progress, _views, context.FailStop, spec.Name, context.Site(), context.Options.ApplyBytes, index => context.NeedSnapshot(new SnapshotNeed(spec.GroupId, 0, index)));
+            entries, state, _progress, _views, context.FailStop, spec.Name, context.Site(), context.Options.ApplyBytes,
+            index => context.NeedSnapshot(new SnapshotNeed(spec.GroupId, 0, index)));
         _flusher = new GroupFlusher(entries, state, context.Options, context.Time);
         _entries.OnCommit = () =>
         {
@@ -67,7 +68,8 @@ internal sealed partial class TableGroup : ITableGroup
             DefersElection = new CandidacyDelay(context.Disks, context.Options, context.Time).Applies,
             NeedSnapshot = (leader, index) => context.NeedSnapshot(new SnapshotNeed(spec.GroupId, leader, index)),
         });
-        _batcher = new Batcher(context.Options, context.Time, _consensus.ReplicateAsync, Refusal, _consensus.TellCommit, _consensus.Schedule);
+        _batcher = new Batcher(
+            context.Options, context.Time, _consensus.ReplicateAsync, Refusal, _consensus.TellCommit, _consensus.Schedule);
         _leaderBarrier = new ReadBarrier(ConfirmAsync);
         _siteBarrier = new ReadBarrier(CatchUpAsync);
         LeadershipToken leadership = new();
@@ -75,7 +77,8 @@ internal sealed partial class TableGroup : ITableGroup
         _consensus.LeaderChanged += _ => context.LeaderChanged(spec.GroupId);
         _leader = new LeaderCalls(spec.GroupId, context, () => LeaderNodeId, leadership, _progress, _stopToken);
         _transfer = new LeaderTransfer(context, _consensus, spec.GroupId, _batcher);
-        HistoryVerifier judge = new(state.Store, term => LeaderNodeId == context.NodeId && entries.Term == term, _leaderBarrier, () => _applier.Installed);
+        HistoryVerifier judge = new(
+            state.Store, term => LeaderNodeId == context.NodeId && entries.Term == term, _leaderBarrier, () => _applier.Installed);
         Endpoint = new GroupEndpoint(_consensus, entries, _progress, _transfer, judge, ProposeAsLeaderAsync, _leaderBarrier.WaitAsync);
     }
 
@@ -103,7 +106,8 @@ internal sealed partial class TableGroup : ITableGroup
             LogBounds log = _entries.Bounds;
             (long bytes, long oldest, string? fault) = Inspect();
             return new GroupStatus(
-                GroupId, LeaderNodeId, Term, log.First, log.Last, log.Commit, _state.Store.Applied, _flusher.Flushed, log.Bytes, bytes, oldest, fault);
+                GroupId, LeaderNodeId, Term, log.First, log.Last, log.Commit, _state.Store.Applied, _flusher.Flushed, log.Bytes, bytes,
+                oldest, fault);
         }
     }
 
@@ -123,9 +127,12 @@ internal sealed partial class TableGroup : ITableGroup
     /// Opens the group's log, checks it against the state, and starts the group. Owns the state from then on, even if the start fails.
     /// </summary>
     /// <param name="isCompared">The state is known to be a part of a leader's history, see <see cref="HistoryCheck"/>.</param>
-    /// <param name="first">The members with which a new group begins; null: those that the site was founded with, or the log has them.</param>
+    /// <param name="first">
+    /// The members with which a new group begins; null: those that the site was founded with, or the log has them.
+    /// </param>
     /// <exception cref="InvalidDataException">The log is damaged, or it and the state do not fit together.</exception>
-    public static async Task<TableGroup> StartAsync(GroupSpec spec, GroupContext context, IGroupState state, bool isCompared, GroupMembers? first = null)
+    public static async Task<TableGroup> StartAsync(
+        GroupSpec spec, GroupContext context, IGroupState state, bool isCompared, GroupMembers? first = null)
     {
         TableGroup? group = null;
         try
@@ -154,7 +161,8 @@ internal sealed partial class TableGroup : ITableGroup
     public ValueTask<BarrierOutcome> ReadBarrierAsync(CancellationToken cancellationToken) =>
         (_context.Members.IsAlone ? _leaderBarrier : _siteBarrier).WaitAsync(cancellationToken);
 
-    public ValueTask<string?> MoveLeaderAsync(long nodeId, CancellationToken cancellationToken) => _transfer.MoveAsync(nodeId, cancellationToken);
+    public ValueTask<string?> MoveLeaderAsync(long nodeId, CancellationToken cancellationToken) =>
+        _transfer.MoveAsync(nodeId, cancellationToken);
 
     public ValueTask WaitForRevisionAsync(long revision, CancellationToken cancellationToken) =>
         _progress.WaitForRevisionAsync(revision, cancellationToken);
@@ -215,7 +223,8 @@ internal sealed partial class TableGroup : ITableGroup
             if (_applier.IsStalled)
                 Resume();
             // Alone, this node has nobody to send its log to.
-            await _flusher.RunAsync(flush, (flushed, retain) => _consensus.CompactAsync(flushed, _context.Members.IsAlone ? 0 : retain)).ConfigureAwait(false);
+            await _flusher.RunAsync(flush, (flushed, retain) => _consensus.CompactAsync(flushed, _context.Members.IsAlone ? 0 : retain))
+                .ConfigureAwait(false);
             _state.CompactChangelog();
         }
         catch (Exception e)
@@ -274,7 +283,8 @@ internal sealed partial class TableGroup : ITableGroup
         _entries.Abandon("the table's group is broken");
     }
 
-    [LoggerMessage(Level = LogLevel.Information, Message = "Table {Table} (group {Group}) started in term {Term}; applied {Applied} of {Last} log entries")]
+    [LoggerMessage(Level = LogLevel.Information,
+        Message = "Table {Table} (group {Group}) started in term {Term}; applied {Applied} of {Last} log entries")]
     private partial void LogStarted(string table, long group, long term, long applied, long last);
 
     [LoggerMessage(Level = LogLevel.Error, Message = "Table {Table} (group {Group}) failed: {Fault}")]

@@ -22,7 +22,8 @@ namespace Regatta.Tables;
 /// True if this node's applied state is known to be part of a leader's history, so it may be served at once.
 /// </param>
 internal sealed partial class HistoryCheck(
-    GroupSpec spec, GroupContext context, ITableStore store, EntryLog entries, Func<long> leaderNodeId, Func<bool> leads, Func<long, long> acknowledgedIn, Action<long, long> differs, bool isCompared) : ILeaderCheck
+    GroupSpec spec, GroupContext context, ITableStore store, EntryLog entries, Func<long> leaderNodeId, Func<bool> leads,
+    Func<long, long> acknowledgedIn, Action<long, long> differs, bool isCompared) : ILeaderCheck
 {
     /// <summary>Interval of comparisons while new entries are applied.</summary>
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
@@ -83,7 +84,8 @@ internal sealed partial class HistoryCheck(
         return last is { IsSame: false } && last.Leader == leader && last.Term == term && last.Connection == Connection(leader);
     }
 
-    public void OnContradiction(long leader, long term) => OnDifferent(new Comparison(leader, Connection(leader), term, store.Applied.Index, entries.Last, IsSame: false));
+    public void OnContradiction(long leader, long term) =>
+        OnDifferent(new Comparison(leader, Connection(leader), term, store.Applied.Index, entries.Last, IsSame: false));
 
     /// <summary>
     /// Whether this node still differs from the leader that it was compared with. False after a new term has started: its leader may be
@@ -95,7 +97,10 @@ internal sealed partial class HistoryCheck(
     /// The last comparison, if it was with the current leader. The term alone does not identify the leader: restored nodes use terms again,
     /// but they have restarted.
     /// </summary>
-    private Comparison? Present() => _last is { } last && last.Term == entries.Term && last.Leader == leaderNodeId() && last.Connection == Connection(last.Leader) ? last : null;
+    private Comparison? Present() =>
+        _last is { } last && last.Term == entries.Term && last.Leader == leaderNodeId() && last.Connection == Connection(last.Leader)
+            ? last
+            : null;
 
     private bool IsConfirmed(long index) => Present() is { IsSame: true } last && last.Index >= Math.Min(index, last.Received);
 
@@ -151,7 +156,8 @@ internal sealed partial class HistoryCheck(
     {
         try
         {
-            return HistoryPoint.DecodeVerdict(await peer.CallAsync(spec.GroupId, PeerMethod.Compare, point.Encode(), cancellationToken).ConfigureAwait(false));
+            return HistoryPoint.DecodeVerdict(
+                await peer.CallAsync(spec.GroupId, PeerMethod.Compare, point.Encode(), cancellationToken).ConfigureAwait(false));
         }
         catch (Exception e) when (e is PeerUnavailableException or PeerCallException or InvalidDataException)
         {
@@ -173,17 +179,21 @@ internal sealed partial class HistoryCheck(
         if (!DiffersFrom(difference.Leader))
             LogDifferent(spec.Name, spec.GroupId, difference.Leader);
         _last = difference;
-        _withheld = $"its state on this node differs from that of its leader, node {difference.Leader}; the node is fetching the leader's state";
+        _withheld =
+            $"its state on this node differs from that of its leader, node {difference.Leader}; the node is fetching the leader's state";
         differs(difference.Leader, acknowledgedIn(difference.Term));
     }
 
-    [LoggerMessage(Level = LogLevel.Error, Message = "Table {Table} (group {Group}) differs from the state of its leader, node {Leader}: an older copy of a data directory was restored on some node. This node does "
-        + "not serve the table until it has fetched the leader's state")]
+    [LoggerMessage(Level = LogLevel.Error,
+        Message = "Table {Table} (group {Group}) differs from the state of its leader, node {Leader}: an older copy of a data directory "
+            + "was restored on some node. This node does not serve the table until it has fetched the leader's state")]
     private partial void LogDifferent(string table, long group, long leader);
 
     /// <param name="Leader">The leader.</param>
     /// <param name="Connection">The connection that was used; null: this node was the leader.</param>
     /// <param name="Index">This node's applied index.</param>
-    /// <param name="Received">The log's last index when this leader was first compared with. Later entries came from it: they need no comparison.</param>
+    /// <param name="Received">
+    /// The log's last index when this leader was first compared with. Later entries came from it: they need no comparison.
+    /// </param>
     private sealed record Comparison(long Leader, object? Connection, long Term, long Index, long Received, bool IsSame);
 }

@@ -23,7 +23,9 @@ internal static class HistoryFork
             long middle = same + ((different - same) / 2);
             ChainRead read = own.ReadChain(middle);
             HistoryVerdict verdict = read.Found
-                ? HistoryPoint.DecodeVerdict(await other.CallAsync(group, PeerMethod.Compare, new HistoryPoint(0, 0, middle, read.Chain).Encode(), cancellationToken).ConfigureAwait(false))
+                ? HistoryPoint.DecodeVerdict(await other
+                    .CallAsync(group, PeerMethod.Compare, new HistoryPoint(0, 0, middle, read.Chain).Encode(), cancellationToken)
+                    .ConfigureAwait(false))
                 : HistoryVerdict.Unknown;
             if (verdict == HistoryVerdict.Different)
                 different = middle;

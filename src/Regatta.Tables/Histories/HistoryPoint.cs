@@ -17,7 +17,8 @@ internal readonly record struct HistoryPoint(long Term, long Index, long Revisio
     {
         Span<byte> chain = stackalloc byte[ChainHash.Bytes];
         Chain.WriteTo(chain);
-        return PeerMessages.Numbers(Term, Index, Revision, BinaryPrimitives.ReadInt64LittleEndian(chain), BinaryPrimitives.ReadInt64LittleEndian(chain[sizeof(long)..]));
+        return PeerMessages.Numbers(Term, Index, Revision, BinaryPrimitives.ReadInt64LittleEndian(chain),
+            BinaryPrimitives.ReadInt64LittleEndian(chain[sizeof(long)..]));
     }
 
     /// <exception cref="InvalidDataException">The message is malformed.</exception>

@@ -4,17 +4,19 @@ using Regatta.Storage;
 namespace Regatta.Tables;
 
 /// <summary>
-/// Decides what becomes of a data directory that is a copy. It may be older than what its node has acknowledged, and the other nodes may count on that: if they have everything,
-/// the node begins as with a new disk.
+/// Decides what becomes of a data directory that is a copy. It may be older than what its node has acknowledged, and the other nodes may
+/// count on that: if they have everything, the node begins as with a new disk.
 /// </summary>
 /// <remarks>See docs/design/decisions/0017.</remarks>
 internal static partial class CopiedDirectory
 {
     /// <summary>Completes when the directory may be opened; waits for other nodes as long as it takes. Nothing in it may be open.</summary>
-    public static async Task SettleAsync(NodeDirectory directory, GroupHostOptions options, ILoggerFactory loggers, TimeProvider time, CancellationToken cancellationToken)
+    public static async Task SettleAsync(
+        NodeDirectory directory, GroupHostOptions options, ILoggerFactory loggers, TimeProvider time, CancellationToken cancellationToken)
     {
         ILogger logger = loggers.CreateLogger(typeof(CopiedDirectory));
-        if (directory.Identity.State == NodeState.Recovering || await HaveOthersAllDataAsync(directory, options, loggers, time, cancellationToken).ConfigureAwait(false))
+        if (directory.Identity.State == NodeState.Recovering
+            || await HaveOthersAllDataAsync(directory, options, loggers, time, cancellationToken).ConfigureAwait(false))
         {
             LogGivenUp(logger, directory.Root);
             directory.StartOver();
@@ -26,7 +28,8 @@ internal static partial class CopiedDirectory
         }
     }
 
-    private static async Task<bool> HaveOthersAllDataAsync(NodeDirectory directory, GroupHostOptions options, ILoggerFactory loggers, TimeProvider time, CancellationToken cancellationToken)
+    private static async Task<bool> HaveOthersAllDataAsync(
+        NodeDirectory directory, GroupHostOptions options, ILoggerFactory loggers, TimeProvider time, CancellationToken cancellationToken)
     {
         if (options.Site is not { } site)
             return false;
@@ -40,10 +43,13 @@ internal static partial class CopiedDirectory
             return await network.HaveOthersAllDataAsync(cancellationToken).ConfigureAwait(false);
     }
 
-    [LoggerMessage(Level = LogLevel.Warning, Message = "Data directory {Directory} is a copy and may lack acknowledged writes. The other nodes have all data: this node deletes its tables and fetches them from the "
-        + "others")]
+    [LoggerMessage(Level = LogLevel.Warning,
+        Message = "Data directory {Directory} is a copy and may lack acknowledged writes. The other nodes have all data: "
+            + "this node deletes its tables and fetches them from the others")]
     private static partial void LogGivenUp(ILogger logger, string directory);
 
-    [LoggerMessage(Level = LogLevel.Warning, Message = "Data directory {Directory} is a copy, and too few other nodes have all data. The site continues with the copies: writes made after the copy may be lost")]
+    [LoggerMessage(Level = LogLevel.Warning,
+        Message = "Data directory {Directory} is a copy, and too few other nodes have all data. The site continues with the copies: "
+            + "writes made after the copy may be lost")]
     private static partial void LogTaken(ILogger logger, string directory);
 }

@@ -96,13 +96,18 @@ internal sealed partial class DiskSpaceWatch : IAsyncDisposable
             LogFull(free, mark / 4);
     }
 
-    [LoggerMessage(Level = LogLevel.Information, Message = "Disk space is sufficient again: {Free} MiB free, above disk.low-water-bytes ({Mark} MiB)")]
+    [LoggerMessage(
+        Level = LogLevel.Information, Message = "Disk space is sufficient again: {Free} MiB free, above disk.low-water-bytes ({Mark} MiB)")]
     private partial void LogNormal(long free, long mark);
 
-    [LoggerMessage(Level = LogLevel.Warning, Message = "Disk space is low: {Free} MiB free, below disk.low-water-bytes ({Mark} MiB). Deletes are accepted, other writes only if a majority of the site's nodes has more space")]
+    [LoggerMessage(Level = LogLevel.Warning,
+        Message = "Disk space is low: {Free} MiB free, below disk.low-water-bytes ({Mark} MiB). Deletes are accepted, "
+            + "other writes only if a majority of the site's nodes has more space")]
     private partial void LogLow(long free, long mark);
 
-    [LoggerMessage(Level = LogLevel.Error, Message = "Disk space is nearly used up: {Free} MiB free, below a quarter of disk.low-water-bytes ({Mark} MiB). Free disk space: the node stops when the disk is full")]
+    [LoggerMessage(Level = LogLevel.Error,
+        Message = "Disk space is nearly used up: {Free} MiB free, below a quarter of disk.low-water-bytes ({Mark} MiB). Free disk space: "
+            + "the node stops when the disk is full")]
     private partial void LogFull(long free, long mark);
 
     [LoggerMessage(Level = LogLevel.Warning, Message = "Free disk space cannot be measured")]

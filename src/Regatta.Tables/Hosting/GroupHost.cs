@@ -28,7 +28,8 @@ public sealed class GroupHost : IGroupHost
     private readonly CancellationTokenRegistration _onFailure;
     private int _disposed;
 
-    private GroupHost(NodeDirectory directory, GroupHostOptions options, StorageEnvironment environment, GroupContext shared, SiteNetwork? network)
+    private GroupHost(
+        NodeDirectory directory, GroupHostOptions options, StorageEnvironment environment, GroupContext shared, SiteNetwork? network)
     {
         (_directory, _environment, _network) = (directory, environment, network);
         GroupContext context = Context = shared with
@@ -52,7 +53,8 @@ public sealed class GroupHost : IGroupHost
         if (network is not null)
         {
             TimeSpan interval = options.Groups.HeartbeatInterval;
-            _members = new BackgroundJob(interval, new MembershipReconciler(context, Membership, network, Groups).PassAsync, context.Time, logger);
+            _members = new BackgroundJob(
+                interval, new MembershipReconciler(context, Membership, network, Groups).PassAsync, context.Time, logger);
             if (options.Groups.Engine.NeedsPolling)
                 _heartbeats = new BackgroundJob(interval, _ => SendHeartbeatsAsync(), context.Time, logger);
         }
@@ -93,7 +95,8 @@ public sealed class GroupHost : IGroupHost
     /// <exception cref="IOException">The log cannot be opened, or the node cannot listen on its address for other nodes.</exception>
     /// <exception cref="OperationCanceledException">The node does not belong to a site yet.</exception>
     public static async Task<GroupHost> OpenAsync(
-        NodeDirectory dir, GroupHostOptions options, ILoggerFactory loggers, TimeProvider time, CancellationToken cancellationToken = default)
+        NodeDirectory dir, GroupHostOptions options, ILoggerFactory loggers, TimeProvider time,
+        CancellationToken cancellationToken = default)
     {
         ArgumentNullException.ThrowIfNull(dir);
         ArgumentNullException.ThrowIfNull(options);
@@ -107,10 +110,13 @@ public sealed class GroupHost : IGroupHost
                 await CopiedDirectory.SettleAsync(dir, options, loggers, time, cancellationToken).ConfigureAwait(false);
             environment = new StorageEnvironment(options.Storage, time);
             trace = options.TracePath is { } path ? GroupTrace.Open(path, dir.Identity.NodeId, options.Site?.Members.Count ?? 1) : null;
-            RaftLogStore log = await Task.Run(() => RaftLogStore.Open(dir.LogPath, options.Log, failStop, beforeWrite: null, trace), CancellationToken.None).ConfigureAwait(false);
+            RaftLogStore log = await Task
+                .Run(() => RaftLogStore.Open(dir.LogPath, options.Log, failStop, beforeWrite: null, trace), CancellationToken.None)
+                .ConfigureAwait(false);
             DiskSpaceMonitor disk = new(options.LowWaterBytes, () => FreeSpace.BytesAvailable(dir.Root));
             disk.Measure();
-            SiteNetwork? network = options.Site is { } site ? new SiteNetwork(dir, site, options.Groups.Engine, options.Progress, loggers, time) : null;
+            SiteNetwork? network =
+                options.Site is { } site ? new SiteNetwork(dir, site, options.Groups.Engine, options.Progress, loggers, time) : null;
             SiteMembers members = network?.Members ?? SiteMembers.Alone(dir.Identity.NodeId);
             GroupContext context = new(dir.Identity.NodeId, members, log, dir.ScratchPath, failStop, disk, options.Groups, loggers, time);
             host = new GroupHost(dir, options, environment, context, network);
@@ -132,9 +138,11 @@ public sealed class GroupHost : IGroupHost
         }
     }
 
-    public TableStore OpenReplaced(ReplacedState replaced) => TableStore.Open(replaced.Path, TableStore.ReadFlushed(replaced.Path).Incarnation, _environment);
+    public TableStore OpenReplaced(ReplacedState replaced) =>
+        TableStore.Open(replaced.Path, TableStore.ReadFlushed(replaced.Path).Incarnation, _environment);
 
-    public ValueTask<ITableGroup> StartAsync(GroupSpec spec, CancellationToken cancellationToken) => _lifecycle.StartAsync(spec, cancellationToken);
+    public ValueTask<ITableGroup> StartAsync(GroupSpec spec, CancellationToken cancellationToken) =>
+        _lifecycle.StartAsync(spec, cancellationToken);
 
     public bool TryGet(long groupId, [NotNullWhen(true)] out ITableGroup? group)
     {
@@ -188,7 +196,8 @@ public sealed class GroupHost : IGroupHost
     }
 
     private Task JoinSiteAsync(CancellationToken cancellationToken) =>
-        _network?.StartAsync(new GroupRequests(Context, Groups, Membership, _staging), _server.Source, Context.Log, Context.Options, cancellationToken)
+        _network?.StartAsync(
+            new GroupRequests(Context, Groups, Membership, _staging), _server.Source, Context.Log, Context.Options, cancellationToken)
         ?? Task.CompletedTask;
 
     private void OnSnapshotNeeded(SnapshotNeed need) => _catchUp.Begin(need);

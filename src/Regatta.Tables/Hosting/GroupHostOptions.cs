@@ -29,7 +29,10 @@ public sealed record GroupHostOptions
     /// <summary>Low-water mark: with fewer free bytes on the data directory's disk only deletes are accepted; 0: no check.</summary>
     public long LowWaterBytes { get; init; } = 256L << 20;
 
-    /// <summary>How often free space is measured while tables are written. At full speed a node writes about 100 MB/s, several times over with compaction: see <see cref="LowWaterBytes"/>.</summary>
+    /// <summary>
+    /// How often free space is measured while tables are written. At full speed a node writes about 100 MB/s, several times over with
+    /// compaction: see <see cref="LowWaterBytes"/>.
+    /// </summary>
     public TimeSpan DiskInterval { get; init; } = TimeSpan.FromMilliseconds(250);
 
     /// <summary>How often the limit on unflushed writes (<see cref="StorageOptions.WriteBufferBytes"/>) is checked.</summary>

@@ -40,7 +40,8 @@ internal sealed partial class GroupLifecycle(
             // From here on the group may have files on disk, even if the start fails.
             _onDisk.TryAdd(spec.GroupId, 0);
             // On the thread pool: opening reads and checks the group's whole log, and many groups are opened in parallel.
-            slot.Group = new HostedGroup(await Task.Run(() => OpenGroupAsync(slot, spec, cancellationToken), cancellationToken).ConfigureAwait(false));
+            slot.Group = new HostedGroup(
+                await Task.Run(() => OpenGroupAsync(slot, spec, cancellationToken), cancellationToken).ConfigureAwait(false));
             AbortIfFailed(slot.Group);
             context.LeaderChanged(spec.GroupId);
             return slot.Group;
@@ -57,9 +58,9 @@ internal sealed partial class GroupLifecycle(
 
     /// <inheritdoc cref="IGroupHost.DropAsync"/>
     /// <remarks>
-    /// Deletes the log first (one synced write), then the state's directory (one rename). A crash in between leaves a state without a log, which
-    /// can never be opened: a state with applied entries is refused without its log. In the reverse order, a log that was never compacted
-    /// would recreate the deleted table.
+    /// Deletes the log first (one synced write), then the state's directory (one rename). A crash in between leaves a state without a log,
+    /// which can never be opened: a state with applied entries is refused without its log. In the reverse order, a log that was never
+    /// compacted would recreate the deleted table.
     /// </remarks>
     public async ValueTask DropAsync(long groupId, CancellationToken cancellationToken)
     {
@@ -98,7 +99,8 @@ internal sealed partial class GroupLifecycle(
                     new ReplacedHistory(slot.Spec!.Name, 1, last, 0, context.Time.GetUtcNow()) { Epoch = epoch }.Write(state.Directory);
             }
 
-            string target = await Task.Run(() => GroupQuarantine.MoveAsync(directory, context.Log, groupId), CancellationToken.None).ConfigureAwait(false);
+            string target = await Task.Run(() => GroupQuarantine.MoveAsync(directory, context.Log, groupId), CancellationToken.None)
+                .ConfigureAwait(false);
             // Partly fetched snapshots. Other nodes have the originals.
             SnapshotPaths.RemoveAll(directory, groupId);
             _onDisk.TryRemove(groupId, out _);
@@ -111,8 +113,8 @@ internal sealed partial class GroupLifecycle(
     }
 
     /// <summary>
-    /// Stops the group, runs <paramref name="change"/>, and starts the group again, also if the change has failed. Reads continue meanwhile. Does
-    /// nothing if the group was dropped.
+    /// Stops the group, runs <paramref name="change"/>, and starts the group again, also if the change has failed. Reads continue
+    /// meanwhile. Does nothing if the group was dropped.
     /// </summary>
     /// <param name="change">Receives the stopped group. Returns whether its state is known to be part of a leader's history.</param>
     public async Task RestartAsync(GroupSlot slot, Func<TableGroup, bool> change)
@@ -140,7 +142,8 @@ internal sealed partial class GroupLifecycle(
                     return await TableGroup.StartAsync(slot.Spec!, context, slot.State!, isCompared).ConfigureAwait(false);
                 },
                 // Without this group the node would serve only a part of its tables.
-                e => context.FailStop.Trigger($"Group {slot.Spec?.GroupId} could not be started again: {(refused ?? e).Message}")).ConfigureAwait(false);
+                e => context.FailStop.Trigger($"Group {slot.Spec?.GroupId} could not be started again: {(refused ?? e).Message}"))
+                    .ConfigureAwait(false);
             AbortIfFailed(group);
             context.LeaderChanged(group.GroupId);
         }
@@ -163,7 +166,8 @@ internal sealed partial class GroupLifecycle(
         }
         catch (Exception e)
         {
-            context.FailStop.Trigger($"Table '{slot.Spec?.Name}' (group {slot.Spec?.GroupId}) failed and could not be restarted: {e.Message}");
+            context.FailStop.Trigger(
+                $"Table '{slot.Spec?.Name}' (group {slot.Spec?.GroupId}) failed and could not be restarted: {e.Message}");
         }
     }
 
@@ -178,7 +182,8 @@ internal sealed partial class GroupLifecycle(
         using CancellationTokenSource limit = new(TransferTime, context.Time);
         try
         {
-            await Task.WhenAll(groups.Running.Select(group => group.TransferLeadershipAsync(context.Disks.Successors, limit.Token))).ConfigureAwait(false);
+            await Task.WhenAll(groups.Running.Select(group => group.TransferLeadershipAsync(context.Disks.Successors, limit.Token)))
+                .ConfigureAwait(false);
         }
         catch (OperationCanceledException)
         {
@@ -201,11 +206,13 @@ internal sealed partial class GroupLifecycle(
 
     private async Task<TableGroup> OpenGroupAsync(GroupSlot slot, GroupSpec spec, CancellationToken cancellationToken)
     {
-        bool isLost = directory.Identity.State == NodeState.Recovering && !directory.States(spec.GroupId).Holds(StateOf(spec.GroupId) ?? TableStates.First);
+        bool isLost = directory.Identity.State == NodeState.Recovering
+            && !directory.States(spec.GroupId).Holds(StateOf(spec.GroupId) ?? TableStates.First);
         if (isLost && network is not null)
         {
             // This may wait for other nodes without a limit. It must end when the host closes or the disk fails.
-            using CancellationTokenSource any = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, stopping, context.FailStop.Token);
+            using CancellationTokenSource any = CancellationTokenSource.CreateLinkedTokenSource(
+                cancellationToken, stopping, context.FailStop.Token);
             try
             {
                 await network.Recovery.RunAsync(spec, () => membership.Begins(spec.GroupId), any.Token).ConfigureAwait(false);
@@ -217,7 +224,8 @@ internal sealed partial class GroupLifecycle(
         }
 
         GroupMembers? first = StateOf(spec.GroupId) is null ? membership.FirstOf(spec.GroupId) : null;
-        slot.State = StoredGroupState.Open(spec, directory, StateOf(spec.GroupId), environment, options.Changelog, () => context.Disk.Level != DiskLevel.Normal);
+        slot.State = StoredGroupState.Open(
+            spec, directory, StateOf(spec.GroupId), environment, options.Changelog, () => context.Disk.Level != DiskLevel.Normal);
         slot.Spec = spec;
         return await TableGroup.StartAsync(spec, context, slot.State, isCompared: isLost, first).ConfigureAwait(false);
     }
@@ -270,7 +278,8 @@ internal sealed partial class GroupLifecycle(
     [LoggerMessage(Level = LogLevel.Information, Message = "Group {Group} deleted with its log and state")]
     private partial void LogDropped(long group);
 
-    [LoggerMessage(Level = LogLevel.Warning, Message = "Not all leaderships could be transferred within {Seconds} s. The other nodes elect leaders after the election timeout")]
+    [LoggerMessage(Level = LogLevel.Warning,
+        Message = "Not all leaderships could be transferred within {Seconds} s. The other nodes elect leaders after the election timeout")]
     private partial void LogTransferIncomplete(double seconds);
 
     [LoggerMessage(Level = LogLevel.Error, Message = "Table {Table} (group {Group}) had failed and has been restarted")]

@@ -28,7 +28,8 @@ internal sealed class GroupMaintenance : IAsyncDisposable
     private object?[] _connections = [];
     private long _idlePassAt;
 
-    public GroupMaintenance(GroupContext context, GroupHostOptions options, StorageEnvironment environment, GroupSet groups, GroupLifecycle lifecycle)
+    public GroupMaintenance(
+        GroupContext context, GroupHostOptions options, StorageEnvironment environment, GroupSet groups, GroupLifecycle lifecycle)
     {
         (_context, _groups, _lifecycle) = (context, groups, lifecycle);
         // A short age limit of the changelog is exceeded by at most a tenth.

@@ -37,8 +37,8 @@ public interface IGroupHost : IAsyncDisposable
     string? DiskShortage { get; }
 
     /// <summary>
-    /// States of tables that were replaced by those of another history. The site no longer has the revisions that only they contain. Listed until
-    /// their directories are deleted.
+    /// States of tables that were replaced by those of another history. The site no longer has the revisions that only they contain. Listed
+    /// until their directories are deleted.
     /// </summary>
     IReadOnlyList<ReplacedState> Replaced { get; }
 
@@ -47,7 +47,9 @@ public interface IGroupHost : IAsyncDisposable
     TableStore OpenReplaced(ReplacedState replaced);
 
     /// <summary>Opens the group's state and log, replays what is not applied yet and joins the group. Idempotent.</summary>
-    /// <exception cref="InvalidDataException">State or log on disk is damaged or of an unknown format; the message names the file or directory.</exception>
+    /// <exception cref="InvalidDataException">
+    /// State or log on disk is damaged or of an unknown format; the message names the file or directory.
+    /// </exception>
     /// <exception cref="OperationCanceledException">
     /// Cancelled, or the host was closed while the group was recovering from a lost disk.
     /// </exception>
@@ -55,7 +57,9 @@ public interface IGroupHost : IAsyncDisposable
 
     bool TryGet(long groupId, [NotNullWhen(true)] out ITableGroup? group);
 
-    /// <summary>Stops the group and deletes its state and log, also when it was never started. Idempotent and safe to repeat after a crash.</summary>
+    /// <summary>
+    /// Stops the group and deletes its state and log, also when it was never started. Idempotent and safe to repeat after a crash.
+    /// </summary>
     ValueTask DropAsync(long groupId, CancellationToken cancellationToken);
 
     /// <summary>
@@ -72,9 +76,12 @@ public interface IGroupHost : IAsyncDisposable
     /// <exception cref="TimeoutException">The other site did not answer in time; call again later.</exception>
     /// <exception cref="InvalidDataException">The snapshot is damaged, or of another incarnation of the table.</exception>
     /// <exception cref="ObjectDisposedException">The group does not run on this node.</exception>
-    Task<InstallCommand> StageAsync(long groupId, RemoteSiteCall remote, long leastRevision, Incarnation? copied, CancellationToken cancellationToken);
+    Task<InstallCommand> StageAsync(
+        long groupId, RemoteSiteCall remote, long leastRevision, Incarnation? copied, CancellationToken cancellationToken);
 
-    /// <summary>Copies a table's files at their present revision: hard links, which cost only the disk space that compaction would free.</summary>
+    /// <summary>
+    /// Copies a table's files at their present revision: hard links, which cost only the disk space that compaction would free.
+    /// </summary>
     /// <param name="leastRevision">The least revision of the copy; the group has applied it.</param>
     /// <exception cref="IOException">The node makes too many copies now, or its disk failed.</exception>
     /// <exception cref="TimeoutException">The disk was too slow; call again.</exception>
@@ -85,13 +92,16 @@ public interface IGroupHost : IAsyncDisposable
     /// <param name="asker">Identifies the fetching node in all its calls.</param>
     /// <exception cref="InvalidDataException">The request is malformed.</exception>
     /// <exception cref="InvalidOperationException">The group is not on this node.</exception>
-    ValueTask<ReadOnlyMemory<byte>> ServeFilesAsync(Guid asker, long groupId, byte call, ReadOnlyMemory<byte> request, CancellationToken cancellationToken);
+    ValueTask<ReadOnlyMemory<byte>> ServeFilesAsync(
+        Guid asker, long groupId, byte call, ReadOnlyMemory<byte> request, CancellationToken cancellationToken);
 
     /// <summary>
     /// Moves a group's state and log to the quarantine directory, and stops the group if it runs. Nothing is deleted, and the group id is
     /// free again. Can be repeated after a crash.
     /// </summary>
-    /// <param name="epoch">Number of the site epoch whose leader site does not have the table, see <see cref="ReplacedHistory.Epoch"/>; 0: none.</param>
+    /// <param name="epoch">
+    /// Number of the site epoch whose leader site does not have the table, see <see cref="ReplacedHistory.Epoch"/>; 0: none.
+    /// </param>
     /// <returns>The directory that contains the group now.</returns>
     /// <exception cref="IOException">The group could not be moved; its id is still in use.</exception>
     /// <exception cref="InvalidDataException">The group's log is damaged; its id is still in use.</exception>

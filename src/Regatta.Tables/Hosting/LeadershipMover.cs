@@ -19,7 +19,8 @@ internal sealed class LeadershipMover(SiteDisks disks, GroupSet groups, TimeProv
         if (!disks.ShouldYield)
             return false;
         long now = time.GetTimestamp();
-        foreach (long paused in _moved.Where(moved => time.GetElapsedTime(moved.Value, now) >= Pause).Select(static moved => moved.Key).ToArray())
+        foreach (long paused in _moved.Where(moved => time.GetElapsedTime(moved.Value, now) >= Pause).Select(static moved => moved.Key)
+            .ToArray())
             _moved.Remove(paused);
         TableGroup[] due = [.. groups.Running.Where(group => group.Leads() && !_moved.ContainsKey(group.GroupId))];
         foreach (TableGroup group in due)

@@ -21,7 +21,8 @@ internal sealed class MemtableFlusher(StorageEnvironment environment, GroupSet g
         if (IsWithinBound)
             return false;
         // Each table once: there may be nothing to flush yet, and a stopping node does not flush.
-        foreach (TableGroup victim in groups.Running.Where(static group => group.UnflushedBytes >= LeastBytes).OrderByDescending(static group => group.UnflushedBytes * (1 + group.UnflushedFor.TotalSeconds)))
+        foreach (TableGroup victim in groups.Running.Where(static group => group.UnflushedBytes >= LeastBytes)
+            .OrderByDescending(static group => group.UnflushedBytes * (1 + group.UnflushedFor.TotalSeconds)))
         {
             await victim.FlushAsync().ConfigureAwait(false);
             if (IsWithinBound)

@@ -33,8 +33,8 @@ internal sealed partial class SnapshotCatchUp(
         {
             context.FailStop.Trigger(
                 $"Table '{slot.Spec?.Name}' (group {need.GroupId}): the snapshot that log entry {need.LeastIndex} installs is missing from "
-                    + $"{Path.Combine(directory.TablesPath, $"{need.GroupId}")}, and no other node has it. Put it back, or start the node with an empty data "
-                    + "directory: it then fetches all tables from the leader site.");
+                    + $"{Path.Combine(directory.TablesPath, $"{need.GroupId}")}, and no other node has it. Put it back, "
+                    + "or start the node with an empty data directory: it then fetches all tables from the leader site.");
             return;
         }
 
@@ -49,7 +49,8 @@ internal sealed partial class SnapshotCatchUp(
         using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(stopping, slot.Dropped.Token);
         try
         {
-            FetchedSnapshot fetched = await fetches.RunAsync(() => FetchAsync(slot, need, ending.Token), ending.Token).ConfigureAwait(false);
+            FetchedSnapshot fetched = await fetches.RunAsync(() => FetchAsync(slot, need, ending.Token), ending.Token)
+                .ConfigureAwait(false);
             if (need.IsOtherHistory)
             {
                 await ReplaceHistoryAsync(slot, need, fetched, ending.Token).ConfigureAwait(false);
@@ -131,7 +132,8 @@ internal sealed partial class SnapshotCatchUp(
         if (!isReplaced)
             return;
         if (replaced.HasLostRevisions)
-            LogRevisionsLost(replaced.Table, need.GroupId, replaced.FirstRevision, replaced.LastRevision, need.LeaderNodeId, directory.QuarantineRoot);
+            LogRevisionsLost(
+                replaced.Table, need.GroupId, replaced.FirstRevision, replaced.LastRevision, need.LeaderNodeId, directory.QuarantineRoot);
         else
             LogHistoryReplaced(replaced.Table, need.GroupId, need.LeaderNodeId, directory.QuarantineRoot);
     }
@@ -155,17 +157,24 @@ internal sealed partial class SnapshotCatchUp(
         if (need.IsOtherHistory)
             need = BeginOtherHistory(slot, need);
         SnapshotFetch fetch = new(
-            SnapshotPaths.OfLeader(directory, need.GroupId), need.GroupId, spec.Incarnation, fetches.Options, context.Time, context.Loggers.CreateLogger<SnapshotFetch>());
+            SnapshotPaths.OfLeader(directory, need.GroupId), need.GroupId, spec.Incarnation, fetches.Options, context.Time,
+            context.Loggers.CreateLogger<SnapshotFetch>());
         if (need.LeaderNodeId == 0)
             return await FetchFromAnyAsync(fetch, need, cancellationToken).ConfigureAwait(false);
-        IPeer leader = context.Members.Peer(need.LeaderNodeId) ?? throw new InvalidOperationException($"Group {need.GroupId} cannot fetch from itself.");
+        IPeer leader = context.Members.Peer(need.LeaderNodeId)
+            ?? throw new InvalidOperationException($"Group {need.GroupId} cannot fetch from itself.");
         return await RunAsync(fetch, leader, need, cancellationToken).ConfigureAwait(false);
     }
 
     private async Task<FetchedSnapshot> RunAsync(SnapshotFetch fetch, IPeer peer, SnapshotNeed need, CancellationToken cancellationToken)
     {
-        FetchedSnapshot fetched = await fetch.RunAsync(peer, new SnapshotOpenRequest(need.LeastIndex), cancellationToken).ConfigureAwait(false);
-        return fetched with { Members = await MembersRequest.AskAsync(peer, need.GroupId, fetched.Applied.Index, context.Members, cancellationToken).ConfigureAwait(false) };
+        FetchedSnapshot fetched = await fetch.RunAsync(peer, new SnapshotOpenRequest(need.LeastIndex), cancellationToken)
+            .ConfigureAwait(false);
+        return fetched with
+        {
+            Members = await MembersRequest.AskAsync(peer, need.GroupId, fetched.Applied.Index, context.Members, cancellationToken)
+                .ConfigureAwait(false),
+        };
     }
 
     private async Task<FetchedSnapshot> FetchFromAnyAsync(SnapshotFetch fetch, SnapshotNeed need, CancellationToken cancellationToken)
@@ -186,16 +195,20 @@ internal sealed partial class SnapshotCatchUp(
         throw new InvalidOperationException($"Group {need.GroupId}: no other node has a snapshot up to index {need.LeastIndex}.", cause);
     }
 
-    [LoggerMessage(Level = LogLevel.Information, Message = "Group {Group} installed a snapshot at index {Index} from its leader, node {Node}")]
+    [LoggerMessage(
+        Level = LogLevel.Information, Message = "Group {Group} installed a snapshot at index {Index} from its leader, node {Node}")]
     private partial void LogCaughtUp(long group, long index, long node);
 
-    [LoggerMessage(Level = LogLevel.Error, Message = "Table {Table} (group {Group}) lost revisions {First} to {Last}, because older copies of data directories were restored on a majority of the nodes. This node "
-        + "now has the state of node {Node}; its former state is kept in {Directory}")]
+    [LoggerMessage(Level = LogLevel.Error,
+        Message = "Table {Table} (group {Group}) lost revisions {First} to {Last}, because older copies of data directories were restored "
+            + "on a majority of the nodes. This node now has the state of node {Node}; its former state is kept in {Directory}")]
     private partial void LogRevisionsLost(string table, long group, long first, long last, long node, string directory);
 
-    [LoggerMessage(Level = LogLevel.Warning, Message = "Table {Table} (group {Group}) was replaced by the state of node {Node}; its former state is kept in {Directory}")]
+    [LoggerMessage(Level = LogLevel.Warning,
+        Message = "Table {Table} (group {Group}) was replaced by the state of node {Node}; its former state is kept in {Directory}")]
     private partial void LogHistoryReplaced(string table, long group, long node, string directory);
 
-    [LoggerMessage(Level = LogLevel.Warning, Message = "Group {Group} could not fetch a snapshot from its leader, node {Node}. The node tries again")]
+    [LoggerMessage(
+        Level = LogLevel.Warning, Message = "Group {Group} could not fetch a snapshot from its leader, node {Node}. The node tries again")]
     private partial void LogNotCaughtUp(Exception cause, long group, long node);
 }

@@ -22,7 +22,8 @@ internal sealed class SnapshotServer : IAsyncDisposable
     public SnapshotSource Source { get; }
 
     /// <inheritdoc cref="IGroupHost.ServeFilesAsync"/>
-    public async ValueTask<ReadOnlyMemory<byte>> ServeFilesAsync(Guid asker, long groupId, byte call, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
+    public async ValueTask<ReadOnlyMemory<byte>> ServeFilesAsync(
+        Guid asker, long groupId, byte call, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
     {
         PeerMethod method = (PeerMethod)call;
         if (method is not (PeerMethod.SnapshotOpen or PeerMethod.SnapshotRead or PeerMethod.SnapshotClose))
@@ -38,7 +39,8 @@ internal sealed class SnapshotServer : IAsyncDisposable
     {
         Guid reader = Guid.NewGuid();
         RemoteSitePeer here = new((call, request, token) => ServeFilesAsync(reader, groupId, call, request, token).AsTask());
-        return TableCopy.OpenAsync(new SnapshotCalls(here, groupId, new SnapshotFetchOptions(), _time), Source.Keep, leastRevision, cancellationToken);
+        return TableCopy.OpenAsync(
+            new SnapshotCalls(here, groupId, new SnapshotFetchOptions(), _time), Source.Keep, leastRevision, cancellationToken);
     }
 
     public ValueTask DisposeAsync() => Source.DisposeAsync();

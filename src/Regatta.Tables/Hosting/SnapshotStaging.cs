@@ -29,7 +29,8 @@ internal sealed partial class SnapshotStaging(
     public Task DrainAsync() => Task.WhenAll(_staging.Values);
 
     /// <inheritdoc cref="IGroupHost.StageAsync"/>
-    public async Task<InstallCommand> StageAsync(long groupId, RemoteSiteCall remote, long leastRevision, Incarnation? copied, CancellationToken cancellationToken)
+    public async Task<InstallCommand> StageAsync(
+        long groupId, RemoteSiteCall remote, long leastRevision, Incarnation? copied, CancellationToken cancellationToken)
     {
         GroupSlot slot = groups.RunningSlot(groupId);
         CancellationToken dropped = slot.Dropped.Token;
@@ -65,13 +66,16 @@ internal sealed partial class SnapshotStaging(
         return false;
     }
 
-    private async Task<InstallCommand> StageHereAsync(GroupSlot slot, RemoteSiteCall remote, long leastRevision, Incarnation? copied, CancellationToken cancellationToken)
+    private async Task<InstallCommand> StageHereAsync(
+        GroupSlot slot, RemoteSiteCall remote, long leastRevision, Incarnation? copied, CancellationToken cancellationToken)
     {
         await slot.Staging.WaitAsync(cancellationToken).ConfigureAwait(false);
         try
         {
             SnapshotOpenRequest wanted = new(0, leastRevision);
-            return slot.State?.NewestStaged ?? await fetches.RunAsync(() => FetchStateAsync(slot, new RemoteSitePeer(remote), wanted, copied, Verify, cancellationToken), cancellationToken).ConfigureAwait(false);
+            return slot.State?.NewestStaged ?? await fetches.RunAsync(
+                () => FetchStateAsync(slot, new RemoteSitePeer(remote), wanted, copied, Verify, cancellationToken),
+                cancellationToken).ConfigureAwait(false);
         }
         finally
         {
@@ -91,7 +95,9 @@ internal sealed partial class SnapshotStaging(
             {
                 // It may have been fetched while this call waited.
                 if (!Holds(slot, files))
-                    await fetches.RunAsync(() => FetchStateAsync(slot, peer, wanted, copied: null, static _ => { }, ending.Token), ending.Token).ConfigureAwait(false);
+                    await fetches
+                        .RunAsync(() => FetchStateAsync(slot, peer, wanted, copied: null, static _ => { }, ending.Token), ending.Token)
+                        .ConfigureAwait(false);
                 slot.Group?.Current.Resume();
             }
             finally
@@ -119,24 +125,29 @@ internal sealed partial class SnapshotStaging(
     /// <param name="copied">As for <see cref="StageAsync"/>.</param>
     /// <param name="check">Validates the fetched snapshot; throws to reject it.</param>
     private async Task<InstallCommand> FetchStateAsync(
-        GroupSlot slot, IPeer peer, SnapshotOpenRequest wanted, Incarnation? copied, Action<FetchedSnapshot> check, CancellationToken cancellationToken)
+        GroupSlot slot, IPeer peer, SnapshotOpenRequest wanted, Incarnation? copied, Action<FetchedSnapshot> check,
+        CancellationToken cancellationToken)
     {
         GroupSpec spec = slot.Spec!;
         SnapshotPaths paths = SnapshotPaths.OfStaged(directory, spec.GroupId);
         // A client may first have to fetch a file from elsewhere.
         SnapshotFetchOptions options = copied is null ? fetches.Options : fetches.Options with { CallTimeout = LongestFetchOfFile };
-        SnapshotFetch fetch = new(paths, spec.GroupId, copied ?? spec.Incarnation, options, context.Time, context.Loggers.CreateLogger<SnapshotFetch>());
+        SnapshotFetch fetch = new(
+            paths, spec.GroupId, copied ?? spec.Incarnation, options, context.Time, context.Loggers.CreateLogger<SnapshotFetch>());
         FetchedSnapshot fetched = await fetch.RunAsync(peer, wanted, cancellationToken).ConfigureAwait(false);
         try
         {
             // The table may have caught up during the fetch.
             SiteEpoch epoch = TableStore.ReadFlushed(paths.State).Epoch;
-            if (slot.State is { } state && (epoch, fetched.Applied.Revision).CompareTo((state.Store.Epoch, state.Store.Revision)) <= 0 && copied is null)
+            if (slot.State is { } state && (epoch, fetched.Applied.Revision).CompareTo((state.Store.Epoch, state.Store.Revision)) <= 0
+                && copied is null)
                 throw new SnapshotUnavailableException(
-                    SnapshotRefusal.Behind, $"The snapshot is at revision {fetched.Applied.Revision}, but the table is already at {state.Store.Revision}.");
+                    SnapshotRefusal.Behind,
+                    $"The snapshot is at revision {fetched.Applied.Revision}, but the table is already at {state.Store.Revision}.");
             await Task.Run(() => check(fetched), cancellationToken).ConfigureAwait(false);
             if (copied is not null)
-                fetched = await Task.Run(() => Rename(fetched, spec.Incarnation, cancellationToken), cancellationToken).ConfigureAwait(false);
+                fetched = await Task.Run(() => Rename(fetched, spec.Incarnation, cancellationToken), cancellationToken)
+                    .ConfigureAwait(false);
         }
         catch (Exception e) when (e is SnapshotUnavailableException or InvalidDataException)
         {
@@ -219,7 +230,8 @@ internal sealed partial class SnapshotStaging(
         BinaryPrimitives.WriteUInt128LittleEndian(request, install.Files);
         while (slot.State!.Store is var store && install.Advances(install.Incarnation, store.Revision, store.Epoch))
         {
-            bool[] have = await Task.WhenAll(others.Where(static peer => peer.IsConnected).Select(peer => HasAsync(peer, groupId, request, cancellationToken))).ConfigureAwait(false);
+            bool[] have = await Task.WhenAll(others.Where(static peer => peer.IsConnected)
+                .Select(peer => HasAsync(peer, groupId, request, cancellationToken))).ConfigureAwait(false);
             if (have.Count(static one => one) >= needed)
                 return;
             await Task.Delay(AskAgain, context.Time, cancellationToken).ConfigureAwait(false);
@@ -245,6 +257,7 @@ internal sealed partial class SnapshotStaging(
     [LoggerMessage(Level = LogLevel.Information, Message = "Snapshot of table {Table} (group {Group}) at revision {Revision} is staged")]
     private partial void LogStaged(string table, long group, long revision);
 
-    [LoggerMessage(Level = LogLevel.Warning, Message = "Group {Group} could not fetch the staged snapshot from node {Node}. The node tries again")]
+    [LoggerMessage(
+        Level = LogLevel.Warning, Message = "Group {Group} could not fetch the staged snapshot from node {Node}. The node tries again")]
     private partial void LogNotStaged(Exception cause, long group, long node);
 }

@@ -288,7 +288,8 @@ internal sealed class Batcher : IThreadPoolWorkItem
             _schedule(this);
     }
 
-    private static ValueTask<ProposalOutcome> Failed(GroupFailure failure, string reason) => Refused(ProposalOutcome.Failed(failure, reason));
+    private static ValueTask<ProposalOutcome> Failed(GroupFailure failure, string reason) =>
+        Refused(ProposalOutcome.Failed(failure, reason));
 
     private static ValueTask<ProposalOutcome> Refused(ProposalOutcome outcome)
     {
@@ -296,7 +297,8 @@ internal sealed class Batcher : IThreadPoolWorkItem
         return new ValueTask<ProposalOutcome>(outcome);
     }
 
-    private static ProposalOutcome Taken() => ProposalOutcome.Failed(GroupFailure.Cancelled, "The call was cancelled before the write was proposed; nothing was written.");
+    private static ProposalOutcome Taken() =>
+        ProposalOutcome.Failed(GroupFailure.Cancelled, "The call was cancelled before the write was proposed; nothing was written.");
 
     private static ProposalOutcome Unknown() =>
         ProposalOutcome.Failed(GroupFailure.Unknown, "The call was cancelled after the write was proposed: it may or may not be applied.");
@@ -329,7 +331,8 @@ internal sealed class Batcher : IThreadPoolWorkItem
             while (!_isHeld && _taken.Count < _options.EntryCommands && _queue.TryPeek(out Proposal? proposal))
             {
                 bool isLive = proposal.Stage == ProposalStage.Waiting;
-                bool isFull = bytes + proposal.Bytes > _options.EntryBytes || proposal.Command is InstallCommand || (_taken.Count > 0 && _taken[0].Command is InstallCommand);
+                bool isFull = bytes + proposal.Bytes > _options.EntryBytes || proposal.Command is InstallCommand
+                    || (_taken.Count > 0 && _taken[0].Command is InstallCommand);
                 if (isLive && _taken.Count > 0 && isFull)
                     return;
                 _queue.Dequeue();

@@ -9,7 +9,8 @@ namespace Regatta.Tables;
 /// never sent again.
 /// </summary>
 /// <param name="stopped">Cancelled when the group stops on this node. It may be restarted as another object.</param>
-internal sealed class LeaderCalls(long groupId, GroupContext context, Func<long> leaderNodeId, LeadershipToken leadership, AppliedProgress progress, CancellationToken stopped)
+internal sealed class LeaderCalls(long groupId, GroupContext context, Func<long> leaderNodeId, LeadershipToken leadership,
+    AppliedProgress progress, CancellationToken stopped)
 {
     private static readonly TimeSpan AskAgain = TimeSpan.FromMilliseconds(20);
 
@@ -33,7 +34,8 @@ internal sealed class LeaderCalls(long groupId, GroupContext context, Func<long>
             {
                 if (stopped.IsCancellationRequested)
                     return ProposalOutcome.Failed(GroupFailure.Stopped, "The table's group has stopped; nothing was written.");
-                if (Leader() is { } leader && await TryProposeAsync(leader, request, cancellationToken).ConfigureAwait(false) is { } outcome)
+                if (Leader() is { } leader
+                    && await TryProposeAsync(leader, request, cancellationToken).ConfigureAwait(false) is { } outcome)
                     return outcome;
                 if (context.Time.GetElapsedTime(began) >= context.Options.LeaderTimeout)
                     return ProposalOutcome.Failed(GroupFailure.NoLeader, NoLeader());
@@ -44,7 +46,8 @@ internal sealed class LeaderCalls(long groupId, GroupContext context, Func<long>
         }
         catch (OperationCanceledException)
         {
-            return ProposalOutcome.Failed(GroupFailure.Cancelled, "The call was cancelled before the write was proposed; nothing was written.");
+            return ProposalOutcome.Failed(
+                GroupFailure.Cancelled, "The call was cancelled before the write was proposed; nothing was written.");
         }
     }
 
@@ -67,7 +70,9 @@ internal sealed class LeaderCalls(long groupId, GroupContext context, Func<long>
         return null;
     }
 
-    public string NoLeader() => $"The table has no leader that this node can reach (waited {context.Options.LeaderTimeout.TotalSeconds:0.#} s); nothing was written, try again. {_lastFailure}";
+    public string NoLeader() =>
+        $"The table has no leader that this node can reach (waited {context.Options.LeaderTimeout.TotalSeconds:0.#} s); "
+        + $"nothing was written, try again. {_lastFailure}";
 
     /// <summary>
     /// Null also if the leader has been silent for longer than heartbeats allow. A write that was not sent to an unresponsive node can go
@@ -96,7 +101,8 @@ internal sealed class LeaderCalls(long groupId, GroupContext context, Func<long>
         using CancellationTokenSource limit = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         // After a leadership transfer the old leader answers at once that nothing happened. Only an unresponsive leader leaves the outcome
         // unknown.
-        void Hurry() => limit.CancelAfter(TimeToAnswer > leader.TimeSinceLastMessage ? TimeToAnswer - leader.TimeSinceLastMessage : TimeSpan.Zero);
+        void Hurry() =>
+            limit.CancelAfter(TimeToAnswer > leader.TimeSinceLastMessage ? TimeToAnswer - leader.TimeSinceLastMessage : TimeSpan.Zero);
         using CancellationTokenRegistration deposed = leadership.TokenOf(leader.NodeId).UnsafeRegister(_ => Hurry(), null);
         // The leader may have changed before the registration above.
         if (leaderNodeId() is var now && now != 0 && now != leader.NodeId)
@@ -124,16 +130,19 @@ internal sealed class LeaderCalls(long groupId, GroupContext context, Func<long>
         }
         catch (Exception e) when (e is PeerUnavailableException or PeerCallException or InvalidDataException)
         {
-            return ProposalOutcome.Failed(GroupFailure.Unknown, $"The write was sent to the table's leader, and its outcome is unknown: {e.Message}");
+            return ProposalOutcome.Failed(
+                GroupFailure.Unknown, $"The write was sent to the table's leader, and its outcome is unknown: {e.Message}");
         }
         catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)
         {
-            return ProposalOutcome.Failed(GroupFailure.Unknown, "The write was sent to the table's leader, and another node became the leader before it answered.");
+            return ProposalOutcome.Failed(
+                GroupFailure.Unknown, "The write was sent to the table's leader, and another node became the leader before it answered.");
         }
         catch (OperationCanceledException)
         {
             return ProposalOutcome.Failed(
-                GroupFailure.Unknown, "The call was cancelled after the write was sent to the table's leader: it may or may not be applied.");
+                GroupFailure.Unknown,
+                "The call was cancelled after the write was sent to the table's leader: it may or may not be applied.");
         }
     }
 
@@ -151,7 +160,8 @@ internal sealed class LeaderCalls(long groupId, GroupContext context, Func<long>
 
     private async Task<long?> TryReadIndexAsync(IPeer leader, CancellationToken cancellationToken)
     {
-        using CancellationTokenSource limit = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, leadership.TokenOf(leader.NodeId));
+        using CancellationTokenSource limit = CancellationTokenSource.CreateLinkedTokenSource(
+            cancellationToken, leadership.TokenOf(leader.NodeId));
         try
         {
             ReadOnlyMemory<byte> reply = await leader.CallAsync(groupId, PeerMethod.ReadIndex, default, limit.Token).ConfigureAwait(false);

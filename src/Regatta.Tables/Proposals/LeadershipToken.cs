@@ -6,7 +6,8 @@ namespace Regatta.Tables;
 /// Cancels calls to a leader when another node becomes the leader. An unresponsive leader may keep its connection open and never answer.
 /// Thread-safe.
 /// </summary>
-[SuppressMessage("Design", "CA1001", Justification = "The source has no timer, so it holds no resources, and other threads may still link to its token.")]
+[SuppressMessage("Design", "CA1001",
+    Justification = "The source has no timer, so it holds no resources, and other threads may still link to its token.")]
 internal sealed class LeadershipToken
 {
     private readonly Lock _gate = new();

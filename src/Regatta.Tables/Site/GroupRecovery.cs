@@ -7,14 +7,16 @@ using Regatta.Transport;
 namespace Regatta.Tables;
 
 /// <summary>
-/// Brings a group to a node whose disk was lost. The disk may have promised things: it may have voted in a term, and its acknowledgement may be what an entry was committed
-/// by. So the node first learns the highest term that the others know, all of them, for one that does not answer may be a candidate with the vote of that disk; then a leader whose term is not below
-/// it confirms that it leads, and what that leader has applied after that is the least that this node must have before it takes part again. It has voted for that leader.
+/// Brings a group to a node whose disk was lost. The disk may have promised things: it may have voted in a term, and its acknowledgement
+/// may be what an entry was committed by. So the node first learns the highest term that the others know, all of them, for one that does
+/// not answer may be a candidate with the vote of that disk; then a leader whose term is not below it confirms that it leads, and what that
+/// leader has applied after that is the least that this node must have before it takes part again. It has voted for that leader.
 /// </summary>
 /// <param name="meet">Connects to the nodes in these lists.</param>
 /// <remarks>See docs/design/decisions/0007.</remarks>
 internal sealed partial class GroupRecovery(
-    NodeDirectory directory, RaftLogStore log, SiteMembers members, GroupOptions options, StartProgress progress, Func<NodeList[], CancellationToken, Task> meet, TimeProvider time,
+    NodeDirectory directory, RaftLogStore log, SiteMembers members, GroupOptions options, StartProgress progress,
+    Func<NodeList[], CancellationToken, Task> meet, TimeProvider time,
     ILoggerFactory loggers)
 {
     private static readonly TimeSpan AskAgain = TimeSpan.FromMilliseconds(200);
@@ -25,7 +27,9 @@ internal sealed partial class GroupRecovery(
     private volatile bool _hasJoined;
 
     /// <summary>Completes when the group's state and log are on this node's disk; waits for the others as long as it takes.</summary>
-    /// <param name="begins">The group has to begin with this node, see <see cref="SiteMembership.Begins"/>: there may be nothing to fetch.</param>
+    /// <param name="begins">
+    /// The group has to begin with this node, see <see cref="SiteMembership.Begins"/>: there may be nothing to fetch.
+    /// </param>
     public async Task RunAsync(GroupSpec spec, Func<bool> begins, CancellationToken cancellationToken)
     {
         // An interrupted attempt may have left a state that no log names.
@@ -41,7 +45,8 @@ internal sealed partial class GroupRecovery(
                     return;
                 problem = whyNot;
             }
-            catch (Exception e) when (e is (IOException and not SyncFailedException) or SnapshotUnavailableException or TimeoutException or InvalidDataException
+            catch (Exception e) when (e is (IOException and not SyncFailedException) or SnapshotUnavailableException or TimeoutException
+                or InvalidDataException
                 or InvalidOperationException)
             {
                 problem = e.Message;
@@ -63,25 +68,34 @@ internal sealed partial class GroupRecovery(
     private async Task<string?> TryAsync(GroupSpec spec, CancellationToken cancellationToken)
     {
         // A disk with which a node has joined the site has promised nothing before.
-        _hasJoined = _hasJoined || await HasJoinedAsync(spec.GroupId == SiteMembership.CatalogueGroup, cancellationToken).ConfigureAwait(false);
-        TermAnswer[] answers = await Task.WhenAll(members.Others.Select(peer => TermAsync(peer, spec.GroupId, cancellationToken))).ConfigureAwait(false);
+        _hasJoined = _hasJoined
+            || await HasJoinedAsync(spec.GroupId == SiteMembership.CatalogueGroup, cancellationToken).ConfigureAwait(false);
+        TermAnswer[] answers = await Task.WhenAll(members.Others.Select(peer => TermAsync(peer, spec.GroupId, cancellationToken)))
+            .ConfigureAwait(false);
         if (!_hasJoined && Missing(answers) is { } missing)
             return missing;
         long least = answers.Max(static answer => answer.Term) ?? 0;
         foreach (IPeer peer in members.Others)
         {
-            if (await LeadershipAsync(peer, spec.GroupId, cancellationToken).ConfigureAwait(false) is not { } confirmed || confirmed.Term < least)
+            if (await LeadershipAsync(peer, spec.GroupId, cancellationToken).ConfigureAwait(false) is not { } confirmed
+                || confirmed.Term < least)
                 continue;
-            // That was what it had committed before it was confirmed. Until then it may have counted an acknowledgement of the former disk: what was committed by it is in the next answer.
-            if (await LeadershipAsync(peer, spec.GroupId, cancellationToken).ConfigureAwait(false) is not { } leadership || leadership.Term != confirmed.Term)
+            // That was what it had committed before it was confirmed. Until then it may have counted an acknowledgement of the former disk:
+            // what was committed by it is in the next answer.
+            if (await LeadershipAsync(peer, spec.GroupId, cancellationToken).ConfigureAwait(false) is not { } leadership
+                || leadership.Term != confirmed.Term)
                 continue;
-            SnapshotFetch fetch = new(SnapshotPaths.OfLeader(directory, spec.GroupId), spec.GroupId, spec.Incarnation, new SnapshotFetchOptions(), time, loggers.CreateLogger<SnapshotFetch>());
-            FetchedSnapshot fetched = await fetch.RunAsync(peer, new SnapshotOpenRequest(leadership.Index), cancellationToken).ConfigureAwait(false);
+            SnapshotFetch fetch = new(SnapshotPaths.OfLeader(directory, spec.GroupId), spec.GroupId, spec.Incarnation,
+                new SnapshotFetchOptions(), time, loggers.CreateLogger<SnapshotFetch>());
+            FetchedSnapshot fetched = await fetch.RunAsync(peer, new SnapshotOpenRequest(leadership.Index), cancellationToken)
+                .ConfigureAwait(false);
             // The lost disk may have voted in the new term.
             if (fetched.Applied.Term > leadership.Term)
                 return $"the table has got another leader than node {peer.NodeId} in term {leadership.Term}";
-            GroupMembers? groupMembers = await MembersRequest.AskAsync(peer, spec.GroupId, fetched.Applied.Index, members, cancellationToken).ConfigureAwait(false);
-            await SnapshotInstall.RunAsync(directory.States(spec.GroupId), log, fetched with { LeaderTerm = leadership.Term, Members = groupMembers }, peer.NodeId).ConfigureAwait(false);
+            GroupMembers? groupMembers = await MembersRequest.AskAsync(
+                peer, spec.GroupId, fetched.Applied.Index, members, cancellationToken).ConfigureAwait(false);
+            await SnapshotInstall.RunAsync(directory.States(spec.GroupId), log,
+                fetched with { LeaderTerm = leadership.Term, Members = groupMembers }, peer.NodeId).ConfigureAwait(false);
             LogRecovered(spec.Name, spec.GroupId, fetched.Applied.Index, peer.NodeId, leadership.Term);
             return null;
         }
@@ -89,7 +103,9 @@ internal sealed partial class GroupRecovery(
         return $"no node leads the table in term {least} or later";
     }
 
-    /// <param name="mayMeet">This node's configuration may be older than the site's present nodes, and the catalogue, which has them, is not here yet.</param>
+    /// <param name="mayMeet">
+    /// This node's configuration may be older than the site's present nodes, and the catalogue, which has them, is not here yet.
+    /// </param>
     private async Task<bool> HasJoinedAsync(bool mayMeet, CancellationToken cancellationToken)
     {
         NodeList[] lists = await NodeList.AskAsync(members.Others, options.BarrierTimeout, time, cancellationToken).ConfigureAwait(false);
@@ -102,8 +118,8 @@ internal sealed partial class GroupRecovery(
     {
         long[] silent = [.. answers.Where(static answer => !answer.HasCome).Select(static answer => answer.NodeId)];
         if (silent.Length > 0)
-            return $"waiting for {(silent.Length == 1 ? "node" : "nodes")} {string.Join(", ", silent)}: all other nodes must answer, because any of them may hold a vote of "
-                + "the lost disk";
+            return $"waiting for {(silent.Length == 1 ? "node" : "nodes")} {string.Join(", ", silent)}: all other nodes must answer, "
+                + "because any of them may hold a vote of the lost disk";
         int withDisk = answers.Count(static answer => answer.Term is not null);
         int least = SiteBootstrap.Majority(answers.Length);
         return withDisk < least ? $"only {withDisk} of the {answers.Length} other nodes have their data; {least} must" : null;
@@ -134,7 +150,8 @@ internal sealed partial class GroupRecovery(
         {
             return await peer.CallAsync(group, method, default, limit.Token).ConfigureAwait(false);
         }
-        catch (Exception e) when (e is PeerUnavailableException or PeerCallException or OperationCanceledException && !cancellationToken.IsCancellationRequested)
+        catch (Exception e) when (e is PeerUnavailableException or PeerCallException or OperationCanceledException
+            && !cancellationToken.IsCancellationRequested)
         {
             return null;
         }
@@ -143,9 +160,11 @@ internal sealed partial class GroupRecovery(
     /// <param name="Term">Null: there is no answer, or that node's disk was lost, too.</param>
     private readonly record struct TermAnswer(long NodeId, bool HasCome, long? Term);
 
-    [LoggerMessage(LogLevel.Warning, "Table {Table} (group {Group}) could not be fetched to this node's empty disk: {Problem}. The node tries again")]
+    [LoggerMessage(
+        LogLevel.Warning, "Table {Table} (group {Group}) could not be fetched to this node's empty disk: {Problem}. The node tries again")]
     private partial void LogWaits(string table, long group, string problem);
 
-    [LoggerMessage(LogLevel.Information, "Table {Table} (group {Group}) fetched to this node's empty disk up to index {Index}, from node {Node}, leader in term {Term}")]
+    [LoggerMessage(LogLevel.Information,
+        "Table {Table} (group {Group}) fetched to this node's empty disk up to index {Index}, from node {Node}, leader in term {Term}")]
     private partial void LogRecovered(string table, long group, long index, long node, long term);
 }

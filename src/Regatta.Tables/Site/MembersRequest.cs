@@ -4,8 +4,8 @@ using Regatta.Transport;
 namespace Regatta.Tables;
 
 /// <summary>
-/// Asks another node who the members of a group are, as its committed entries say: <see cref="PeerMethod.Site"/> with an index. A node that has fetched a snapshot needs them. They may be newer than
-/// the snapshot: that is as if the node had heard of a committed entry early.
+/// Asks another node who the members of a group are, as its committed entries say: <see cref="PeerMethod.Site"/> with an index. A node that
+/// has fetched a snapshot needs them. They may be newer than the snapshot: that is as if the node had heard of a committed entry early.
 /// </summary>
 internal static class MembersRequest
 {
@@ -20,23 +20,30 @@ internal static class MembersRequest
     /// <exception cref="InvalidDataException">The answer is malformed.</exception>
     public static async Task<GroupMembers?> AskAsync(IPeer peer, long group, long least, CancellationToken cancellationToken)
     {
-        ReadOnlyMemory<byte> answer = await peer.CallAsync(group, PeerMethod.Site, PeerMessages.Numbers(least), cancellationToken).ConfigureAwait(false);
+        ReadOnlyMemory<byte> answer = await peer.CallAsync(group, PeerMethod.Site, PeerMessages.Numbers(least), cancellationToken)
+            .ConfigureAwait(false);
         // Older versions answer something else. No site that has one has changed its nodes.
         if (answer.Length <= 1 || answer.Span[0] != Format)
             return null;
         GroupMembers members = GroupMembers.Decode(answer[1..]);
-        return members.Membership.IsEmpty ? throw new IOException($"Node {peer.NodeId} does not know the members of group {group} yet") : members;
+        return members.Membership.IsEmpty
+            ? throw new IOException($"Node {peer.NodeId} does not know the members of group {group} yet")
+            : members;
     }
 
     /// <summary>The same for a node that is to take part in the group.</summary>
-    public static async Task<GroupMembers?> AskAsync(IPeer peer, long group, long least, SiteMembers site, CancellationToken cancellationToken) =>
+    public static async Task<GroupMembers?> AskAsync(
+        IPeer peer, long group, long least, SiteMembers site, CancellationToken cancellationToken) =>
         await AskAsync(peer, group, least, cancellationToken).ConfigureAwait(false)
-        ?? (site.Founding.IsEmpty ? throw new IOException($"Node {peer.NodeId} has not heard yet that the site's nodes have changed") : null);
+        ?? (site.Founding.IsEmpty
+            ? throw new IOException($"Node {peer.NodeId} has not heard yet that the site's nodes have changed")
+            : null);
 
     /// <param name="members">Null: those that the site was founded with.</param>
     /// <param name="commit">Up to where they are known.</param>
     /// <exception cref="IOException">This node lags.</exception>
-    public static ReadOnlyMemory<byte> Answer(ReadOnlyMemory<byte> request, GroupMembers? members, long commit) => PeerMessages.DecodeNumber(request) > commit
-        ? throw new IOException("this node lags")
-        : members is null ? new byte[] { Format } : (byte[])[Format, .. members.Encode()];
+    public static ReadOnlyMemory<byte> Answer(ReadOnlyMemory<byte> request, GroupMembers? members, long commit) =>
+        PeerMessages.DecodeNumber(request) > commit
+            ? throw new IOException("this node lags")
+            : members is null ? new byte[] { Format } : (byte[])[Format, .. members.Encode()];
 }

@@ -22,7 +22,8 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
         // While this node was away all that it knows may have left.
         if (catalogue.LeaderNodeId == 0)
         {
-            NodeList[] lists = await NodeList.AskAsync(context.Members.Others, context.Options.VoteTimeout, context.Time, cancellationToken).ConfigureAwait(false);
+            NodeList[] lists = await NodeList.AskAsync(context.Members.Others, context.Options.VoteTimeout, context.Time, cancellationToken)
+                .ConfigureAwait(false);
             await network.MeetAsync(lists, forgets: false, cancellationToken).ConfigureAwait(false);
         }
         else if (NodeList.Of(catalogue.Entries.NewestMembers) is { } newest)
@@ -88,8 +89,10 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
             await site.Turn.WaitAsync(cancellationToken).ConfigureAwait(false);
             try
             {
-                if (site.Catalogue is { } catalogue && NodeList.Of(catalogue.Entries.NewestMembers) is { } newest && newest.Find(node.Id) is { Store: null } awaited)
-                    await site.WriteAsync(catalogue, newest with { Nodes = newest.Nodes.Replace(awaited, awaited with { Store = store }) }, cancellationToken).ConfigureAwait(false);
+                if (site.Catalogue is { } catalogue && NodeList.Of(catalogue.Entries.NewestMembers) is { } newest
+                    && newest.Find(node.Id) is { Store: null } awaited)
+                    await site.WriteAsync(catalogue, newest with { Nodes = newest.Nodes.Replace(awaited, awaited with { Store = store }) },
+                        cancellationToken).ConfigureAwait(false);
             }
             finally
             {
@@ -106,14 +109,17 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
         if (list.Find(context.NodeId) is null)
         {
             // The next leader removes this node, which does not hear of that.
-            await group.TransferLeadershipAsync([.. context.Disks.Successors.Where(id => list.Find(id) is not null && now.Voters.Contains((int)id))], cancellationToken).ConfigureAwait(false);
+            await group.TransferLeadershipAsync(
+                [.. context.Disks.Successors.Where(id => list.Find(id) is not null && now.Voters.Contains((int)id))],
+                cancellationToken).ConfigureAwait(false);
             return;
         }
 
         if (group.GroupId == SiteMembership.CatalogueGroup && next.Voters != now.Voters)
         {
             // New tables begin with these voters. Others must not depend on what the catalogue's were.
-            if (site.LastGroup() is not { } last || groups.Running.Any(other => other != group && !(SiteMembership.IsInLog(other.Entries.Members) && site.MembershipOf(other.Entries.Members).Voters == next.Voters)))
+            if (site.LastGroup() is not { } last || groups.Running.Any(other => other != group
+                && !(SiteMembership.IsInLog(other.Entries.Members) && site.MembershipOf(other.Entries.Members).Voters == next.Voters)))
                 return;
             list = list with { LastGroup = last };
         }
@@ -135,7 +141,8 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
             // An operator may have changed it meanwhile.
             NodeList? newest = NodeList.Of(group.Entries.NewestMembers);
             return newest is null ? SiteMembership.LeaderChanged.Reason
-                : await group.Consensus.ChangeMembersAsync(new GroupMembers(next, (newest with { LastGroup = lastGroup }).Encode()), cancellationToken).ConfigureAwait(false);
+                : await group.Consensus.ChangeMembersAsync(
+                    new GroupMembers(next, (newest with { LastGroup = lastGroup }).Encode()), cancellationToken).ConfigureAwait(false);
         }
         finally
         {

@@ -7,13 +7,13 @@ using Regatta.Transport;
 namespace Regatta.Tables;
 
 /// <summary>
-/// The site's nodes, since an operator has changed them for the first time. The catalogue's group has the list in its log: a note of the entries that change its members. What a
-/// group's members are is a matter of its own log; it follows this list.
+/// The site's nodes, since an operator has changed them for the first time. The catalogue's group has the list in its log: a note of the
+/// entries that change its members. What a group's members are is a matter of its own log; it follows this list.
 /// </summary>
 /// <param name="Former">Ids of nodes that were removed. They are never used again: the disk of such a node may return.</param>
 /// <param name="LastGroup">
-/// Greatest id of the groups whose logs say who their members are. A node that opens such a group without a log has missed its beginning, and learns the members from the leader. Later groups begin with the
-/// members of the catalogue's.
+/// Greatest id of the groups whose logs say who their members are. A node that opens such a group without a log has missed its beginning,
+/// and learns the members from the leader. Later groups begin with the members of the catalogue's.
 /// </param>
 internal sealed record NodeList(ImmutableArray<ListedNode> Nodes, NodeSet Former, long LastGroup)
 {
@@ -57,7 +57,8 @@ internal sealed record NodeList(ImmutableArray<ListedNode> Nodes, NodeSet Former
     }
 
     /// <summary>The lists that other nodes have: those that are connected, and answer in time.</summary>
-    public static async Task<NodeList[]> AskAsync(IEnumerable<IPeer> peers, TimeSpan patience, TimeProvider time, CancellationToken cancellationToken)
+    public static async Task<NodeList[]> AskAsync(
+        IEnumerable<IPeer> peers, TimeSpan patience, TimeProvider time, CancellationToken cancellationToken)
     {
         NodeList?[] lists = await Task.WhenAll(peers.Where(static peer => peer.IsConnected).Select(async peer =>
         {
@@ -66,7 +67,8 @@ internal sealed record NodeList(ImmutableArray<ListedNode> Nodes, NodeSet Former
             {
                 return Of(await MembersRequest.AskAsync(peer, SiteMembership.CatalogueGroup, 0, limit.Token).ConfigureAwait(false));
             }
-            catch (Exception e) when (e is IOException or InvalidDataException or OperationCanceledException && !cancellationToken.IsCancellationRequested)
+            catch (Exception e)
+                when (e is IOException or InvalidDataException or OperationCanceledException && !cancellationToken.IsCancellationRequested)
             {
                 // Another node may know.
                 return null;
@@ -75,7 +77,10 @@ internal sealed record NodeList(ImmutableArray<ListedNode> Nodes, NodeSet Former
         return [.. lists.OfType<NodeList>()];
     }
 
-    /// <summary>Layout: <c>[format u8][former u64][last group i64][count u8]</c>, then for each node <c>[id u8][store is known u8][store, 16 bytes][address, with its length]</c>.</summary>
+    /// <summary>
+    /// Layout: <c>[format u8][former u64][last group i64][count u8]</c>, then for each node <c>[id u8][store is known u8][store, 16
+    /// bytes][address, with its length]</c>.
+    /// </summary>
     public byte[] Encode()
     {
         MemoryStream bytes = new();
@@ -98,6 +103,7 @@ internal sealed record NodeList(ImmutableArray<ListedNode> Nodes, NodeSet Former
 
 /// <param name="Address">HOST:PORT for the other nodes.</param>
 /// <param name="Store">
-/// The id of the disk with which the node has joined, which has promised nothing before. Empty: a founder, of which that is not known. Null: the node has not connected yet.
+/// The id of the disk with which the node has joined, which has promised nothing before. Empty: a founder, of which that is not known.
+/// Null: the node has not connected yet.
 /// </param>
 internal sealed record ListedNode(int Id, string Address, Guid? Store);

@@ -7,13 +7,16 @@ using Regatta.Transport;
 namespace Regatta.Tables;
 
 /// <summary>
-/// How a node gets to know its site. A site is founded once, by the node with the lowest id, when a majority of the others say that they know of none; the stores of
-/// those are its founders. Whoever comes later, or with another disk, joins what is there and recovers first. A node with an empty disk that hears neither of a
-/// site nor from enough others waits.
+/// How a node gets to know its site. A site is founded once, by the node with the lowest id, when a majority of the others say that they
+/// know of none; the stores of those are its founders. Whoever comes later, or with another disk, joins what is there and recovers first. A
+/// node with an empty disk that hears neither of a site nor from enough others waits.
 /// </summary>
-/// <param name="newHistory">The history of a site that is founded; may take long. Null: the node is to join a site, and founds none.</param>
+/// <param name="newHistory">
+/// The history of a site that is founded; may take long. Null: the node is to join a site, and founds none.
+/// </param>
 internal sealed partial class SiteBootstrap(
-    NodeDirectory directory, SiteMembers members, Func<CancellationToken, Task<Guid>>? newHistory, StartProgress progress, TimeProvider time, ILogger<SiteBootstrap> logger)
+    NodeDirectory directory, SiteMembers members, Func<CancellationToken, Task<Guid>>? newHistory, StartProgress progress,
+    TimeProvider time, ILogger<SiteBootstrap> logger)
 {
     private static readonly TimeSpan AskAgain = TimeSpan.FromMilliseconds(200);
     private static readonly TimeSpan AnswerTimeout = TimeSpan.FromSeconds(2);
@@ -44,9 +47,11 @@ internal sealed partial class SiteBootstrap(
             else
             {
                 progress.Say(newHistory is null
-                    ? $"waiting for the nodes of the site that it joins: they connect after `regatta node add {directory.Identity.NodeId}=HOST:PORT` there"
-                    : "waiting for other nodes to create the site: its disk is empty, and no other node belongs to a site yet. Start the other nodes; node "
-                        + $"{members.Ids[0]} creates the site when {Majority(others)} of {others} others answer it ({known.Length} of {others} answer this node)");
+                    ? $"waiting for the nodes of the site that it joins: "
+                        + $"they connect after `regatta node add {directory.Identity.NodeId}=HOST:PORT` there"
+                    : $"waiting for other nodes to create the site: its disk is empty, and no other node belongs to a site yet. "
+                        + $"Start the other nodes; node {members.Ids[0]} creates the site when {Majority(others)} of {others} others "
+                        + $"answer it ({known.Length} of {others} answer this node)");
                 // Nodes that are started together need a moment to find each other.
                 if (!isSaid && newHistory is not null && time.GetElapsedTime(began) >= QuietTime)
                 {
@@ -60,8 +65,8 @@ internal sealed partial class SiteBootstrap(
     }
 
     /// <summary>
-    /// Of a node whose directory is a copy: whether enough others are whole. Then they have all that was committed, and this node gets it from them. Waits until enough of them
-    /// have answered.
+    /// Of a node whose directory is a copy: whether enough others are whole. Then they have all that was committed, and this node gets it
+    /// from them. Waits until enough of them have answered.
     /// </summary>
     /// <returns>False: too many of them have copies or empty disks, too; the site can only go on from what is there.</returns>
     public async Task<bool> HaveOthersAllDataAsync(CancellationToken cancellationToken)
@@ -77,9 +82,9 @@ internal sealed partial class SiteBootstrap(
             if (known.Length - whole > others - needed)
                 return false;
             progress.Say(
-                $"its data directory is a copy and may lack acknowledged writes; waiting until {needed} of {others} other nodes confirm that they have them "
-                    + $"({known.Length} of {others} answer). If nothing was written since the copy, delete the file '{Path.Combine(directory.Root, "place")}' and start the "
-                    + "node again");
+                $"its data directory is a copy and may lack acknowledged writes; waiting until {needed} of {others} other nodes confirm "
+                    + $"that they have them ({known.Length} of {others} answer). If nothing was written since the copy, "
+                    + $"delete the file '{Path.Combine(directory.Root, "place")}' and start the node again");
             await Task.Delay(AskAgain, time, cancellationToken).ConfigureAwait(false);
         }
     }
@@ -88,7 +93,8 @@ internal sealed partial class SiteBootstrap(
     public ReadOnlyMemory<byte> Answer()
     {
         NodeIdentity identity = directory.Identity;
-        return new SiteInfo(identity.History, identity.Store, identity.AllFounders, identity.State == NodeState.Member && !directory.IsCopy).Encode();
+        return new SiteInfo(identity.History, identity.Store, identity.AllFounders, identity.State == NodeState.Member && !directory.IsCopy)
+            .Encode();
     }
 
     /// <summary>Another node says that the site is founded.</summary>
@@ -124,7 +130,8 @@ internal sealed partial class SiteBootstrap(
         LogFounded(site.History, founders.Length);
         ReadOnlyMemory<byte> message = site.Encode();
         // Who does not hear of it asks.
-        await Task.WhenAll(members.Others.Select(peer => TryCallAsync(peer, PeerMethod.Found, message, cancellationToken))).ConfigureAwait(false);
+        await Task.WhenAll(members.Others.Select(peer => TryCallAsync(peer, PeerMethod.Found, message, cancellationToken)))
+            .ConfigureAwait(false);
     }
 
     private async Task<SiteInfo[]> AskAsync(CancellationToken cancellationToken)
@@ -134,16 +141,19 @@ internal sealed partial class SiteBootstrap(
     }
 
     /// <summary>What another node knows; null: it does not answer.</summary>
-    public Task<SiteInfo?> AskAsync(IPeer peer, CancellationToken cancellationToken) => TryCallAsync(peer, PeerMethod.Site, default, cancellationToken);
+    public Task<SiteInfo?> AskAsync(IPeer peer, CancellationToken cancellationToken) =>
+        TryCallAsync(peer, PeerMethod.Site, default, cancellationToken);
 
-    private async Task<SiteInfo?> TryCallAsync(IPeer peer, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
+    private async Task<SiteInfo?> TryCallAsync(
+        IPeer peer, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
     {
         using TimeLimit limit = new(AnswerTimeout, time, cancellationToken);
         try
         {
             return SiteInfo.Decode(await peer.CallAsync(0, method, request, limit.Token).ConfigureAwait(false));
         }
-        catch (Exception e) when (e is IOException or InvalidDataException or OperationCanceledException && !cancellationToken.IsCancellationRequested)
+        catch (Exception e)
+            when (e is IOException or InvalidDataException or OperationCanceledException && !cancellationToken.IsCancellationRequested)
         {
             return null;
         }
@@ -155,9 +165,13 @@ internal sealed partial class SiteBootstrap(
     [LoggerMessage(LogLevel.Information, "Node joined the new site with history {History:N}")]
     private partial void LogJoined(Guid history);
 
-    [LoggerMessage(LogLevel.Warning, "Node has an empty disk, but is a member of the site with history {History:N}. It votes for a table's leader only after it has fetched the table")]
+    [LoggerMessage(LogLevel.Warning,
+        "Node has an empty disk, but is a member of the site with history {History:N}. "
+            + "It votes for a table's leader only after it has fetched the table")]
     private partial void LogRecovers(Guid history);
 
-    [LoggerMessage(LogLevel.Warning, "Node is waiting for other nodes to create the site: {Answers} of {Others} answer. Node {First} creates it when a majority of the others answers")]
+    [LoggerMessage(LogLevel.Warning,
+        "Node is waiting for other nodes to create the site: {Answers} of {Others} answer. "
+            + "Node {First} creates it when a majority of the others answers")]
     private partial void LogWaits(long first, int answers, int others);
 }

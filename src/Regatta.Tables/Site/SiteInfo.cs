@@ -2,7 +2,10 @@ using System.Collections.Immutable;
 
 namespace Regatta.Tables;
 
-/// <summary>What a node knows of its site, as nodes tell each other: <c>[format u8 = 2][is whole u8][history][own store][founders]</c>, ids of 16 bytes.</summary>
+/// <summary>
+/// What a node knows of its site, as nodes tell each other: <c>[format u8 = 2][is whole u8][history][own
+/// store][founders]</c>, ids of 16 bytes.
+/// </summary>
 /// <param name="History">Empty: none.</param>
 /// <param name="HasAllData">The node has all that it ever promised: its disk was not lost, and is no older copy.</param>
 internal sealed record SiteInfo(Guid History, Guid Store, ImmutableArray<Guid> Founders, bool HasAllData)
@@ -11,7 +14,11 @@ internal sealed record SiteInfo(Guid History, Guid Store, ImmutableArray<Guid> F
     private const int IdBytes = 16;
     private const int IdsAt = 2;
 
-    public byte[] Encode() => [Format, HasAllData ? (byte)1 : (byte)0, .. History.ToByteArray(), .. Store.ToByteArray(), .. Founders.SelectMany(founder => founder.ToByteArray())];
+    public byte[] Encode() =>
+    [
+        Format, HasAllData ? (byte)1 : (byte)0, .. History.ToByteArray(), .. Store.ToByteArray(),
+        .. Founders.SelectMany(founder => founder.ToByteArray()),
+    ];
 
     /// <exception cref="InvalidDataException">It is no such message.</exception>
     public static SiteInfo Decode(ReadOnlyMemory<byte> message)

@@ -6,8 +6,9 @@ using Regatta.Transport;
 namespace Regatta.Tables;
 
 /// <summary>
-/// Which nodes the site has, and how that changes while it runs. An operator changes a list in the log of the catalogue's group; then the leader of each group brings its members to that list, one voter at a
-/// time: a new node gets the log first, and votes when it has caught up. The catalogue's group comes last, because new tables begin with its members. Thread-safe.
+/// Which nodes the site has, and how that changes while it runs. An operator changes a list in the log of the catalogue's group; then the
+/// leader of each group brings its members to that list, one voter at a time: a new node gets the log first, and votes when it has caught
+/// up. The catalogue's group comes last, because new tables begin with its members. Thread-safe.
 /// </summary>
 /// <remarks>See docs/design/decisions/0028.</remarks>
 public sealed class SiteMembership
@@ -42,7 +43,9 @@ public sealed class SiteMembership
         _groups = groups;
     }
 
-    /// <summary>Greatest id of the tables' groups; null: not every table runs on this node. To be set by the layer that knows the tables.</summary>
+    /// <summary>
+    /// Greatest id of the tables' groups; null: not every table runs on this node. To be set by the layer that knows the tables.
+    /// </summary>
     public Func<long?> LastGroup { get; set; } = static () => null;
 
     /// <summary>This node was removed from the site: it gets no changes any more.</summary>
@@ -82,10 +85,13 @@ public sealed class SiteMembership
     }
 
     /// <summary>Removes a node, which may be lost. Can be called on any node, and repeated.</summary>
-    /// <returns>Null: the other nodes go on without it, and <see cref="Nodes"/> shows when it has left. Otherwise why not, and nothing was changed.</returns>
+    /// <returns>
+    /// Null: the other nodes go on without it, and <see cref="Nodes"/> shows when it has left. Otherwise why not, and nothing was changed.
+    /// </returns>
     /// <exception cref="OperationCanceledException">The change may still be made.</exception>
     /// <exception cref="TimeoutException">No leader has confirmed the change in time. It may still be made.</exception>
-    public Task<string?> RemoveAsync(int id, CancellationToken cancellationToken) => AskLeaderAsync(new NodeChange(id, ""), cancellationToken);
+    public Task<string?> RemoveAsync(int id, CancellationToken cancellationToken) =>
+        AskLeaderAsync(new NodeChange(id, ""), cancellationToken);
 
     /// <summary>Serves a change that another node asks for.</summary>
     /// <exception cref="InvalidDataException">The request is malformed.</exception>
@@ -95,7 +101,8 @@ public sealed class SiteMembership
         if (Catalogue is not { } catalogue || !catalogue.Leads())
             return PeerMessages.EncodeOutcome(GroupFailure.NoLeader, "this node does not lead the catalogue's group", []);
         Refusal? refusal = await ChangeAsync(catalogue, change, cancellationToken).ConfigureAwait(false);
-        return PeerMessages.EncodeOutcome(refusal is null ? GroupFailure.None : refusal.MayPass ? GroupFailure.NoLeader : GroupFailure.Cancelled, refusal?.Reason, []);
+        return PeerMessages.EncodeOutcome(
+            refusal is null ? GroupFailure.None : refusal.MayPass ? GroupFailure.NoLeader : GroupFailure.Cancelled, refusal?.Reason, []);
     }
 
     private async Task<string?> AskLeaderAsync(NodeChange change, CancellationToken cancellationToken)
@@ -115,7 +122,8 @@ public sealed class SiteMembership
             {
                 try
                 {
-                    ReadOnlyMemory<byte> reply = await peer.CallAsync(0, PeerMethod.ChangeNodes, change.Encode(), cancellationToken).ConfigureAwait(false);
+                    ReadOnlyMemory<byte> reply = await peer.CallAsync(0, PeerMethod.ChangeNodes, change.Encode(), cancellationToken)
+                        .ConfigureAwait(false);
                     (GroupFailure failure, string? whyNot, _) = PeerMessages.DecodeOutcome(reply);
                     if (failure != GroupFailure.NoLeader)
                         return whyNot;
@@ -136,14 +144,16 @@ public sealed class SiteMembership
     }
 
     private Task<Refusal?> ChangeAsync(TableGroup catalogue, NodeChange change, CancellationToken cancellationToken) =>
-        ChangeAsync(catalogue, list => change.Address.Length > 0 ? Add(list, change.Id, change.Address) : Remove(list, change.Id), cancellationToken);
+        ChangeAsync(catalogue, list => change.Address.Length > 0 ? Add(list, change.Id, change.Address) : Remove(list, change.Id),
+            cancellationToken);
 
     private (NodeList Next, Refusal? Refusal) Add(NodeList list, int id, string address)
     {
         if (list.Find(id) is { } known)
             return (list with { Nodes = list.Nodes.Replace(known, known with { Address = address }) }, null);
         if (list.Former.Contains(id))
-            return (list, new Refusal($"node {id} was removed, and its disk may return: use an id that no node of the site has had, such as {Free(list)}"));
+            return (list, new Refusal(
+                $"node {id} was removed, and its disk may return: use an id that no node of the site has had, such as {Free(list)}"));
         if (list.Nodes.Length == MostNodes)
             return (list, new Refusal($"a site has at most {MostNodes} nodes"));
         return (list with { Nodes = [.. list.Nodes, new ListedNode(id, address, null)] }, Unfinished(list));
@@ -152,17 +162,24 @@ public sealed class SiteMembership
     private (NodeList Next, Refusal? Refusal) Remove(NodeList list, int id)
     {
         if (list.Find(id) is not { } node)
-            return (list, list.Former.Contains(id) ? null : new Refusal($"node {id} is no node of this site; its nodes are {string.Join(", ", list.Nodes.Select(static node => node.Id))}"));
+            return (list, list.Former.Contains(id)
+                ? null
+                : new Refusal(
+                    $"node {id} is no node of this site; its nodes are {string.Join(", ", list.Nodes.Select(static node => node.Id))}"));
         NodeList next = list with { Nodes = list.Nodes.Remove(node), Former = list.Former.With(id) };
         // A node that never came can be given up at any time.
-        return (next, node.Store is null ? null : next.Nodes.IsEmpty ? new Refusal($"node {id} is the only node of the site") : Unfinished(list, except: id) ?? Minority(next));
+        return (next, node.Store is null ? null
+            : next.Nodes.IsEmpty ? new Refusal($"node {id} is the only node of the site")
+            : Unfinished(list, except: id) ?? Minority(next));
     }
 
     /// <summary>Another node says that no group needs this one any more.</summary>
     internal void Leave(long toldBy)
     {
         _isDismissed = true;
-        _context.FailStop.Trigger($"This node was removed from its site, as node {toldBy} says. The other nodes have all data: this node's data directory can be deleted.");
+        _context.FailStop.Trigger(
+            $"This node was removed from its site, as node {toldBy} says. The other nodes have all data: "
+                + "this node's data directory can be deleted.");
     }
 
     /// <summary>The members with which a group begins that has no log on this node; null: those that the site was founded with.</summary>
@@ -174,13 +191,18 @@ public sealed class SiteMembership
     }
 
     /// <summary>
-    /// Whether a new group needs the vote of this node, although it is still fetching the tables of the site that it has joined. Its disk has promised nothing to a group of which it has no log.
+    /// Whether a new group needs the vote of this node, although it is still fetching the tables of the site that it has joined. Its disk
+    /// has promised nothing to a group of which it has no log.
     /// </summary>
     internal bool Begins(long groupId) =>
-        Committed?.Find(_context.NodeId)?.Store == _store() && FirstOf(groupId) is { } first && first.Membership.Voters.Contains((int)_context.NodeId);
+        Committed?.Find(_context.NodeId)?.Store == _store() && FirstOf(groupId) is { } first
+            && first.Membership.Voters.Contains((int)_context.NodeId);
 
-    /// <summary>The members of a group for a node that has fetched it; null: those that the site was founded with, whatever the reader believes.</summary>
-    internal GroupMembers? MembersFor(TableGroup group) => group.Entries.Members ?? (Committed is null ? null : new GroupMembers(_context.Members.Founding, default));
+    /// <summary>
+    /// The members of a group for a node that has fetched it; null: those that the site was founded with, whatever the reader believes.
+    /// </summary>
+    internal GroupMembers? MembersFor(TableGroup group) =>
+        group.Entries.Members ?? (Committed is null ? null : new GroupMembers(_context.Members.Founding, default));
 
     internal Membership MembershipOf(GroupMembers? members) => members?.Membership ?? _context.Members.Founding;
 
@@ -188,12 +210,15 @@ public sealed class SiteMembership
     {
         int joined = groups.Count(group => group.Voters.Contains((int)id));
         ListedNode? listed = list?.Find(id);
-        MemberState state = list is not null && listed is null ? MemberState.Leaving : joined < groups.Length ? MemberState.Joining : MemberState.Member;
+        MemberState state =
+            list is not null && listed is null ? MemberState.Leaving : joined < groups.Length ? MemberState.Joining : MemberState.Member;
         bool isConnected = _context.Members.Peer(id) is not { } peer || peer.IsConnected;
-        return new MemberNode(id, listed?.Address ?? _network?.Addresses.GetValueOrDefault(id) ?? "", state, joined, groups.Length, isConnected);
+        return new MemberNode(
+            id, listed?.Address ?? _network?.Addresses.GetValueOrDefault(id) ?? "", state, joined, groups.Length, isConnected);
     }
 
-    private async Task<Refusal?> ChangeAsync(TableGroup catalogue, Func<NodeList, (NodeList Next, Refusal? Refusal)> change, CancellationToken cancellationToken)
+    private async Task<Refusal?> ChangeAsync(
+        TableGroup catalogue, Func<NodeList, (NodeList Next, Refusal? Refusal)> change, CancellationToken cancellationToken)
     {
         if (_network is null)
             return new Refusal("this node cannot have others");
@@ -246,11 +271,13 @@ public sealed class SiteMembership
 
     /// <summary>The list that the first change changes. Somebody may have added other nodes to the configuration.</summary>
     private NodeList Founded() => new(
-        [.. _network!.Addresses.Where(node => _context.Members.Founding.Voters.Contains((int)node.Key)).OrderBy(static node => node.Key).Select(static node => new ListedNode((int)node.Key, node.Value, Guid.Empty))],
+        [.. _network!.Addresses.Where(node => _context.Members.Founding.Voters.Contains((int)node.Key)).OrderBy(static node => node.Key)
+            .Select(static node => new ListedNode((int)node.Key, node.Value, Guid.Empty))],
         NodeSet.Empty,
         0);
 
-    private static int Free(NodeList list) => Enumerable.Range(1, NodeSet.MaxNodeId).FirstOrDefault(id => !list.Former.Contains(id) && !list.Ids.Contains(id));
+    private static int Free(NodeList list) =>
+        Enumerable.Range(1, NodeSet.MaxNodeId).FirstOrDefault(id => !list.Former.Contains(id) && !list.Ids.Contains(id));
 
     /// <summary>Why no further node can be changed; null: the last change is complete.</summary>
     /// <param name="except">This node does not matter.</param>
@@ -262,7 +289,9 @@ public sealed class SiteMembership
         {
             Membership members = MembershipOf(group.Entries.Members);
             if (members.Voters.Without(except) != list.Ids.Without(except) || (Committed is not null && !IsInLog(group.Entries.Members)))
-                return new Refusal($"the last change of the site's nodes is not complete: table '{group.Spec.Name}' has the nodes {members.Voters}", MayPass: true);
+                return new Refusal(
+                    $"the last change of the site's nodes is not complete: table '{group.Spec.Name}' has the nodes {members.Voters}",
+                    MayPass: true);
         }
 
         return null;
@@ -273,7 +302,9 @@ public sealed class SiteMembership
     {
         int connected = next.Nodes.Count(node => IsConnected(node.Id));
         return connected >= SiteBootstrap.Majority(next.Nodes.Length) ? null
-            : new Refusal($"only {connected} of the remaining {next.Nodes.Length} nodes can be reached, which is no majority: {string.Join("; ", _network!.Unreachable)}");
+            : new Refusal(
+                $"only {connected} of the remaining {next.Nodes.Length} nodes can be reached, which is no majority: "
+                    + $"{string.Join("; ", _network!.Unreachable)}");
     }
 
     /// <summary>False for members that this node only assumes.</summary>

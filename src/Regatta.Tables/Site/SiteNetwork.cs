@@ -8,7 +8,10 @@ using Regatta.Transport;
 
 namespace Regatta.Tables;
 
-/// <summary>What a node has to do with the others of its site: connections, the founding, recovery, snapshots. Hands their calls to whom they concern.</summary>
+/// <summary>
+/// What a node has to do with the others of its site: connections, the founding, recovery, snapshots. Hands their calls
+/// to whom they concern.
+/// </summary>
 internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
 {
     private readonly NodeDirectory _directory;
@@ -23,7 +26,8 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
     private GroupRecovery? _recovery;
     private Func<ReadOnlyMemory<byte>, CancellationToken, Task<ReadOnlyMemory<byte>>>? _answer;
 
-    public SiteNetwork(NodeDirectory directory, SiteOptions options, ConsensusEngine engine, StartProgress progress, ILoggerFactory loggers, TimeProvider time)
+    public SiteNetwork(NodeDirectory directory, SiteOptions options, ConsensusEngine engine, StartProgress progress, ILoggerFactory loggers,
+        TimeProvider time)
     {
         _directory = directory;
         _progress = progress;
@@ -49,17 +53,21 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
             this,
             loggers,
             time);
-        Members = new SiteMembers(identity.NodeId, nodes.Keys, id => _peers[id]) { Founding = new Membership(NodeSet.Of(identity.FirstNodes.Select(static id => (int)id))) };
+        Members = new SiteMembers(identity.NodeId, nodes.Keys, id => _peers[id])
+        {
+            Founding = new Membership(NodeSet.Of(identity.FirstNodes.Select(static id => (int)id))),
+        };
         _bootstrap = new SiteBootstrap(directory, Members, options.NewHistory, progress, time, loggers.CreateLogger<SiteBootstrap>());
     }
 
     public SiteMembers Members { get; }
 
     /// <summary>
-    /// HOST:PORT of the nodes that this one tries to find at its start. Also those of its configuration that have left: if all others have been replaced while it was away, an operator can name the present ones
-    /// there.
+    /// HOST:PORT of the nodes that this one tries to find at its start. Also those of its configuration that have left: if all others have
+    /// been replaced while it was away, an operator can name the present ones there.
     /// </summary>
-    public static ImmutableSortedDictionary<long, string> NodesOf(NodeIdentity identity, SiteOptions options) => options.Members.ToImmutableSortedDictionary().SetItems(identity.Nodes);
+    public static ImmutableSortedDictionary<long, string> NodesOf(NodeIdentity identity, SiteOptions options) =>
+        options.Members.ToImmutableSortedDictionary().SetItems(identity.Nodes);
 
     public ImmutableArray<long> Nodes => Members.Ids;
 
@@ -73,10 +81,12 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
 
     /// <summary>Listens, dials, and returns when the node belongs to a site.</summary>
     /// <param name="source">Serves this node's states; stays the caller's.</param>
-    public async Task StartAsync(ISiteGroups groups, SnapshotSource source, RaftLogStore log, GroupOptions groupOptions, CancellationToken cancellationToken)
+    public async Task StartAsync(
+        ISiteGroups groups, SnapshotSource source, RaftLogStore log, GroupOptions groupOptions, CancellationToken cancellationToken)
     {
         _log = log;
-        _recovery = new GroupRecovery(_directory, log, Members, groupOptions, _progress, (lists, token) => MeetAsync(lists, forgets: true, token), _time, _loggers);
+        _recovery = new GroupRecovery(
+            _directory, log, Members, groupOptions, _progress, (lists, token) => MeetAsync(lists, forgets: true, token), _time, _loggers);
         _source = source;
         Volatile.Write(ref _groups, groups);
         _progress.Needs(this);
@@ -106,8 +116,10 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
     public async Task MeetAsync(NodeList[] lists, bool forgets, CancellationToken cancellationToken)
     {
         ImmutableSortedDictionary<long, string> known = _peers.Members.ToImmutableSortedDictionary();
-        bool HasLeft(long id) => (forgets ? id != _directory.Identity.NodeId : !known.ContainsKey(id)) && lists.Any(list => list.Former.Contains((int)id));
-        ImmutableSortedDictionary<long, string> next = lists.SelectMany(static list => list.Nodes).Select(static node => KeyValuePair.Create((long)node.Id, node.Address)).Concat(known)
+        bool HasLeft(long id) =>
+            (forgets ? id != _directory.Identity.NodeId : !known.ContainsKey(id)) && lists.Any(list => list.Former.Contains((int)id));
+        ImmutableSortedDictionary<long, string> next = lists.SelectMany(static list => list.Nodes)
+            .Select(static node => KeyValuePair.Create((long)node.Id, node.Address)).Concat(known)
             .DistinctBy(static node => node.Key).Where(node => !HasLeft(node.Key)).ToImmutableSortedDictionary();
         if (!next.Keys.SequenceEqual(known.Keys))
             await SetNodesAsync(next, cancellationToken).ConfigureAwait(false);
@@ -115,9 +127,14 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
 
     /// <summary>The id of a node's disk; null: it does not answer, or belongs to no site yet.</summary>
     public async Task<Guid?> StoreOfAsync(long nodeId, CancellationToken cancellationToken) =>
-        Members.Peer(nodeId) is { } peer && await _bootstrap.AskAsync(peer, cancellationToken).ConfigureAwait(false) is { } info && info.History == _directory.Identity.History ? info.Store : null;
+        Members.Peer(nodeId) is { } peer && await _bootstrap.AskAsync(peer, cancellationToken).ConfigureAwait(false) is { } info
+            && info.History == _directory.Identity.History
+            ? info.Store
+            : null;
 
-    /// <summary>Before <see cref="StartAsync"/>, of a network that is used for nothing else: see <see cref="SiteBootstrap.HaveOthersAllDataAsync"/>.</summary>
+    /// <summary>
+    /// Before <see cref="StartAsync"/>, of a network that is used for nothing else: see <see cref="SiteBootstrap.HaveOthersAllDataAsync"/>.
+    /// </summary>
     public async Task<bool> HaveOthersAllDataAsync(CancellationToken cancellationToken)
     {
         _progress.Needs(this);
@@ -132,7 +149,8 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
 
     public string AddressOf(long nodeId) => _peers.Members.GetValueOrDefault(nodeId) ?? "";
 
-    public void AnswerBy(Func<ReadOnlyMemory<byte>, CancellationToken, Task<ReadOnlyMemory<byte>>> answer) => Volatile.Write(ref _answer, answer);
+    public void AnswerBy(Func<ReadOnlyMemory<byte>, CancellationToken, Task<ReadOnlyMemory<byte>>> answer) =>
+        Volatile.Write(ref _answer, answer);
 
     public async ValueTask<ReadOnlyMemory<byte>> HandleAsync(
         long fromNode, long group, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
@@ -192,7 +210,8 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
     }
 
     private static ReadOnlyMemory<byte> NotHere(long group, PeerMethod method) => method is PeerMethod.Propose or PeerMethod.ReadIndex
-        ? PeerMessages.EncodeOutcome(GroupFailure.NoLeader, "The table's group does not run on the expected leader; nothing was written.", [])
+        ? PeerMessages.EncodeOutcome(
+            GroupFailure.NoLeader, "The table's group does not run on the expected leader; nothing was written.", [])
         : throw new IOException($"group {group} does not run on this node");
 
     private sealed class NoGroups : ISiteGroups
@@ -203,9 +222,11 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
 
         public void Leave(long toldBy) => throw new IOException("the node is starting");
 
-        public ReadOnlyMemory<byte> TellMembers(long groupId, ReadOnlyMemory<byte> request) => throw new IOException("the node is starting");
+        public ReadOnlyMemory<byte> TellMembers(long groupId, ReadOnlyMemory<byte> request) =>
+            throw new IOException("the node is starting");
 
-        public Task<ReadOnlyMemory<byte>> ChangeNodesAsync(ReadOnlyMemory<byte> request, CancellationToken cancellationToken) => throw new IOException("the node is starting");
+        public Task<ReadOnlyMemory<byte>> ChangeNodesAsync(ReadOnlyMemory<byte> request, CancellationToken cancellationToken) =>
+            throw new IOException("the node is starting");
 
         public bool Stage(long fromNode, long groupId, UInt128 files) => false;
 

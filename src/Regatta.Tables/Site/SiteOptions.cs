@@ -9,7 +9,10 @@ public sealed record SiteOptions
     /// <summary>The site's name: nodes of other names are refused.</summary>
     public required string Name { get; init; }
 
-    /// <summary>HOST:PORT of every node by its id, this one included; 1 to 7 of them, the same on all nodes. Those that <see cref="SiteMembership"/> has changed are stored in the data directory.</summary>
+    /// <summary>
+    /// HOST:PORT of every node by its id, this one included; 1 to 7 of them, the same on all nodes. Those that <see cref="SiteMembership"/>
+    /// has changed are stored in the data directory.
+    /// </summary>
     public required IReadOnlyDictionary<long, string> Members { get; init; }
 
     /// <summary>ADDRESS:PORT on which this node listens for the others.</summary>
@@ -19,7 +22,8 @@ public sealed record SiteOptions
     public CertificateStore? Certificates { get; init; }
 
     /// <summary>
-    /// The history of a site that is founded now: a new one, or for a follower site that of the leader site, once that answers. Null: a node with an empty disk joins a site that exists.
+    /// The history of a site that is founded now: a new one, or for a follower site that of the leader site, once that answers. Null: a
+    /// node with an empty disk joins a site that exists.
     /// </summary>
     public Func<CancellationToken, Task<Guid>>? NewHistory { get; init; } = static _ => Task.FromResult(Guid.NewGuid());
 

@@ -20,7 +20,9 @@ public sealed class OfferedFiles(SnapshotManifest manifest, Func<int, long, int,
                 SnapshotReadRequest part = SnapshotReadRequest.Decode(request.Span);
                 ReadOnlyMemory<byte> bytes = await read(part.File, part.Offset, part.Count, cancellationToken).ConfigureAwait(false);
                 if (bytes.Length != part.Count)
-                    throw new InvalidDataException($"{part.Count} bytes of file '{manifest.Files[part.File].Name}' from {part.Offset} on were asked for, and {bytes.Length} came.");
+                    throw new InvalidDataException(
+                        $"{part.Count} bytes of file '{manifest.Files[part.File].Name}' from {part.Offset} on were asked for, "
+                            + $"and {bytes.Length} came.");
                 byte[] reply = SnapshotReadReply.New(part.Count);
                 bytes.CopyTo(SnapshotReadReply.Bytes(reply));
                 SnapshotReadReply.Seal(reply);

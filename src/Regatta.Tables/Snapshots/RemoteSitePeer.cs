@@ -18,6 +18,7 @@ internal sealed class RemoteSitePeer(RemoteSiteCall call) : IPeer
 
     public TimeSpan TimeSinceLastMessage => TimeSpan.Zero;
 
-    public Task<ReadOnlyMemory<byte>> CallAsync(long group, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken) =>
+    public Task<ReadOnlyMemory<byte>> CallAsync(
+        long group, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken) =>
         call((byte)method, request, cancellationToken);
 }

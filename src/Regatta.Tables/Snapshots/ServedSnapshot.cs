@@ -46,7 +46,8 @@ internal sealed class ServedSnapshot(Guid id, long group, UInt128 staged, string
         try
         {
             string path = Path.Combine(directory, Manifest!.Files[request.File].Name);
-            using SafeFileHandle file = File.OpenHandle(path, FileMode.Open, FileAccess.Read, FileShare.ReadWrite | FileShare.Delete, FileOptions.Asynchronous);
+            using SafeFileHandle file = File.OpenHandle(
+                path, FileMode.Open, FileAccess.Read, FileShare.ReadWrite | FileShare.Delete, FileOptions.Asynchronous);
             byte[] reply = SnapshotReadReply.New(request.Count);
             Memory<byte> rest = SnapshotReadReply.Bytes(reply);
             for (long at = request.Offset; rest.Length > 0;)

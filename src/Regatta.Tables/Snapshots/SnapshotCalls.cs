@@ -43,7 +43,8 @@ internal sealed class SnapshotCalls(IPeer peer, long group, SnapshotFetchOptions
 
     public async Task CloseAsync(Guid id, CancellationToken cancellationToken)
     {
-        ReadOnlyMemory<byte> reply = await CallAsync(PeerMethod.SnapshotClose, new SnapshotCloseRequest(id).Encode(), cancellationToken).ConfigureAwait(false);
+        ReadOnlyMemory<byte> reply = await CallAsync(PeerMethod.SnapshotClose, new SnapshotCloseRequest(id).Encode(), cancellationToken)
+            .ConfigureAwait(false);
         SnapshotCloseRequest.DecodeReply(reply.Span);
     }
 
@@ -74,7 +75,8 @@ internal sealed class SnapshotCalls(IPeer peer, long group, SnapshotFetchOptions
         }
         catch (OperationCanceledException e) when (deadline.IsCancellationRequested && !cancellationToken.IsCancellationRequested)
         {
-            throw new TimeoutException($"Node {peer.NodeId} did not answer {method} of group {group} within {options.CallTimeout.TotalSeconds} s.", e);
+            throw new TimeoutException(
+                $"Node {peer.NodeId} did not answer {method} of group {group} within {options.CallTimeout.TotalSeconds} s.", e);
         }
     }
 }

@@ -15,7 +15,8 @@ namespace Regatta.Tables;
 /// <param name="paths">Where it is assembled.</param>
 /// <param name="incarnation">The table's; the state of another one is refused before it is fetched.</param>
 internal sealed partial class SnapshotFetch(
-    SnapshotPaths paths, long group, Incarnation incarnation, SnapshotFetchOptions options, TimeProvider time, ILogger<SnapshotFetch> logger)
+    SnapshotPaths paths, long group, Incarnation incarnation, SnapshotFetchOptions options, TimeProvider time,
+    ILogger<SnapshotFetch> logger)
 {
     private readonly SnapshotFiles _files = new(paths);
 
@@ -52,13 +53,16 @@ internal sealed partial class SnapshotFetch(
         return new FetchedSnapshot(group, paths, manifest.Applied, manifest.LeaderTerm, StagedSnapshot.HashOf(manifest));
     }
 
-    private async Task<SnapshotManifest> OpenAsync(SnapshotCalls calls, long node, SnapshotOpenRequest least, CancellationToken cancellationToken)
+    private async Task<SnapshotManifest> OpenAsync(
+        SnapshotCalls calls, long node, SnapshotOpenRequest least, CancellationToken cancellationToken)
     {
         SnapshotOpenReply reply = await calls.OpenAsync(least, cancellationToken).ConfigureAwait(false);
         if (reply.Status == SnapshotOpenStatus.Busy)
-            throw new SnapshotUnavailableException(SnapshotRefusal.Busy, $"Group {group}: node {node} already sends the maximum number of snapshots.");
+            throw new SnapshotUnavailableException(
+                SnapshotRefusal.Busy, $"Group {group}: node {node} already sends the maximum number of snapshots.");
         if (reply.Manifest is not { } manifest || !least.IsMetBy(manifest))
-            throw new SnapshotUnavailableException(SnapshotRefusal.Behind, $"Group {group}: node {node} has not reached index {least.LeastIndex} and revision {least.LeastRevision} itself.");
+            throw new SnapshotUnavailableException(SnapshotRefusal.Behind,
+                $"Group {group}: node {node} has not reached index {least.LeastIndex} and revision {least.LeastRevision} itself.");
         if (manifest.Applied.Incarnation != incarnation)
             throw new InvalidDataException(
                 $"Group {group}: node {node} has the table in incarnation {manifest.Applied.Incarnation}, and it should be {incarnation}.");
@@ -72,7 +76,8 @@ internal sealed partial class SnapshotFetch(
     {
         Dictionary<string, int> damaged = [];
         // Before the list of chunks is made, which would be as long.
-        ThrowIfTooLarge(manifest.Files.Where(file => !_files.IsComplete(file)).Sum(file => file.Bytes - Math.Min(file.Bytes, _files.PartBytes(file))));
+        ThrowIfTooLarge(
+            manifest.Files.Where(file => !_files.IsComplete(file)).Sum(file => file.Bytes - Math.Min(file.Bytes, _files.PartBytes(file))));
         while (true)
         {
             List<SnapshotChunk> missing = [];
@@ -92,8 +97,8 @@ internal sealed partial class SnapshotFetch(
                 LogDamaged(group, file, manifest.Id, node);
                 if (times > options.MaxRepeats)
                     throw new InvalidDataException(
-                        $"Group {group}: file {file} of the snapshot of node {node} was fetched {times} times and never had the hash that the node gave. " +
-                        "Check the disks of both nodes.");
+                        $"Group {group}: file {file} of the snapshot of node {node} was fetched {times} times and never had the hash that "
+                            + "the node gave. Check the disks of both nodes.");
             }
         }
     }
@@ -103,7 +108,9 @@ internal sealed partial class SnapshotFetch(
     {
         long free = FreeSpace.BytesAvailable(paths.Root);
         if (free - bytes < options.LeastFreeBytes)
-            throw new IOException($"Group {group}: a snapshot of {bytes >> 20} MiB does not fit on this node's disk: {free >> 20} MiB are free, and {options.LeastFreeBytes >> 20} MiB must stay free. Free disk space.");
+            throw new IOException(
+                $"Group {group}: a snapshot of {bytes >> 20} MiB does not fit on this node's disk: {free >> 20} MiB are free, "
+                    + $"and {options.LeastFreeBytes >> 20} MiB must stay free. Free disk space.");
     }
 
     /// <summary>
@@ -128,7 +135,8 @@ internal sealed partial class SnapshotFetch(
         SnapshotCalls calls, SnapshotManifest manifest, List<SnapshotChunk> chunks,
         [EnumeratorCancellation] CancellationToken cancellationToken)
     {
-        IAsyncEnumerator<ReadOnlyMemory<byte>?> replies = calls.ReadAsync(manifest.Id, chunks.Where(chunk => chunk.Count > 0), cancellationToken)
+        IAsyncEnumerator<ReadOnlyMemory<byte>?> replies = calls
+            .ReadAsync(manifest.Id, chunks.Where(chunk => chunk.Count > 0), cancellationToken)
             .GetAsyncEnumerator(cancellationToken);
         SafeFileHandle? part = null;
         try
@@ -178,18 +186,22 @@ internal sealed partial class SnapshotFetch(
     }
 
     [LoggerMessage(
-        Level = LogLevel.Information, Message = "Group {Group}: fetching snapshot {Snapshot} at index {Index} from node {Node}: {Files} files, {Bytes} bytes")]
+        Level = LogLevel.Information,
+        Message = "Group {Group}: fetching snapshot {Snapshot} at index {Index} from node {Node}: {Files} files, {Bytes} bytes")]
     private partial void LogBegun(long group, Guid snapshot, long index, long node, int files, long bytes);
 
     [LoggerMessage(Level = LogLevel.Information, Message = "Group {Group}: snapshot {Snapshot} at index {Index} fetched: {Bytes} bytes")]
     private partial void LogFetched(long group, Guid snapshot, long index, long bytes);
 
-    [LoggerMessage(Level = LogLevel.Information, Message = "Group {Group}: snapshot {Snapshot} was deleted on node {Node}. Fetching another one")]
+    [LoggerMessage(
+        Level = LogLevel.Information, Message = "Group {Group}: snapshot {Snapshot} was deleted on node {Node}. Fetching another one")]
     private partial void LogGone(long group, Guid snapshot, long node);
 
-    [LoggerMessage(Level = LogLevel.Warning, Message = "Group {Group}: file {File} of snapshot {Snapshot} from node {Node} arrived damaged. Fetching it again")]
+    [LoggerMessage(Level = LogLevel.Warning,
+        Message = "Group {Group}: file {File} of snapshot {Snapshot} from node {Node} arrived damaged. Fetching it again")]
     private partial void LogDamaged(long group, string file, Guid snapshot, long node);
 
-    [LoggerMessage(Level = LogLevel.Debug, Message = "Group {Group}: snapshot {Snapshot} could not be closed. Its node deletes it when it is idle")]
+    [LoggerMessage(
+        Level = LogLevel.Debug, Message = "Group {Group}: snapshot {Snapshot} could not be closed. Its node deletes it when it is idle")]
     private partial void LogNotClosed(long group, Guid snapshot, Exception cause);
 }

@@ -12,7 +12,8 @@ public readonly record struct SnapshotFile(string Name, long Bytes, UInt128 Hash
     internal const int MaxNameLength = 100;
     private const int HashBufferBytes = 128 << 10;
 
-    private static readonly SearchValues<char> Plain = SearchValues.Create("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_.");
+    private static readonly SearchValues<char> Plain = SearchValues.Create(
+        "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_.");
 
     /// <summary>
     /// The name is safe as a file name in the target directory: letters, digits, '-', '_' and '.', and not starting with a dot. All of

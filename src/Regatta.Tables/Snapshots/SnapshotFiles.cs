@@ -8,8 +8,8 @@ namespace Regatta.Tables;
 /// Of files under <c>parts/</c> only the length is used; they are checked when complete. Not thread-safe.
 /// </summary>
 /// <remarks>
-/// The manifest is stored as received, as a <see cref="SnapshotOpenReply"/>. If it is damaged or of another version, the fetch starts again: it only
-/// saves traffic.
+/// The manifest is stored as received, as a <see cref="SnapshotOpenReply"/>. If it is damaged or of another version, the fetch starts
+/// again: it only saves traffic.
 /// </remarks>
 internal sealed class SnapshotFiles(SnapshotPaths paths)
 {
@@ -64,7 +64,8 @@ internal sealed class SnapshotFiles(SnapshotPaths paths)
     /// <summary>Opens an incomplete file to continue at <paramref name="offset"/>; later bytes are truncated.</summary>
     public SafeFileHandle OpenPart(SnapshotFile file, long offset)
     {
-        SafeFileHandle handle = File.OpenHandle(PartPath(file), FileMode.OpenOrCreate, FileAccess.Write, FileShare.Read, FileOptions.Asynchronous);
+        SafeFileHandle handle = File.OpenHandle(
+            PartPath(file), FileMode.OpenOrCreate, FileAccess.Write, FileShare.Read, FileOptions.Asynchronous);
         if (RandomAccess.GetLength(handle) != offset)
             RandomAccess.SetLength(handle, offset);
         return handle;

@@ -17,11 +17,13 @@ internal static class SnapshotInstall
 {
     /// <summary>Replaces the state of a table that is open. Its readers keep the former state until they end.</summary>
     /// <param name="replaced">
-    /// The former state differs from the leader's history: it is quarantined with this record, and its log is deleted. Null: it is an older part of the
-    /// same history.
+    /// The former state differs from the leader's history: it is quarantined with this record, and its log is deleted. Null: it is an older
+    /// part of the same history.
     /// </param>
     /// <returns>False: the table has reached the snapshot's index itself. The snapshot was deleted.</returns>
-    /// <exception cref="InvalidOperationException">The log starts after the snapshot, so a newer one is needed. Nothing was changed.</exception>
+    /// <exception cref="InvalidOperationException">
+    /// The log starts after the snapshot, so a newer one is needed. Nothing was changed.
+    /// </exception>
     /// <exception cref="InvalidDataException">The snapshot does not contain what it should. Nothing was changed.</exception>
     /// <exception cref="StorageException">The same, or the disk cannot be written.</exception>
     public static bool Run(StoredGroupState state, RaftLogStore log, FetchedSnapshot snapshot, ReplacedHistory? replaced)

@@ -15,7 +15,8 @@ public sealed record SnapshotManifest(Guid Id, AppliedState Applied, long Leader
     internal static SnapshotManifest Of(Guid id, string directory, Func<long> leaderTerm, CancellationToken cancellationToken)
     {
         AppliedState applied = TableStore.ReadFlushed(directory);
-        SnapshotFile[] files = [.. Directory.EnumerateFiles(directory).Order(StringComparer.Ordinal).Select(path => SnapshotFile.Of(path, cancellationToken))];
+        SnapshotFile[] files = [.. Directory.EnumerateFiles(directory).Order(StringComparer.Ordinal)
+            .Select(path => SnapshotFile.Of(path, cancellationToken))];
         return new SnapshotManifest(id, applied, leaderTerm(), files);
     }
 

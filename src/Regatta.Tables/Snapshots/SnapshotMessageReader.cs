@@ -50,7 +50,8 @@ internal ref struct SnapshotMessageReader
             throw Malformed($"{Remaining} bytes follow where it should end");
     }
 
-    public readonly InvalidDataException Malformed(string fault) => new($"{_name} is malformed: {fault} (before byte {_position} of {_message.Length}).");
+    public readonly InvalidDataException Malformed(string fault) =>
+        new($"{_name} is malformed: {fault} (before byte {_position} of {_message.Length}).");
 
     private ReadOnlySpan<byte> Fixed(int length)
     {

@@ -5,8 +5,8 @@ using Regatta.Core;
 namespace Regatta.Tables;
 
 /// <summary>
-/// Requests a snapshot of the group: <c>[format u8][least index i64][least revision i64]</c>, and in format 2 <c>[staged u128]</c>. Other sites send
-/// format 1, for the table's present state.
+/// Requests a snapshot of the group: <c>[format u8][least index i64][least revision i64]</c>, and in format 2 <c>[staged u128]</c>. Other
+/// sites send format 1, for the table's present state.
 /// </summary>
 /// <param name="LeastIndex">Minimum log index of the snapshot.</param>
 /// <param name="LeastRevision">Least revision of the table, for callers of another site, whose log has other indexes.</param>
@@ -20,7 +20,8 @@ internal readonly record struct SnapshotOpenRequest(long LeastIndex, long LeastR
 
     public bool IsMetBy(AppliedState state) => state.Index >= LeastIndex && state.Revision >= LeastRevision;
 
-    public bool IsMetBy(SnapshotManifest manifest) => IsMetBy(manifest.Applied) && (Staged == 0 || Staged == StagedSnapshot.HashOf(manifest));
+    public bool IsMetBy(SnapshotManifest manifest) =>
+        IsMetBy(manifest.Applied) && (Staged == 0 || Staged == StagedSnapshot.HashOf(manifest));
 
     public byte[] Encode()
     {
@@ -38,7 +39,8 @@ internal readonly record struct SnapshotOpenRequest(long LeastIndex, long LeastR
     {
         bool isStaged = message is [StagedFormat, ..];
         SnapshotMessageReader reader = new(message, "A request to open a snapshot", isStaged ? StagedFormat : PresentFormat);
-        SnapshotOpenRequest request = new(reader.Natural("the least index"), reader.Natural("the least revision"), isStaged ? reader.UInt128() : 0);
+        SnapshotOpenRequest request = new(
+            reader.Natural("the least index"), reader.Natural("the least revision"), isStaged ? reader.UInt128() : 0);
         reader.End();
         return request;
     }
@@ -57,8 +59,8 @@ internal enum SnapshotOpenStatus : byte
 }
 
 /// <summary>
-/// <c>[format u8 = 2][XXH3 over the rest u64][status u8]</c>; if the status is <see cref="SnapshotOpenStatus.Ready"/>, the manifest follows. A
-/// node that fetches keeps the reply as it is: what it believes of every file comes from it.
+/// <c>[format u8 = 2][XXH3 over the rest u64][status u8]</c>; if the status is <see cref="SnapshotOpenStatus.Ready"/>, the manifest
+/// follows. A node that fetches keeps the reply as it is: what it believes of every file comes from it.
 /// </summary>
 /// <param name="Manifest">Null unless the snapshot is ready.</param>
 internal readonly record struct SnapshotOpenReply(SnapshotOpenStatus Status, SnapshotManifest? Manifest)

@@ -40,8 +40,8 @@ internal readonly record struct SnapshotReadRequest(Guid Id, int File, long Offs
 }
 
 /// <summary>
-/// <c>[format u8 = 1][status u8 = 1][XXH3 over the bytes u64][bytes]</c>; or <c>[format u8 = 1][status u8 = 2]</c>: the snapshot is not here (any
-/// more).
+/// <c>[format u8 = 1][status u8 = 1][XXH3 over the bytes u64][bytes]</c>; or <c>[format u8 = 1][status u8 = 2]</c>: the
+/// snapshot is not here (any more).
 /// </summary>
 internal static class SnapshotReadReply
 {

@@ -6,7 +6,9 @@ internal sealed partial class SnapshotSource
     private async Task<byte[]> OpenAsync(long node, long group, SnapshotOpenRequest request, CancellationToken cancellationToken)
     {
         SnapshotOrigin origin = find(group, request.Staged)
-            ?? throw new InvalidOperationException(request.Staged == 0 ? $"Group {group} is not on this node." : $"Group {group} has no staged snapshot {request.Staged:x} on this node.");
+            ?? throw new InvalidOperationException(request.Staged == 0
+                ? $"Group {group} is not on this node."
+                : $"Group {group} has no staged snapshot {request.Staged:x} on this node.");
         if (!request.IsMetBy(origin.Applied()))
             return new SnapshotOpenReply(SnapshotOpenStatus.Behind, null).Encode();
         while (true)
@@ -39,9 +41,11 @@ internal sealed partial class SnapshotSource
             // After a timeout the caller's next request finds it ready.
             SnapshotManifest manifest = await snapshot.Making.WaitAsync(cancellationToken).ConfigureAwait(false);
             if (request.IsMetBy(manifest.Applied))
-                return new SnapshotOpenReply(SnapshotOpenStatus.Ready, manifest with { LeaderTerm = Math.Max(manifest.LeaderTerm, origin.Term()) }).Encode();
+                return new SnapshotOpenReply(
+                    SnapshotOpenStatus.Ready, manifest with { LeaderTerm = Math.Max(manifest.LeaderTerm, origin.Term()) }).Encode();
             if (isNew)
-                throw new InvalidOperationException($"Group {group}: a checkpoint holds {manifest.Applied}, and more was applied when it was begun.");
+                throw new InvalidOperationException(
+                    $"Group {group}: a checkpoint holds {manifest.Applied}, and more was applied when it was begun.");
         }
     }
 
@@ -58,7 +62,8 @@ internal sealed partial class SnapshotSource
 
     private void Leave(long node, long group, UInt128 staged, ServedSnapshot? except, List<ServedSnapshot> unused)
     {
-        foreach (ServedSnapshot snapshot in _open.Values.Where(open => open.Group == group && open.Staged == staged && open != except).ToList())
+        foreach (ServedSnapshot snapshot in _open.Values.Where(open => open.Group == group && open.Staged == staged && open != except)
+            .ToList())
             Leave(node, snapshot, unused);
     }
 

@@ -8,9 +8,12 @@ namespace Regatta.Tables;
 /// the disk space that compaction would free. Thread-safe.
 /// </summary>
 /// <param name="scratch">A directory that is emptied at every start; the tables' file system, so that checkpoints are hard links.</param>
-/// <param name="find">The origin of a group's present state, or of the staged snapshot with that hash; null: it is not on this node.</param>
+/// <param name="find">
+/// The origin of a group's present state, or of the staged snapshot with that hash; null: it is not on this node.
+/// </param>
 internal sealed partial class SnapshotSource(
-    string scratch, Func<long, UInt128, SnapshotOrigin?> find, SnapshotSourceOptions options, TimeProvider time, ILogger<SnapshotSource> logger) : IAsyncDisposable
+    string scratch, Func<long, UInt128, SnapshotOrigin?> find, SnapshotSourceOptions options, TimeProvider time,
+    ILogger<SnapshotSource> logger) : IAsyncDisposable
 {
     private readonly Lock _gate = new();
     private readonly Dictionary<Guid, ServedSnapshot> _open = [];
@@ -27,14 +30,18 @@ internal sealed partial class SnapshotSource(
         }
     }
 
-    /// <summary>Answers <see cref="PeerMethod.SnapshotOpen"/>, <see cref="PeerMethod.SnapshotRead"/> and <see cref="PeerMethod.SnapshotClose"/>.</summary>
+    /// <summary>
+    /// Answers <see cref="PeerMethod.SnapshotOpen"/>, <see cref="PeerMethod.SnapshotRead"/> and <see cref="PeerMethod.SnapshotClose"/>.
+    /// </summary>
     /// <exception cref="InvalidDataException">The request is malformed, or asks for something that the snapshot does not have.</exception>
     /// <exception cref="InvalidOperationException">The group is not on this node.</exception>
     public async ValueTask<ReadOnlyMemory<byte>> HandleAsync(
         long fromNode, long group, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken) => method switch
         {
-            PeerMethod.SnapshotOpen => await OpenAsync(fromNode, group, SnapshotOpenRequest.Decode(request.Span), cancellationToken).ConfigureAwait(false),
-            PeerMethod.SnapshotRead => await ReadAsync(group, SnapshotReadRequest.Decode(request.Span), cancellationToken).ConfigureAwait(false),
+            PeerMethod.SnapshotOpen =>
+                await OpenAsync(fromNode, group, SnapshotOpenRequest.Decode(request.Span), cancellationToken).ConfigureAwait(false),
+            PeerMethod.SnapshotRead =>
+                await ReadAsync(group, SnapshotReadRequest.Decode(request.Span), cancellationToken).ConfigureAwait(false),
             PeerMethod.SnapshotClose => await CloseAsync(fromNode, group, SnapshotCloseRequest.Decode(request.Span)).ConfigureAwait(false),
             _ => throw new InvalidOperationException($"Method {method} is not a call for snapshots."),
         };
@@ -134,7 +141,8 @@ internal sealed partial class SnapshotSource(
     }
 
     /// <summary>On another thread: deleting the last link of a large file takes time.</summary>
-    private Task RemoveAsync(List<ServedSnapshot> snapshots) => snapshots.Count == 0 ? Task.CompletedTask : Task.Run(() => snapshots.ForEach(Delete));
+    private Task RemoveAsync(List<ServedSnapshot> snapshots) =>
+        snapshots.Count == 0 ? Task.CompletedTask : Task.Run(() => snapshots.ForEach(Delete));
 
     private void Delete(ServedSnapshot snapshot)
     {
@@ -160,12 +168,14 @@ internal sealed partial class SnapshotSource(
         }
     }
 
-    [LoggerMessage(Level = LogLevel.Information, Message = "Group {Group}: snapshot {Snapshot} at index {Index} created: {Files} files, {Bytes} bytes")]
+    [LoggerMessage(Level = LogLevel.Information,
+        Message = "Group {Group}: snapshot {Snapshot} at index {Index} created: {Files} files, {Bytes} bytes")]
     private partial void LogMade(long group, Guid snapshot, long index, int files, long bytes);
 
     [LoggerMessage(Level = LogLevel.Information, Message = "Group {Group}: snapshot {Snapshot} deleted")]
     private partial void LogRemoved(long group, Guid snapshot);
 
-    [LoggerMessage(Level = LogLevel.Warning, Message = "Group {Group}: snapshot {Snapshot} could not be deleted. It uses disk space until the next start")]
+    [LoggerMessage(Level = LogLevel.Warning,
+        Message = "Group {Group}: snapshot {Snapshot} could not be deleted. It uses disk space until the next start")]
     private partial void LogNotRemoved(long group, Guid snapshot, Exception cause);
 }

@@ -2,7 +2,10 @@ using System.IO.Hashing;
 
 namespace Regatta.Tables;
 
-/// <summary>A snapshot of the leader site that is complete on this node's disk and may become the table's state. Named after the hash of its content.</summary>
+/// <summary>
+/// A snapshot of the leader site that is complete on this node's disk and may become the table's state. Named after the
+/// hash of its content.
+/// </summary>
 internal static class StagedSnapshot
 {
     /// <summary>Hash of the snapshot's content; the same on all nodes that have it.</summary>

@@ -6,21 +6,25 @@ public sealed class TableCopy : IAsyncDisposable
     private readonly SnapshotCalls _calls;
     private readonly IDisposable _kept;
 
-    private TableCopy(SnapshotCalls calls, SnapshotManifest manifest, IDisposable kept) => (_calls, Manifest, _kept) = (calls, manifest, kept);
+    private TableCopy(SnapshotCalls calls, SnapshotManifest manifest, IDisposable kept) =>
+        (_calls, Manifest, _kept) = (calls, manifest, kept);
 
     public SnapshotManifest Manifest { get; }
 
     /// <exception cref="IOException">The node already makes as many copies as it may; or its disk failed.</exception>
-    internal static async Task<TableCopy> OpenAsync(SnapshotCalls calls, Func<Guid, IDisposable> keep, long leastRevision, CancellationToken cancellationToken)
+    internal static async Task<TableCopy> OpenAsync(
+        SnapshotCalls calls, Func<Guid, IDisposable> keep, long leastRevision, CancellationToken cancellationToken)
     {
         while (true)
         {
             try
             {
-                SnapshotOpenReply reply = await calls.OpenAsync(new SnapshotOpenRequest(LeastIndex: 0, leastRevision), cancellationToken).ConfigureAwait(false);
+                SnapshotOpenReply reply = await calls.OpenAsync(new SnapshotOpenRequest(LeastIndex: 0, leastRevision), cancellationToken)
+                    .ConfigureAwait(false);
                 return reply.Manifest is { } manifest
                     ? new TableCopy(calls, manifest, keep(manifest.Id))
-                    : throw new SnapshotUnavailableException(SnapshotRefusal.Busy, "the node already sends the maximum number of copies and snapshots; try again later, or ask another node");
+                    : throw new SnapshotUnavailableException(SnapshotRefusal.Busy,
+                        "the node already sends the maximum number of copies and snapshots; try again later, or ask another node");
             }
             catch (TimeoutException)
             {
@@ -35,7 +39,8 @@ public sealed class TableCopy : IAsyncDisposable
     /// <exception cref="IOException">The table was deleted.</exception>
     public async Task<ReadOnlyMemory<byte>> ReadAsync(int file, long offset, int count, CancellationToken cancellationToken)
     {
-        await foreach (ReadOnlyMemory<byte>? part in _calls.ReadAsync(Manifest.Id, [new SnapshotChunk(file, offset, count)], cancellationToken).ConfigureAwait(false))
+        await foreach (ReadOnlyMemory<byte>? part in _calls.ReadAsync(
+            Manifest.Id, [new SnapshotChunk(file, offset, count)], cancellationToken).ConfigureAwait(false))
         {
             if (part is { } bytes)
                 return bytes;

@@ -25,7 +25,8 @@ internal sealed class GroupFlusher(EntryLog log, IGroupState state, GroupOptions
     public long UnflushedBytes => log.BytesAfter(Flushed);
 
     /// <summary>Age of the oldest unflushed entry, at the resolution of <see cref="RunAsync"/>.</summary>
-    public TimeSpan UnflushedFor => Volatile.Read(ref _unflushedSince) is var since && since != 0 ? time.GetElapsedTime(since) : TimeSpan.Zero;
+    public TimeSpan UnflushedFor =>
+        Volatile.Read(ref _unflushedSince) is var since && since != 0 ? time.GetElapsedTime(since) : TimeSpan.Zero;
 
     /// <param name="now">True: flush now, whatever the limits say.</param>
     /// <param name="compact">Deletes entries of the log, see <see cref="EntryLog.CompactAsync"/>.</param>
@@ -60,6 +61,7 @@ internal sealed class GroupFlusher(EntryLog log, IGroupState state, GroupOptions
         long now = time.GetTimestamp();
         if (_unflushedSince == 0)
             Volatile.Write(ref _unflushedSince, now);
-        return log.BytesAfter(Flushed) >= options.FlushBytes || state.HasManyDeletions || time.GetElapsedTime(_unflushedSince, now) >= options.FlushInterval;
+        return log.BytesAfter(Flushed) >= options.FlushBytes || state.HasManyDeletions
+            || time.GetElapsedTime(_unflushedSince, now) >= options.FlushInterval;
     }
 }

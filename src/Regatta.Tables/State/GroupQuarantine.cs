@@ -5,8 +5,8 @@ using Regatta.Storage;
 namespace Regatta.Tables;
 
 /// <summary>
-/// Moves a group to quarantine: <c>tables/GROUP</c> to <c>quarantine/GROUP/states</c>, its log to <c>quarantine/GROUP/log</c>, a log store that
-/// holds nothing else. The group can be restored from there, or opened by another node.
+/// Moves a group to quarantine: <c>tables/GROUP</c> to <c>quarantine/GROUP/states</c>, its log to <c>quarantine/GROUP/log</c>, a log store
+/// that holds nothing else. The group can be restored from there, or opened by another node.
 /// </summary>
 /// <remarks>
 /// The log is copied and synced before the original is deleted; then the states are moved. A crash leaves one or two copies of the log,
@@ -36,7 +36,8 @@ internal static class GroupQuarantine
         }
         else
         {
-            log.Scan(group, 1, long.MaxValue - 1, (index, _) => throw log.Damaged(group, $"entry {index}", "the group has entries, but no record of its term and snapshot index"));
+            log.Scan(group, 1, long.MaxValue - 1, (index, _) =>
+                throw log.Damaged(group, $"entry {index}", "the group has entries, but no record of its term and snapshot index"));
         }
 
         directory.States(group).MoveTo(Path.Combine(target, StatesName));

@@ -5,11 +5,14 @@ using Regatta.Storage;
 namespace Regatta.Tables;
 
 /// <summary>
-/// Describes a state of a table that was replaced by one of another history: that of the group's leader or, after a change of the leader site,
-/// that of the new one. The former state is quarantined, together with this record, until an operator deletes it.
+/// Describes a state of a table that was replaced by one of another history: that of the group's leader or, after a change of the leader
+/// site, that of the new one. The former state is quarantined, together with this record, until an operator deletes it.
 /// </summary>
 /// <param name="Table">The table's name at that time.</param>
-/// <param name="FirstRevision">The first revision that this node had applied and that the site no longer has, or may not have; above <paramref name="LastRevision"/> if there is none.</param>
+/// <param name="FirstRevision">
+/// The first revision that this node had applied and that the site no longer has, or may not have; above
+/// <paramref name="LastRevision"/> if there is none.
+/// </param>
 /// <param name="LastRevision">The last revision that this node had applied.</param>
 /// <param name="LeaderNodeId">The node that sent the new state; 0: it comes from the leader site.</param>
 public sealed record ReplacedHistory(string Table, long FirstRevision, long LastRevision, long LeaderNodeId, DateTimeOffset At)
@@ -32,15 +35,16 @@ public sealed record ReplacedHistory(string Table, long FirstRevision, long Last
         {
             string states = Path.Combine(group, GroupQuarantine.StatesName);
             if (Directory.Exists(states))
-                all.AddRange(Directory.EnumerateDirectories(states).Where(IsIn).Select(state => (state, Read(state))).Where(static one => one.Item2 is not null).Select(one => new ReplacedState(GroupQuarantine.GroupOf(group), group, one.state, one.Item2!)));
+                all.AddRange(Directory.EnumerateDirectories(states).Where(IsIn).Select(state => (state, Read(state))).Where(static one =>
+                    one.Item2 is not null).Select(one => new ReplacedState(GroupQuarantine.GroupOf(group), group, one.state, one.Item2!)));
         }
 
         return all;
     }
 
     /// <summary>
-    /// What a table gives up when its state is replaced by that of a later site epoch: revisions that its former leader site had accepted and the new
-    /// one did not have.
+    /// What a table gives up when its state is replaced by that of a later site epoch: revisions that its former leader site had accepted
+    /// and the new one did not have.
     /// </summary>
     /// <returns>Null: the new state has the whole history of the former one.</returns>
     internal static ReplacedHistory? GivenUp(string table, ITableReader former, ITableReader next, DateTimeOffset now)
@@ -62,7 +66,9 @@ public sealed record ReplacedHistory(string Table, long FirstRevision, long Last
         }
 
         bool isProven = former.ReadChain(same).Found && next.ReadChain(same).Found;
-        return isProven && same == last ? null : new ReplacedHistory(table, isProven ? same + 1 : former.ReadChain(last).Oldest, last, 0, now) { Epoch = next.Epoch.Number };
+        return isProven && same == last
+            ? null
+            : new ReplacedHistory(table, isProven ? same + 1 : former.ReadChain(last).Oldest, last, 0, now) { Epoch = next.Epoch.Number };
     }
 
     /// <summary>Whether the state in a directory was replaced, or was going to be.</summary>

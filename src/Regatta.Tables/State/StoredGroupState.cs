@@ -26,7 +26,8 @@ internal sealed class StoredGroupState : IGroupState
     /// <summary>Timestamp; used only by maintenance.</summary>
     private long _releasedAt;
 
-    private StoredGroupState(GroupSpec spec, NodeDirectory directory, UInt128 name, StorageEnvironment environment, ChangelogLimits limits, Func<bool> isDiskLow)
+    private StoredGroupState(
+        GroupSpec spec, NodeDirectory directory, UInt128 name, StorageEnvironment environment, ChangelogLimits limits, Func<bool> isDiskLow)
     {
         (_spec, _directory, _name, _environment, _limits, _isDiskLow) = (spec, directory, name, environment, limits, isDiskLow);
         _states = directory.States(spec.GroupId);
@@ -37,15 +38,16 @@ internal sealed class StoredGroupState : IGroupState
     /// <param name="isDiskLow">True while disk space is low. Then space is released, see <see cref="TableStore.ReleaseSpace"/>.</param>
     /// <exception cref="StorageException">The state is missing, damaged, or of another incarnation. Nothing was changed.</exception>
     public static StoredGroupState Open(
-        GroupSpec spec, NodeDirectory directory, UInt128? name, StorageEnvironment environment, ChangelogLimits limits, Func<bool> isDiskLow)
+        GroupSpec spec, NodeDirectory directory, UInt128? name, StorageEnvironment environment, ChangelogLimits limits,
+        Func<bool> isDiskLow)
     {
         TableStates states = directory.States(spec.GroupId);
         UInt128 current = name ?? TableStates.First;
         // A lost state must not be taken for a new table.
         if (!states.Holds(current) && (current != TableStates.First || states.Names.Count > 0))
             throw new StorageCorruptionException(
-                $"{states.PathOf(current)} is missing: it is the state of table '{spec.Name}' according to the Raft log. Put it back; or, if other nodes have the data, start "
-                    + "the node with an empty data directory.");
+                $"{states.PathOf(current)} is missing: it is the state of table '{spec.Name}' according to the Raft log. Put it back; or, "
+                    + "if other nodes have the data, start the node with an empty data directory.");
         StoredGroupState state = new(spec, directory, current, environment, limits, isDiskLow);
         try
         {
@@ -82,7 +84,8 @@ internal sealed class StoredGroupState : IGroupState
         {
             lock (_exchange)
                 return Staged().Select(InstallOf).OfType<InstallCommand>()
-                    .Where(install => install.Advances(_spec.Incarnation, _store.Revision, _store.Epoch)).MaxBy(static install => (install.Epoch, install.Revision));
+                    .Where(install => install.Advances(_spec.Incarnation, _store.Revision, _store.Epoch))
+                    .MaxBy(static install => (install.Epoch, install.Revision));
         }
     }
 
@@ -180,11 +183,17 @@ internal sealed class StoredGroupState : IGroupState
 
     /// <summary>Makes another state on this disk the table's. Readers of the former one keep it until they end.</summary>
     /// <param name="expected">What the state must contain.</param>
-    /// <param name="record">Makes the log name the new state: a single write, complete when it is synced. The table has the former state before it, and the new one after it.</param>
-    /// <param name="endsReaders">Cancels the readers of the former state, because it was wrong. They are cancelled anyway if it has revisions that the new one lacks.</param>
+    /// <param name="record">
+    /// Makes the log name the new state: a single write, complete when it is synced. The table has the former state
+    /// before it, and the new one after it.
+    /// </param>
+    /// <param name="endsReaders">
+    /// Cancels the readers of the former state, because it was wrong. They are cancelled anyway if it has revisions that the new one lacks.
+    /// </param>
     /// <exception cref="InvalidDataException">The state contains something else. Nothing was changed.</exception>
     /// <exception cref="StorageException">The state is damaged. Nothing was changed.</exception>
-    [SuppressMessage("Usage", "VSTHRD002", Justification = "The log has a thread of its own, and nothing may come between the write and the exchange.")]
+    [SuppressMessage(
+        "Usage", "VSTHRD002", Justification = "The log has a thread of its own, and nothing may come between the write and the exchange.")]
     public void Use(UInt128 name, in AppliedState expected, Func<Task> record, bool endsReaders = false)
     {
         lock (_exchange)
@@ -225,7 +234,8 @@ internal sealed class StoredGroupState : IGroupState
         lock (_exchange)
         {
             _former.RemoveAll(static former => former.IsClosed);
-            foreach (string path in _states.Names.Where(name => name != _name).Select(_states.PathOf).Where(path => !IsRead(path) && ReplacedHistory.IsIn(path)))
+            foreach (string path in _states.Names.Where(name => name != _name).Select(_states.PathOf)
+                .Where(path => !IsRead(path) && ReplacedHistory.IsIn(path)))
                 GroupQuarantine.Keep(_directory, _spec.GroupId, path);
         }
     }
@@ -238,7 +248,9 @@ internal sealed class StoredGroupState : IGroupState
             if (!_hasOthers)
                 return;
             Quarantine();
-            foreach (string path in _states.Obsolete(_name, staged => (staged.Epoch, staged.Revision).CompareTo((_store.Epoch, _store.Revision)) > 0).Where(path => !IsRead(path)))
+            foreach (string path in _states
+                .Obsolete(_name, staged => (staged.Epoch, staged.Revision).CompareTo((_store.Epoch, _store.Revision)) > 0)
+                .Where(path => !IsRead(path)))
                 TableStore.Drop(path);
             _hasOthers = _states.Names.Count > 1;
         }
@@ -273,7 +285,8 @@ internal sealed class StoredGroupState : IGroupState
 
     /// <summary>Without former states: they have more than was staged.</summary>
     private IEnumerable<UInt128> Staged() => _states.Names.Where(
-        name => TableStates.IsContentHash(name) && name != _name && !IsRead(_states.PathOf(name)) && !ReplacedHistory.IsIn(_states.PathOf(name)));
+        name => TableStates.IsContentHash(name) && name != _name && !IsRead(_states.PathOf(name))
+            && !ReplacedHistory.IsIn(_states.PathOf(name)));
 
     /// <summary>It is a former state of this table that has readers, or is not closed yet.</summary>
     private bool IsRead(string path) => _former.Exists(former => former.Directory == path);
