@@ -162,6 +162,8 @@ let private request (message: MessageDescriptor) : IMessage =
         | FieldType.Bytes, "table" -> field.Accessor.SetValue(filled, Bytes.text "t")
         | FieldType.Int64, "ttl_seconds" when message.Name = "GrantLeaseRequest" -> field.Accessor.SetValue(filled, 60L)
         | FieldType.Int64, "lease" when message.Name = "LockRequest" -> field.Accessor.SetValue(filled, 1L)
+        | FieldType.UInt64, "leader_index" -> field.Accessor.SetValue(filled, 1UL)
+        | FieldType.Bytes, ("fetch" | "history_id") -> field.Accessor.SetValue(filled, Bytes.ofLength 16)
         | FieldType.Message, "leader" -> field.Accessor.SetValue(filled, Regatta.Protocol.Etcd.LeaderKey(Key = Bytes.text "a"))
         | FieldType.Message, "create_request" ->
             field.Accessor.SetValue(filled, Regatta.Protocol.Etcd.WatchCreateRequest(Key = Bytes.text "a"))
@@ -184,7 +186,7 @@ let private request (message: MessageDescriptor) : IMessage =
 let private bytes = Marshallers.Create<byte array>(id, id)
 
 /// The status of a call's first answer.
-let private statusOf (port: CallInvoker) (method: MethodDescriptor) (headers: Metadata) =
+let statusOf (port: CallInvoker) (method: MethodDescriptor) (headers: Metadata) =
     task {
         use ending = new CancellationTokenSource()
         let options = CallOptions(headers, cancellationToken = ending.Token)

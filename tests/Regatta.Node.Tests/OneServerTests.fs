@@ -49,6 +49,88 @@ let private forwardedTxn =
 
         Expect.equal (V1Requests.Request(t, V1Requests.Command sent)) sent "the forwarded request")
 
+let private forwardedRange =
+    testCase "a range of regatta.v1 reaches the leader site with all its fields" (fun () ->
+        let sent =
+            V1.RangeRequest(
+                Table = t,
+                Key = Bytes.text "k",
+                RangeEnd = Bytes.zero,
+                Limit = 2L,
+                KeysOnly = true,
+                CountOnly = true,
+                Revision = 3UL,
+                MinRevision = 4UL,
+                MinModRevision = 5L,
+                MaxModRevision = 6L,
+                MinCreateRevision = 7L,
+                MaxCreateRevision = 8L,
+                Consistency = V1.Consistency.Global,
+                Linearizable = true
+            )
+
+        Expect.equal (V1Requests.Request(t, V1Requests.Query sent, 4L)) sent "the forwarded request")
+
+let private bearing (node: RunningNode) headers who =
+    task {
+        let! token =
+            V1Ext.Access.AccessClient(node.Clients.Invoker).CreateTokenAsync(V1Ext.CreateTokenRequest(Who = who), headers = headers)
+
+        let bearing = Metadata()
+        bearing.Add("authorization", $"Bearer {token.Token}")
+        return bearing
+    }
+
+let private lapsedWaiter =
+    Nodes.test "a caller whose token is deleted while it waits for a lock gets the lock, and does not block the queue unaware" (fun () ->
+        Nodes.using [ "etcd.listen", "0=t" ] (fun node ->
+            task {
+                let access, locks = V1Ext.Access.AccessClient node.Clients.Invoker, Etcd.Lock.LockClient node.Clients.Etcd
+                let! root = bearing node (Metadata()) "root"
+                let! _ = access.GrantAsync(V1Ext.AccessRule(Who = "root", Tables = "*", Admin = true), root)
+                let! _ = access.GrantAsync(V1Ext.AccessRule(Who = "waiter", Tables = "t", Read = true, Write = true), root)
+                let! waiter = bearing node root "waiter"
+                let! held = locks.LockAsync(Etcd.LockRequest(Name = Bytes.text "l"), root)
+                let waiting = locks.LockAsync(Etcd.LockRequest(Name = Bytes.text "l"), waiter).ResponseAsync
+
+                let queued =
+                    V1.RangeRequest(
+                        Table = t,
+                        Key = Bytes.text "l/",
+                        RangeEnd = Bytes.text "l0",
+                        MinRevision = uint64 held.Header.Revision + 1UL
+                    )
+
+                let! _ = node.Clients.Kv.RangeAsync(queued, root, Nullable(DateTime.UtcNow + Nodes.patience))
+                let! _ = access.DeleteTokensAsync(V1Ext.DeleteTokensRequest(Who = "waiter"), root)
+                let! _ = locks.UnlockAsync(Etcd.UnlockRequest(Key = held.Key), root)
+                let! status = Status.ofCall waiting
+                Expect.equal status.StatusCode StatusCode.OK status.Detail
+            }))
+
+let private addedNode =
+    testAsync "a node that joins the site later is asked for its freshness watermarks" {
+        let nodes, asked = ResizeArray [ 1L ], ResizeArray()
+
+        let link =
+            { new Regatta.Tables.ISiteLink with
+                member _.Nodes = Collections.Immutable.ImmutableArray.CreateRange nodes
+                member _.Unreachable = Collections.Immutable.ImmutableArray.Empty
+                member _.AddressOf _ = ""
+                member _.AnswerBy _ = ()
+
+                member _.AskAsync(node, _, _) =
+                    asked.Add node
+                    Task.FromResult ReadOnlyMemory.Empty }
+
+        let time = TimeProvider.System
+        let messages = Staleness.ProbeMessages(Catalogue.ServedTables(), Guid.Empty, time)
+        let probe = Staleness.PeerProbe(Members.SiteRpc(link, Options.ServerOptions(), time), messages, time)
+        nodes.Add 2L
+        do! probe.ProbeAllAsync(Nodes.patience, Threading.CancellationToken.None) |> Async.AwaitTask
+        Expect.sequenceEqual asked [ 2L ] "the nodes that were asked"
+    }
+
 /// One API's put of a key, a value and a lease; it returns the revision and the value before.
 type private Put = RunningNode -> Metadata -> string -> ByteString -> int64 -> Task<int64 * string>
 
@@ -75,9 +157,7 @@ let private puts =
             use away = new Scratch()
             use! leader = Nodes.start home.Path [ "etcd.listen", "0=t"; "limits.max-value-bytes", "100" ]
             let access = V1Ext.Access.AccessClient leader.Clients.Invoker
-            let! token = access.CreateTokenAsync(V1Ext.CreateTokenRequest(Who = "root"))
-            let root = Metadata()
-            root.Add("authorization", $"Bearer {token.Token}")
+            let! root = bearing leader (Metadata()) "root"
             let! _ = access.GrantAsync(V1Ext.AccessRule(Who = "root", Tables = "*", Admin = true), root)
             let! _ = access.GrantAsync(V1Ext.AccessRule(Who = "*", Tables = "t", Read = true), root)
             use! follower = Followers.start away.Path (string leader.Node.ReplicationAddress) [ "etcd.listen", "0=t" ]
@@ -103,6 +183,8 @@ let private puts =
                         }
 
                     do! refused root ByteString.Empty 7L (StatusCode.NotFound, noLease)
+                    let! noKey = Status.ofCall (put node root "" ByteString.Empty granted.Id)
+                    Expect.equal noKey.StatusCode StatusCode.InvalidArgument $"{api} at the {site} site: {noKey.Detail}"
 
                     for lease in [ 0L; granted.Id ] do
                         let value = $"{api} at the {site} site with lease {lease}"
@@ -125,4 +207,4 @@ let private puts =
             Expect.sequenceEqual authors (List.replicate 8 "root") "the authors"
         })
 
-let tests = testList "one server" [ errorTables; forwardedTxn; puts ]
+let tests = testList "one server" [ errorTables; forwardedTxn; forwardedRange; lapsedWaiter; addedNode; puts ]

@@ -192,4 +192,29 @@ let private json =
                 Expect.equal known 200 "with a token"
             }))
 
-let tests = testList "TLS" (ports @ clients @ [ rest; json; renewal ])
+let private onlyNodes =
+    Nodes.test
+        "with access rules, every method of the replication port refuses the certificate of a client, also an administrator's"
+        (fun () ->
+            withNode [ "tables.names", "t" ] ignore (fun issued node ->
+                task {
+                    let certificates = issued.Store(Some "client", "ca")
+                    use api = channels node.Node.ApiAddress certificates
+                    let admin = Regatta.Protocol.V1Ext.AccessRule(Who = "*", Tables = "*", Admin = true)
+                    let! _ = Regatta.Protocol.V1Ext.Access.AccessClient(api.Current.Invoker).GrantAsync admin
+                    use port = channels (nonNull node.Node.ReplicationAddress) certificates
+
+                    let services =
+                        [ Log.Descriptor
+                          Snapshot.Descriptor
+                          Regatta.Protocol.Replication.Metadata.Descriptor
+                          KV.Descriptor
+                          Regatta.Protocol.V1Ext.Etcd.Descriptor ]
+
+                    // The port serves no watches.
+                    for method in services |> Seq.collect _.Methods |> Seq.filter (fun method -> method.Name <> "Watch") do
+                        let! status = AccessTests.statusOf port.Current.Invoker method (Grpc.Core.Metadata())
+                        Expect.equal status.StatusCode StatusCode.PermissionDenied $"{method.FullName}: {status.Detail}"
+                }))
+
+let tests = testList "TLS" (ports @ clients @ [ rest; json; renewal; onlyNodes ])

@@ -5,28 +5,31 @@ using Regatta.Protocol.V1Ext;
 using Regatta.Server;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.LeaderSite;
 
 namespace Regatta.Api.Etcd;
 
 /// <summary>
 /// Translates the calls with etcd's rules that other sites forward. Their table is in the request, not given by the port.
 /// </summary>
-internal sealed class EtcdForwardedService(EtcdServices services, ServedTables tables) : Protocol.V1Ext.Etcd.EtcdBase
+internal sealed class EtcdForwardedService(EtcdServices services, FollowerRequests requests, ServedTables tables)
+    : Protocol.V1Ext.Etcd.EtcdBase
 {
     public override async Task<EtcdReply> Call(EtcdCall request, ServerCallContext context)
     {
         GrpcCall call = GrpcCall.Of(context);
         call.HasEtcdRules = true;
+        await requests.AdmitAsync(call, request.Table);
         EtcdReply reply;
         try
         {
             reply = await RunAsync(request, services.Kv(request.Table), services.Leases(request.Table), context);
         }
-        catch (ServerException e)
-            when (EtcdErrors.Table.GetValueOrDefault(e.Error.Kind) is { } status && e.Error.Kind != ErrorKind.TableNotFound)
+        catch (ServerException e) when (HasEtcdText(e.Error))
         {
             // In the reply, so that sites of every version pass on the text that etcd's clients compare.
             await call.EndAsync(e.Error);
+            Status status = EtcdErrors.StatusOf(e.Error);
             reply = new()
             {
                 Error = new() { Code = (int)status.StatusCode, Message = status.Detail, Kind = (int)e.Error.Kind, Reason = e.Message },
@@ -36,9 +39,14 @@ internal sealed class EtcdForwardedService(EtcdServices services, ServedTables t
         // Not as unavailable, which would say that the write can be repeated.
         ServedTable table = tables.Find(request.Table)
             ?? throw new ServerException(ErrorKind.Unknown, $"the table was closed while the call ran: {Failures.FateUnknown}");
-        reply.Header = V1Replies.Header(table.Header());
+        // A refused client may have no right to know the revision.
+        reply.Header = V1Replies.Header(reply.Error is null ? table.Header() : table.Header(0));
         return reply;
     }
+
+    // A missing table is the call's own status, as for regatta.v1.
+    private static bool HasEtcdText(ServerError error) => error.Kind == ErrorKind.InvalidArgument
+        || (error.Kind != ErrorKind.TableNotFound && EtcdErrors.Table.GetValueOrDefault(error.Kind) is not null);
 
     private static async Task<EtcdReply> RunAsync(EtcdCall call, EtcdKvService kv, EtcdLeaseService leases, ServerCallContext context) =>
         call switch

@@ -59,6 +59,7 @@ internal static class V1Requests
         MaxModRevision = query.Range.MaxModRevision,
         MinCreateRevision = query.Range.MinCreateRevision,
         MaxCreateRevision = query.Range.MaxCreateRevision,
+        Revision = (ulong)query.At,
         MinRevision = (ulong)minRevision,
         Consistency = Consistency.Global,
         Linearizable = true,

@@ -34,14 +34,14 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
     /// <summary>Authorizes a write. Allocates nothing while there are neither rules nor an audit log.</summary>
     public void Authorize(Call call, ByteString table, TableCommand command)
     {
-        if (!IsIdle)
+        if (!IsIdle && !call.CoversSteps)
             Authorize(call, RequiredAccess.Of(table.ToStringUtf8(), command));
     }
 
     /// <summary>Authorizes a read. Allocates nothing while there are neither rules nor an audit log.</summary>
     public void Authorize(Call call, ByteString table, Query query)
     {
-        if (!IsIdle)
+        if (!IsIdle && !call.CoversSteps)
             Authorize(call, RequiredAccess.Of(table.ToStringUtf8(), query));
     }
 

@@ -48,6 +48,9 @@ internal abstract class Call
     /// <summary>The caller expects etcd's rules also of a plain put: a table starts at revision 1, and the put takes the next.</summary>
     public bool HasEtcdRules { get; set; }
 
+    /// <summary>The call was authorized as a whole, so the reads and writes that are its steps need no rights of their own.</summary>
+    public bool CoversSteps { get; set; }
+
     /// <summary>The server cleans up after the call has failed: the caller's deadline and cancellation no longer apply.</summary>
     public bool IsCleaningUp { get; set; }
 

@@ -1,3 +1,4 @@
+using Google.Protobuf;
 using Regatta.Protocol.Replication;
 using Regatta.Protocol.V1Ext;
 using Regatta.Replication;
@@ -6,6 +7,7 @@ using Regatta.Server.Admin;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Monitoring;
+using Regatta.Server.Routing;
 using Regatta.Server.Sites;
 using Regatta.Server.Staleness;
 
@@ -16,9 +18,17 @@ namespace Regatta.Server.LeaderSite;
 /// and the handover to a new leader site. Thread-safe.
 /// </summary>
 internal sealed class FollowerRequests(
-    Authorizer access, TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, EpochGossip gossip, Promotion promotion,
+    Authorizer access, Sessions sessions, TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, EpochGossip gossip,
+    Promotion promotion,
     SiteReports reports, WatermarkCollector collector, ProbeMessages messages, CallDeadlines deadlines, TimeProvider time)
 {
+    /// <summary>Checks that a forwarded call comes from a node, and from this history, whatever the call is.</summary>
+    public async Task AdmitAsync(Call call, ByteString table)
+    {
+        access.Authorize(call);
+        await sessions.BeginAsync(call, table);
+    }
+
     public async Task<MetadataResponse> TablesAsync(Call call)
     {
         access.Authorize(call);

@@ -40,6 +40,8 @@ internal sealed class WaitQueue(
         Call call, ByteString table, ByteString name, long lease, ReadOnlyMemory<byte> value, bool leavesOnFailure)
     {
         access.Authorize(call, RequiredAccess.Write(table.ToStringUtf8(), KeysOf(name), alsoReads: true));
+        // A token may expire while its owner waits. A step that is refused then would leave a key that blocks the queue.
+        call.CoversSteps = true;
         if (lease == 0)
             (_, lease, _) = await leases.GrantAsync(call, table, id: 0, DefaultTtl);
         byte[] key = [.. name.Span, (byte)'/', .. Encoding.ASCII.GetBytes(lease.ToString("x", CultureInfo.InvariantCulture))];
@@ -89,10 +91,13 @@ internal sealed class WaitQueue(
     /// <summary>The first in a queue, whenever it or its value changes. Ends only with the call.</summary>
     public async IAsyncEnumerable<(ReplyHeader Header, KeyRecord First)> ObserveAsync(Call call, ByteString table, ByteString name)
     {
+        Action reauthorize = access.AuthorizeStream(call, new RequiredAccess(AccessRights.Read, table.ToStringUtf8(), KeysOf(name)));
+        call.CoversSteps = true;
         KeyRecord? last = null;
         while (true)
         {
             (ReplyHeader header, KeyRecord? first) = await FirstAsync(call, table, name);
+            reauthorize();
             if (first is not null && !(first.Header == last?.Header && first.Key.Span.SequenceEqual(last.Key.Span)))
                 yield return (header, last = first);
             await tables.Get(table).Group.WaitForRevisionAsync(header.Revision + 1, call.Cancellation);
