@@ -52,6 +52,7 @@ module Planted =
           Workloads = Workloads.all
           Seed = seed
           Regatta = regatta
+          Engine = "raft"
           Planted = bug
           Output = output
           Toxiproxy = None

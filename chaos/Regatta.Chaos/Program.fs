@@ -78,10 +78,11 @@ let private runCommand () =
     let seed = option "--seed" "what is random follows from it; 0: a new one" 0
     let output = option "--output" "the directory for the report" "chaos-report"
     let planted = option "--planted" "a bug of docs/design/planted-bugs.md that the nodes are built with" ""
+    let engine = (option "--engine" "the nodes' raft.engine" "raft").AcceptOnlyFromAmong("raft", "dotnext")
     let quiet = option "--quiet" "only the verdict" false
     let command = Command("run", "Runs nodes, clients and faults, checks all that was seen, and writes a report.")
 
-    for each in [ sites :> Option; nodes; time; tableRun; nemeses; workloads; seed; output; planted; quiet ] do
+    for each in [ sites :> Option; nodes; time; tableRun; nemeses; workloads; seed; output; planted; engine; quiet ] do
         command.Options.Add each
 
     command.SetAction(fun (arguments: ParseResult) ->
@@ -122,6 +123,7 @@ let private runCommand () =
                   Workloads = workloads
                   Seed = seed
                   Regatta = regatta
+                  Engine = arguments.GetRequiredValue engine
                   Planted = planted
                   Output = output
                   Toxiproxy = Environment.GetEnvironmentVariable "TOXIPROXY_URL" |> Option.ofObj |> Option.map Uri

@@ -24,6 +24,8 @@ type RunOptions =
         Seed: int
         /// The path of the regatta.dll that all nodes run.
         Regatta: string
+        /// The value of the option raft.engine.
+        Engine: string
         /// The bug that this build of the nodes has.
         Planted: string option
         /// Directory of the report.
@@ -249,7 +251,11 @@ module Run =
             let recorder = Recorder clock
             let lags = List<Lag>()
 
-            let fleetOptions = { Shape = options.Shape; Regatta = options.Regatta; ChangelogRevisions = 1200L }
+            let fleetOptions =
+                { Shape = options.Shape
+                  Regatta = options.Regatta
+                  Engine = options.Engine
+                  ChangelogRevisions = 1200L }
 
             use! fleet = Fleet.Open(fleetOptions, defaultArg options.Toxiproxy server.Url, journal)
             use connections = new NodeConnections(fleet)

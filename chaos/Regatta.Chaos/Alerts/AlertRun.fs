@@ -156,7 +156,8 @@ module AlertRun =
             use _ = server
             let clock = RunClock()
             let journal = Journal(clock, fun what -> options.Say $"%7.1f{clock.Seconds} s  %s{what}")
-            use! fleet = Fleet.Open({ Shape = shape; Regatta = options.Regatta; ChangelogRevisions = 1200L }, server.Url, journal)
+            let fleetOptions = { Shape = shape; Regatta = options.Regatta; Engine = "raft"; ChangelogRevisions = 1200L }
+            use! fleet = Fleet.Open(fleetOptions, server.Url, journal)
             use connections = new NodeConnections(fleet)
             let! isReady = fleet.Ready()
             if not isReady then failwith "the nodes did not get ready"

@@ -13,6 +13,8 @@ type FleetOptions =
         Shape: Shape
         /// The path of the regatta.dll that all nodes run.
         Regatta: string
+        /// The value of the option raft.engine.
+        Engine: string
         /// The changelog is this short, so that followers that were offline need snapshots.
         ChangelogRevisions: int64
     }
@@ -81,6 +83,8 @@ type Fleet
         let common =
             [ "--memberlist.cluster-name"
               Place.siteName place.Site
+              "--raft.engine"
+              options.Engine
               "--changelog.max-count"
               string options.ChangelogRevisions
               "--disk.low-water-bytes"
