@@ -28,6 +28,9 @@ let private hasAllAnswers (fake: GroupWithFakePeers) (told: ConcurrentDictionary
         told.TryGetValue node = (true, fake.Group.Entries.Last)
         && (dotNext fake.Group).HeartbeatFor(node, later untimed.HeartbeatInterval).HasValue)
 
+let private group = 7L
+let private heartbeatOf (fake: GroupWithFakePeers) = Heartbeat(group, fake.Group.Term, fake.Group.Entries.Last, fake.Group.Entries.Commit)
+
 /// Node 1 is leader and has committed a write, and both followers have answered. Each later message to node 2 is reported.
 let private leading (test: GroupWithFakePeers -> (unit -> Task) -> Task<unit>) () =
     task {
@@ -48,8 +51,15 @@ let private leading (test: GroupWithFakePeers -> (unit -> Task) -> Task<unit>) (
 
         let! _ = put fake.Group "key" "value"
 
+        let mutable waited = 0
+
         while not (hasAllAnswers fake told) do
             do! Task.Delay 1
+            waited <- waited + 1
+
+            // A broadcast skips a member that is still busy with the previous one. That member would say so with its next heartbeat.
+            if waited % 1000 = 0 then
+                (dotNext fake.Group).OnHeartbeatReply(2L, heartbeatOf fake, HeartbeatReply(fake.Group.Term, false), clock.GetTimestamp())
 
         let next = ref (TaskCompletionSource())
 
@@ -66,8 +76,6 @@ let private leading (test: GroupWithFakePeers -> (unit -> Task) -> Task<unit>) (
         do! test fake round
     }
 
-let private group = 7L
-
 /// DotNext may miss a call while a round begins, and a later term while one ends. A member says the same with every heartbeat.
 let rec private answeredUntil (heard: Task) (answer: unit -> unit) : Task =
     task {
@@ -76,7 +84,6 @@ let rec private answeredUntil (heard: Task) (answer: unit -> unit) : Task =
         if not heard.IsCompleted then do! answeredUntil heard answer
     }
 
-let private heartbeatOf (fake: GroupWithFakePeers) = Heartbeat(group, fake.Group.Term, fake.Group.Entries.Last, fake.Group.Entries.Commit)
 let private ledAt (fake: GroupWithFakePeers) = fake.Group.LastQuorumContactAsync(CancellationToken.None).AsTask()
 
 /// So long after what was said last, and shortly after a majority has been heard of.
