@@ -140,8 +140,6 @@ let private answers (application: Process) (call: unit -> Task<HttpResponseMessa
 
 let private sample =
     testCaseTask "the sample apphost.cs runs two sites and an application, of which the dashboard can be seen" (fun () ->
-        if Scale.current <> Long then skiptest "left out: building an application with Aspire takes minutes; tests/long does it"
-
         AsyncDisposal.run (fun () ->
             task {
                 use ports = Ports.Take()
@@ -183,4 +181,4 @@ let private sample =
                     application.WaitForExit()
             }))
 
-let tests = testList "Aspire" [ follows; containers; sample ]
+let tests = testList "Aspire" [ Tier.medium follows; containers; Tier.long sample ]

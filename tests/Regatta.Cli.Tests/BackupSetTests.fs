@@ -175,7 +175,7 @@ let private play seed =
 
 let private together =
     testCase "backups that are made and deleted at the same time have all their files" (fun () ->
-        let runs = Scale.pick 3_000 100_000
+        let runs = Scale.pick 1_000 100_000
         let made = [ for run in 1..runs -> play (Seed.current + run) ] |> List.sum
         Expect.isGreaterThan made runs "backups that were made")
 

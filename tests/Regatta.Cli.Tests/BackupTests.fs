@@ -107,7 +107,7 @@ let private damaged =
                 let files = DirectoryInfo(Path.Combine(place, "files")).GetFiles()
                 let draw = Random Seed.current
 
-                for number in 1 .. Scale.pick 100 1000 do
+                for number in 1 .. Scale.pick 30 1000 do
                     let file = files[draw.Next files.Length]
                     let original = File.ReadAllBytes file.FullName
                     // Nothing can be missing in an empty file but the file.

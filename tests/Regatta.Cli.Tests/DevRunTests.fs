@@ -10,6 +10,7 @@ open System.Text.RegularExpressions
 open System.Threading.Tasks
 open Expecto
 open Regatta.Cli
+open Regatta.Testing
 open Launched
 
 let private endpoints (site: Running) =
@@ -157,4 +158,4 @@ let private quiet =
                 Expect.isFalse (errors.Contains "refused") errors
             }))
 
-let tests = testList "dev" [ development; three; twoSites; quiet ]
+let tests = testList "dev" [ development; three; twoSites; Tier.medium (testSequenced quiet) ]

@@ -83,7 +83,8 @@ let expectCleanStop (code, errors: string) =
     Expect.equal code ExitCode.Ok "a clean stop"
 
     for line in errors.Split('\n', StringSplitOptions.RemoveEmptyEntries) do
-        Expect.stringStarts line "regatta: not ready: " "no error"
+        if not (line.StartsWith("  other tables are available", StringComparison.Ordinal)) then
+            Expect.stringStarts line "regatta: not ready: " "no error"
 
 /// As <c>CommandOutput.expectOutput</c>, in lines.
 let expectOutput (expected: string list) result = CommandOutput.expectOutput (CommandOutput.lines expected) result

@@ -15,7 +15,7 @@ let main argv =
               ClientFailoverTests.all
               ClientStreamTests.all
               ClientOutcomeTests.all
-              ClientTelemetryTests.all
+              testSequenced ClientTelemetryTests.all
               ClientSessionTests.all
               PutPipelineTests.all
               UsageTests.all
@@ -38,6 +38,6 @@ let main argv =
               HistoryTests.all
               LeaseTests.all
               TopTests.all
-              ConsoleTests.all
-              TelemetryTests.all ])
+              Tier.medium ConsoleTests.all
+              Tier.medium TelemetryTests.all ])
         argv

@@ -66,4 +66,6 @@ let all =
                       let! late = Run.at far [ "kv"; "get"; "a"; "--min-revision"; "1000"; "--timeout"; "3s" ]
                       Expect.stringContains late.Errors "this node has revision" "the node's words"
                       do! stop node
-                  })) ]
+                  }))
+          // The node's answer has only a fraction of a second to arrive.
+          |> testSequenced ]

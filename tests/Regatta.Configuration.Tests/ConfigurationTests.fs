@@ -281,4 +281,4 @@ let private sample =
                 do! run false
             }))
 
-let tests = testList "configuration" [ follows; mistakes; certificates; starts; sample ]
+let tests = testList "configuration" [ follows; mistakes; certificates; starts; Builds.exclusive sample ]

@@ -8,7 +8,7 @@ open Expecto
 open Regatta.Testing
 open Regatta.Testing.Nodes
 
-let private chart = "src/Regatta.Cli/packaging/helm/regatta"
+let private chart = "src/packaging/helm/regatta"
 let private here = "tests/Regatta.Configuration.Tests"
 
 /// The page's commands. What it keeps in /tmp is in the scratch directory.
@@ -21,7 +21,7 @@ let private useMade scratch (setup: string list) heading =
 
 let private singleFile =
     testCase "the single file runs without .NET, and with a read-only home directory" (fun () ->
-        Page.slow "the single file"
+        Machine.needsRoot "the single file"
         use scratch = new Scratch()
         let withoutDotnet = "mount -t tmpfs none \"$(dirname \"$(readlink -f \"$(command -v dotnet)\")\")\""
         Page.run scratch [] [ (commands scratch "A single file").Head ]
@@ -64,7 +64,7 @@ let private archive = lazy (makeArchive ())
 
 let private image =
     testCase "the image runs as an ordinary user with a read-only file system, and keeps its data in a volume" (fun () ->
-        Page.slow "the image"
+        Machine.needsRoot "the image"
         Machine.needsCommand "the image" "crun"
         use scratch = new Scratch()
         File.WriteAllBytes(scratch.Sub archiveName, archive.Value)
@@ -143,7 +143,7 @@ let private apiserver =
 
 let private site =
     testCase "the Helm chart's pods found a site on Kubernetes, grow, shrink and replace a lost volume" (fun () ->
-        Page.slow "a site of the Helm chart"
+        Machine.needsRoot "a site of the Helm chart"
 
         for name in [ "kubelet"; "kube-controller-manager"; "kube-scheduler"; "coredns"; "containerd"; "catatonit" ] do
             Machine.needsCommand "a site of the Helm chart" name

@@ -77,7 +77,7 @@ let private services =
     testCase
         "the commands of docs/how-to/services.md install nodes on machines with systemd, and upgrade them while clients write"
         (fun () ->
-            Page.slow "machines with systemd"
+            Machine.needsRoot "machines with systemd"
 
             for name in [ "systemd-nspawn"; "debootstrap"; "dpkg-deb"; "curl" ] do
                 Machine.needsCommand "machines with systemd" name

@@ -5,7 +5,6 @@ open System
 open System.IO
 open System.Text.RegularExpressions
 open Expecto
-open Regatta.Testing
 open Regatta.Testing.Nodes
 
 /// `command   # output` compares what the command prints.
@@ -56,8 +55,3 @@ let run (scratch: Scratch) (prefix: string list) (lines: string list) =
             |> String.concat "\n"
 
         failtest $"{last}\n--- all errors:\n{result.Error}\n--- output:\n{result.Out}"
-
-/// Skips the test unless the long set runs, and as root.
-let slow what =
-    if Scale.current <> Long then skiptest $"left out: {what} takes minutes; tests/long does it"
-    Machine.needsRoot what

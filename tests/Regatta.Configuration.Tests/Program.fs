@@ -3,6 +3,7 @@ module Program
 open Expecto
 open Regatta.Configuration.Tests
 open Regatta.Testing
+open Regatta.Testing.Nodes
 
 [<EntryPoint>]
 let main argv =
@@ -12,8 +13,8 @@ let main argv =
             [ ConfigurationTests.tests
               ServiceTests.tests
               FakeTableTests.tests
-              SampleTests.tests
-              PackageTests.tests
-              InstallTests.tests
-              MachineTests.tests ])
+              Builds.exclusive SampleTests.tests
+              Builds.exclusive PackageTests.tests
+              Tier.long InstallTests.tests
+              Tier.long MachineTests.tests ])
         argv

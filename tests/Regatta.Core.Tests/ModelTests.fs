@@ -38,10 +38,13 @@ let private chain commands =
 let tests =
     testList
         "a table in memory"
-        [ ModelEquality.test
-              "equals the specification after random commands, reads, crashes and restores"
-              (Scale.pick 100_000 10_000_000)
-              (fun incarnation -> new MemoryEnvironment(incarnation))
+        [ ModelEquality.test "equals the specification after random commands, reads, crashes and restores" 5_000 (fun incarnation ->
+              new MemoryEnvironment(incarnation))
+
+          // The planted bugs of Core need this count.
+          ModelEquality.test "equals the specification after many random commands" (Scale.pick 100_000 10_000_000) (fun incarnation ->
+              new MemoryEnvironment(incarnation))
+          |> Tier.medium
 
           Property.test
               "two histories have the same chain hash exactly if they had the same effects"

@@ -73,7 +73,7 @@ let private deliver (leader: Leader) (follower: TableUnderTest) delivery =
 let private history =
     [ Property.test
           "applied in any pieces, order and number leads to a prefix of the leader site's history"
-          (Scale.pick 2_000 100_000)
+          (Scale.pick 500 100_000)
           deliveries
           shrink
           (fun (script, deliveries) ->

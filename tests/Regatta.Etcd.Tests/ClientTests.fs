@@ -14,7 +14,7 @@ open Regatta.Etcd.Tests.Site
 
 let private atBothSites name (test: string -> Task<unit>) =
     testCase name (fun () ->
-        (withSites 1 (fun sites ->
+        (SharedSites.using (fun sites ->
             task {
                 for ports in [ sites.Leader.Head; sites.Follower ] do
                     do! test $"127.0.0.1:{ports.Etcd}"
@@ -118,7 +118,7 @@ let private snapshots =
 /// Such watches share their messages as far as they are equal.
 let private together =
     testCase "watches of the same keys on several streams have their own ids and filters" (fun () ->
-        (withSites 1 (fun sites ->
+        (SharedSites.using (fun sites ->
             task {
                 use client = new EtcdClient(sites.Leader.Head.Etcd)
 
@@ -240,4 +240,4 @@ let private past =
             .GetAwaiter()
             .GetResult())
 
-let tests = testList "clients" [ etcdctl; snapshots; together; etcd3; dotnetEtcd; past ]
+let tests = testList "clients" [ Tier.medium etcdctl; Tier.medium snapshots; together; Tier.medium etcd3; dotnetEtcd; past ]

@@ -15,21 +15,17 @@ open Regatta.Testing.Nodes
 
 let private none = CancellationToken.None
 let private table = Servers.text Launch.table
-let private door = Servers.text "door"
 let private connect (endpoints: string) = new RegattaClient(Patient.options endpoints)
 
 /// Runs a test with the address of a node, and a relay to it.
 let private withNode name (body: string -> Relay -> Task<unit>) =
     testCaseTask name (fun () ->
-        AsyncDisposal.run (fun () ->
+        Site.SharedSites.using (fun sites ->
             task {
-                use scratch = new Scratch()
-                use ports = Ports.Take()
-                use node = NodeProcess.Start(Launch.leader (scratch.Sub "node") ports [])
-                do! node.Ready()
+                let port = sites.Leader.Head.Clients
                 use relay = new Relay()
-                relay.LeadTo(Some ports.Clients)
-                do! body $"http://127.0.0.1:{ports.Clients}" relay
+                relay.LeadTo(Some port)
+                do! body $"http://127.0.0.1:{port}" relay
             }))
 
 let private silence (relay: Relay) = relay.Delay(TimeSpan.FromHours 1.)
@@ -37,6 +33,7 @@ let private silence (relay: Relay) = relay.Delay(TimeSpan.FromHours 1.)
 let private repeated =
     withNode "a cancelled call does not take the lock from its repetition" (fun node _ ->
         task {
+            let door = Servers.text "repeated"
             use client = connect node
 
             use channel =
@@ -45,7 +42,7 @@ let private repeated =
             let! first = client.Leases.LockAsync(Launch.table, door, 60L, none)
             let! lease = client.Leases.GrantAsync(Launch.table, 60L, none)
             let ask () = Leases.LeasesClient(channel).LockAsync(LockRequest(Table = table, Name = door, Lease = lease.Id))
-            let queue () = client.Kv.RangeAsync(RangeRequest(Table = table, Key = door, RangeEnd = Servers.text "door0"), none)
+            let queue () = client.Kv.RangeAsync(RangeRequest(Table = table, Key = door, RangeEnd = Servers.text "repeated0"), none)
             let abandoned = ask ()
 
             while! task { let! now = queue () in return now.Count < 2L } do
@@ -68,6 +65,7 @@ let private repeated =
 let private lost =
     withNode "a lock is lost when its time is over, though a renewal still waits, and a callback may give it back" (fun _ relay ->
         task {
+            let door = Servers.text "lost"
             // Deadlines go over the wire: it begins now.
             let clock = FakeTimeProvider DateTimeOffset.UtcNow
             let endpoints = (ClientOptions.Of relay.Address).Endpoints
@@ -104,6 +102,7 @@ let private renewed =
 let private free =
     withNode "the wait for a lock begins when a node has answered, and the session has the lock's revision" (fun node relay ->
         task {
+            let door = Servers.text "free"
             use warm = connect node
             // A node's first lock takes longer than later ones.
             let! first = warm.Leases.LockAsync(Launch.table, door, 60L, none)

@@ -73,7 +73,7 @@ let private expiry =
 
 let private shared =
     testCase "locks of regatta.v1 and of etcd's API exclude each other, whatever the site" (fun () ->
-        (withSites 1 (fun sites ->
+        (SharedSites.using (fun sites ->
             task {
                 let endpoint = Regatta.Client.Endpoint("127.0.0.1", sites.Follower.Clients)
                 use client = new Regatta.Client.RegattaClient(Regatta.Client.ClientOptions(Endpoints = [| endpoint |]))
@@ -101,4 +101,4 @@ let private shared =
             .GetAwaiter()
             .GetResult())
 
-let tests = testList "leases" [ expiry; shared ]
+let tests = testList "leases" [ Tier.medium expiry; shared ]

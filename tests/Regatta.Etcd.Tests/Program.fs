@@ -7,12 +7,14 @@ open Regatta.Testing
 [<EntryPoint>]
 let main argv =
     let tests =
-        [ DifferentialTests.tests
+        [ Tier.medium DifferentialTests.tests
           ClientTests.tests
           LeaseTests.tests
-          ObjectTests.tests
-          LockTests.tests
+          Tier.medium ObjectTests.tests
+          Tier.medium LockTests.tests
           HeldLockTests.tests
-          KubernetesTests.tests ]
+          Tier.long KubernetesTests.tests ]
 
-    TestEntry.run (testList "etcd" tests) argv
+    let code = TestEntry.run (testList "etcd" tests) argv
+    Site.SharedSites.stop ()
+    code

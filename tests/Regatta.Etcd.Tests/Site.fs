@@ -60,6 +60,36 @@ let withAdaptedSites (adapt: NodeStart -> NodeStart) count (body: Sites -> Task<
 
 let withSites count body = withAdaptedSites id count body
 
+/// One node at each site, started by the first test that needs them. Such a test has keys of its own, and leaves the nodes running.
+module SharedSites =
+    let private started = TaskCompletionSource<Sites> TaskCreationOptions.RunContinuationsAsynchronously
+    let private released = TaskCompletionSource<unit> TaskCreationOptions.RunContinuationsAsynchronously
+
+    let private running =
+        lazy
+            (task {
+                try
+                    do!
+                        withSites 1 (fun sites ->
+                            started.SetResult sites
+                            released.Task)
+                with error when not started.Task.IsCompleted ->
+                    started.SetException error
+            })
+
+    let using (body: Sites -> Task<unit>) =
+        AsyncDisposal.run (fun () ->
+            task {
+                running.Force() |> ignore
+                let! sites = started.Task
+                do! body sites
+            })
+
+    /// To be called after the last test.
+    let stop () =
+        released.SetResult()
+        if running.IsValueCreated then running.Value.GetAwaiter().GetResult()
+
 /// Errors that the loss of a node explains.
 let isLoss (error: RpcException) =
     match error.StatusCode with

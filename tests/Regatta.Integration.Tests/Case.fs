@@ -8,8 +8,5 @@ module Case =
     /// A test whose body is a task. Expecto's own `testTask` cannot `use` what is only IDisposable.
     let ofTask name (body: unit -> Task<unit>) = testCase name (fun () -> (AsyncDisposal.run body).GetAwaiter().GetResult())
 
-    /// One that only the long set runs, because it takes half a minute and a quicker one, or the chaos run of CI, finds the same defects.
-    let ofLongTask name (body: unit -> Task<unit>) =
-        ofTask name (fun () ->
-            if Scale.current <> Long then skiptest "left out: it takes half a minute; tests/long runs it"
-            body ())
+    /// One that only a long set runs, because it takes half a minute and a quicker one, or the chaos run of CI, finds the same defects.
+    let ofLongTask name body = Tier.long (ofTask name body)

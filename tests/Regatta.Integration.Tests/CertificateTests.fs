@@ -337,4 +337,4 @@ let private fuzzed =
                   ()
               }) ]
 
-let tests = testSequenced (testList "certificates" (replaced :: revoked :: foreignTools :: fuzzed))
+let tests = testList "certificates" (replaced :: revoked :: foreignTools :: fuzzed)

@@ -219,5 +219,7 @@ let private developer =
 let tests =
     testList
         "documents"
-        ([ links; readme; quickstart; security; operations; undo; etcd; backups; developer; operator; evaluator ]
-         @ (if Scale.current = Long then [ copies ] else []))
+        [ links
+          yield! List.map Tier.medium [ readme; quickstart; security; operations; undo; etcd; backups; operator; evaluator ]
+          Builds.exclusive developer
+          Tier.long copies ]

@@ -294,8 +294,6 @@ let private drills count =
     }
 
 let tests =
-    testSequenced (
-        testList
-            "a new leader site"
-            [ Case.ofTask "accounts for every acknowledged write, whatever happens to the former one" (fun () -> drills (Scale.pick 3 200)) ]
-    )
+    testList
+        "a new leader site"
+        [ Case.ofTask "accounts for every acknowledged write, whatever happens to the former one" (fun () -> drills (Scale.pick 3 200)) ]

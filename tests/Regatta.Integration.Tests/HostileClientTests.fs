@@ -205,4 +205,4 @@ let private keepsFiles =
                     (client :> IDisposable).Dispose()
         })
 
-let tests = testSequenced (testList "hostile client" [ keepsFiles; survives ])
+let tests = testList "hostile client" [ keepsFiles; testSequenced survives ]

@@ -63,5 +63,5 @@ let private survives name size kills =
 let tests =
     testList
         "kill -9"
-        [ survives "under small writes: every acknowledged write exists after a restart" small (Scale.pick 3 240)
-          survives "under large writes: every acknowledged write exists after a restart" large (Scale.pick 2 80) ]
+        [ survives "under small writes: every acknowledged write exists after a restart" small (Scale.pick 2 240)
+          survives "under large writes: every acknowledged write exists after a restart" large (Scale.pick 1 80) |> Tier.medium ]

@@ -225,4 +225,4 @@ let private tiles =
                 if panel.GetProperty("type").ValueEquals "stat" then
                     Expect.stringContains (panel.GetRawText()) "\"instant\": true" "an instant query")
 
-let tests = testList "monitoring" [ rules; monitored; schema; tiles ]
+let tests = testList "monitoring" [ Tier.medium rules; Tier.medium monitored; Tier.medium schema; tiles ]

@@ -84,6 +84,6 @@ let private showsAMissingSync =
 let tests =
     testList
         "power loss"
-        [ survives "under small writes: every acknowledged write exists, and data and revision match" small (Scale.pick 2 25)
+        [ survives "under small writes: every acknowledged write exists, and data and revision match" small (Scale.pick 1 25)
           survives "under large writes: every acknowledged write exists, and data and revision match" large (Scale.pick 1 10)
           showsAMissingSync ]

@@ -11,31 +11,31 @@ let main argv =
             "integration"
             [ HistoryTests.tests
               StopTests.tests
-              FileLimitTests.tests
+              Tier.medium FileLimitTests.tests
               KillTests.tests
-              SyncFailureTests.tests
-              DiskFullTests.tests
-              PowerLossTests.tests
-              CorruptionTests.tests
-              RealDataTests.tests
-              SiteStartTests.tests
-              SiteKillTests.tests
-              SiteDiskTests.tests
-              SiteAwayTests.tests
-              RestoredCopyTests.tests
+              Tier.medium SyncFailureTests.tests
+              Tier.medium DiskFullTests.tests
+              Tier.medium PowerLossTests.tests
+              Tier.medium CorruptionTests.tests
+              Tier.medium RealDataTests.tests
+              Tier.medium SiteStartTests.tests
+              Tier.medium SiteKillTests.tests
+              Tier.medium SiteDiskTests.tests
+              Tier.medium SiteAwayTests.tests
+              Tier.medium RestoredCopyTests.tests
               SiteScaleTests.tests
               SiteHashTests.tests
-              SiteListTests.tests
-              FollowerSiteTests.tests
+              Tier.medium SiteListTests.tests
+              Tier.medium FollowerSiteTests.tests
               FollowerScaleTests.tests
-              DrillTests.tests
+              Tier.medium DrillTests.tests
               UpgradeTests.tests
               ReleaseDataTests.tests
               RoamingClientTests.tests
               DocumentTests.tests
-              WebsiteTests.tests
-              HostileClientTests.tests
-              CertificateTests.tests
-              BackupTests.tests
+              Tier.medium WebsiteTests.tests
+              Tier.medium HostileClientTests.tests
+              Tier.medium CertificateTests.tests
+              Tier.medium BackupTests.tests
               MonitoringTests.tests ])
         argv

@@ -3,7 +3,7 @@ namespace Regatta.Integration.Tests
 open System
 open System.IO
 
-/// The measurements of a run, as text. `.ci/run` and `tests/long` collect them and print them at the end.
+/// The measurements of a run, as text. `.ci/run` collects them and prints them at the end.
 module Report =
     let private gate = obj ()
 

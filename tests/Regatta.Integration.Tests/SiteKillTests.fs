@@ -134,11 +134,11 @@ type private Faults(site: Site, load: SiteLoad, draw: Random) =
         let kills = if killed = 0 then "" else $" ({killed} nodes killed under load and {whileStarting} during the start after it)"
         $"""{events} faults{kills}{afterKill.Text "of the kill of one node"}{afterStop.Text "of a SIGSTOP"}"""
 
-let private survives name (kinds: Fault list) (rounds: int) =
+let private survives name (options: string list) (kinds: Fault list) (rounds: int) =
     Case.ofTask name (fun () ->
         task {
             use scratch = new Scratch()
-            use site = new Site((fun index -> scratch.Sub $"node-{index + 1}"), [])
+            use site = new Site((fun index -> scratch.Sub $"node-{index + 1}"), options)
             let draw = Random Seed.current
             do! site.StartAll()
             let load = SiteLoad(site, size, 6)
@@ -160,8 +160,18 @@ let private survives name (kinds: Fault list) (rounds: int) =
 let tests =
     testList
         "a site of three nodes"
-        [ survives "kill -9 of the leader, a follower, two and all: no acknowledged write is lost, no read is stale" kills (Scale.pick 1 84)
+        [ survives
+              "kill -9 of the leader, a follower, two and all: no acknowledged write is lost, no read is stale"
+              []
+              kills
+              (Scale.pick 1 84)
           survives
               "SIGSTOP and SIGCONT of the leader and of followers: no acknowledged write is lost, no read is stale"
+              []
               stops
-              (Scale.pick 1 67) ]
+              (Scale.pick 1 67)
+          survives
+              "on the DotNext engine, kill -9 of the leader and of all: no acknowledged write is lost, no read is stale"
+              [ "--raft.engine"; "dotnext" ]
+              [ KillLeader; KillAll ]
+              (Scale.pick 1 10) ]

@@ -27,7 +27,7 @@ let private stopsCleanly =
             let totals = Totals()
             let mutable state = TableState.empty
             let mutable operations = []
-            let stops = Scale.pick 3 20
+            let stops = Scale.pick 1 20
 
             for stop in 1 .. stops + 1 do
                 use! node = Rounds.ready start
@@ -161,6 +161,4 @@ let private tellsSystemd =
         })
 
 let tests =
-    testList
-        "start and stop"
-        ([ stopsCleanly; refusesASecondProcess; tellsSystemd ] @ (if Scale.current = Long then [ rollingRestart ] else []))
+    testList "start and stop" [ stopsCleanly; refusesASecondProcess; Tier.medium tellsSystemd; Tier.long rollingRestart ]

@@ -1,4 +1,4 @@
-/// Tests of an upgrade from the version before, and back. tests/upgrade builds that one and runs them.
+/// Tests of an upgrade from the version before, and back. `tests/run upgrade` builds that one and runs them.
 module Regatta.Integration.Tests.UpgradeTests
 
 open System
@@ -15,7 +15,7 @@ let private patience = TimeSpan.FromSeconds 120.0
 let private previous () =
     match Environment.GetEnvironmentVariable "REGATTA_TEST_PREVIOUS" with
     | null
-    | "" -> skiptest "REGATTA_TEST_PREVIOUS does not name a regatta.dll of the version before; run tests/upgrade"
+    | "" -> skiptest "REGATTA_TEST_PREVIOUS does not name a regatta.dll of the version before; use tests/run upgrade"
     | path -> path
 
 /// Restarts one node after the other with another version, under load. Returns the longest time without an acknowledged write.
@@ -96,4 +96,4 @@ let private upgrade =
                 Report.fact $"upgrade, downgrade and upgrade of a site: writes went on within {longest.TotalSeconds:f2} s; {load.Text}"
             })
 
-let tests = testList "versions" [ upgrade ]
+let tests = testList "versions" [ Tier.long upgrade ]

@@ -11,7 +11,6 @@ let private repository = DirectoryInfo Build.repository
 
 let private built =
     testCase "docs/site makes a page of every document" (fun () ->
-        if Scale.current <> Long then skiptest "left out: the website takes half a minute; tests/long does it"
         Machine.needsCommand "the website" "npm"
         let result = Machine.run (TimeSpan.FromMinutes 5.) (Path.Combine(repository.FullName, "docs/site")) []
         Expect.equal result.ExitCode 0 $"{result.Out}{result.Error}"
@@ -46,4 +45,4 @@ let private refused =
             (1, "docs/how-to/undo.md: the link (nothing.md) leads nowhere\ndocs/undo.md: the link (backup.md#nothing) leads nowhere\n")
             "both are named")
 
-let tests = testList "website" [ built; refused ]
+let tests = testList "website" [ Tier.long built; refused ]

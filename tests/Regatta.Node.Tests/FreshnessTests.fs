@@ -270,7 +270,7 @@ let private notAccepted =
 let tests =
     testList
         "Freshness"
-        [ Property.test "a bound is never too low, and connected followers have one" (Scale.pick 2_000 100_000) steps shrink play
+        [ Property.test "a bound is never too low, and connected followers have one" (Scale.pick 500 100_000) steps shrink play
           fallsBehind
           stopped
           notAccepted

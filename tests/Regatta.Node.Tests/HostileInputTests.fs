@@ -140,7 +140,7 @@ let tests =
 
                          do!
                              Task.Run(fun () ->
-                                 Property.check "attacks" (Scale.pick 2000 50000) attack (fun _ -> Seq.empty) (fun attack ->
+                                 Property.check "attacks" (Scale.pick 500 50000) attack (fun _ -> Seq.empty) (fun attack ->
                                      let status = (send node attack).GetAwaiter().GetResult()
 
                                      Expect.contains

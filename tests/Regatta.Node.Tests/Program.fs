@@ -12,11 +12,11 @@ let main argv =
             [ OptionTests.tests
               TableNameTests.tests
               ReferenceDocsTests.tests
-              CallCatalogueTests.tests
+              testSequencedGroup "shared nodes" CallCatalogueTests.tests
               CatalogueTests.tests
               KvTests.tests
               TablesTests.tests
-              MetricsTests.tests
+              testSequenced MetricsTests.tests
               LifecycleTests.tests
               OverloadTests.tests
               ReadSchedulerTests.tests
@@ -36,9 +36,9 @@ let main argv =
               ReplicationTests.tests
               ReplicationHistoryTests.tests
               FollowerTests.tests
-              PromotionTests.tests
-              FollowerStateTests.tests
-              WriteOutcomeTests.tests
+              Tier.medium PromotionTests.tests
+              Tier.medium FollowerStateTests.tests
+              Tier.medium WriteOutcomeTests.tests
               SessionTests.tests
               WatchTests.tests
               WatchEndTests.tests
@@ -46,9 +46,9 @@ let main argv =
               StalenessTests.tests
               JsonApiTests.tests
               HotKeysTests.tests
-              FencingTests.tests
+              Tier.medium (testSequenced FencingTests.tests)
               GoLeaderTests.tests
-              GoFencingTests.tests ]
+              Tier.medium GoFencingTests.tests ]
 
     let code = TestEntry.run all argv
     SharedNodes.stop().GetAwaiter().GetResult()

@@ -2,11 +2,12 @@
 module Regatta.Raft.Tests.SimulationTests
 
 open Expecto
+open Regatta.Testing
 open Regatta.Raft.Tests.Simulation
 
-let private test name isOrderly losesDisks beginsApart =
-    testCase name (fun () ->
-        for seed in 1..1000 do
+let private withSeeds first last isOrderly losesDisks beginsApart =
+    testCase $"seeds {first} to {last}" (fun () ->
+        for seed in first..last do
             let settings =
                 { IsOrderly = isOrderly
                   LosesDisks = losesDisks
@@ -17,6 +18,9 @@ let private test name isOrderly losesDisks beginsApart =
                 Simulation(seed, settings, ignore).Run()
             with error ->
                 failtest $"seed {seed}: {error}")
+
+let private test name isOrderly losesDisks beginsApart =
+    testList name [ withSeeds 1 80 isOrderly losesDisks beginsApart; Tier.medium (withSeeds 81 1000 isOrderly losesDisks beginsApart) ]
 
 let tests =
     testList

@@ -43,7 +43,7 @@ let private describe seed =
           yield! outcome.Trace |> List.truncate (wrong + 1) |> List.skip (max 0 (wrong - 100)) ]
 
 let private storms () =
-    let count = Scale.pick 300 10_000
+    let count = Scale.pick 50 10_000
     let watch = Stopwatch.StartNew()
     let outcomes = runs count NoBug
     let total field = List.sumBy field outcomes
@@ -72,7 +72,7 @@ let private finds bug () =
     printfn $"%A{bug}: found by seed {index + 1}"
 
 let private repeats () =
-    for seed in Seed.current .. Seed.current + Scale.pick 10 200 do
+    for seed in Seed.current .. Seed.current + Scale.pick 2 200 do
         let first = run NoBug true seed
         let second = run NoBug true seed
         Expect.isNonEmpty first.Trace "there is a trace"

@@ -28,7 +28,7 @@ let private explore model fault isAsked =
         CoreExplorer.key
         rules
 
-/// What is done wrong inside a core is planted into it: tests/planted-bugs.
+/// What is done wrong inside a core is planted into it: tests/planted-bugs.d.
 let private faults =
     Map
         [ "acknowledges-before-the-sync", CoreExplorer.AcknowledgesBeforeTheSync

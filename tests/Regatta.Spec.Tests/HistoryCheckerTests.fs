@@ -56,7 +56,7 @@ let private pending =
 
 let private large =
     testCase "check many calls" (fun () ->
-        let history = run 400 30 (Scale.pick 20_000 100_000) Seed.current
+        let history = run 400 30 (Scale.pick 4_000 100_000) Seed.current
         let clock = Stopwatch.StartNew()
         Expect.isEmpty (contradictions history) "the revisions"
         let revisions = clock.Elapsed

@@ -52,8 +52,22 @@ let numbers model constant = [ for element in (text model constant).Trim('{', '}
 /// Sets are written with their elements.
 let size model constant = (text model constant).Split(',').Length
 
-/// The quick set has no time for larger ones.
-let private mostStates = Scale.pick 100_000 2_000_000
+/// The time of a test grows with the states that it explores. The planted bugs of Raft need RaftCore's models in the medium tier.
+let private tierOfStates states =
+    if states <= 5_000 then id
+    elif states <= 90_000 then Tier.medium
+    else Tier.long
+
+/// Larger models are left to TLC.
+let private mostStates = 2_000_000
+
+/// Faults that only show after many states.
+let tierOfFault name =
+    match name with
+    | "counts-what-a-lost-disk-acknowledged" -> Tier.long
+    | "keeps-a-stale-tail-under-a-snapshot"
+    | "truncates-where-terms-match" -> Tier.medium
+    | _ -> id
 
 /// Every model of the module: as many states as it has there, or refuted by the same rule when it is broken in that way.
 let agree (models: Model list) (faults: Map<string, 'fault>) (explore: Model -> 'fault option -> (string -> bool) -> Explored<'state>) =
@@ -65,6 +79,7 @@ let agree (models: Model list) (faults: Map<string, 'fault>) (explore: Model -> 
                       let explored = explore model None (fun _ -> true)
                       Expect.isNone (Option.map fst explored.Broken) "no rule is broken"
                       Expect.equal explored.States states "distinct states")
+                  |> tierOfStates states
               | _ -> () ]
 
     let refuted =
@@ -76,6 +91,7 @@ let agree (models: Model list) (faults: Map<string, 'fault>) (explore: Model -> 
                   testCase $"{model.Name}: is refuted by {rule}" (fun () ->
                       let explored = explore model (Some fault) ((=) rule)
                       Expect.equal (Option.map fst explored.Broken) (Some rule) "the rule that it breaks")
+                  |> tierOfFault model.Name
               | _ -> () ]
 
     [ testCase "the models are those of tla/models" (fun () ->

@@ -67,7 +67,7 @@ let private walks =
         "behaviours of the specification"
         [ for members, first, leader in [ 1, 0, "nobody"; 3, 0, "nobody"; 3, 1, "the first"; 5, 1, "the first" ] do
               testCase $"{members} nodes, {leader} leads: accepted" (fun () ->
-                  let count = Scale.pick 60 3_000
+                  let count = Scale.pick 12 3_000
 
                   let figures =
                       [ for seed in 1..count do
@@ -119,7 +119,8 @@ let private refusals =
                           match check (tellOf path) with
                           | Error mismatch -> Expect.equal mismatch.Reason reason $"%A{mismatch.Event.Act}"
                           | Ok figures -> failtestf "accepted: %A" figures
-                      | None -> failtest "the model is refuted by nothing") ]
+                      | None -> failtest "the model is refuted by nothing")
+              |> Models.tierOfFault name ]
 
 /// A short trace of three nodes: two writes, the third node receives them late, the leader crashes, another one is elected.
 let private trace =

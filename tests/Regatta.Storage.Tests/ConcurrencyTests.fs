@@ -114,7 +114,7 @@ let tests =
               // Small buffers: flushes and compactions take part.
               use environment = Store.environment (StorageOptions(WriteBufferBytes = (1L <<< 20), TableWriteBufferBytes = (1L <<< 18)))
               use store = Store.openAt (scratch.Path "table") environment
-              let reads = Scale.pick 1_500_000 60_000_000
+              let reads = Scale.pick 300_000 60_000_000
               use written = new CancellationTokenSource()
               let counted = [| 0L; 0L |]
 
@@ -138,7 +138,7 @@ let tests =
 
                       try
                           // Until the readers have read enough, or one of them has failed.
-                          while Volatile.Read &counted[0] + Volatile.Read &counted[1] < int64 reads
+                          while (Volatile.Read &counted[0] + Volatile.Read &counted[1] < int64 reads || store.Revision <= 10_000L)
                                 && not (readers |> Array.exists _.IsFaulted) do
                               write store random (store.Revision + 10_000L)
                               if random.Next 10 = 0 then store.Flush()

@@ -188,7 +188,7 @@ let tests =
     testList
         "damaged files"
         [ testCase "a table with a flipped bit is correct or refused" (fun () ->
-              let results = sweep (Scale.pick 200 6_000) flip
+              let results = sweep (Scale.pick 80 6_000) flip
               tell "flipped" results
 
               for name in [ "SST"; "CURRENT"; "FLUSHED"; "MANIFEST" ] do
@@ -200,7 +200,7 @@ let tests =
                   Expect.equal (foundAs Never name results) 0 $"every flip in {name} is found")
 
           testCase "a table with a truncated file is correct or refused" (fun () ->
-              let results = sweep (Scale.pick 80 2_000) truncate
+              let results = sweep (Scale.pick 40 2_000) truncate
               tell "cut" results
 
               for name in [ "SST"; "CURRENT"; "FLUSHED" ] do

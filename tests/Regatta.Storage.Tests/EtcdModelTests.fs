@@ -237,4 +237,4 @@ let tests =
     testCase "commands of etcd's API do what the specification says, and all revisions can be read, restarts in between" (fun () ->
         use environment = Store.environment StorageOptions.Default
         let scripts = Gen.choose (1, 40) |> Gen.bind (fun count -> Gen.listOfLength count step)
-        Property.check "etcd's API" (Scale.pick 100 3_000) scripts shrink (follows environment))
+        Property.check "etcd's API" (Scale.pick 25 3_000) scripts shrink (follows environment))

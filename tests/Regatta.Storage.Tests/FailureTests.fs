@@ -193,4 +193,6 @@ let tests =
               Expect.isTrue (again |> List.forall (fun store -> store.Revision = 0L)) "what was not flushed is gone"
               again |> List.iter _.Dispose()
               Expect.isLessThan perTable 8.0 "handles per table"
-              Expect.isLessThan (handles () - handlesBefore) 20 "handles are given back") ]
+              Expect.isLessThan (handles () - handlesBefore) 20 "handles are given back")
+          // It counts the handles of the process.
+          |> testSequenced ]

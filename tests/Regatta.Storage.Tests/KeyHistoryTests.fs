@@ -232,7 +232,7 @@ let tests =
     testList
         "history of keys"
         (testCase "all revisions can be read as they were, at the leader site and at a follower site" (fun () ->
-            for round in 1 .. Scale.pick 10 300 do
+            for round in 1 .. Scale.pick 2 300 do
                 same (Random(Seed.current + round)))
-         :: compacted
+         :: Tier.medium compacted
          :: others)

@@ -28,4 +28,4 @@ let private returnsLargeBlocks =
         Expect.isTrue (withBlocks 256 (1 <<< 20) hasOwnMapping) "a block of 1 MiB has a mapping of its own"
         Expect.isFalse (withBlocks 1 (32 <<< 10) hasOwnMapping) "a small one has none")
 
-let tests = testList "memory" [ returnsLargeBlocks ]
+let tests = testList "memory" [ testSequenced returnsLargeBlocks ]

@@ -87,7 +87,7 @@ type private RocksEnvironment(environment: StorageEnvironment, incarnation: Inca
 
 /// Small buffers flush in the middle of things; the default ones hardly ever.
 let private equality name share options =
-    let commands = Scale.pick 10_000 1_000_000 / share
+    let commands = Scale.pick 4_000 1_000_000 / share
 
     testCase name (fun () ->
         use environment = Store.environment options

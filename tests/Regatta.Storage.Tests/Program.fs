@@ -19,7 +19,7 @@ let private all =
           ConcurrencyTests.tests
           CorruptionTests.tests
           FailureTests.tests
-          NodeDirectoryTests.tests
+          testSequenced NodeDirectoryTests.tests
           TableStatesTests.tests
           ModelTests.tests ]
 

@@ -123,4 +123,4 @@ let private elections =
                       ()
                   } ]
 
-let tests = testSequenced (testList "Catching up" [ lagging; behindACut; elections ])
+let tests = testList "Catching up" [ lagging; behindACut; elections ]

@@ -173,4 +173,4 @@ let private staleTail =
                   Expect.equal (fake.Group.Entries.Commit, fake.Group.Entries.Last) (3L, 3L) "and to the rest, when it is there"
               } ]
 
-let tests = testSequenced (testList "Commit" [ median; ownTerm; staleTail ])
+let tests = testList "Commit" [ median; ownTerm; staleTail ]

@@ -145,4 +145,4 @@ let private stopped =
             Expect.equal outcome.Failure GroupFailure.Stopped "nothing happened: it can be asked of the next"
         }
 
-let tests = testSequenced (testList "Forwarded writes" [ deposed; held; refused; stopped ])
+let tests = testList "Forwarded writes" [ deposed; held; refused; stopped ]

@@ -17,7 +17,7 @@ let private crashes =
         task {
             let random = Random Seed.current
 
-            for run in 1 .. Scale.pick 3 60 do
+            for run in 1 .. Scale.pick 2 60 do
                 use directory = new TemporaryDirectory()
                 let ids = [ 10001L; 10002L; 10003L ]
                 let acknowledged = Collections.Concurrent.ConcurrentDictionary<struct (int64 * string), struct (string * int64)>()

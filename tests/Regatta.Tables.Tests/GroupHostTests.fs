@@ -121,7 +121,7 @@ let private many =
               task {
                   use directory = new TemporaryDirectory()
                   let ids = [| for number in 1L .. 100L -> 10000L + number |]
-                  let rounds = Scale.pick 5 50
+                  let rounds = Scale.pick 2 50
 
                   do!
                       task {

@@ -72,4 +72,4 @@ let private crashes =
             Expect.isGreaterThan rounds (2 * messages.Length) "each message is two rounds, one of the term and one of the entries"
         }
 
-let tests = testSequenced (testList "GroupLog" [ testList "torn" [ crashes ] ])
+let tests = testList "GroupLog" [ testList "torn" [ crashes ] ]

@@ -103,4 +103,4 @@ let private restartedBesideReads =
             Expect.isFalse node.Host.Failure.IsCompleted "and the node has not failed"
         }
 
-let tests = testSequenced (testList "GroupHost" [ testList "supervision" [ restarted; restartedBesideReads ] ])
+let tests = testList "GroupHost" [ testList "supervision" [ restarted; restartedBesideReads ] ]

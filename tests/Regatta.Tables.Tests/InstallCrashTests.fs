@@ -401,4 +401,4 @@ let private endings =
                   Expect.equal outcome (true, remote.Applied.Revision) "installed"
               } ]
 
-let tests = testSequenced (testList "Installing on one node" [ crashes; refusals; endings ])
+let tests = testList "Installing on one node" [ crashes; refusals; endings ]

@@ -337,4 +337,4 @@ let private staging =
                   Expect.equal outcome (false, remote.Applied.Revision) "it is not needed"
               } ]
 
-let tests = testSequenced (testList "Snapshots of another site" [ installing; staging ])
+let tests = testList "Snapshots of another site" [ installing; staging ]

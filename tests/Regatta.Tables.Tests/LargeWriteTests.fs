@@ -6,6 +6,7 @@ open System.Threading
 open Expecto
 open Regatta.RaftLog
 open Regatta.Raft.DotNext
+open Regatta.Testing
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupCalls
 open Regatta.Tables.Tests.HostedSite
@@ -30,8 +31,4 @@ let private replicated engine =
         }
 
 let tests =
-    testList
-        "Large writes"
-        [ for engine in
-              ConsensusEngine.Raft
-              :: (if Regatta.Testing.Scale.current = Regatta.Testing.Long then [ DotNextEngine.Instance ] else []) -> replicated engine ]
+    testList "Large writes" [ Tier.medium (replicated ConsensusEngine.Raft); Tier.long (replicated DotNextEngine.Instance) ]

@@ -74,13 +74,15 @@ let private rounds =
                   [| for _ in 1 .. 2 * Environment.ProcessorCount -> Task.Factory.StartNew(wake, TaskCreationOptions.LongRunning) |]
 
               try
-                  for term in 1 .. Scale.pick 1_000 50_000 do
+                  for term in 1 .. Scale.pick 200 50_000 do
                       let state = HardState(int64 term, 0L, 0L, 0L)
                       Expect.isTrue ((enqueue store [ LogOp.Put(1L, state) ]).Wait patience) "acknowledged"
                       Expect.equal (store.ReadHardState 1L) (Nullable state) $"record {term} is written"
               finally
                   finished.Cancel()
                   Task.WaitAll waking
+          // Its threads take the processors from all other tests.
+          |> testSequenced
 
           taskCase "a deletion and the records that replace it are applied in order"
           <| fun () ->

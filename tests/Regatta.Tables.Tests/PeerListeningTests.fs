@@ -136,4 +136,6 @@ let tests =
                   Expect.isGreaterThanOrEqual (counters.Of "bytes") 4_000_000L "there and back"
                   Expect.isLessThanOrEqual (counters.Of "flushes") (counters.Of "frames") "several frames with one flush"
                   Expect.isGreaterThan (counters.Of "calls.failed") 0L "the last one"
-              } ]
+              }
+          // The counters belong to the process.
+          |> testSequenced ]

@@ -21,7 +21,7 @@ let private saying (what: string) (work: unit -> unit) =
 let private hex (bytes: byte array) = Convert.ToHexStringLower bytes
 let private memory (bytes: byte array) = ReadOnlyMemory bytes
 let private entries = [| Entry(6L, [| 1uy; 2uy; 3uy |]); Entry(7L, [||]) |]
-// Created for each test: mutants of tests/mutants do not affect values that are created once per process.
+// Created for each test: mutants of tests/run mutants do not affect values that are created once per process.
 let private append () = RaftMessages.EncodeAppend<Entry, Entry array>(7L, entries, 41L, 5L, 40L)
 
 let private vote = VoteRequest(7L, 42L, 6L, true)

@@ -153,13 +153,12 @@ let private run engine (nodes: int) (steps: int) (seed: int) =
     }
 
 let tests =
-    testSequenced (
-        testList
-            "Random sites"
-            [ for number in 1 .. Scale.pick 2 40 do
-                  let nodes = if number % 2 = 1 then 3 else 5
-                  let engine = if number % 4 < 2 then ConsensusEngine.Raft else DotNextEngine.Instance
+    testList
+        "Random sites"
+        [ for number in 1 .. Scale.pick 2 40 do
+              let nodes = if number % 2 = 1 then 3 else 5
+              let engine = if number % 4 < 2 then ConsensusEngine.Raft else DotNextEngine.Instance
 
-                  taskCase $"run {number}, {nodes} nodes, {engine}: nothing acknowledged is lost, no two nodes disagree"
-                  <| fun () -> run engine nodes (Scale.pick 30 120) (Seed.current + number) ]
-    )
+              taskCase $"run {number}, {nodes} nodes, {engine}: nothing acknowledged is lost, no two nodes disagree"
+              <| fun () -> run engine nodes (Scale.pick 30 120) (Seed.current + number)
+              |> (if nodes = 3 then id else Tier.medium) ]

@@ -377,9 +377,7 @@ let private durability engine =
 
 /// What tables need of consensus, whichever engine it is.
 let tests =
-    testSequenced (
-        testList
-            "Site"
-            [ for engine in [ ConsensusEngine.Raft; DotNextEngine.Instance ] ->
-                  testList (string engine) [ requests engine; failover engine; transfer engine; durability engine ] ]
-    )
+    testList
+        "Site"
+        [ for engine in [ ConsensusEngine.Raft; DotNextEngine.Instance ] ->
+              testList (string engine) [ requests engine; failover engine; transfer engine; durability engine ] ]

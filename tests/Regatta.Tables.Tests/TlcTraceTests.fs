@@ -7,6 +7,7 @@ open System.IO
 open System.Threading.Tasks
 open Expecto
 open Regatta.Spec
+open Regatta.Testing
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupCalls
 open Regatta.Tables.Tests.InMemorySite
@@ -128,4 +129,4 @@ let tests =
                 Expect.isFalse (isBehaviour (run directory.Path (hurried events))) "acknowledged before it was on disk"
             }
 
-    testList "Traces checked by TLC" [ (if File.Exists jar then behaviour else leftOut) ]
+    testList "Traces checked by TLC" [ Tier.medium (if File.Exists jar then behaviour else leftOut) ]

@@ -177,4 +177,4 @@ let private twoOfThree =
             Expect.equal cause.Message "a test crashes the node" "the other one says that its disk has failed meanwhile"
         })
 
-let tests = testSequenced (testList "A wiped voter" [ recovers; votes; asksAll; twoOfFive; twoOfThree ])
+let tests = testList "A wiped voter" [ recovers; votes; asksAll; twoOfFive; twoOfThree ]

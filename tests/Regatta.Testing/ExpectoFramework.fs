@@ -10,47 +10,85 @@ open Microsoft.Testing.Platform.Extensions.Messages
 open Microsoft.Testing.Platform.Extensions.TestFramework
 open Microsoft.Testing.Platform.Requests
 
-/// Adapts Expecto tests to Microsoft.Testing.Platform, for `dotnet test`, `dotnet run` and Stryker; there is no such package. Tests of one
-/// project run sequentially.
 type private NoCapabilities() =
     interface ITestFrameworkCapabilities with
         member _.Capabilities = Array.empty :> IReadOnlyCollection<ITestFrameworkCapability>
 
-/// One that has not ended after `patience`, far more than any test takes, has failed: it is named, and the others have their turn.
-type internal ExpectoFramework(root: Test, patience: TimeSpan) =
-    let tests = Test.toTestCodeList root
-    let nameOf (test: FlatTest) = String.concat " / " test.name
+[<NoEquality; NoComparison>]
+type internal RunSettings =
+    {
+        /// See TestSchedule.matches.
+        Filter: string
+        /// The most tests that run at a time.
+        Width: int
+        /// A test that has not ended after this time fails, and the others get their turn.
+        TimeLimit: TimeSpan
+        Journal: TestJournal option
+    }
+
+/// Adapts Expecto tests to Microsoft.Testing.Platform, for `dotnet test`, `dotnet run` and Stryker; there is no such package.
+type internal ExpectoFramework(root: Test, settings: RunSettings) =
+    let time = TimeProvider.System
 
     let node (test: FlatTest) (properties: IProperty list) =
-        TestNode(Uid = TestNodeUid(nameOf test), DisplayName = nameOf test, Properties = PropertyBag(List.toArray properties))
+        let name = TestSchedule.nameOf test
+        TestNode(Uid = TestNodeUid name, DisplayName = name, Properties = PropertyBag(List.toArray properties))
 
-    let wanted (filter: ITestExecutionFilter) =
-        match filter with
-        | :? TestNodeUidListFilter as list ->
-            let uids = list.TestNodeUids |> Seq.map (fun uid -> uid.Value) |> Set.ofSeq
-            fun test -> uids.Contains(nameOf test)
-        | _ ->
-            // A plain way to run some tests by hand: those whose full names contain the text, or one of several with | between them.
-            match Environment.GetEnvironmentVariable "REGATTA_TEST_FILTER" with
-            | null
-            | "" -> fun _ -> true
-            | texts ->
-                fun test -> texts.Split '|' |> Array.exists (fun text -> (nameOf test).Contains(text, StringComparison.OrdinalIgnoreCase))
+    let selected (filter: ITestExecutionFilter) =
+        let isWanted =
+            match filter with
+            | :? TestNodeUidListFilter as list -> (list.TestNodeUids |> Seq.map _.Value |> Set.ofSeq).Contains
+            | _ -> fun name -> TestSchedule.matches settings.Filter name && not (settings.Journal |> Option.exists _.HasPassed(name))
 
-    let run (test: FlatTest) (token: CancellationToken) =
-        async {
+        Test.toTestCodeList root |> List.filter (TestSchedule.nameOf >> isWanted)
+
+    /// Each test has a thread of its own: many of them block, and the nodes in this process need the thread pool.
+    let start (test: FlatTest) (token: CancellationToken) =
+        let wait body = Async.StartImmediateAsTask(body, token).GetAwaiter().GetResult()
+
+        let run () =
             match test.test with
             | Sync body -> body ()
             | SyncWithCancel body -> body token
-            | Async body -> do! body
-            | AsyncFsCheck(config, _, body) -> do! body (defaultArg config FsCheckConfig.defaultConfig)
+            | Async body -> wait body
+            | AsyncFsCheck(config, _, body) -> wait (body (defaultArg config FsCheckConfig.defaultConfig))
+
+        Task.Factory.StartNew(Action run, token, TaskCreationOptions.LongRunning, TaskScheduler.Default)
+
+    let outcomeOf (test: FlatTest) (token: CancellationToken) =
+        task {
+            try
+                if test.state = Pending then skiptest "marked as pending in the source"
+                let running = start test token
+                let! first = Task.WhenAny(running, Task.Delay(settings.TimeLimit, time))
+                if not (Object.ReferenceEquals(first, running)) then failtest $"it has not ended after {settings.TimeLimit}"
+                do! running
+                return TestPassed
+            with
+            | :? IgnoreException as e -> return TestSkipped e.Message
+            | e -> return TestFailed e
         }
 
-    let skipped (test: FlatTest) =
-        match test.state with
-        | Pending -> true
-        | Normal
-        | Focused -> false
+    let execute (publish: TestNode -> Task) (token: CancellationToken) (test: FlatTest) : Task =
+        task {
+            if not token.IsCancellationRequested then
+                do! publish (node test [ InProgressTestNodeStateProperty.CachedInstance ])
+                let began, usedBefore = time.GetTimestamp(), ProcessorTime.used ()
+                let! outcome = outcomeOf test token
+                let took, ended = time.GetElapsedTime began, time.GetUtcNow()
+
+                // Ctrl-C also ends the nodes of a test, so its outcome says nothing.
+                if not token.IsCancellationRequested then
+                    settings.Journal |> Option.iter _.Add(TestSchedule.nameOf test, outcome, took, ProcessorTime.used () - usedBefore)
+
+                let state: IProperty =
+                    match outcome with
+                    | TestPassed -> PassedTestNodeStateProperty.CachedInstance
+                    | TestSkipped reason -> SkippedTestNodeStateProperty reason
+                    | TestFailed error -> FailedTestNodeStateProperty(error, error.Message)
+
+                do! publish (node test [ state; TimingProperty(TimingInfo(ended - took, ended, took)) ])
+        }
 
     static member Capabilities = NoCapabilities() :> ITestFrameworkCapabilities
 
@@ -66,36 +104,13 @@ type internal ExpectoFramework(root: Test, patience: TimeSpan) =
                 let publish (node: TestNode) =
                     context.MessageBus.PublishAsync(this, TestNodeUpdateMessage(context.Request.Session.SessionUid, node))
 
-                let outcome (test: FlatTest) =
-                    task {
-                        if skipped test then
-                            return SkippedTestNodeStateProperty("marked as pending in the source") :> IProperty
-                        else
-                            try
-                                let running =
-                                    Async.StartAsTask(run test context.CancellationToken, cancellationToken = context.CancellationToken)
-
-                                let! first = Task.WhenAny(running, Task.Delay(patience, TimeProvider.System))
-                                if not (Object.ReferenceEquals(first, running)) then failtest $"it has not ended after {patience}"
-                                do! running
-                                return PassedTestNodeStateProperty.CachedInstance :> IProperty
-                            with
-                            | :? IgnoreException as e -> return SkippedTestNodeStateProperty(e.Message) :> IProperty
-                            | e -> return FailedTestNodeStateProperty(e, e.Message) :> IProperty
-                    }
-
                 try
                     match context.Request with
                     | :? DiscoverTestExecutionRequest as request ->
-                        for test in List.filter (wanted request.Filter) tests do
+                        for test in selected request.Filter do
                             do! publish (node test [ DiscoveredTestNodeStateProperty.CachedInstance ])
                     | :? RunTestExecutionRequest as request ->
-                        for test in List.filter (wanted request.Filter) tests do
-                            do! publish (node test [ InProgressTestNodeStateProperty.CachedInstance ])
-                            let time, began = TimeProvider.System, TimeProvider.System.GetTimestamp()
-                            let! result = outcome test
-                            let took, ended = time.GetElapsedTime began, time.GetUtcNow()
-                            do! publish (node test [ result; TimingProperty(TimingInfo(ended - took, ended, took)) ])
+                        do! TestSchedule.run settings.Width (execute publish context.CancellationToken) (selected request.Filter)
                     | _ -> ()
                 finally
                     context.Complete()

@@ -10,7 +10,8 @@ open System.Net.Sockets
 /// choosing the same ones.
 type Ports private (basePort: int, reservation: FileStream) =
     static let count = 5
-    static let directory = Path.Combine(Path.GetTempPath(), "regatta-test-ports")
+    // One for each user: nobody else may create files in it.
+    static let directory = Path.Combine(Path.GetTempPath(), $"regatta-test-ports-{Environment.UserName}")
 
     static let bind (port: int) =
         let listener = new TcpListener(IPAddress.Loopback, port)

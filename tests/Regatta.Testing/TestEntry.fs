@@ -1,54 +1,49 @@
-namespace Regatta.Testing
+module Regatta.Testing.TestEntry
 
 open System
+open System.IO
+open System.Threading
 open Expecto
 open Microsoft.Testing.Platform.Builder
 
-/// How much a run does. `dotnet test` is the quick set; `tests/long` sets REGATTA_TEST_SCALE=long and reaches the big counts; `tests/mutants`, which runs everything hundreds of times, sets it to brief.
-type Scale =
-    | Brief
-    | Quick
-    | Long
+let private settings () =
+    let journalIn (directory: string) =
+        Directory.CreateDirectory directory |> ignore
+        TestJournal(Path.Combine(directory, AppDomain.CurrentDomain.FriendlyName + ".tsv"))
 
-module Scale =
-    let current =
-        match Environment.GetEnvironmentVariable "REGATTA_TEST_SCALE" with
-        | "long" -> Long
-        | "brief" -> Brief
-        | _ -> Quick
+    // `dotnet test` runs one project for each processor, so the width need not grow with the machine. Long tests measure, and fill
+    // the machine alone. Stryker must know which test reached a line.
+    let width =
+        match Scale.current with
+        | Quick
+        | Medium -> 4
+        | Brief
+        | Long -> 1
 
-    /// The count for this run.
-    let pick (quick: int) (long: int) =
-        match current with
-        | Long -> long
-        | Quick -> quick
-        | Brief -> if quick >= 500 then quick / 20 else quick
+    { Filter = defaultArg (Variable.read "REGATTA_TEST_FILTER") ""
+      Width = Variable.read "REGATTA_TEST_PARALLEL" |> Option.map (int >> max 1) |> Option.defaultValue width
+      TimeLimit = TimeSpan.FromMinutes(float (Scale.pick 10 300))
+      Journal = Variable.read "REGATTA_TEST_JOURNAL" |> Option.map journalIn }
 
-module Seed =
-    /// The seed of this run: REGATTA_TEST_SEED when set (to repeat a run), else a fixed one, so that CI is deterministic;
-    /// the long set draws a new one each time. Print it with every failure.
-    let current =
-        match Environment.GetEnvironmentVariable "REGATTA_TEST_SEED" with
-        | null
-        | "" -> if Scale.current = Long then int (DateTimeOffset.UtcNow.ToUnixTimeMilliseconds() &&& 0x7fffffffL) else 20261123
-        | text -> int text
+/// The `main` of a test project.
+let run (root: Test) (argv: string array) =
+    // Outside the long sets a node lives for seconds. By default the runtime spends a quarter of an idle node's processor time on
+    // compiling methods a second time, and more under load. With these settings it does so only after 0x2000 calls.
+    if Scale.current <> Long then
+        Environment.SetEnvironmentVariable("DOTNET_TieredPGO", "0")
+        Environment.SetEnvironmentVariable("DOTNET_TC_CallCountThreshold", "2000")
 
-module TestEntry =
-    /// The `main` of a test project.
-    let run (root: Test) (argv: string array) =
-        // Nodes of the quick set live for seconds: what the runtime learns about them, to compile them again, comes too late.
-        if Scale.current <> Long then Environment.SetEnvironmentVariable("DOTNET_TieredPGO", "0")
+    // A test that blocks or computes on a thread of the pool must not delay the timers of the others.
+    ThreadPool.SetMinThreads(max 16 Environment.ProcessorCount, 1) |> ignore
 
-        (task {
-            let! builder = TestApplication.CreateBuilderAsync argv
+    (task {
+        let! builder = TestApplication.CreateBuilderAsync argv
 
-            let patience = TimeSpan.FromMinutes(float (Scale.pick 10 300))
+        builder.RegisterTestFramework((fun _ -> ExpectoFramework.Capabilities), (fun _ _ -> ExpectoFramework(root, settings ())))
+        |> ignore
 
-            builder.RegisterTestFramework((fun _ -> ExpectoFramework.Capabilities), (fun _ _ -> ExpectoFramework(root, patience)))
-            |> ignore
-
-            use! app = builder.BuildAsync()
-            return! app.RunAsync()
-        })
-            .GetAwaiter()
-            .GetResult()
+        use! app = builder.BuildAsync()
+        return! app.RunAsync()
+    })
+        .GetAwaiter()
+        .GetResult()
