@@ -3,6 +3,7 @@ module Regatta.Configuration.Tests.PackageTests
 
 open System
 open System.IO
+open System.IO.Compression
 open Expecto
 open Regatta.Testing
 open Regatta.Testing.Nodes
@@ -16,7 +17,7 @@ let private ofDotnet =
     testCase "the commands of docs/how-to/dotnet.md make all packages, and install the command regatta" (fun () ->
         use scratch = new Scratch()
         let place = scratch.Sub "made"
-        Expect.hasLength commands 2 "the build was done before"
+        Expect.hasLength commands 2 "the page's commands"
 
         for command in commands do
             let command =
@@ -25,7 +26,8 @@ let private ofDotnet =
                     .Replace("--add-source packages", $"--add-source {place}")
                     .Replace("--tool-path tools", $"--tool-path {place}/tools")
 
-            Machine.must "sh" [ "-c"; $"cd {Build.repository} && {command}" ] |> ignore
+            let result = Machine.run (TimeSpan.FromMinutes 8.) "sh" [ "-c"; $"cd '{Build.repository}' && {command}" ]
+            Expect.equal result.ExitCode 0 $"{command}: {result.Error} {result.Out}"
 
         let packages = [ for file in Directory.GetFiles(place, "*.nupkg") -> (Path.GetFileName file |> nonNull).Split(".0.")[0] ]
 
@@ -39,6 +41,12 @@ let private ofDotnet =
               "Regatta.Security"
               "Regatta.Tool" ]
             "the packages"
+
+        for file in Directory.GetFiles(place, "*.nupkg") do
+            use package = ZipFile.OpenRead file
+            use manifest = new StreamReader((package.Entries |> Seq.find _.Name.EndsWith(".nuspec")).Open())
+            Expect.stringContains (manifest.ReadToEnd()) "<readme>nuget-readme.md</readme>" $"{file} names its readme"
+            Expect.isNotNull (package.GetEntry "nuget-readme.md") $"{file} has its readme"
 
         use ports = Ports.Take()
         let node = Launch.leader (scratch.Sub "node") ports []
