@@ -13,12 +13,12 @@ type PlantedNodes() =
     member _.Build(bug: string option) : Result<string, string> =
         let file (path: string) = Path.Combine(Build.repository, path)
         let patch = bug |> Option.map (fun name -> file $"chaos/planted-bugs.d/{name}.patch") |> Option.toList
-        let build = Machine.run (TimeSpan.FromMinutes 20.0) (file "tests/plant") ([ copy; "src/Regatta.Cli" ] @ patch)
+        let build = Machine.run (TimeSpan.FromMinutes 20.0) (file "tests/scripts/plant") ([ copy; "src/Regatta.Cli" ] @ patch)
 
         if build.ExitCode = 0 then
             Ok(Path.Combine(copy, "src/Regatta.Cli/bin/Release/net10.0/regatta.dll"))
         else
-            Error $"tests/plant failed with exit code {build.ExitCode}: {build.Error.Trim()} {build.Out.Trim()}"
+            Error $"tests/scripts/plant failed with exit code {build.ExitCode}: {build.Error.Trim()} {build.Out.Trim()}"
 
     interface IDisposable with
         member _.Dispose() =

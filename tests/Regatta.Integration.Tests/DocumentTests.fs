@@ -220,6 +220,6 @@ let tests =
     testList
         "documents"
         [ links
-          yield! List.map Tier.medium [ readme; quickstart; security; operations; undo; etcd; backups; operator; evaluator ]
+          yield! List.map Tier.medium [ readme; quickstart; security; operations; undo; etcd; backups ]
           Builds.exclusive developer
-          Tier.long copies ]
+          yield! List.map Tier.long [ operator; evaluator; copies ] ]

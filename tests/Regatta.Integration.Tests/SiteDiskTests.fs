@@ -192,4 +192,4 @@ let private replacements =
             Report.fact $"site, all nodes replaced: writes went on within {longest.TotalSeconds:f2} s; {load.Text}"
         })
 
-let tests = Expecto.Tests.testList "a site's disks" [ failedSyncs; powerLosses; lowDisk; replacements ]
+let tests = Expecto.Tests.testList "a site's disks" [ failedSyncs; powerLosses; lowDisk; Tier.long replacements ]

@@ -1,4 +1,4 @@
-// Prints what no test has noticed, from Stryker's report; tests/mutants calls it.
+// Prints what no test has noticed, from Stryker's report; tests/run mutants calls it.
 open System.IO
 open System.Text.Json
 
