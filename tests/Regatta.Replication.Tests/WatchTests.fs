@@ -219,7 +219,7 @@ let tests =
         "watches"
         [ testCaseTask "deliver every change of their keys once and in order" (fun () ->
               task {
-                  let count = Scale.pick 8 5_000
+                  let count = Scale.pick 50 5_000
                   let mutable all = { Watches = 0; Events = 0; TooLate = 0; Kept = 0; Lost = 0; Large = 0 }
 
                   for seed in Seed.current .. Seed.current + count - 1 do
@@ -235,5 +235,6 @@ let tests =
                   Expect.isGreaterThan all.Lost 0 "some were not kept"
                   Expect.isGreaterThan all.Large 0 "revisions that the watches do not share"
               })
+          |> Tier.medium
 
           WatchHistoryTests.tests ]
