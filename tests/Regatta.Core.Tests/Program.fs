@@ -23,5 +23,5 @@ let main argv =
               CommandTests.tests
               EpochTests.tests
               ModelTests.tests
-              StateGraphTests.tests ])
+              Tier.medium StateGraphTests.tests ])
         argv

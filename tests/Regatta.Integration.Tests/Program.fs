@@ -24,7 +24,7 @@ let main argv =
               Tier.medium SiteAwayTests.tests
               Tier.medium RestoredCopyTests.tests
               SiteScaleTests.tests
-              SiteHashTests.tests
+              Tier.medium SiteHashTests.tests
               Tier.medium SiteListTests.tests
               Tier.medium FollowerSiteTests.tests
               FollowerScaleTests.tests

@@ -160,7 +160,9 @@ let private repeats =
             List.ofSeq drawn
 
         Expect.equal (draw ()) (draw ()) "twice the same"
-        Expect.equal (failure failing) (failure failing) "also when it fails"
+        // Without the stack trace, which changes when the runtime optimizes a method.
+        let report () = failure failing |> Option.map (fun message -> message.Split("\n   at ")[0])
+        Expect.equal (report ()) (report ()) "also when it fails"
         Expect.isGreaterThan (List.distinct (draw ())).Length 15 "and not always the same script")
 
 let tests = testList "generators" [ reaches; queriesReach; commandsMutate; shrinks; repeats ]

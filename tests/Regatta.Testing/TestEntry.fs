@@ -16,7 +16,7 @@ let private settings () =
     let width =
         match Scale.current with
         | Quick
-        | Medium -> 4
+        | Medium -> 3
         | Brief
         | Long -> 1
 
@@ -34,7 +34,7 @@ let run (root: Test) (argv: string array) =
         Environment.SetEnvironmentVariable("DOTNET_TC_CallCountThreshold", "2000")
 
     // A test that blocks or computes on a thread of the pool must not delay the timers of the others.
-    ThreadPool.SetMinThreads(max 16 Environment.ProcessorCount, 1) |> ignore
+    ThreadPool.SetMinThreads(max 8 Environment.ProcessorCount, 1) |> ignore
 
     (task {
         let! builder = TestApplication.CreateBuilderAsync argv
