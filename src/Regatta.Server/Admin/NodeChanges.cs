@@ -20,7 +20,7 @@ internal sealed class NodeChanges(
     private const string FateUnknown = "the change may still be made; `regatta node list` shows it, and it can be repeated";
 
     /// <exception cref="ServerException">
-    /// FAILED_PRECONDITION, INVALID_ARGUMENT: nothing was changed. DEADLINE_EXCEEDED: perhaps it was.
+    /// It was refused, and nothing was changed. After <see cref="ErrorKind.DeadlineExceeded"/> the change may still be made.
     /// </exception>
     public async Task ChangeAsync(Call call, ChangeNodeRequest request)
     {

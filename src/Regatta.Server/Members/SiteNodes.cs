@@ -70,7 +70,7 @@ internal sealed class SiteNodes(SiteRpc rpc, ISiteLink link, ServerOptions optio
 
     /// <summary>Throws unless all nodes that answer have a level. Others cannot start until they have it, too.</summary>
     /// <param name="what">What needs it.</param>
-    /// <exception cref="ServerException">FAILED_PRECONDITION</exception>
+    /// <exception cref="ServerException">A node runs an older version.</exception>
     public async Task ThrowIfOlderAsync(int level, string what, CancellationToken deadline)
     {
         foreach (long nodeId in rpc.Others)

@@ -11,7 +11,7 @@ internal sealed class TableAdmission(ISiteCalls site, ServedTables served)
     private int _creating;
 
     /// <summary>Creates a table if there is room for it.</summary>
-    /// <exception cref="ServerException">FAILED_PRECONDITION: there are too many tables.</exception>
+    /// <exception cref="ServerException">There are too many tables.</exception>
     public async Task<T> RunAsync<T>(Func<Task<T>> create, CancellationToken cancellationToken)
     {
         int creating = Interlocked.Increment(ref _creating);

@@ -19,7 +19,7 @@ internal sealed class FollowerHistoryCheck(
     private const string NothingWritten = "nothing was written; `regatta site status` at this site shows what the table is waiting for";
 
     /// <summary>Refuses the write if the table never had that state.</summary>
-    /// <exception cref="ServerException">FAILED_PRECONDITION, or the check did not finish in time.</exception>
+    /// <exception cref="ServerException">The histories differ, or the check did not finish in time.</exception>
     public async Task ThrowUnlessSharedAsync(ByteString name, FollowedState theirs, CallDeadline deadline)
     {
         try
