@@ -24,7 +24,7 @@ let private settle (store: TableStore) =
 let private mergeAll (store: TableStore) =
     settle store
 
-    while store.MergeSmallFiles() do
+    while store.MergeSmallFiles(fun () -> Int64.MaxValue) do
         settle store
 
 /// Data files under a directory that this process has open.
@@ -124,6 +124,9 @@ let tests =
                   use store = Store.openAt directory environment
                   expectAll store 60
                   Expect.isLessThanOrEqual (openDataFiles directory) (10 + 25) "open files"
+                  let pile = dataFiles directory
+                  Expect.isFalse (store.MergeSmallFiles(fun () -> 1000L)) "a merge without room for it"
+                  Expect.equal (dataFiles directory) pile "data files while the disk is full"
                   mergeAll store
                   Expect.isLessThan (dataFiles directory) 20 "data files"
 

@@ -82,7 +82,7 @@ type MemoryState(disk: Disk) =
             disk.Flushes <- disk.Flushes + 1
             disk.State <- store.State
 
-        member _.CompactChangelog() = ()
+        member _.CompactChangelog() = false
         member _.TryInstall(_, _, _, _) = false
         member this.Closed = this.Closed
         member _.Dispose() = ()

@@ -50,6 +50,8 @@ internal sealed class KeyHistoryIndex(TableDatabase database)
         return true;
     }
 
+    internal bool IsSweeping => _next is not null;
+
     /// <summary>Adds the deletion of some records that no readable revision needs. Needs a reference on the database.</summary>
     /// <param name="oldest">The oldest readable revision.</param>
     /// <returns>True: the batch is to be written.</returns>

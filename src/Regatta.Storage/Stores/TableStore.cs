@@ -60,6 +60,9 @@ public sealed class TableStore : ITableStore, IDisposable
 
     public bool KeepsHistory => _history.IsKept;
 
+    /// <summary>Further calls of <see cref="CompactChangelog"/> have old history to delete, also without any write.</summary>
+    public bool IsSweepingHistory => _history.IsSweeping;
+
     public long Compacted => _applied.State.Compacted;
 
     public long LeaseChanges => Volatile.Read(ref _leaseChanges);
@@ -447,19 +450,22 @@ public sealed class TableStore : ITableStore, IDisposable
     /// Merges some small files, so that their number follows from the table's size, and adjusts the table's limit of open files. Call it
     /// after flushes, from one thread at a time. It is cheap if no file has changed.
     /// </summary>
+    /// <param name="freeBytes">Measures the free disk space. A merge needs room for a copy of its files, and may use half of it.</param>
     /// <returns>True: there may be more to merge.</returns>
     /// <exception cref="StorageException">It failed: the node must stop.</exception>
-    public bool MergeSmallFiles()
+    public bool MergeSmallFiles(Func<long> freeBytes)
     {
         using DatabaseLease lease = _database.Lease();
         long version = _database.FilesVersion;
         if (version == _mergedVersion) return false;
         List<LiveFile> files = _database.Files();
         LiveFile[][] runs = [.. SmallFiles.Pick(files)];
-        int saved = runs.Sum(run => _database.TryMerge(run) ? run.Length - 1 : 0);
+        (int saved, bool hasTried) = (0, false);
+        foreach (LiveFile[] run in runs.Where(run => run.Sum(static file => file.Bytes) <= freeBytes() / 2))
+            (saved, hasTried) = (saved + (_database.TryMerge(run) ? run.Length - 1 : 0), true);
         _database.ReserveOpenFiles(files.Count - saved);
         if (runs.Length == 0) _mergedVersion = version;
-        return runs.Length > 0;
+        return hasTried;
     }
 
     /// <summary>

@@ -225,7 +225,8 @@ internal sealed partial class TableGroup : ITableGroup
             // Alone, this node has nobody to send its log to.
             await _flusher.RunAsync(flush, (flushed, retain) => _consensus.CompactAsync(flushed, _context.Members.IsAlone ? 0 : retain))
                 .ConfigureAwait(false);
-            _state.CompactChangelog();
+            if (_state.CompactChangelog())
+                _context.Changed(GroupId);
         }
         catch (Exception e)
         {

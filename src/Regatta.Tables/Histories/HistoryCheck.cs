@@ -182,6 +182,8 @@ internal sealed partial class HistoryCheck(
         _withheld =
             $"its state on this node differs from that of its leader, node {difference.Leader}; the node is fetching the leader's state";
         differs(difference.Leader, acknowledgedIn(difference.Term));
+        // If the fetch fails, the next comparison starts another.
+        context.Changed(spec.GroupId);
     }
 
     [LoggerMessage(Level = LogLevel.Error,

@@ -89,6 +89,8 @@ internal sealed class GroupMaintenance : IAsyncDisposable
 
     private async Task<bool> MaintainDirtyAsync(CancellationToken cancellationToken)
     {
+        // A backlog of entries may be applied without any further commit.
+        _memory.Schedule();
         // One by one: parallel flushes would only compete for the disk.
         foreach (KeyValuePair<long, long> dirty in _dirty)
         {

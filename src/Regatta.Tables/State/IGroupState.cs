@@ -27,7 +27,9 @@ internal interface IGroupState : IDisposable
     /// <summary>Flushes the state to disk; blocks meanwhile.</summary>
     void Flush();
 
-    void CompactChangelog();
+    /// <summary>Compacts the changelog, and merges small files.</summary>
+    /// <returns>True: there is more to do.</returns>
+    bool CompactChangelog();
 
     /// <summary>
     /// Replaces the table's state by a staged snapshot. Durable when it returns; readers are not blocked. Only the applier calls this.

@@ -102,7 +102,7 @@ internal sealed class StoredGroupState : IGroupState
         return true;
     });
 
-    public void CompactChangelog()
+    public bool CompactChangelog()
     {
         _store.Use(store =>
         {
@@ -119,8 +119,10 @@ internal sealed class StoredGroupState : IGroupState
             _releasedAt = _environment.Clock.GetTimestamp();
         }
 
-        _store.Use(static store => store.MergeSmallFiles());
+        bool hasMore = _store.Use(
+            store => store.MergeSmallFiles(() => FreeSpace.BytesAvailable(_directory.Root)) || store.IsSweepingHistory);
         Sweep();
+        return hasMore;
     }
 
     /// <summary>Whether a staged snapshot is on this disk, or is the table's state already. Durable when it returns true.</summary>
