@@ -50,7 +50,7 @@ let private withEverything (scratch: Scratch) (ports: Ports) =
 /// One row per metric of the nodes, with its labels.
 let private reference (texts: string list) =
     let row (family: Match) =
-        let name, help, kind = family.Groups[1].Value, family.Groups[2].Value, family.Groups[3].Value
+        let name, kind, help = family.Groups[1].Value, family.Groups[2].Value, family.Groups[3].Value
 
         let labels =
             [ for label in Regex.Matches(family.Groups[4].Value.Split('\n')[0], "([a-z_]+)=\"") do
@@ -60,7 +60,7 @@ let private reference (texts: string list) =
 
     let rows =
         texts
-        |> Seq.collect (fun text -> Regex.Matches(text, @"^# HELP (\S+) (.*)\n# TYPE \S+ (\S+)\n((?:[^#].*\n)*)", RegexOptions.Multiline))
+        |> Seq.collect (fun text -> Regex.Matches(text, @"^# TYPE (\S+) (\S+)\n# HELP \S+ (.*)\n((?:[^#].*\n)*)", RegexOptions.Multiline))
         |> Seq.sortByDescending _.Groups[4].Length
         |> Seq.map row
         |> Seq.distinctBy fst

@@ -19,7 +19,8 @@ open Regatta.Server.Options
 open Regatta.Node.Tests.FakeNodes
 open Regatta.Protocol.V1
 
-let private guarded (loggers: RecordingLoggers) = CallGuard(CallStatistics(), (loggers :> ILoggerFactory).CreateLogger<CallGuard>())
+let private guarded (loggers: RecordingLoggers) =
+    CallGuard(CallStatistics(new Diagnostics.Metrics.Meter "Test"), (loggers :> ILoggerFactory).CreateLogger<CallGuard>())
 
 let private logged (loggers: RecordingLoggers) = [ for entry in loggers.AtLeast LogLevel.Error -> entry.Message ]
 

@@ -72,7 +72,12 @@ let private sample (line: string) =
         | rest when rest.StartsWith '}' -> List.rev ((label, value) :: found), closing + 2
         | _ -> refuse $"labels are not closed: {line}"
 
-    let labels, upTo = if upTo < line.Length && line[upTo] = '{' then labels (upTo + 1) [] else [], upTo
+    let labels, upTo =
+        match line.Substring upTo with
+        | rest when rest.StartsWith "{}" -> [], upTo + 2
+        | rest when rest.StartsWith '{' -> labels (upTo + 1) []
+        | _ -> [], upTo
+
     if List.distinctBy fst labels <> labels then refuse $"a label twice: {line}"
 
     match line.Substring(upTo).Split ' ' with
@@ -152,7 +157,7 @@ let read (text: string) =
     let rec families (lines: string list) found =
         match lines with
         | [] -> List.rev found
-        | help :: kind :: rest when help.StartsWith "# HELP " && kind.StartsWith "# TYPE " ->
+        | kind :: help :: rest when help.StartsWith "# HELP " && kind.StartsWith "# TYPE " ->
             match kind.Split ' ' with
             | [| _; _; metric; kind |] when (help + " ").StartsWith $"# HELP {metric} " ->
                 if found |> List.exists (fun family -> family.Name = metric) then refuse $"{metric}: a family twice"
@@ -160,6 +165,6 @@ let read (text: string) =
                 let family = { Name = metric; Type = kind; Samples = List.map sample samples }
                 families (List.skip samples.Length rest) (check family :: found)
             | _ -> refuse $"HELP and TYPE are not of one family: {kind}"
-        | line :: _ -> refuse $"a family begins with HELP and TYPE: {line}"
+        | line :: _ -> refuse $"a family begins with TYPE and HELP: {line}"
 
     families (text.Substring(0, text.Length - 1).Split '\n' |> List.ofArray) []

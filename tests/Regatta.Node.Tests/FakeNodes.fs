@@ -47,8 +47,8 @@ let directUntil deadline =
     let context = DirectCall(deadline, CancellationToken.None)
     context.GetHttpContext().Request.Headers.Authorization <- StringValues "bearer none"
 
-    GrpcCall(Port(CallGuard(CallStatistics(), NullLogger<CallGuard>.Instance), Func<_, _> V1Errors.StatusOf), context)
-    |> ignore
+    let statistics = CallStatistics(new Diagnostics.Metrics.Meter "Test")
+    GrpcCall(Port(CallGuard(statistics, NullLogger<CallGuard>.Instance), Func<_, _> V1Errors.StatusOf), context) |> ignore
 
     context
 

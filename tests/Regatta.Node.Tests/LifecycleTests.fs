@@ -26,7 +26,7 @@ let private startFails (directory: string) (settings: (string * string) list) =
     }
 
 /// In /metrics, when one put has come.
-let private putsStarted = "grpc_server_started_total{grpc_service=\"regatta.v1.KV\",grpc_method=\"Put\"} 1"
+let private putsStarted = "grpc_server_started_total{grpc_method=\"Put\",grpc_service=\"regatta.v1.KV\"} 1"
 
 let tests =
     testList
@@ -295,19 +295,22 @@ let tests =
                       Expect.equal code 200 "status"
                       let lines = text.Split('\n', StringSplitOptions.RemoveEmptyEntries)
                       let group = (node.Host :> IGroupHost).OnDisk |> Seq.max
-                      Expect.contains lines $"regatta_table_revision{{table=\"t\",shard_id=\"{group}\"}} 1" "a gauge of a table"
-                      Expect.contains lines "regatta_ready 1" "a gauge of the node"
+                      Expect.contains lines $"regatta_table_revision{{shard_id=\"{group}\",table=\"t\"}} 1" "a gauge of a table"
+                      Expect.contains lines "regatta_ready{} 1" "a gauge of the node"
                       Expect.contains lines putsStarted "started"
-                      let handled = "grpc_server_handled_total{grpc_service=\"regatta.v1.KV\",grpc_method="
-                      Expect.contains lines (handled + "\"Put\",grpc_code=\"OK\"} 1") "handled"
-                      Expect.contains lines (handled + "\"Range\",grpc_code=\"NotFound\"} 1") "failed"
+
+                      let handled code method =
+                          $"grpc_server_handled_total{{grpc_code=\"%s{code}\",grpc_method=\"%s{method}\",grpc_service=\"regatta.v1.KV\"}} 1"
+
+                      Expect.contains lines (handled "OK" "Put") "handled"
+                      Expect.contains lines (handled "NotFound" "Range") "failed"
 
                       Expect.contains
                           lines
-                          "grpc_server_handling_seconds_count{grpc_service=\"regatta.v1.KV\",grpc_method=\"Put\"} 1"
+                          "grpc_server_handling_seconds_count{grpc_method=\"Put\",grpc_service=\"regatta.v1.KV\"} 1"
                           "histogram"
 
-                      Expect.exists lines (fun line -> line.StartsWith "regatta_raft_log_syncs_total ") "the engine's counters"
+                      Expect.exists lines (fun line -> line.StartsWith "regatta_raft_log_syncs_total{} ") "the engine's counters"
 
                       Exposition.read text |> ignore
                   })) ]

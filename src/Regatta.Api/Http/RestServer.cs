@@ -1,5 +1,4 @@
 using System.Text;
-using Grpc.Core;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Routing;
@@ -63,11 +62,11 @@ internal static class RestServer
 
     private static string Lines(IEnumerable<string> lines) => string.Concat(lines.Select(static line => line + "\n"));
 
-    public static Task Answer(HttpContext context, int status, string text, string contentType = "text/plain; charset=utf-8")
+    private static Task Answer(HttpContext context, int status, string text)
     {
         byte[] body = Encoding.UTF8.GetBytes(text);
         context.Response.StatusCode = status;
-        context.Response.ContentType = contentType;
+        context.Response.ContentType = "text/plain; charset=utf-8";
         context.Response.ContentLength = body.Length;
         return context.Response.Body.WriteAsync(body, context.RequestAborted).AsTask();
     }

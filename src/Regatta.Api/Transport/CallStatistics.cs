@@ -1,37 +1,40 @@
 using System.Collections.Concurrent;
 using System.Diagnostics;
+using System.Diagnostics.Metrics;
 using Grpc.Core;
 
 namespace Regatta.Api.Transport;
 
-/// <summary>Counts calls by method, for /metrics. Plain counters: the tags of a metrics library cost more than a point read.</summary>
+/// <summary>
+/// The metrics of calls, with Go Regatta's names and buckets. The counters are observed, so that a call pays for tags only once, in the
+/// histogram. Thread-safe.
+/// </summary>
 internal sealed class CallStatistics
 {
+    public const string MeterName = "Regatta.Api";
+
     private readonly ConcurrentDictionary<string, MethodStatistics> _methods = new(StringComparer.Ordinal);
+    private readonly Histogram<double> _durations;
 
-    public IEnumerable<MethodStatistics> Methods => _methods.Values.OrderBy(method => method.Service + method.Name, StringComparer.Ordinal);
+    public CallStatistics(Meter meter)
+    {
+        meter.CreateObservableCounter(
+            "grpc_server_started", () => _methods.Values.Select(static method => method.MeasureStarted()), null, "Calls started.");
+        meter.CreateObservableCounter("grpc_server_handled", () => _methods.Values.SelectMany(static method => method.MeasureHandled()),
+            null, "Calls completed, by status code.");
+        _durations = meter.CreateHistogram<double>("grpc_server_handling", "s", "Time from the last byte of a request to its status.",
+            tags: null, new() { HistogramBucketBoundaries = [.0001, .001, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 30] });
+    }
 
-    public MethodStatistics Of(IMethod method) =>
-        _methods.GetOrAdd(method.FullName, _ => new MethodStatistics(method.ServiceName, method.Name));
+    public MethodStatistics Of(IMethod method) => _methods.GetOrAdd(method.FullName, _ => new MethodStatistics(method, _durations));
 }
 
 /// <summary>The calls of one method since the node started. Thread-safe.</summary>
-internal sealed class MethodStatistics(string service, string name)
+internal sealed class MethodStatistics(IMethod method, Histogram<double> durations)
 {
-    /// <summary>Upper bounds in seconds, the same as Go Regatta's; a last bucket without bound follows.</summary>
-    public static readonly double[] Bounds = [.0001, .001, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 30];
-
+    private readonly KeyValuePair<string, object?>[] _tags = [new("grpc_method", method.Name), new("grpc_service", method.ServiceName)];
     private readonly long[] _handled = new long[17];
     private long _started;
-
-    public string Service { get; } = service;
-
-    public string Name { get; } = name;
-
-    public long StartedCount => Interlocked.Read(ref _started);
-
-    /// <summary>Calls that have ended.</summary>
-    public DurationHistogram Durations { get; } = new(Bounds);
 
     /// <returns>The timestamp for <see cref="Handled"/>.</returns>
     public long Started()
@@ -43,8 +46,15 @@ internal sealed class MethodStatistics(string service, string name)
     public void Handled(StatusCode code, long started)
     {
         Interlocked.Increment(ref _handled[(int)code]);
-        Durations.Record(Stopwatch.GetElapsedTime(started).TotalSeconds);
+        durations.Record(Stopwatch.GetElapsedTime(started).TotalSeconds, _tags);
     }
 
-    public long HandledCount(StatusCode code) => Interlocked.Read(ref _handled[(int)code]);
+    public Measurement<long> MeasureStarted() => new(Interlocked.Read(ref _started), _tags);
+
+    /// <summary>One value for each status code that has occurred.</summary>
+    public IEnumerable<Measurement<long>> MeasureHandled() =>
+        from code in Enum.GetValues<StatusCode>()
+        let count = Interlocked.Read(ref _handled[(int)code])
+        where count > 0
+        select new Measurement<long>(count, [new("grpc_code", code.ToString()), .. _tags]);
 }

@@ -16,7 +16,7 @@ namespace Regatta.Node.Composition;
 internal static class ApiServices
 {
     public static IServiceCollection AddApi(this IServiceCollection services, NodeOptions options, bool followsGoRegatta) => services
-        .AddAll(typeof(CallStatistics), typeof(CallGuard), typeof(OpenStreams), typeof(HealthService), typeof(StalenessTrailers))
+        .AddAll(typeof(CallGuard), typeof(OpenStreams), typeof(HealthService), typeof(StalenessTrailers))
         .AddAll(typeof(V1Services), typeof(KvService), typeof(LeaseService), typeof(TablesService), typeof(SiteService))
         .AddAll(typeof(AccessService), typeof(BackupService), typeof(HistoryService))
         .AddSingleton(parts => parts.Create<ClusterService>(() => OptionCatalog.Effective(options)

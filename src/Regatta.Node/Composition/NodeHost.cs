@@ -1,4 +1,3 @@
-using System.Text;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
@@ -10,11 +9,9 @@ using Regatta.Node.Options;
 using Regatta.Node.Startup;
 using Regatta.Security;
 using Regatta.Server.Access;
-using Regatta.Server.Backups;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Monitoring;
 using Regatta.Server.Options;
-using Regatta.Server.Reads;
 using Regatta.Server.Sites;
 using Regatta.Storage;
 using Regatta.Tables;
@@ -119,6 +116,7 @@ internal sealed partial class NodeHost(NodeOptions options, ILoggerFactory logge
             .AddSingleton(time).AddSingleton(options).AddSingleton<ServerOptions>(options).AddSingleton(_progress).AddSingleton(_ports)
             .AddSingleton(directory).AddSingleton(certificates).AddSingleton(catalogue)
             .AddSingleton(groups).AddSingleton(groups.Site).AddSingleton(groups.Membership)
+            .AddNodeMetrics()
             .AddServer(options, catalogue.FollowsGoRegatta)
             .AddApi(options, catalogue.FollowsGoRegatta);
         return builder.Build();
@@ -129,31 +127,10 @@ internal sealed partial class NodeHost(NodeOptions options, ILoggerFactory logge
         GrpcPorts ports = parts.Get<GrpcPorts>();
         JsonApi json = new(ports.V1, parts.Get<Authorizer>(), needsName: certificates.Api is { NeedsClientCertificate: true }, time);
         parts.Get<V1Services>().AddTo(json);
-        StalenessGauge staleness = parts.Create<StalenessGauge>();
+        StalenessGauge staleness = parts.Get<StalenessGauge>();
         SiteLeadership leadership = parts.Get<SiteLeadership>();
-
-        NodeMetrics node = new(
-            parts.Get<ServedTables>(), leadership, parts.Get<Readiness>(), staleness, parts.Get<LocalReads>().Iterations, ports.Clients,
-            certificates,
-            parts.GetService<BackupSchedule>(), () => FreeSpace.BytesAvailable(options.DataDirectory), time);
-        FollowingMetrics following = parts.Create<FollowingMetrics>();
-        ProcessMetrics process = new();
-        parts.Get<IHostApplicationLifetime>().ApplicationStopped.Register(() =>
-        {
-            node.Dispose();
-            following.Dispose();
-            process.Dispose();
-        });
-        CallStatistics calls = parts.Get<CallStatistics>();
-        return new RestHandlers(parts.Get<Readiness>(), () => leadership.Leads ? "" : staleness.Stalest(), http =>
-        {
-            StringBuilder text = new();
-            node.Write(text);
-            following.Write(text);
-            process.Write(text);
-            CallMetricsText.Write(calls, text);
-            return RestServer.Answer(http, 200, text.ToString(), PrometheusText.ContentType);
-        }, json);
+        return new RestHandlers(
+            parts.Get<Readiness>(), () => leadership.Leads ? "" : staleness.Stalest(), parts.Get<MetricsEndpoint>().ServeAsync, json);
     }
 
     // The configuration counts at the first start only. An operator who changes it later expects something else.

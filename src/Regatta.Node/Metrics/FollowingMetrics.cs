@@ -1,5 +1,4 @@
 using System.Diagnostics.Metrics;
-using System.Text;
 using System.Text.Json;
 using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
@@ -11,15 +10,21 @@ namespace Regatta.Node.Metrics;
 /// Metrics of the tables that this node pulls from the leader site. Over all nodes of a site each table appears once, or not at all while
 /// no node pulls it. Measured on request.
 /// </summary>
-internal sealed class FollowingMetrics : IDisposable
+internal sealed class FollowingMetrics
 {
+    public const string MeterName = "Regatta.Node.Following";
+
+    /// <summary>Each table has a series for each of them.</summary>
+    public static readonly Following.Types.State[] States =
+        [.. Enum.GetValues<Following.Types.State>().Where(static state => state != Following.Types.State.Elsewhere)];
+
     private readonly Reading<FollowedTable[]> _tables;
 
-    public FollowingMetrics(SiteFollowing following, TimeProvider time)
+    public FollowingMetrics(IMeterFactory meters, SiteFollowing following, TimeProvider time)
     {
         _tables = new Reading<FollowedTable[]>(
             () => [.. following.Local().Tables.Where(static table => table.Following.State != Following.Types.State.Elsewhere)], time);
-        Meter = new Meter("Regatta.Node.Following", version: null, tags: null, scope: this);
+        Meter meter = meters.Create(MeterName);
         Gauge("regatta_replication_index", "Revision of the table, at this node and at the leader site.", static table =>
         [
             new(Long(table.Revision), Label("role", "follower"), Name(table)),
@@ -27,27 +32,16 @@ internal sealed class FollowingMetrics : IDisposable
         ]);
         Gauge("regatta_replication_behind_bytes", "Approximate bytes of changes that the leader site has and this site lacks.",
             static table => [new(Long(table.Following.BehindBytes), Name(table))]);
-        Gauge("regatta_replication_state", "1 for the current replication state of the table, 0 for the others.", static table => Enum
-            .GetValues<Following.Types.State>()
-            .Where(static state => state != Following.Types.State.Elsewhere)
+        Gauge("regatta_replication_state", "1 for the current replication state of the table, 0 for the others.", static table => States
             .Select(state => new Measurement<long>(state == table.Following.State ? 1 : 0,
                 Label("state", JsonNamingPolicy.SnakeCaseLower.ConvertName(state.ToString())), Name(table))));
 
         void Gauge(string name, string help, Func<FollowedTable, IEnumerable<Measurement<long>>> read) =>
-            Meter.CreateObservableGauge(name, () => _tables.Latest.SelectMany(read), null, help);
+            meter.CreateObservableGauge(name, () => _tables.Latest.SelectMany(read), null, help);
     }
 
-    private Meter Meter { get; }
-
-    /// <summary>The current values in Prometheus' text format; nothing at a leader site. Thread-safe.</summary>
-    public void Write(StringBuilder text)
-    {
-        _tables.Renew();
-        if (_tables.Latest.Length > 0)
-            PrometheusText.Write(Meter, text);
-    }
-
-    public void Dispose() => Meter.Dispose();
+    /// <inheritdoc cref="Reading{T}.Renew"/>
+    public void Renew() => _tables.Renew();
 
     private static long Long(ulong value) => (long)Math.Min(value, long.MaxValue);
 

@@ -1,35 +1,41 @@
 using System.Diagnostics;
 using System.Diagnostics.Metrics;
 using System.Globalization;
-using System.Text;
 using Regatta.Api.Transport;
+using Regatta.Node.Options;
 using Regatta.Node.Startup;
 using Regatta.Server.Backups;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Monitoring;
+using Regatta.Server.Reads;
 using Regatta.Server.Sites;
+using Regatta.Storage;
 using Regatta.Tables;
 
 namespace Regatta.Node.Metrics;
 
 /// <summary>
 /// The node's metrics. They are measured on request, by /metrics or by OpenTelemetry, and cost nothing in between. Names are the same as Go
-/// Regatta's where they mean the same. Each node has its own meter, because several may run in one process.
+/// Regatta's where they mean the same.
 /// </summary>
-internal sealed class NodeMetrics : IDisposable
+internal sealed class NodeMetrics
 {
+    public const string MeterName = "Regatta.Node";
+
     // Read once: the system computes it from the clock, and would report another one after a correction of the clock.
     private static readonly long ProcessStart = ReadProcessStart();
 
     private readonly ServedTables _served;
     private readonly Reading<(ServedTable Table, GroupStatus Status)[]> _statuses;
 
-    public NodeMetrics(ServedTables served, SiteLeadership leadership, Readiness readiness, StalenessGauge staleness, ViewLimit iterations,
-        ClientConnections clients, NodeCertificates certificates, BackupSchedule? backups, Func<long> freeBytes, TimeProvider time)
+    /// <param name="backups">Null: the node makes none.</param>
+    public NodeMetrics(IMeterFactory meters, ServedTables served, SiteLeadership leadership, Readiness readiness, StalenessGauge staleness,
+        LocalReads reads, ClientConnections clients, NodeCertificates certificates, NodeOptions options, TimeProvider time,
+        BackupSchedule? backups = null)
     {
         _served = served;
         _statuses = new Reading<(ServedTable Table, GroupStatus Status)[]>(() => [.. Statuses()], time);
-        Meter = new Meter("Regatta.Node", version: null, tags: null, scope: this);
+        Meter meter = meters.Create(MeterName);
         Gauge("regatta_applied_index", "Raft index of the last applied entry.", status => status.Applied.Index);
         Gauge("regatta_commit_index", "Raft index of the last committed entry.", status => status.CommitIndex);
         Gauge("regatta_durable_index", "Raft index of the last entry that is flushed to the table's files.", status => status.FlushedIndex);
@@ -40,60 +46,53 @@ internal sealed class NodeMetrics : IDisposable
             status.OldestRevision);
         Gauge("regatta_table_storage_disk_usage_bytes", "Bytes of the files and write buffers of the table.", status => status.StoreBytes);
         Gauge("regatta_table_log_bytes", "Bytes of the Raft log of the table.", status => status.LogBytes);
-        Meter.CreateObservableGauge(
+        meter.CreateObservableGauge(
             "regatta_table_withheld",
             () => _statuses.Latest.Select(static one => Measure(one.Table, one.Table.Group.Withheld is null ? 0 : 1)),
             null,
             "1 while this node does not serve the table, "
                 + "because its state differs from the leader's or was not compared with it since the start.");
-        Meter.CreateObservableGauge(StalenessGauge.Name, staleness.Measure, null, StalenessGauge.Description);
-        Meter.CreateObservableGauge(
+        meter.CreateObservableGauge(StalenessGauge.Name, staleness.Measure, null, StalenessGauge.Description);
+        meter.CreateObservableGauge(
             "regatta_ready", () => readiness.Reasons().Count == 0 ? 1 : 0, null, "1 if every table accepts writes.");
-        Meter.CreateObservableGauge("regatta_unreachable_nodes", () => readiness.UnreachableNodes, null,
+        meter.CreateObservableGauge("regatta_unreachable_nodes", () => readiness.UnreachableNodes, null,
             "Other nodes of the site that this node has no connection with.");
-        Meter.CreateObservableGauge(
+        meter.CreateObservableGauge(
             "regatta_site_leads", () => leadership.Leads ? 1 : 0, null, "1 if this is the leader site, as this node knows it.");
-        Meter.CreateObservableGauge("regatta_site_epoch", () => leadership.Latest.Number, null,
+        meter.CreateObservableGauge("regatta_site_epoch", () => leadership.Latest.Number, null,
             "Number of the site epoch: it grows when another site becomes the leader site.");
-        Meter.CreateObservableGauge("regatta_tables", () => served.Snapshot.Tables.Count, null, "Tables served.");
-        Meter.CreateObservableGauge("regatta_tables_faulty", () => served.Snapshot.Faults.Count, null, "Tables that cannot be opened.");
-        Meter.CreateObservableGauge("regatta_iterations", () => iterations.Taken, null, "IterateRange calls in progress.");
-        Meter.CreateObservableGauge(
+        meter.CreateObservableGauge("regatta_tables", () => served.Snapshot.Tables.Count, null, "Tables served.");
+        meter.CreateObservableGauge("regatta_tables_faulty", () => served.Snapshot.Faults.Count, null, "Tables that cannot be opened.");
+        meter.CreateObservableGauge("regatta_iterations", () => reads.Iterations.Taken, null, "IterateRange calls in progress.");
+        meter.CreateObservableGauge(
             "regatta_disk_low",
             () => readiness.Disks.Select(static disk =>
                 new Measurement<int>(disk.Level == DiskLevel.Normal ? 0 : 1, new KeyValuePair<string, object?>("node", disk.NodeId))),
             null,
             "1 if the disk of that node of the site has less free space than disk.low-water-bytes, as far as this node knows.");
-        Meter.CreateObservableGauge("regatta_client_connections", () => clients.Count, null, "Open connections of clients.");
-        Meter.CreateObservableGauge(
+        meter.CreateObservableGauge("regatta_client_connections", () => clients.Count, null, "Open connections of clients.");
+        meter.CreateObservableGauge(
             "regatta_call_bytes", () => clients.Held, null, "Memory used by client calls; limits.max-call-bytes limits it.");
-        Meter.CreateObservableGauge(
+        meter.CreateObservableGauge(
             "regatta_certificate_not_after_seconds",
             () => certificates.Expiry.Select(
                 static one => new Measurement<long>(one.NotAfter.ToUnixTimeSeconds(), new KeyValuePair<string, object?>("file", one.File))),
             null,
             "When the certificate in use expires, in seconds since 1970.");
         if (backups is not null)
-            Meter.CreateObservableGauge("regatta_backup_age_seconds", () => (long)backups.Age.TotalSeconds, null,
+            meter.CreateObservableGauge("regatta_backup_age_seconds", () => (long)backups.Age.TotalSeconds, null,
                 "Time since the newest backup in backup.storage, or since the node's start if there is none.");
-        Meter.CreateObservableGauge("regatta_disk_free_bytes", freeBytes, null, "Free bytes on the file system of the data directory.");
-        Meter.CreateObservableGauge(
+        meter.CreateObservableGauge("regatta_disk_free_bytes", () => FreeSpace.BytesAvailable(options.DataDirectory), null,
+            "Free bytes on the file system of the data directory.");
+        meter.CreateObservableGauge(
             "process_start_time_seconds", static () => ProcessStart, null, "When the process started, in seconds since 1970.");
 
         void Gauge(string name, string help, Func<GroupStatus, long> read) =>
-            Meter.CreateObservableGauge(name, () => _statuses.Latest.Select(one => Measure(one.Table, read(one.Status))), null, help);
+            meter.CreateObservableGauge(name, () => _statuses.Latest.Select(one => Measure(one.Table, read(one.Status))), null, help);
     }
 
-    private Meter Meter { get; }
-
-    /// <summary>The current values in Prometheus' text format. Thread-safe.</summary>
-    public void Write(StringBuilder text)
-    {
-        _statuses.Renew();
-        PrometheusText.Write(Meter, text);
-    }
-
-    public void Dispose() => Meter.Dispose();
+    /// <inheritdoc cref="Reading{T}.Renew"/>
+    public void Renew() => _statuses.Renew();
 
     private static long ReadProcessStart()
     {

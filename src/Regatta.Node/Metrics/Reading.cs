@@ -11,6 +11,7 @@ internal sealed class Reading<T>(Func<T> read, TimeProvider time)
 
     public T Latest => _last is { } last && time.GetElapsedTime(last.At) < Lifetime ? last.Value : Renew();
 
+    /// <summary>Reads now, so that the collection that follows has current values.</summary>
     public T Renew()
     {
         Dated renewed = new(read(), time.GetTimestamp());

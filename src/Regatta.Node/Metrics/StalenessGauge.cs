@@ -1,5 +1,5 @@
 using System.Diagnostics.Metrics;
-using System.Text;
+using System.Globalization;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Staleness;
 
@@ -25,12 +25,13 @@ internal sealed class StalenessGauge(ServedTables served, Freshness freshness)
         : [];
 
     /// <summary>The values of the stalest tables, in the format of /metrics.</summary>
-    public string Stalest()
+    public string Stalest() => string.Concat(Measure().OrderByDescending(static one => one.Value).Take(MostLines).Select(Line));
+
+    private static string Line(Measurement<double> one)
     {
-        StringBuilder text = new();
-        foreach (Measurement<double> one in Measure().OrderByDescending(static one => one.Value).Take(MostLines))
-            PrometheusText.Append(text, Name, one.Tags, one.Value);
-        return text.ToString();
+        string table = $"{one.Tags[0].Value}".Replace("\\", "\\\\").Replace("\"", "\\\"").Replace("\n", "\\n");
+        string seconds = double.IsFinite(one.Value) ? one.Value.ToString("0.###", CultureInfo.InvariantCulture) : "+Inf";
+        return $"{Name}{{table=\"{table}\"}} {seconds}\n";
     }
 
     private double Seconds(ServedTable table) =>

@@ -1,6 +1,5 @@
 using System.Collections.Frozen;
 using System.Collections.Immutable;
-using Microsoft.Extensions.Logging;
 using Regatta.Backups;
 using Regatta.Security;
 using Regatta.Server.Options;

@@ -1,0 +1,18 @@
+using System.Diagnostics.Metrics;
+using Microsoft.Extensions.DependencyInjection;
+using Regatta.Api.Transport;
+using Regatta.Node.Metrics;
+
+namespace Regatta.Node.Composition;
+
+/// <summary>Registers the node's metrics. The host's <see cref="IMeterFactory"/> owns their meters, so each node has its own.</summary>
+internal static class MetricsServices
+{
+    public static IServiceCollection AddNodeMetrics(this IServiceCollection services) => services
+        .AddSingleton(static parts => MetricsEndpoint.Recorded(parts.Get<IMeterFactory>()))
+        // It must listen before the first call.
+        .AddStartStep<PrometheusExport>(static (_, _) => Task.CompletedTask)
+        .AddSingleton(static parts => new CallStatistics(parts.Get<IMeterFactory>().Create(CallStatistics.MeterName)))
+        .AddSingleton(static parts => parts.Create<NodeMetrics>(parts.Get<GrpcPorts>().Clients))
+        .AddAll(typeof(StalenessGauge), typeof(FollowingMetrics), typeof(MetricsEndpoint));
+}

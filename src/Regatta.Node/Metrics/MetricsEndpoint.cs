@@ -1,0 +1,72 @@
+using System.Diagnostics.Metrics;
+using Microsoft.AspNetCore.Http;
+using Regatta.Api.Transport;
+using Regatta.Server.Catalogue;
+
+namespace Regatta.Node.Metrics;
+
+/// <summary>
+/// Answers /metrics with the instruments of this node's meters, and of the meter <c>Regatta</c>, which belongs to the process. An exporter
+/// allocates all series in advance and never frees one. So observable instruments get a new exporter for each scrape, sized for the tables
+/// that exist then. Thread-safe.
+/// </summary>
+internal sealed class MetricsEndpoint(
+    PrometheusExport recorded, IMeterFactory meters, NodeMetrics node, FollowingMetrics following, ServedTables served)
+{
+    // For labels other than the table, and for tables that are created during a scrape.
+    private const int SpareSeries = 100;
+
+    // Methods times status codes.
+    private const int CallSeries = 2000;
+
+    private static readonly string[] Meters =
+        [NodeTelemetry.ProcessMeter, CallStatistics.MeterName, NodeMetrics.MeterName, FollowingMetrics.MeterName];
+
+    /// <summary>The exporter of the instruments that are not observable. It lives as long as the node.</summary>
+    public static PrometheusExport Recorded(IMeterFactory meters) =>
+        new(Meters, instrument => instrument.IsObservable ? 0 : MostSeries(instrument, meters, tables: 0));
+
+    public async Task ServeAsync(HttpContext http)
+    {
+        node.Renew();
+        following.Renew();
+        TouchCounters();
+        using MemoryStream text = new();
+        if (!await TryWriteObservedAsync(text) || !await recorded.TryWriteAsync(text))
+        {
+            http.Response.StatusCode = StatusCodes.Status500InternalServerError;
+            return;
+        }
+        http.Response.ContentType = "text/plain; version=0.0.4; charset=utf-8";
+        http.Response.ContentLength = text.Length;
+        await http.Response.Body.WriteAsync(text.GetBuffer().AsMemory(0, (int)text.Length), http.RequestAborted);
+    }
+
+    private static int MostSeries(Instrument instrument, IMeterFactory own, int tables) => instrument.Meter.Name switch
+    {
+        NodeTelemetry.ProcessMeter => SpareSeries,
+        _ when instrument.Meter.Scope != own => 0,
+        CallStatistics.MeterName => CallSeries,
+        FollowingMetrics.MeterName => (tables + SpareSeries) * FollowingMetrics.States.Length,
+        _ => tables + SpareSeries,
+    };
+
+    // The exporter omits a counter that has no measurement, and Prometheus' rate() would then miss its first increase.
+    private static void TouchCounters()
+    {
+        using MeterListener listener = new();
+        listener.InstrumentPublished = static (instrument, _) =>
+        {
+            if (instrument is Counter<long> { Meter.Name: NodeTelemetry.ProcessMeter } counter)
+                counter.Add(0);
+        };
+        listener.Start();
+    }
+
+    private async Task<bool> TryWriteObservedAsync(MemoryStream text)
+    {
+        int tables = served.Snapshot.Tables.Count;
+        using PrometheusExport observed = new(Meters, instrument => instrument.IsObservable ? MostSeries(instrument, meters, tables) : 0);
+        return await observed.TryWriteAsync(text);
+    }
+}

@@ -1,0 +1,47 @@
+using System.Diagnostics.Metrics;
+using Microsoft.AspNetCore.Builder;
+using Microsoft.AspNetCore.Http;
+using Microsoft.Extensions.Configuration;
+using Microsoft.Extensions.DependencyInjection;
+using OpenTelemetry;
+using OpenTelemetry.Metrics;
+
+namespace Regatta.Node.Metrics;
+
+/// <summary>OpenTelemetry's exporter for Prometheus. It listens to some of Regatta's instruments until it is disposed.</summary>
+internal sealed class PrometheusExport : IDisposable
+{
+    private static readonly ServiceProvider NoServices = new ServiceCollection().BuildServiceProvider();
+
+    private readonly MeterProvider _provider;
+    private readonly RequestDelegate _scrape;
+
+    /// <param name="mostSeries">The series to allocate for an instrument of these meters; 0: it is not exported.</param>
+    public PrometheusExport(string[] meters, Func<Instrument, int> mostSeries)
+    {
+        _provider = Sdk.CreateMeterProviderBuilder()
+            // By default the environment configures it, and OTEL_SDK_DISABLED would empty /metrics.
+            .ConfigureServices(static services => services.AddSingleton<IConfiguration>(new ConfigurationBuilder().Build()))
+            .AddMeter(meters)
+            .AddView(instrument => mostSeries(instrument) is > 0 and var most
+                ? new MetricStreamConfiguration { CardinalityLimit = most }
+                : MetricStreamConfiguration.Drop)
+            .AddPrometheusExporter(static options =>
+                (options.ScrapeResponseCacheDurationMilliseconds, options.ScopeInfoEnabled, options.TargetInfoEnabled) = (0, false, false))
+            .Build();
+        _scrape = new ApplicationBuilder(NoServices)
+            .UseOpenTelemetryPrometheusScrapingEndpoint(_provider, static _ => true, null, null, null).Build();
+    }
+
+    /// <summary>Appends the current values in Prometheus' text format, version 0.0.4. Thread-safe.</summary>
+    /// <returns>False: the exporter failed.</returns>
+    public async Task<bool> TryWriteAsync(MemoryStream text)
+    {
+        // Not the client's request: it may ask for OpenMetrics, which has other series, and a slow client would block other scrapes.
+        DefaultHttpContext scrape = new() { Response = { Body = text } };
+        await _scrape(scrape);
+        return scrape.Response.StatusCode == StatusCodes.Status200OK;
+    }
+
+    public void Dispose() => _provider.Dispose();
+}
