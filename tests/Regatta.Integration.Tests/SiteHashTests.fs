@@ -51,7 +51,7 @@ let private underWrites =
             let mutable revisions = Set.empty
 
             for _ in 1..rounds do
-                let! before, _ = site.Clients[0].Get("nobody's", true)
+                let! before, _ = clients[0].Get("nobody's", true)
                 // Several of each node at once: there is always one that comes between two nodes' steps.
                 let! replies = Task.WhenAll [| for call in 0..11 -> clients[call % 3].Hashes() |]
 
