@@ -37,7 +37,7 @@ module Scale =
         | Quick -> quick
         | Brief -> if quick >= 500 then quick / 20 else quick
 
-/// Moves tests out of `dotnet test`. They are absent from shorter tiers, not skipped: a skipped test always means that something is missing.
+/// Moves tests out of `dotnet test`. They are absent from shorter tiers, not skipped: a skip always means that something is missing.
 module Tier =
     let private onlyIf included (test: Test) = if included then test else TestList([], Normal)
 
