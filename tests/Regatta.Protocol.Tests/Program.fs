@@ -14,5 +14,5 @@ let main argv =
               Encodings.tests
               DamagedEncodings.tests
               EncodingsOverGrpc.tests
-              Channels.tests ])
+              Tier.medium Channels.tests ])
         argv
