@@ -38,6 +38,7 @@ let main argv =
               HistoryTests.all
               LeaseTests.all
               TopTests.all
+              EveryCommandTests.all
               Tier.medium ConsoleTests.all
               Tier.medium TelemetryTests.all ])
         argv

@@ -93,11 +93,8 @@ internal static class Records
             case null:
                 writer.WriteNullValue();
                 break;
-            case long number:
-                writer.WriteNumberValue(number);
-                break;
-            case ulong number:
-                writer.WriteNumberValue(number);
+            case int or uint or long or ulong:
+                writer.WriteNumberValue(Convert.ToDecimal(value, CultureInfo.InvariantCulture));
                 break;
             case IEnumerable<string> list:
                 writer.WriteStartArray();

@@ -1,0 +1,192 @@
+/// Runs every command of the command tree in every output format.
+module EveryCommandTests
+
+open System
+open System.IO
+open System.Text.Json
+open System.Text.RegularExpressions
+open System.Threading
+open Expecto
+open Regatta.Cli
+open Regatta.Protocol.V1Ext
+open Launched
+
+let private formats = [ "table"; "json"; "jsonl"; "simple" ]
+
+/// Where a command is sent.
+type private Target =
+    | LeaderSite
+    | FollowerSite
+    /// For what a healthy site cannot do: adopt a fenced table, wait for a node that joins.
+    | Fake
+    | Nowhere
+
+/// Every command with its arguments, in an order in which all succeed. {dir} is a directory; {format} and {lease} differ by format.
+let private steps =
+    [ "dev", Nowhere, "--help"
+      "leader", Nowhere, "--print-config --data-dir {dir}/unused"
+      "follower", Nowhere, "--print-config --data-dir {dir}/unused --replication.leader-address http://127.0.0.1:1"
+      "version", Nowhere, ""
+      "docs", Nowhere, ""
+      "completion bash", Nowhere, ""
+      "completion zsh", Nowhere, ""
+      "completion fish", Nowhere, ""
+      "certs create", Nowhere, "--dir {dir}/certs --clients one"
+      "context set", Nowhere, "saved --table default"
+      "context use", Nowhere, "saved"
+      "context list", Nowhere, ""
+      "context delete", Nowhere, "saved"
+      "table create", LeaderSite, "table-{format}"
+      "table list", LeaderSite, ""
+      "kv put", LeaderSite, "key {format} --prev-kv"
+      "kv get", LeaderSite, "key"
+      "kv range", LeaderSite, "--all"
+      "kv watch", LeaderSite, "key --from-revision 1"
+      "kv history", LeaderSite, "key"
+      "kv dump", LeaderSite, "{dir}/dump"
+      "kv load", LeaderSite, "{dir}/dump"
+      "kv txn", LeaderSite, "{dir}/txn"
+      "kv del", LeaderSite, "key --prev-kv"
+      "table revert", LeaderSite, "default --to 1 --dry-run"
+      "table revert", LeaderSite, "default --to 1"
+      "table hash", LeaderSite, ""
+      "table adopt", Fake, "default"
+      "lease grant", LeaderSite, "1h"
+      "lease renew", LeaderSite, "{lease}"
+      "lease get", LeaderSite, "{lease}"
+      "lease list", LeaderSite, ""
+      "lease revoke", LeaderSite, "{lease}"
+      "lock", LeaderSite, "door"
+      "top", LeaderSite, "--once"
+      "cluster members", LeaderSite, ""
+      "cluster status", LeaderSite, ""
+      "cluster status", LeaderSite, "--config"
+      "cluster move-leader", LeaderSite, "--to 1"
+      "node list", LeaderSite, ""
+      "node add", Fake, "2=host-2:8445"
+      "node remove", Fake, "2"
+      "node replace", Fake, "1 1=host-1:8445"
+      "backup create", LeaderSite, "{dir}/backups --tables default"
+      "backup list", LeaderSite, "{dir}/backups"
+      "backup verify", LeaderSite, "{dir}/backups"
+      "backup restore", LeaderSite, "{dir}/backups --as table-{format} --replace"
+      "backup prune", LeaderSite, "{dir}/backups --keep 1"
+      "table delete", LeaderSite, "table-{format}"
+      "access grant", LeaderSite, "* * admin"
+      "access grant", LeaderSite, "user-{format} default read"
+      "access list", LeaderSite, ""
+      "access token create", LeaderSite, "user-{format}"
+      "access token delete", LeaderSite, "user-{format}"
+      "access revoke", LeaderSite, "user-{format} default"
+      "site list", LeaderSite, ""
+      "site status", FollowerSite, ""
+      "site surplus", FollowerSite, ""
+      "site promote", FollowerSite, "" ]
+
+/// They run until Ctrl-C.
+let private endless = [ "kv watch"; "lock" ]
+
+/// They have exit code 1 while the follower site catches up with the steps before them.
+let private reportLag = [ "site list"; "site status" ]
+
+/// They may have nothing to print.
+let private mayBeSilent = [ "kv dump"; "top"; "site surplus"; "context set"; "context use"; "context delete" ]
+
+/// The commands that do something, each with whether it has the option --output.
+let rec private leaves (path: string list) hasOutput (command: System.CommandLine.Command) =
+    let hasOutput = hasOutput || command.Options |> Seq.exists (fun option -> option.Name = "--output")
+
+    if command.Subcommands.Count = 0 then
+        [ String.concat " " path, hasOutput ]
+    else
+        [ for sub in command.Subcommands do
+              yield! leaves (path @ [ sub.Name ]) hasOutput sub ]
+
+/// Standard output that presses Ctrl-C when something was written.
+type private Impatient(interrupt: CancellationTokenSource) =
+    inherit MemoryStream()
+
+    override this.WriteAsync(buffer: ReadOnlyMemory<byte>, _: CancellationToken) =
+        base.Write buffer.Span
+        if this.Length > 0L then interrupt.Cancel()
+        Tasks.ValueTask.CompletedTask
+
+let private run environment (command: string) (arguments: string) =
+    task {
+        use interrupt = new CancellationTokenSource(patience)
+        use output = if List.contains command endless then new Impatient(interrupt) :> MemoryStream else new MemoryStream()
+        use errors = new StringWriter()
+        let context = Run.context { Run.plain with Environment = environment } output errors
+        let words = $"{command} {arguments}".Split(' ', StringSplitOptions.RemoveEmptyEntries)
+        let! code = Regatta.Cli.CommandLine.RunAsync(words, context, interrupt.Token)
+        return { Run.Code = code; Run.Bytes = output.ToArray(); Run.Errors = errors.ToString() }
+    }
+
+let private isJson (text: string) =
+    try
+        JsonDocument.Parse(text).Dispose()
+        true
+    with :? JsonException ->
+        false
+
+/// What is wrong with the result of a command.
+let private problem command format (result: Run.Result) =
+    let lines = result.Output.Split('\n', StringSplitOptions.RemoveEmptyEntries)
+
+    let codes =
+        if command = "kv watch" && (format = "table" || format = "json") then [ ExitCode.Usage ]
+        elif List.contains command reportLag then [ ExitCode.Ok; ExitCode.Failed ]
+        else [ ExitCode.Ok ]
+
+    if not (List.contains result.Code codes) || result.Errors.Contains "this is a bug" then
+        Some $"exit code {result.Code}: {result.Errors}"
+    elif lines.Length = 0 then
+        if result.Code = ExitCode.Usage || List.contains command mayBeSilent then None else Some $"no output: {result.Errors}"
+    elif (format = "json" && not (isJson result.Output)) || (format = "jsonl" && not (Array.forall isJson lines)) then
+        Some $"this is not JSON: {result.Output}"
+    elif format = "table" && not (Regex.IsMatch(result.Output, "^[A-Z ]+$", RegexOptions.Multiline)) then
+        Some $"no headings: {result.Output}"
+    else
+        None
+
+let private everyCommand (directory: string) =
+    task {
+        let tree = Regatta.Cli.CommandLine.Tree(Run.context Run.plain Stream.Null TextWriter.Null, true)
+        let commands = Map(leaves [] false tree)
+        let known = set [ for command, _, _ in steps -> command ]
+        Expect.isEmpty (set commands.Keys - known) "commands that this test does not know: add a step for each"
+
+        let data = Path.Combine(directory, "data")
+
+        let! dev =
+            launch [] [ "dev"; "--nodes"; "1"; "--sites"; "2"; "--base-port"; "0"; "--data-dir"; data; "--log-level"; "ERROR" ]
+
+        let nodes =
+            [ for found in Regex.Matches(dev.Announced, "^clients: (.*)$", RegexOptions.Multiline) -> found.Groups[1].Value ]
+
+        use! fake = FakeSite.start ()
+        fake.State.Nodes <- [ [ SiteNode(NodeId = 1UL, Address = "host-1:8445", State = SiteNode.Types.State.Member) ] ]
+        File.WriteAllText(Path.Combine(directory, "txn"), "compares:\nexists(\"key\")\nsuccess:\nget key\nput other 1\n")
+        let endpoints = Map [ LeaderSite, nodes[0]; FollowerSite, nodes[1]; Fake, fake.Endpoint; Nowhere, "127.0.0.1:1" ]
+        let leases = Collections.Generic.Dictionary<string, string>()
+        let problems = ResizeArray()
+
+        for command, target, arguments in steps do
+            for format in (if commands[command] then formats else [ "" ]) do
+                if arguments = "{lease}" && not (leases.ContainsKey format) then
+                    let! granted = ok (Run.at dev.Site [ "lease"; "grant"; "1h" ])
+                    leases[format] <- Regex.Match(granted, @"^lease (\w+)").Groups[1].Value
+
+                let filled =
+                    if arguments = "{lease}" then leases[format] else arguments.Replace("{dir}", directory).Replace("{format}", format)
+
+                let environment = [ "REGATTA_ENDPOINTS", endpoints[target]; "XDG_CONFIG_HOME", directory ]
+                let! result = run environment command (if format = "" then filled else $"{filled} -o {format}")
+                problem command format result |> Option.iter (fun text -> problems.Add $"{command} {filled} -o {format}: {text}")
+
+        let! _ = dev.Stop()
+        Expect.isEmpty problems (String.concat "\n" problems)
+    }
+
+let all =
+    testCaseTask "every command succeeds and prints well-formed output in every output format" (fun () -> inDirectory everyCommand)
