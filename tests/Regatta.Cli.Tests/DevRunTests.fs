@@ -158,4 +158,22 @@ let private quiet =
                 Expect.isFalse (errors.Contains "refused") errors
             }))
 
-let tests = testList "dev" [ development; three; twoSites; Tier.medium (testSequenced quiet) ]
+let private onPath =
+    testCaseTask "regatta dev prints the line that makes the command available in another terminal, unless it is available" (fun () ->
+        inDirectory (fun directory ->
+            task {
+                let! first = dev directory
+                let! _ = first.Stop()
+                let line = Regex.Match(first.Announced, "^ +(export PATH=.*)$", RegexOptions.Multiline).Groups[1].Value
+                let shell = ProcessStartInfo("sh", [ "-c"; $"{line}; regatta version" ], RedirectStandardOutput = true)
+                use child = nonNull (Process.Start shell)
+                let! printed = child.StandardOutput.ReadToEndAsync()
+                Expect.stringStarts printed "regatta " $"the version, after `{line}`"
+
+                let arguments = [ "dev"; "--nodes"; "1"; "--base-port"; "0"; "--data-dir"; directory; "--log-level"; "ERROR" ]
+                let! again = launch [ "PATH", $"/nowhere:{AppContext.BaseDirectory}" ] arguments
+                let! _ = again.Stop()
+                Expect.isFalse (again.Announced.Contains "export") again.Announced
+            }))
+
+let tests = testList "dev" [ development; three; twoSites; onPath; Tier.medium (testSequenced quiet) ]

@@ -32,18 +32,17 @@ let private quote (text: string) = "'" + text.Replace("'", @"'\''") + "'"
 /// `command   # output` becomes a comparison. The command was built with the tests, and not necessarily in Release.
 let private toScript (number: int) (line: string) =
     let shown = Regex.Match(line, @"^(.*\S) {2,}# (.+)$")
-    let built = Path.GetRelativePath(Build.repository, Build.regatta).Replace(".dll", "")
+    let built = Path.GetRelativePath(Build.repository, nonNull (Path.GetDirectoryName Build.regatta))
 
-    if line.StartsWith("dotnet build ", StringComparison.Ordinal) then ""
+    if line.StartsWith("dotnet build ", StringComparison.Ordinal) || line = "dotnet test" then ""
     elif shown.Success then $"shows {number} {quote shown.Groups[2].Value} {quote shown.Groups[1].Value}"
-    else line.Replace("src/Regatta.Cli/bin/Release/net10.0/regatta", built)
+    else line.Replace("src/Regatta.Cli/bin/Release/net10.0", built)
 
 /// Fits on the first line of a page, which is its title.
 let private preamble (endpoint: string) =
     String.concat
         "; "
         [ "set -em"
-          "shopt -s expand_aliases"
           $"cd '{Build.repository}'"
           $"export no_proxy='*' REGATTA_TIMEOUT=60s REGATTA_ENDPOINTS='{endpoint}'"
           "trap 'echo \"line $LINENO failed\" >&2' ERR"
@@ -183,16 +182,16 @@ let private readme =
         task {
             use scratch = new Scratch()
             let lines = shellLines (read "README.md")
-            let start = lines |> List.findIndex _.StartsWith("regatta dev", StringComparison.Ordinal)
-            let! dev, ports = startDev scratch lines[start]
+            let dotnetRun = "dotnet run --project src/Regatta.Cli -c Release --"
+            let start = lines |> List.findIndex _.StartsWith(dotnetRun, StringComparison.Ordinal)
+            let! dev, ports = startDev scratch (lines[start].Replace(dotnetRun, "regatta"))
             use _ = dev
             let adapt (text: string) = (replacePorts ports text).Replace("/tmp/", scratch.Path + "/")
             let endpoint = adapt "127.0.0.1:8443"
             run "README.md" (List.updateAt start "" lines) endpoint scratch adapt
-            // The alias is the README's.
-            let alias = lines |> List.find _.StartsWith("alias ", StringComparison.Ordinal)
+            let export = lines |> List.find _.StartsWith("export PATH=", StringComparison.Ordinal)
             let guarantees = shellLines (read "docs/reference/guarantees.md")
-            run "docs/reference/guarantees.md" (List.updateAt 1 alias guarantees) endpoint scratch adapt
+            run "docs/reference/guarantees.md" (List.updateAt 1 export guarantees) endpoint scratch adapt
         })
 
 let private developer =

@@ -1,5 +1,7 @@
 using System.CommandLine;
 using Regatta.Node.Options;
+using System.Runtime.InteropServices;
+using Regatta.Node;
 using Regatta.Storage;
 
 namespace Regatta.Cli;
@@ -50,7 +52,7 @@ internal static class DevCommand
             if (root.Length == 0)
                 throw CommandException.Usage("--data-dir is empty", "name a directory, or leave the option out");
             NodeOptions[] options = Options(root, size, parsed.GetValue(port), parsed.GetValue(level)!);
-            return NodeRun.RunAsync(options, context, Hints, token);
+            return NodeRun.RunAsync(options, context, started => Hints(started, context), token);
         });
         return command;
     }
@@ -114,11 +116,28 @@ internal static class DevCommand
             throw CommandException.Usage($"--sites must be from 1 to {MostSites}, not {size.Sites}");
     }
 
-    private static IEnumerable<string> Hints(StartedNodes nodes)
+    private static IEnumerable<string> Hints(StartedNodes nodes, CommandContext context)
     {
-        yield return $"try it:  regatta kv put{Endpoints(nodes, NodeRole.Leader)} greeting hello";
+        yield return "try it in another terminal:";
+        if (ExportLine(context.Environment.GetValueOrDefault("PATH") ?? "") is { } export)
+            yield return "  " + export;
+        yield return $"  regatta kv put{Endpoints(nodes, NodeRole.Leader)} greeting hello";
         if (nodes.All.Any(static started => started.Options.Role == NodeRole.Follower))
-            yield return $"         regatta kv get{Endpoints(nodes, NodeRole.Follower)} greeting";
+            yield return $"  regatta kv get{Endpoints(nodes, NodeRole.Follower)} greeting";
+    }
+
+    /// <summary>The shell command that puts this program on the PATH; null if a <c>regatta</c> is there already.</summary>
+    private static string? ExportLine(string path)
+    {
+        static bool HasCommand(string directory) => File.Exists(Path.Combine(directory, "regatta"));
+        static string Quoted(string directory) => $"'{Path.TrimEndingDirectorySeparator(directory).Replace("'", @"'\''")}'";
+
+        if (path.Split(Path.PathSeparator).Any(HasCommand) || !HasCommand(AppContext.BaseDirectory))
+            return null;
+        // The program does not find by itself a .NET that was installed without root.
+        string dotnet = Path.GetFullPath(Path.Combine(RuntimeEnvironment.GetRuntimeDirectory(), "../../.."));
+        bool isPrivate = !dotnet.StartsWith("/usr/", StringComparison.Ordinal) && File.Exists(Path.Combine(dotnet, "dotnet"));
+        return $"export PATH={Quoted(AppContext.BaseDirectory)}:\"$PATH\"{(isPrivate ? " DOTNET_ROOT=" + Quoted(dotnet) : "")}";
     }
 
     /// <summary>The client's flag for the nodes of that site; empty if the client finds them without it.</summary>
