@@ -1,6 +1,12 @@
 using System.CommandLine;
 using System.CommandLine.Invocation;
 using System.CommandLine.Parsing;
+using Regatta.Cli.Commands;
+using Regatta.Cli.Commands.Kv;
+using Regatta.Cli.Docs;
+using Regatta.Cli.Input;
+using Regatta.Cli.Nodes;
+using Regatta.Cli.Running;
 
 namespace Regatta.Cli;
 
@@ -13,7 +19,8 @@ internal static class CommandLine
         try
         {
             // No response files: `kv put KEY @FILE` uses the @.
-            ParseResult parsed = Tree(context, NeedsNodeOptions(arguments)).Parse(arguments, new ParserConfiguration { ResponseFileTokenReplacer = null });
+            ParserConfiguration parser = new() { ResponseFileTokenReplacer = null };
+            ParseResult parsed = Tree(context, NeedsNodeOptions(arguments)).Parse(arguments, parser);
             if (MistypedOption(parsed) is { } mistyped)
                 return RefuseOption(mistyped, parsed, context);
             if (parsed.Action is ParseErrorAction)
@@ -48,21 +55,21 @@ internal static class CommandLine
             DevCommand.Create(context),
             withNodeOptions ? NodeCommand.Create(NodeCommand.Leader, context) : NodeCommand.Bare(NodeCommand.Leader),
             withNodeOptions ? NodeCommand.Create(NodeCommand.Follower, context) : NodeCommand.Bare(NodeCommand.Follower),
-            KvCommands.Create(common, context),
-            LeaseCommands.Create(common, context),
-            LockCommand.Create(common, context),
-            TableCommands.Create(common, context),
-            ClusterCommands.Create(common, context),
-            SiteCommands.Create(common, context),
-            SiteNodeCommands.Create(common, context),
-            TopCommand.Create(common, context),
-            BackupCommands.Create(common, context),
+            KvCommands.Create(common),
+            LeaseCommands.Create(common),
+            LockCommand.Create(common),
+            TableCommands.Create(common),
+            ClusterCommands.Create(common),
+            SiteCommands.Create(common),
+            SiteNodeCommands.Create(common),
+            TopCommand.Create(common),
+            BackupCommands.Create(common),
             ContextCommands.Create(common, context),
-            AccessCommands.Create(common, context),
+            AccessCommands.Create(common),
             CertsCommand.Create(context),
             VersionCommand.Create(context),
             CompletionCommand.Create(context),
-            DocsCommand.Create(context),
+            DocsCommand.Create(context, static plain => Tree(plain, withNodeOptions: true)),
         };
     }
 
@@ -132,5 +139,6 @@ internal static class CommandLine
         return options;
     }
 
-    private static string Path(CommandResult result) => result.Parent is CommandResult parent ? $"{Path(parent)} {result.Command.Name}" : "regatta";
+    private static string Path(CommandResult result) =>
+        result.Parent is CommandResult parent ? $"{Path(parent)} {result.Command.Name}" : "regatta";
 }

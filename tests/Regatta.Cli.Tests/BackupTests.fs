@@ -9,7 +9,7 @@ open System.Threading
 open System.Threading.Tasks
 open Expecto
 open Regatta.Backups
-open Regatta.Cli
+open Regatta.Cli.Running
 open Regatta.Client
 open Regatta.Protocol.V1
 open Regatta.Testing

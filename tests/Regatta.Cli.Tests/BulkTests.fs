@@ -9,7 +9,7 @@ open Expecto
 open FsCheck.FSharp
 open Google.Protobuf
 open Grpc.Core
-open Regatta.Cli
+open Regatta.Cli.Running
 open Regatta.Testing
 open FakeSite
 

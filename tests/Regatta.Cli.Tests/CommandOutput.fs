@@ -4,7 +4,7 @@ module CommandOutput
 open System
 open Expecto
 open Google.Protobuf
-open Regatta.Cli
+open Regatta.Cli.Running
 open FakeSite
 
 let lines (expected: string list) = String.concat "\n" expected + "\n"

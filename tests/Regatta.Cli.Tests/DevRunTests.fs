@@ -11,6 +11,7 @@ open System.Threading.Tasks
 open Expecto
 open Regatta.Cli
 open Regatta.Testing
+open Regatta.Cli.Running
 open Launched
 
 let private endpoints (site: Running) =

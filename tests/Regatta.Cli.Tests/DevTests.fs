@@ -9,14 +9,15 @@ open System.Threading
 open System.Threading.Tasks
 open Expecto
 open Microsoft.Extensions.Logging.Abstractions
-open Regatta.Cli
+open Regatta.Cli.Nodes
+open Regatta.Cli.Running
 open Regatta.Node
 open Regatta.Node.Options
 open Regatta.Node.Startup
 open Regatta.Server.Options
 open Regatta.Storage
 
-let private optionsOf nodes sites port = DevCommand.Options("/data", DevSize(nodes, sites), port, "ERROR") |> List.ofArray
+let private optionsOf nodes sites port = DevCommand.Options("/data", DevTopology(nodes, sites), port, "ERROR") |> List.ofArray
 let private options nodes port = optionsOf nodes 1 port
 
 let private layout =
@@ -189,7 +190,7 @@ let private together =
               let asked = NodeExit(0, "the node was asked to stop")
               let failed = NodeExit(1, "the disk is gone")
               use errors = new StringWriter()
-              Expect.equal (NodeRun.Report(options, [| asked; failed; asked |], errors)) ExitCode.Failed "exit code"
+              Expect.equal (NodeRunner.Report(options, [| asked; failed; asked |], errors)) ExitCode.Failed "exit code"
 
               Expect.equal
                   (errors.ToString())
@@ -197,9 +198,9 @@ let private together =
                   "what is said"
 
               use alone = new StringWriter()
-              Expect.equal (NodeRun.Report([| options[0] |], [| failed |], alone)) ExitCode.Failed "exit code"
+              Expect.equal (NodeRunner.Report([| options[0] |], [| failed |], alone)) ExitCode.Failed "exit code"
               Expect.stringStarts (alone.ToString()) "regatta: the node stopped: the disk is gone\n" "without a number"
               use quiet = new StringWriter()
-              Expect.equal (NodeRun.Report(options, [| asked; asked; asked |], quiet), quiet.ToString()) (ExitCode.Ok, "") "on request") ]
+              Expect.equal (NodeRunner.Report(options, [| asked; asked; asked |], quiet), quiet.ToString()) (ExitCode.Ok, "") "on request") ]
 
 let all = testList "dev" [ layout; together ]

@@ -7,7 +7,7 @@ open System.Text.Json
 open System.Text.RegularExpressions
 open System.Threading
 open Expecto
-open Regatta.Cli
+open Regatta.Cli.Running
 open Regatta.Protocol.V1Ext
 open Launched
 

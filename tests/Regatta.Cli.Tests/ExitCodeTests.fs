@@ -9,7 +9,7 @@ open System.Threading.Tasks
 open Expecto
 open Google.Protobuf
 open Grpc.Core
-open Regatta.Cli
+open Regatta.Cli.Running
 open Regatta.Protocol.Channels
 open FakeSite
 open CommandOutput

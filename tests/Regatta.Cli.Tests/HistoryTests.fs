@@ -7,7 +7,7 @@ open System.Threading
 open System.Threading.Tasks
 open Expecto
 open Google.Protobuf
-open Regatta.Cli
+open Regatta.Cli.Running
 open Regatta.Protocol.Mvcc
 open Regatta.Protocol.V1
 open ClientCalls

@@ -3,7 +3,7 @@ module KvReadTests
 open System
 open Expecto
 open Google.Protobuf
-open Regatta.Cli
+open Regatta.Cli.Running
 open FakeSite
 open CommandOutput
 

@@ -2,7 +2,7 @@ module KvWriteTests
 
 open System.IO
 open Expecto
-open Regatta.Cli
+open Regatta.Cli.Running
 open FakeSite
 open CommandOutput
 

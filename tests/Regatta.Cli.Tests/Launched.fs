@@ -8,6 +8,7 @@ open System.Threading
 open System.Threading.Tasks
 open Expecto
 open Regatta.Cli
+open Regatta.Cli.Running
 
 /// Time limit for everything that should happen at once.
 let patience = TimeSpan.FromSeconds 60.

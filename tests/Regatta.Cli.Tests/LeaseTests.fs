@@ -5,7 +5,7 @@ open System.IO
 open System.Threading
 open System.Threading.Tasks
 open Expecto
-open Regatta.Cli
+open Regatta.Cli.Running
 open Launched
 
 let private leases =

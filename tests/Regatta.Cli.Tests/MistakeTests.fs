@@ -5,7 +5,7 @@ open System
 open System.IO
 open System.Net.Sockets
 open Expecto
-open Regatta.Cli
+open Regatta.Cli.Running
 open Regatta.Transport
 open Launched
 

@@ -10,6 +10,8 @@ open System.Threading.Tasks
 open Expecto
 open FsCheck.FSharp
 open Regatta.Cli
+open Regatta.Cli.Commands.Kv
+open Regatta.Cli.Running
 open Regatta.Testing
 open Launched
 

@@ -8,7 +8,8 @@ open System.Threading
 open Expecto
 open FsCheck.FSharp
 open Google.Protobuf
-open Regatta.Cli
+open Regatta.Cli.Bulk
+open Regatta.Cli.Output
 open Regatta.Protocol.Mvcc
 open Regatta.Testing
 

@@ -6,6 +6,7 @@ open System.Collections.Generic
 open System.IO
 open System.Threading
 open Regatta.Cli
+open Regatta.Cli.Running
 
 type Result =
     { Code: int

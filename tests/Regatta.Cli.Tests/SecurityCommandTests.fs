@@ -5,7 +5,7 @@ open System
 open System.IO
 open Expecto
 open Microsoft.Extensions.Logging.Abstractions
-open Regatta.Cli
+open Regatta.Cli.Running
 open Regatta.Security
 open Launched
 

@@ -7,6 +7,9 @@ open System.Text.RegularExpressions
 open Expecto
 open Regatta.Cli
 open Regatta.Node.Options
+open Regatta.Cli.Running
+open Regatta.Cli.Settings
+open Regatta.Node
 open Regatta.Storage
 
 let private environment (pairs: (string * string) list) =

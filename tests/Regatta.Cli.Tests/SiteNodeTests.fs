@@ -1,7 +1,7 @@
 module SiteNodeTests
 
 open Expecto
-open Regatta.Cli
+open Regatta.Cli.Running
 open Regatta.Protocol.V1Ext
 open FakeSite
 open CommandOutput

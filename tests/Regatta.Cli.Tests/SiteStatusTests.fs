@@ -5,7 +5,7 @@ open System.Threading
 open System.Threading.Tasks
 open Expecto
 open Microsoft.Extensions.Time.Testing
-open Regatta.Cli
+open Regatta.Cli.Running
 open Regatta.Protocol.V1
 open Regatta.Protocol.V1Ext
 open FakeSite

@@ -3,7 +3,7 @@ module TableAndClusterTests
 open Expecto
 open Google.Protobuf
 open Grpc.Core
-open Regatta.Cli
+open Regatta.Cli.Running
 open Regatta.Protocol.V1Ext
 open FakeSite
 open CommandOutput

@@ -5,7 +5,8 @@ open System.Buffers
 open System.Text.Json
 open Expecto
 open Google.Protobuf
-open Regatta.Cli
+open Regatta.Cli.Input
+open Regatta.Cli.Output
 open Regatta.Client
 open Regatta.Testing
 

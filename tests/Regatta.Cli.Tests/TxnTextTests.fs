@@ -3,7 +3,10 @@ module TxnTextTests
 open System
 open Expecto
 open Google.Protobuf
-open Regatta.Cli
+open Regatta.Cli.Commands.Kv
+open Regatta.Cli.Output
+open Regatta.Cli.Running
+open Regatta.Cli.Txn
 open Regatta.Protocol.Mvcc
 open Regatta.Testing
 

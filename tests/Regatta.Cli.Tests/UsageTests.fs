@@ -4,6 +4,7 @@ open System
 open System.IO
 open Expecto
 open Regatta.Cli
+open Regatta.Cli.Running
 
 let rec private repository (directory: DirectoryInfo) =
     if File.Exists(Path.Combine(directory.FullName, "Regatta.sln")) then

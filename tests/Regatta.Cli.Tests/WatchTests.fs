@@ -10,6 +10,7 @@ open Expecto
 open Google.Protobuf
 open Grpc.Core
 open Regatta.Cli
+open Regatta.Cli.Running
 open Regatta.Client
 open Regatta.Protocol.Mvcc
 open Regatta.Protocol.V1

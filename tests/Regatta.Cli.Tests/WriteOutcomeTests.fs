@@ -5,7 +5,7 @@ open System
 open System.IO
 open System.Threading.Tasks
 open Expecto
-open Regatta.Cli
+open Regatta.Cli.Running
 open Regatta.Testing
 open Launched
 

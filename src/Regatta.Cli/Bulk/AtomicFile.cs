@@ -1,8 +1,10 @@
 using System.ComponentModel;
 using System.Runtime.InteropServices;
 using Microsoft.Win32.SafeHandles;
+using Regatta.Cli.Input;
+using Regatta.Cli.Running;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Bulk;
 
 /// <summary>
 /// Replaces a file atomically and durably: writes to another name in its directory, syncs and renames. Dispose without <see cref="Commit"/>
@@ -25,7 +27,9 @@ internal sealed partial class AtomicFile : IDisposable
             return;
         }
         // Replace the target of a symbolic link, not the link.
-        _target = new FileInfo(path) is { LinkTarget: not null } link ? link.ResolveLinkTarget(returnFinalTarget: true)!.FullName : Path.GetFullPath(path);
+        _target = new FileInfo(path) is { LinkTarget: not null } link
+            ? link.ResolveLinkTarget(returnFinalTarget: true)!.FullName
+            : Path.GetFullPath(path);
         _temporary = $"{_target}.{Environment.ProcessId}.tmp";
         _stream = new FileStream(_temporary, FileMode.Create, FileAccess.Write, FileShare.Read, bufferSize: 0);
     }

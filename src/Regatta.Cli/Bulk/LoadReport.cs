@@ -1,7 +1,9 @@
 using System.Globalization;
+using Regatta.Cli.Output;
+using Regatta.Cli.Running;
 using Regatta.Client;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Bulk;
 
 /// <summary>The report of a load: how many records were written, and which lines were not.</summary>
 internal sealed class LoadReport
@@ -28,7 +30,7 @@ internal sealed class LoadReport
     };
 
     public void Write(OutputSink output, OutputFormat format) =>
-        Records.WriteOne(output, format, [new("written"), new("failed")], [_written, _failed]);
+        Records.WriteOne(output, format, ("written", _written), ("failed", _failed));
 
     /// <summary>Prints which lines failed, and what is known about the others.</summary>
     /// <param name="error">Where to.</param>
@@ -48,7 +50,8 @@ internal sealed class LoadReport
 
     private string Advice()
     {
-        string goOn = string.Create(CultureInfo.InvariantCulture, $"continue with --from-line {_errors[0].Line} (writing a record twice is harmless)");
+        string goOn = string.Create(
+            CultureInfo.InvariantCulture, $"continue with --from-line {_errors[0].Line} (writing a record twice is harmless)");
         return _errors[0].ExitCode == ExitCode.Failed ? $"put it right and {goOn}, or skip such records with --continue" : goOn;
     }
 
@@ -58,11 +61,13 @@ internal sealed class LoadReport
         for (int first = 0, last; first < _errors.Count; first = last + 1)
         {
             last = first;
-            while (last + 1 < _errors.Count && _errors[last + 1].Line == _errors[last].Line + 1 && _errors[last + 1].Message == _errors[first].Message)
+            while (last + 1 < _errors.Count && _errors[last + 1].Line == _errors[last].Line + 1
+                && _errors[last + 1].Message == _errors[first].Message)
                 last++;
             yield return (last == first
                 ? string.Create(CultureInfo.InvariantCulture, $"line {_errors[first].Line}")
-                : string.Create(CultureInfo.InvariantCulture, $"lines {_errors[first].Line} to {_errors[last].Line}"), _errors[first].Message);
+                : string.Create(CultureInfo.InvariantCulture, $"lines {_errors[first].Line} to {_errors[last].Line}"),
+                    _errors[first].Message);
         }
     }
 

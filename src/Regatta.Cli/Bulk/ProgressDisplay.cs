@@ -1,7 +1,8 @@
 using System.Globalization;
+using Regatta.Cli.Running;
 using Spectre.Console;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Bulk;
 
 /// <summary>Shows a progress bar on standard error during a long operation, if that is a terminal.</summary>
 internal static class ProgressDisplay
@@ -24,7 +25,8 @@ internal static class ProgressDisplay
 
     /// <summary>As above, for an operation on records.</summary>
     public static Task<T> RunAsync<T>(CommandContext command, long? total, Func<(long Done, long Records)> state, Func<Task<T>> work) =>
-        RunAsync(command, total, () => state().Done, () => string.Create(CultureInfo.InvariantCulture, $"{state().Records:N0} records"), work);
+        RunAsync(
+            command, total, () => state().Done, () => string.Create(CultureInfo.InvariantCulture, $"{state().Records:N0} records"), work);
 
     private static ProgressColumn[] Columns(bool bounded) => bounded
         ? [new TaskDescriptionColumn(), new ProgressBarColumn(), new PercentageColumn(), new RemainingTimeColumn()]

@@ -1,7 +1,8 @@
 using System.Text.Json;
 using Google.Protobuf;
+using Regatta.Cli.Output;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Bulk;
 
 /// <summary>
 /// One line of <c>kv load</c>: an object with "key" or "key_b64" and "value" or "value_b64". The revisions that <c>kv range -o jsonl</c>
@@ -23,7 +24,7 @@ internal static class RecordLine
         }
         catch (JsonException e)
         {
-            error = $"this is not JSON: {Sentence(e.Message)}";
+            error = $"this is not JSON: {WithoutPosition(e.Message)}";
         }
         (key, value) = (foundKey ?? ByteString.Empty, foundValue ?? ByteString.Empty);
         return error ?? (foundKey is null || foundValue is null ? $"{(foundKey is null ? "key" : "value")} is missing; {Form}" : null);
@@ -87,7 +88,7 @@ internal static class RecordLine
     }
 
     // Omit JsonException's line number, which counts within the line; we report the line number in the file.
-    private static string Sentence(string message)
+    private static string WithoutPosition(string message)
     {
         int position = message.IndexOf(" LineNumber:", StringComparison.Ordinal);
         return position < 0 ? message : message[..position];

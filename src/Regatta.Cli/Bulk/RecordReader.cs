@@ -2,9 +2,10 @@ using System.Buffers;
 using System.IO.Pipelines;
 using System.Runtime.CompilerServices;
 using Google.Protobuf;
+using Regatta.Cli.Running;
 using Regatta.Client;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Bulk;
 
 /// <summary>Reads records line by line. One run per instance. <see cref="BytesRead"/> may be read by any thread.</summary>
 /// <param name="input">JSON lines.</param>

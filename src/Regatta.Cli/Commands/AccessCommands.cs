@@ -1,9 +1,11 @@
 using System.CommandLine;
 using Google.Protobuf;
-using Regatta.Client;
+using Regatta.Cli.Input;
+using Regatta.Cli.Output;
+using Regatta.Cli.Running;
 using Regatta.Protocol.V1Ext;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Commands;
 
 /// <summary><c>regatta access</c>: rules and tokens.</summary>
 internal static class AccessCommands
@@ -12,108 +14,90 @@ internal static class AccessCommands
     private const string Write = "write";
     private const string Admin = "admin";
 
-    public static Command Create(CommonOptions common, CommandContext context)
+    public static Command Create(CommonOptions common) => common.Connected(new Command(
+        "access",
+        "Who may do what. Without rules everybody who gets through the ports may do everything. The first rule must be `regatta access "
+            + "grant YOU '*' admin`, where YOU is the name in the client certificate or token that you use.")
     {
-        Command access = new(
-            "access",
-            "Who may do what. Without rules everybody who gets through the ports may do everything. The first rule must be `regatta access grant YOU '*' admin`, "
-            + "where YOU is the name in the client certificate or token that you use.")
-        {
-            Change("grant", "Allow an identity something. Replaces what it was allowed with the same tables and prefix.", needsRights: true, common, context),
-            Change("revoke", "Remove a rule. Running watches end, too.", needsRights: false, common, context),
-            List(common, context),
-            Token(common, context),
-        };
-        access.Add(common.Output);
-        common.AddConnection(access);
-        return access;
-    }
+        Change("grant", "Allow an identity something. Replaces what it was allowed with the same tables and prefix.", needsRights: true,
+            common),
+        Change("revoke", "Remove a rule. Running watches end, too.", needsRights: false, common),
+        List(common),
+        Token(common),
+    });
 
-    private static Command Change(string name, string description, bool needsRights, CommonOptions common, CommandContext context)
+    private static Command Change(string name, string description, bool needsRights, CommonOptions common)
     {
-        Argument<string> who = new("WHO") { Description = "The common name of a client certificate, or whom a token was created for; group:NAME for the organization in a certificate; '*' for everybody." };
-        Argument<string> tables = new("TABLES") { Description = "A table, the beginning of table names with a * after it, or '*'." };
-        Argument<string> rights = new("RIGHTS") { Description = "read, write and admin, separated by commas; admin includes the others." };
-        Option<string?> prefix = new("--prefix") { Description = "Only keys that begin so.", HelpName = "PREFIX" };
+        Positional<string> who = new("WHO",
+            "The common name of a client certificate, or whom a token was created for; group:NAME for the organization in a certificate; "
+                + "'*' for everybody.");
+        Positional<string> tables = new("TABLES", "A table, the beginning of table names with a * after it, or '*'.");
+        Positional<string> rights = new("RIGHTS", "read, write and admin, separated by commas; admin includes the others.");
+        ValueOption<string?> prefix = new("--prefix", "PREFIX", "Only keys that begin so.");
         Command command = new(name, description) { who, tables };
         if (needsRights)
             command.Add(rights);
         command.Add(prefix);
-        command.SetAction(async (parsed, token) =>
+        return common.Runs(command, async (run, token) =>
         {
             AccessRule rule = new()
             {
-                Who = parsed.GetValue(who)!,
-                Tables = parsed.GetValue(tables)!,
-                Prefix = ByteString.CopyFromUtf8(parsed.GetValue(prefix) ?? ""),
+                Who = run.Get(who),
+                Tables = run.Get(tables),
+                Prefix = ByteString.CopyFromUtf8(run.Get(prefix) ?? ""),
             };
             if (needsRights)
-                Set(rule, parsed.GetValue(rights)!);
-            using RegattaClient client = common.Connect(parsed);
-            AccessChanged changed = needsRights ? await client.Access.GrantAsync(rule, token) : await client.Access.RevokeAsync(rule, token);
-            await context.PrintAsync(output => Records.WriteOne(output, common.Format(parsed, OutputFormat.Simple), [new("revision")], [changed.Revision]));
-            return ExitCode.Ok;
+                Set(rule, run.Get(rights));
+            AccessChanged changed =
+                needsRights ? await run.Client.Access.GrantAsync(rule, token) : await run.Client.Access.RevokeAsync(rule, token);
+            await run.PrintFieldsAsync(("revision", changed.Revision));
         });
-        return command;
     }
 
     private static void Set(AccessRule rule, string rights)
     {
-        foreach (string right in rights.Split(',', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries))
+        foreach (string right in CommaList.Split(rights))
         {
             _ = right switch
             {
                 Read => rule.Read = true,
                 Write => rule.Write = true,
                 Admin => rule.Admin = true,
-                _ => throw CommandException.Usage($"\"{right}\" is no right", $"write {Read}, {Write} or {Admin}, or several with commas between them"),
+                _ => throw CommandException.Usage(
+                    $"\"{right}\" is no right", $"write {Read}, {Write} or {Admin}, or several with commas between them"),
             };
         }
     }
 
     private static string Rights(AccessRule rule) =>
-        string.Join(',', ((string Name, bool IsSet)[])[(Read, rule.Read), (Write, rule.Write), (Admin, rule.Admin)] is var all ? all.Where(static right => right.IsSet).Select(static right => right.Name) : []);
+        string.Join(',', new[] { rule.Read ? Read : null, rule.Write ? Write : null, rule.Admin ? Admin : null }.OfType<string>());
 
-    private static Command List(CommonOptions common, CommandContext context)
+    private static Command List(CommonOptions common)
     {
         Command command = new("list", "List the rules.");
-        command.SetAction(async (parsed, token) =>
+        return common.Runs(command, async (run, token) =>
         {
-            using RegattaClient client = common.Connect(parsed);
-            ListAccessResponse reply = await client.Access.ListAsync(token);
-            await context.PrintAsync(output => Records.Write(
-                output, common.Format(parsed, OutputFormat.Table), [new("who"), new("tables"), new("prefix"), new("rights")],
-                [.. reply.Rules.Select(static rule => (object[])[rule.Who, rule.Tables, rule.Prefix.ToStringUtf8(), Rights(rule)])]));
-            return ExitCode.Ok;
+            ListAccessResponse reply = await run.Client.Access.ListAsync(token);
+            await run.PrintRowsAsync(["who", "tables", "prefix", "rights"], reply.Rules.Select(
+                static rule => (object[])[rule.Who, rule.Tables, rule.Prefix.ToStringUtf8(), Rights(rule)]));
         });
-        return command;
     }
 
-    private static Command Token(CommonOptions common, CommandContext context)
+    private static Command Token(CommonOptions common)
     {
-        Argument<string> who = new("WHO") { Description = "The identity." };
+        Positional<string> who = new("WHO", "The identity.");
         Command create = new("create", "Create a token: a client that sends it is WHO. It is shown only once.") { who };
-        create.SetAction(async (parsed, token) =>
+        common.Runs(create, async (run, token) =>
         {
-            using RegattaClient client = common.Connect(parsed);
-            string created = await client.Access.CreateTokenAsync(parsed.GetValue(who)!, token);
-            await context.PrintAsync(output =>
-            {
-                // As --token-file reads it.
-                if (common.Format(parsed, OutputFormat.Simple) == OutputFormat.Simple)
-                    output.WriteLine(created);
-                else
-                    Records.WriteOne(output, common.Format(parsed, OutputFormat.Simple), [new("token")], [created]);
-            });
-            return ExitCode.Ok;
+            string created = await run.Client.Access.CreateTokenAsync(run.Get(who), token);
+            // The simple format is what --token-file reads.
+            await (run.Format() == OutputFormat.Simple ? run.Context.PrintLineAsync(created) : run.PrintFieldsAsync(("token", created)));
         });
         Command delete = new("delete", "Delete the tokens of an identity, but not the one that this command uses.") { who };
-        delete.SetAction(async (parsed, token) =>
+        common.Runs(delete, async (run, token) =>
         {
-            using RegattaClient client = common.Connect(parsed);
-            AccessChanged changed = await client.Access.DeleteTokensAsync(parsed.GetValue(who)!, token);
-            await context.PrintAsync(output => Records.WriteOne(output, common.Format(parsed, OutputFormat.Simple), [new("revision")], [changed.Revision]));
-            return ExitCode.Ok;
+            AccessChanged changed = await run.Client.Access.DeleteTokensAsync(run.Get(who), token);
+            await run.PrintFieldsAsync(("revision", changed.Revision));
         });
         return new Command("token", "Tokens, for clients without a certificate.") { create, delete };
     }

@@ -1,7 +1,11 @@
 using System.CommandLine;
+using System.Net;
+using Regatta.Cli.Input;
+using Regatta.Cli.Output;
+using Regatta.Cli.Running;
 using Regatta.Security;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Commands;
 
 /// <summary><c>regatta certs create</c>: a CA and certificates for nodes and clients, as files.</summary>
 internal static class CertsCommand
@@ -10,40 +14,23 @@ internal static class CertsCommand
 
     private static readonly TimeSpan AuthorityLifetime = TimeSpan.FromDays(3650);
 
-    public static Command Create(CommandContext context)
-    {
-        Command command = new("certs", "Certificates for TLS.") { CreateCreate(context) };
-        return command;
-    }
+    public static Command Create(CommandContext context) => new("certs", "Certificates for TLS.") { MakeCreate(context) };
 
-    private static Command CreateCreate(CommandContext context)
+    private static Command MakeCreate(CommandContext context)
     {
-        Option<string> directory = new("--dir")
-        {
-            Description = "Directory for the files. An existing ca.crt and ca.key there are used; other existing files are an error.",
-            HelpName = "DIR",
-            DefaultValueFactory = _ => "certs",
-        };
-        Option<string> nodes = new("--nodes")
-        {
-            Description = "Hosts of the nodes, separated by commas, as in raft.initial-members without ports: a certificate for each. HOST+NAME adds another name by which clients "
-                + "reach it.",
-            HelpName = "HOST,...",
-            DefaultValueFactory = _ => "",
-        };
-        Option<string> clients = new("--clients")
-        {
-            Description = "Names of clients, separated by commas: a certificate for each.",
-            HelpName = "NAME,...",
-            DefaultValueFactory = _ => "",
-        };
-        Option<int> days = new("--days")
-        {
-            Description = "Days until the new certificates expire, 1 to 3650. The CA's is valid for ten years.",
-            HelpName = "DAYS",
-            DefaultValueFactory = _ => 365,
-        };
-        Command command = new("create", "Create a CA, and certificates for nodes and clients that it signs: FILE.crt with FILE.key for each. Run it again to add more.")
+        ValueOption<string> directory = new(
+            "--dir", "DIR", "Directory for the files. An existing ca.crt and ca.key there are used; other existing files are an error.",
+            defaultValue: "certs");
+        ValueOption<string> nodes = new("--nodes", "HOST,...",
+            "Hosts of the nodes, separated by commas, as in raft.initial-members without ports: a certificate for each. "
+                + "HOST+NAME adds another name by which clients reach it.",
+            defaultValue: "");
+        ValueOption<string> clients = new(
+            "--clients", "NAME,...", "Names of clients, separated by commas: a certificate for each.", defaultValue: "");
+        ValueOption<int> days = new(
+            "--days", "DAYS", "Days until the new certificates expire, 1 to 3650. The CA's is valid for ten years.", defaultValue: 365);
+        Command command = new("create",
+            "Create a CA, and certificates for nodes and clients that it signs: FILE.crt with FILE.key for each. Run it again to add more.")
         {
             directory, nodes, clients, days,
         };
@@ -54,8 +41,9 @@ internal static class CertsCommand
             string root = Path.GetFullPath(parsed.GetValue(directory)!);
             List<(string Name, string[] Hosts)> wanted =
             [
-                .. List(parsed.GetValue(nodes)!).Select(static node => node.Split('+')).Select(static names => (names[0], HostsOf(names))),
-                .. List(parsed.GetValue(clients)!).Select(static client => (client, Array.Empty<string>())),
+                .. CommaList.Split(parsed.GetValue(nodes)!).Select(static node => node.Split('+'))
+                    .Select(static names => (names[0], HostsOf(names))),
+                .. CommaList.Split(parsed.GetValue(clients)!).Select(static client => (client, Array.Empty<string>())),
             ];
             if (wanted.Count == 0)
                 throw CommandException.Usage("there is nothing to create", "name hosts with --nodes, clients with --clients, or both");
@@ -65,7 +53,8 @@ internal static class CertsCommand
             using CertificateAuthority authority = OpenAuthority(root, context.Clock.GetUtcNow(), output);
             foreach ((string name, string[] hosts) in wanted)
             {
-                (string certificate, string key) = authority.Issue(name, hosts, context.Clock.GetUtcNow(), TimeSpan.FromDays(parsed.GetValue(days)));
+                (string certificate, string key) = authority.Issue(
+                    name, hosts, context.Clock.GetUtcNow(), TimeSpan.FromDays(parsed.GetValue(days)));
                 Write(root, name, certificate, key, output);
             }
 
@@ -75,10 +64,9 @@ internal static class CertsCommand
         return command;
     }
 
-    private static string[] List(string text) => text.Split(',', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries);
-
-    // So that commands on the node's machine need no other address. Nodes that share a machine must not be able to pretend to be each other.
-    private static string[] HostsOf(string[] names) => System.Net.IPAddress.TryParse(names[0], out System.Net.IPAddress? address) && System.Net.IPAddress.IsLoopback(address)
+    // So that commands on the node's machine need no other address. Nodes that share a machine must not be able to
+    // pretend to be each other.
+    private static string[] HostsOf(string[] names) => IPAddress.TryParse(names[0], out IPAddress? address) && IPAddress.IsLoopback(address)
         ? names
         : [.. names, "localhost", "127.0.0.1"];
 
@@ -89,10 +77,12 @@ internal static class CertsCommand
             if (name is Authority or "." or ".." || name.AsSpan().IndexOfAny(Path.GetInvalidFileNameChars()) >= 0)
                 throw CommandException.Usage($"\"{name}\" cannot be the name of a certificate's file");
             // *.NAME is for all hosts right below NAME, such as the pods of a Kubernetes service.
-            if (hosts.FirstOrDefault(static host => Uri.CheckHostName(host.StartsWith("*.", StringComparison.Ordinal) ? host[2..] : host) == UriHostNameType.Unknown) is { } host)
+            if (hosts.FirstOrDefault(static host => Uri.CheckHostName(
+                host.StartsWith("*.", StringComparison.Ordinal) ? host[2..] : host) == UriHostNameType.Unknown) is { } host)
                 throw CommandException.Usage($"\"{host}\" is no host name and no address", "write hosts without port");
             if (Files(root, name).FirstOrDefault(File.Exists) is { } existing)
-                throw CommandException.Usage($"{existing} exists, and nothing was created", "remove the old files first, or name another --dir");
+                throw CommandException.Usage(
+                    $"{existing} exists, and nothing was created", "remove the old files first, or name another --dir");
         }
     }
 

@@ -1,36 +1,32 @@
 using System.CommandLine;
 using System.CommandLine.Parsing;
+using Regatta.Cli.Input;
+using Regatta.Cli.Output;
+using Regatta.Cli.Running;
+using Regatta.Cli.Settings;
 using Regatta.Client;
 using Regatta.Security;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Commands;
 
 /// <summary>Options that several commands share, and the client that they configure.</summary>
 internal sealed class CommonOptions(CommandContext context)
 {
-    public static readonly IReadOnlyList<(string Variable, string Meaning)> Variables =
-    [
-        ("REGATTA_ENDPOINTS", "default of --endpoints"),
-        ("REGATTA_TABLE", "default of --table"),
-        ("REGATTA_TIMEOUT", "default of --timeout"),
-        ("REGATTA_TOKEN", "default of --token"),
-        ("REGATTA_TOKEN_FILE", "default of --token-file"),
-        ("REGATTA_CONTEXT", "default of --context"),
-        ("REGATTA_CERT", "default of --cert"),
-        ("REGATTA_KEY", "default of --key"),
-        ("REGATTA_CACERT", "default of --cacert"),
-        ("REGATTA_CONFIG", "default of --config (`regatta leader`)"),
-        ("NO_COLOR", "when set: no colours in the progress bar. There are none elsewhere"),
-    ];
-
     private static readonly string[] Formats = ["table", "json", "jsonl", "simple"];
 
-    public Option<string> Context { get; } = MakeContext(context);
+    public Option<string> Context { get; } = new("--context")
+    {
+        Description = "Saved connection to use, see `regatta context`. Other options override its values.",
+        HelpName = "NAME",
+        Recursive = true,
+        DefaultValueFactory = _ => Variable(context, SavedContexts.Variable, ""),
+    };
 
     public Option<string> Endpoints { get; } = new("--endpoints")
     {
-        Description = "Nodes of one site, HOST:PORT separated by commas; https://HOST:PORT uses TLS, and so does HOST:PORT with --cacert or --cert. Reads move on to the next when one is unavailable; "
-            + "writes only if nothing can have been written.",
+        Description =
+            "Nodes of one site, HOST:PORT separated by commas; https://HOST:PORT uses TLS, and so does HOST:PORT with --cacert or --cert. "
+            + "Reads move on to the next when one is unavailable; writes only if nothing can have been written.",
         HelpName = "HOST:PORT,...",
         Recursive = true,
         DefaultValueFactory = result => Variable(context, "REGATTA_ENDPOINTS", Saved(context, result).Endpoints ?? "127.0.0.1:8443"),
@@ -54,49 +50,68 @@ internal sealed class CommonOptions(CommandContext context)
 
     public Option<string> Token { get; } = new("--token")
     {
-        Description = "Token to identify yourself with, from `regatta access token create`; or the node's tables.token, for the `regatta table` commands. Prefer --token-file: other "
-            + "users can see command lines.",
+        Description =
+            "Token to identify yourself with, from `regatta access token create`; or the node's tables.token, "
+            + "for the `regatta table` commands. Prefer --token-file: other users can see command lines.",
         HelpName = "TOKEN",
         Recursive = true,
         DefaultValueFactory = _ => Variable(context, "REGATTA_TOKEN", ""),
     };
 
-    public Option<string> Certificate { get; } = OfFile(context, "--cert", "REGATTA_CERT", static saved => saved.Cert, "Certificate to identify yourself with (PEM).");
+    public Option<string> Certificate { get; } = OfFile(
+        context, "--cert", "REGATTA_CERT", static saved => saved.Cert, "Certificate to identify yourself with (PEM).");
 
     public Option<string> Key { get; } = OfFile(context, "--key", "REGATTA_KEY", static saved => saved.Key, "Private key of --cert (PEM).");
 
     public Option<string> Authorities { get; } =
-        OfFile(context, "--cacert", "REGATTA_CACERT", static saved => saved.Cacert, "Certificate of the CA that signed the nodes' certificates (PEM). When left out: the CAs of the operating system.");
+        OfFile(context, "--cacert", "REGATTA_CACERT", static saved => saved.Cacert,
+            "Certificate of the CA that signed the nodes' certificates (PEM). When left out: the CAs of the operating system.");
 
-    public Option<string> TokenFile { get; } = OfFile(context, "--token-file", "REGATTA_TOKEN_FILE", static saved => saved.TokenFile, "File with the token, instead of --token.");
+    public Option<string> TokenFile { get; } = OfFile(
+        context, "--token-file", "REGATTA_TOKEN_FILE", static saved => saved.TokenFile, "File with the token, instead of --token.");
 
     public Option<string?> Output { get; } = MakeOutput();
 
     /// <summary>For the commands that make one call.</summary>
-    public Option<string?> Session { get; } = new("--session")
-    {
-        Description = "Session file: reads see everything that earlier commands with this file have read or written, at any node of any site. Created if missing. For one command "
-            + "at a time.",
-        HelpName = "FILE",
-    };
+    public ValueOption<string?> Session { get; } = new("--session", "FILE",
+        "Session file: reads see everything that earlier commands with this file have read or written, at any node of any site. "
+            + "Created if missing. For one command at a time.");
 
     public void AddConnection(Command command)
     {
-        command.Add(Context);
-        command.Add(Endpoints);
-        command.Add(Timeout);
-        command.Add(Token);
-        command.Add(Certificate);
-        command.Add(Key);
-        command.Add(Authorities);
-        command.Add(TokenFile);
+        foreach (Option option in (Option[])[Context, Endpoints, Timeout, Token, Certificate, Key, Authorities, TokenFile])
+            command.Add(option);
     }
 
-    /// <summary>A client for the parsed options.</summary>
+    /// <summary>Adds --output and the connection options to a command and its subcommands.</summary>
+    public Command Connected(Command command)
+    {
+        command.Add(Output);
+        AddConnection(command);
+        return command;
+    }
+
+    /// <summary>Sets what a command does; the action returns the exit code.</summary>
+    public Command Runs(Command command, Func<Invocation, CancellationToken, Task<int>> action)
+    {
+        command.SetAction(async (parsed, token) =>
+        {
+            using Invocation run = new(parsed, this, context);
+            return await action(run, token);
+        });
+        return command;
+    }
+
+    /// <summary>Sets what a command does that succeeds unless it throws.</summary>
+    public Command Runs(Command command, Func<Invocation, CancellationToken, Task> action) => Runs(command, async (run, token) =>
+    {
+        await action(run, token);
+        return ExitCode.Ok;
+    });
+
+    /// <summary>The settings of a client, from the parsed options.</summary>
     /// <exception cref="CommandException">An option's value is wrong.</exception>
-    /// <param name="forwardReads">As in <see cref="ClientOptions"/>.</param>
-    /// <param name="answered">As in <see cref="ClientOptions"/>.</param>
-    public RegattaClient Connect(ParseResult parsed, bool forwardReads = false, Action<Provenance>? answered = null)
+    public ClientOptions Connection(ParseResult parsed)
     {
         ClientOptions options;
         try
@@ -108,27 +123,25 @@ internal sealed class CommonOptions(CommandContext context)
             throw CommandException.Usage("--endpoints: " + e.Message, "write HOST:PORT,HOST:PORT...");
         }
 
-        if (!Duration.TryParse(parsed.GetValue(Timeout)!, out TimeSpan timeout))
-            throw CommandException.Usage($"--timeout: \"{parsed.GetValue(Timeout)}\" is not a duration from 1ms to 24h", Duration.Examples);
+        TimeSpan timeout = Duration.Parse(parsed.GetValue(Timeout)!, "--timeout");
         string bearer = parsed.GetValue(Token) is { Length: > 0 } token ? token : ReadToken(parsed.GetValue(TokenFile) ?? "");
         if (bearer.Any(character => character is < ' ' or > '~'))
-            throw CommandException.Usage("--token is not printable ASCII text on one line", "write it as `regatta access token create` has printed it");
+            throw CommandException.Usage(
+                "--token is not printable ASCII text on one line", "write it as `regatta access token create` has printed it");
         CertificateFiles files = new()
         {
             Certificate = parsed.GetValue(Certificate) ?? "",
             Key = parsed.GetValue(Key) ?? "",
             Authorities = parsed.GetValue(Authorities) ?? "",
         };
-        return new RegattaClient(options with
+        return options with
         {
             Timeout = timeout,
             Certificates = files == new CertificateFiles() ? null : files,
             Token = bearer,
             Session = parsed.GetValue(Session) is { } file ? SessionFile.Open(file, context.Error) : null,
-            ForwardReads = forwardReads,
-            Answered = answered,
             Clock = context.Clock,
-        });
+        };
     }
 
     public OutputFormat Format(ParseResult parsed, OutputFormat otherwise) => parsed.GetValue(Output) switch
@@ -142,31 +155,25 @@ internal sealed class CommonOptions(CommandContext context)
 
     private static string ReadToken(string file) => file.Length > 0 ? UserFile.ReadText(file).Trim() : "";
 
-    private static Option<string> MakeContext(CommandContext context) => new("--context")
-    {
-        Description = "Saved connection to use, see `regatta context`. Other options override its values.",
-        HelpName = "NAME",
-        Recursive = true,
-        DefaultValueFactory = _ => Variable(context, SavedContexts.Variable, ""),
-    };
-
     // Another option's default may not be known yet.
     private static SavedContext Saved(CommandContext context, SymbolResult result) => SavedContexts.Load(context.Environment).Find(
         result.GetValue<string>("--context") is { Length: > 0 } name ? name : Variable(context, SavedContexts.Variable, ""));
 
-    private static Option<string> OfFile(CommandContext context, string name, string variable, Func<SavedContext, string?> saved, string description) => new(name)
-    {
-        Description = description,
-        HelpName = "FILE",
-        Recursive = true,
-        DefaultValueFactory = result => Variable(context, variable, saved(Saved(context, result)) ?? ""),
-    };
+    private static Option<string> OfFile(
+        CommandContext context, string name, string variable, Func<SavedContext, string?> saved, string description) => new(name)
+        {
+            Description = description,
+            HelpName = "FILE",
+            Recursive = true,
+            DefaultValueFactory = result => Variable(context, variable, saved(Saved(context, result)) ?? ""),
+        };
 
     private static Option<string?> MakeOutput()
     {
         Option<string?> option = new("--output", "-o")
         {
-            Description = "Output format: table (for people), json (one document), jsonl (one object per line) or simple (fields separated by tabs).",
+            Description =
+                "Output format: table (for people), json (one document), jsonl (one object per line) or simple (fields separated by tabs).",
             HelpName = "table|json|jsonl|simple",
             Recursive = true,
         };

@@ -1,6 +1,7 @@
 using System.CommandLine;
+using Regatta.Cli.Running;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Commands;
 
 /// <summary><c>regatta completion</c>: prints scripts with which the shell gets completions from this program.</summary>
 internal static class CompletionCommand
@@ -43,13 +44,7 @@ internal static class CompletionCommand
             ])
         {
             Command command = new(shell, $"For {shell}: {load}");
-            command.SetAction(async (_, token) =>
-            {
-                OutputSink output = new(context.Output);
-                output.WriteLine(script);
-                await output.FlushAsync(token);
-                return ExitCode.Ok;
-            });
+            command.SetAction((_, _) => context.PrintLineAsync(script));
             completion.Add(command);
         }
         return completion;

@@ -1,14 +1,21 @@
 using System.CommandLine;
+using Regatta.Cli.Input;
+using Regatta.Cli.Running;
+using Regatta.Cli.Settings;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Commands;
 
 /// <summary><c>regatta context</c>: saved connections.</summary>
 internal static class ContextCommands
 {
     public static Command Create(CommonOptions common, CommandContext context)
     {
-        Argument<string> name = new("NAME") { Description = "Name of the context." };
-        Command set = new("set", "Save the connection options of this command line under a name, and use them from now on. Replaces a context of that name.") { name };
+        Positional<string> name = new("NAME", "Name of the context.");
+        Command set = new("set",
+            "Save the connection options of this command line under a name, and use them from now on. Replaces a context of that name.")
+            {
+                name,
+            };
         common.AddConnection(set);
         set.Add(common.Table);
         set.SetAction(parsed =>
@@ -49,23 +56,23 @@ internal static class ContextCommands
             return ExitCode.Ok;
         });
 
-        Command list = new("list", "List the contexts.");
-        list.Add(common.Output);
-        list.SetAction(async (parsed, token) =>
+        Command list = new("list", "List the contexts.") { common.Output };
+        common.Runs(list, async (run, token) =>
         {
-            SavedContexts saved = SavedContexts.Load(context.Environment);
-            OutputSink output = new(context.Output);
-            Records.Write(
-                output, common.Format(parsed, OutputFormat.Table), [new("name"), new("current"), new("endpoints"), new("table"), new("cert")],
-                [.. saved.All.Select(one => (object[])[one.Key, one.Key == saved.Current ? "*" : "", one.Value.Endpoints ?? "", one.Value.Table ?? "", one.Value.Cert ?? ""])]);
-            await output.FlushAsync(token);
-            return ExitCode.Ok;
+            SavedContexts saved = SavedContexts.Load(run.Context.Environment);
+            await run.PrintRowsAsync(["name", "current", "endpoints", "table", "cert"], saved.All.Select(one => (object[])
+            [
+                one.Key, one.Key == saved.Current ? "*" : "", one.Value.Endpoints ?? "", one.Value.Table ?? "", one.Value.Cert ?? "",
+            ]));
         });
-        return new Command("context", "Saved connections: endpoints, certificates, token and table under a name.") { set, use, list, delete };
+        return new Command(
+            "context", "Saved connections: endpoints, certificates, token and table under a name.") { set, use, list, delete };
     }
 
-    private static string? Given(ParseResult parsed, Option<string> option) => parsed.GetResult(option) is { Implicit: false } ? parsed.GetValue(option) : null;
+    private static string? Given(ParseResult parsed, Option<string> option) =>
+        parsed.GetResult(option) is { Implicit: false } ? parsed.GetValue(option) : null;
 
     // Other commands may run in other directories.
-    private static string? File(ParseResult parsed, Option<string> option) => Given(parsed, option) is { Length: > 0 } path ? Path.GetFullPath(path) : null;
+    private static string? File(ParseResult parsed, Option<string> option) =>
+        Given(parsed, option) is { Length: > 0 } path ? Path.GetFullPath(path) : null;
 }

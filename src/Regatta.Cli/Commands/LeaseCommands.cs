@@ -1,73 +1,52 @@
 using System.CommandLine;
-using Regatta.Client;
+using Regatta.Cli.Input;
+using Regatta.Cli.Output;
 using Regatta.Protocol.V1Ext;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Commands;
 
 /// <summary><c>regatta lease</c>.</summary>
 internal static class LeaseCommands
 {
-    private static readonly Column[] Columns = [new("lease"), new("ttl_seconds"), new("left_seconds"), new("keys")];
-
-    public static Command Create(CommonOptions common, CommandContext context)
+    public static Command Create(CommonOptions common)
     {
-        Argument<string> ttl = new("DURATION") { Description = "How long it lasts unless it is renewed: 30s, 5m. At least 2s." };
+        Positional<string> ttl = new("DURATION", "How long it lasts unless it is renewed: 30s, 5m. At least 2s.");
         Command grant = new("grant", "Begin a lease, and print its id.") { ttl };
-        grant.SetAction((parsed, token) => PrintAsync(parsed, leases => leases.GrantAsync(parsed.GetValue(common.Table)!, LeaseId.Seconds(parsed.GetValue(ttl)!, "DURATION"), token), common, context));
+        common.Runs(grant, (run, token) =>
+            PrintAsync(run, run.Client.Leases.GrantAsync(run.Table, LeaseId.Seconds(run.Get(ttl), "DURATION"), token)));
+
+        Positional<string> id = new("LEASE", "The lease's id.");
+        Command renew = new("renew", "Give a lease its full time again.") { id };
+        common.Runs(renew, (run, token) => PrintAsync(run, run.Client.Leases.RenewAsync(run.Table, LeaseId.Parse(run.Get(id)), token)));
+
+        Command get = new("get", "Show how long a lease still lasts, and its keys.") { id };
+        common.Runs(get, (run, token) => PrintAsync(run, run.Client.Leases.GetAsync(run.Table, LeaseId.Parse(run.Get(id)), token)));
+
+        Command revoke = new("revoke", "End a lease, and delete its keys.") { id };
+        common.Runs(revoke, async (run, token) =>
+        {
+            RevokeLeaseResponse reply = await run.Client.Leases.RevokeAsync(run.Table, LeaseId.Parse(run.Get(id)), token);
+            await run.PrintFieldsAsync(("revision", reply.Header.Revision));
+        });
+
         Command list = new("list", "List the ids of all leases.");
-        list.SetAction(async (parsed, token) =>
+        common.Runs(list, async (run, token) =>
         {
-            using RegattaClient client = common.Connect(parsed);
-            IReadOnlyList<long> ids = await client.Leases.ListAsync(parsed.GetValue(common.Table)!, token);
-            await context.PrintAsync(output => Records.Write(output, common.Format(parsed, OutputFormat.Simple), [new("lease")], [.. ids.Select(static id => (object[])[LeaseId.Text(id)])]));
-            return ExitCode.Ok;
+            IReadOnlyList<long> ids = await run.Client.Leases.ListAsync(run.Table, token);
+            await run.PrintRowsAsync(["lease"], ids.Select(static id => (object[])[LeaseId.Text(id)]), OutputFormat.Simple);
         });
-        Command lease = new("lease", "Leases delete their keys when nobody renews them.")
+
+        return common.Connected(new Command("lease", "Leases delete their keys when nobody renews them.")
         {
-            grant,
-            OfOne("renew", "Give a lease its full time again.", static (leases, table, id, token) => leases.RenewAsync(table, id, token), common, context),
-            OfOne("get", "Show how long a lease still lasts, and its keys.", static (leases, table, id, token) => leases.GetAsync(table, id, token), common, context),
-            MakeRevoke(common, context),
-            list,
-        };
-        lease.Add(common.Table);
-        lease.Add(common.Output);
-        common.AddConnection(lease);
-        return lease;
-    }
-
-    private static Argument<string> MakeId() => new("LEASE") { Description = "The lease's id." };
-
-    private static Command OfOne(
-        string name, string description, Func<LeaseCalls, string, long, CancellationToken, Task<LeaseInfo>> call, CommonOptions common, CommandContext context)
-    {
-        Argument<string> id = MakeId();
-        Command command = new(name, description) { id };
-        command.SetAction((parsed, token) => PrintAsync(parsed, leases => call(leases, parsed.GetValue(common.Table)!, LeaseId.Parse(parsed.GetValue(id)!), token), common, context));
-        return command;
-    }
-
-    private static Command MakeRevoke(CommonOptions common, CommandContext context)
-    {
-        Argument<string> id = MakeId();
-        Command command = new("revoke", "End a lease, and delete its keys.") { id };
-        command.SetAction(async (parsed, token) =>
-        {
-            using RegattaClient client = common.Connect(parsed);
-            RevokeLeaseResponse reply = await client.Leases.RevokeAsync(parsed.GetValue(common.Table)!, LeaseId.Parse(parsed.GetValue(id)!), token);
-            await context.PrintAsync(output => Records.WriteOne(output, common.Format(parsed, OutputFormat.Simple), [new("revision")], [reply.Header.Revision]));
-            return ExitCode.Ok;
+            grant, renew, get, revoke, list, common.Table,
         });
-        return command;
     }
 
-    private static async Task<int> PrintAsync(ParseResult parsed, Func<LeaseCalls, Task<LeaseInfo>> call, CommonOptions common, CommandContext context)
+    private static async Task PrintAsync(Invocation run, Task<LeaseInfo> call)
     {
-        using RegattaClient client = common.Connect(parsed);
-        LeaseInfo lease = await call(client.Leases);
-        OutputFormat format = common.Format(parsed, OutputFormat.Simple);
+        LeaseInfo lease = await call;
         string[] keys = [.. lease.Keys.Select(static key => EscapedText.Of(key.Span))];
-        await context.PrintAsync(output => Records.WriteOne(output, format, Columns, [LeaseId.Text(lease.Id), lease.TtlSeconds, lease.LeftSeconds, keys]));
-        return ExitCode.Ok;
+        await run.PrintFieldsAsync(
+            ("lease", LeaseId.Text(lease.Id)), ("ttl_seconds", lease.TtlSeconds), ("left_seconds", lease.LeftSeconds), ("keys", keys));
     }
 }

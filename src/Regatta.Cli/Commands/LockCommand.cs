@@ -3,9 +3,12 @@ using System.ComponentModel;
 using System.Diagnostics;
 using System.Globalization;
 using Google.Protobuf;
+using Regatta.Cli.Input;
+using Regatta.Cli.Output;
+using Regatta.Cli.Running;
 using Regatta.Client;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Commands;
 
 /// <summary><c>regatta lock</c>.</summary>
 internal static class LockCommand
@@ -13,46 +16,41 @@ internal static class LockCommand
     /// <summary>Ctrl-C reaches the command, too, and it may need a moment to end.</summary>
     private static readonly TimeSpan TimeToEnd = TimeSpan.FromSeconds(10);
 
-    public static Command Create(CommonOptions common, CommandContext context)
+    public static Command Create(CommonOptions common)
     {
-        Argument<string> name = new("NAME") { Description = "Callers with the same name get the lock one after the other." };
-        Argument<string[]> program = new("COMMAND")
+        Positional<string> name = new("NAME", "Callers with the same name get the lock one after the other.");
+        Positional<string[]> program = new("COMMAND",
+            "Run while the lock is held; put -- before it if it has options. It ends when the lock is lost. "
+                + "REGATTA_LOCK_KEY and REGATTA_LOCK_REVISION tell it the lock's key and create revision. "
+                + "Without a command the lock is held until Ctrl-C.")
+        { Arity = ArgumentArity.ZeroOrMore };
+        ValueOption<string> ttl = new(
+            "--ttl", "DURATION", "If this machine fails, others get the lock after this time.", defaultValue: "30s");
+        Command command = new(
+            "lock", "Wait for a lock of a table, and run a command while holding it. etcdctl lock waits for the same locks.")
         {
-            Description = "Run while the lock is held; put -- before it if it has options. It ends when the lock is lost. REGATTA_LOCK_KEY and REGATTA_LOCK_REVISION tell it the lock's key and "
-                + "create revision. Without a command the lock is held until Ctrl-C.",
-            Arity = ArgumentArity.ZeroOrMore,
+            name, program, ttl, common.Table,
         };
-        Option<string> ttl = new("--ttl")
+        return common.Runs(common.Connected(command), async (run, token) =>
         {
-            Description = "If this machine fails, others get the lock after this time.",
-            HelpName = "DURATION",
-            DefaultValueFactory = static _ => "30s",
-        };
-        Command command = new("lock", "Wait for a lock of a table, and run a command while holding it. etcdctl lock waits for the same locks.") { name, program, ttl };
-        command.Add(common.Table);
-        command.Add(common.Output);
-        common.AddConnection(command);
-        command.SetAction(async (parsed, token) =>
-        {
-            using RegattaClient client = common.Connect(parsed);
-            await using HeldLock held = await client.Leases.LockAsync(
-                parsed.GetValue(common.Table)!, ByteString.CopyFromUtf8(parsed.GetValue(name)!), LeaseId.Seconds(parsed.GetValue(ttl)!, "--ttl"), token);
+            await using HeldLock held = await run.Client.Leases.LockAsync(
+                run.Table, ByteString.CopyFromUtf8(run.Get(name)), LeaseId.Seconds(run.Get(ttl), "--ttl"), token);
             using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(token, held.Lost);
-            if (parsed.GetValue(program) is { Length: > 0 } words)
+            if (run.Get(program) is { Length: > 0 } words)
             {
                 int code = await RunAsync(words, held, ending.Token);
-                return held.Lost.IsCancellationRequested ? throw Lost(parsed.GetValue(name)!) : code;
+                return held.Lost.IsCancellationRequested ? throw Lost(run.Get(name)) : code;
             }
 
-            await context.PrintAsync(output => Records.WriteOne(
-                output, common.Format(parsed, OutputFormat.Simple), [new("key"), new("create_revision")], [EscapedText.Of(held.Key.Span), held.CreateRevision]));
-            await Task.Delay(Timeout.InfiniteTimeSpan, context.Clock, ending.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            return held.Lost.IsCancellationRequested ? throw Lost(parsed.GetValue(name)!) : ExitCode.Ok;
+            await run.PrintFieldsAsync(("key", EscapedText.Of(held.Key.Span)), ("create_revision", held.CreateRevision));
+            await Task.Delay(Timeout.InfiniteTimeSpan, run.Context.Clock, ending.Token)
+                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            return held.Lost.IsCancellationRequested ? throw Lost(run.Get(name)) : ExitCode.Ok;
         });
-        return command;
     }
 
-    private static CommandException Lost(string name) => new(ExitCode.Failed, $"the lock {name} was lost: no node has renewed its lease in time, or somebody has revoked it");
+    private static CommandException Lost(string name) =>
+        new(ExitCode.Failed, $"the lock {name} was lost: no node has renewed its lease in time, or somebody has revoked it");
 
     private static async Task<int> RunAsync(string[] words, HeldLock held, CancellationToken ending)
     {

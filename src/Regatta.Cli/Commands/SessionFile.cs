@@ -1,7 +1,10 @@
 using System.Text;
+using Regatta.Cli.Bulk;
+using Regatta.Cli.Input;
+using Regatta.Cli.Running;
 using Regatta.Client;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Commands;
 
 /// <summary>Keeps a session between commands: stores its token in a file after each change.</summary>
 internal static class SessionFile
@@ -17,7 +20,8 @@ internal static class SessionFile
         }
         catch (FormatException e)
         {
-            throw CommandException.Usage($"--session: {path} is not a session: {e.Message}", "use another file, or delete this one to start a new session");
+            throw CommandException.Usage(
+                $"--session: {path} is not a session: {e.Message}", "use another file, or delete this one to start a new session");
         }
     }
 

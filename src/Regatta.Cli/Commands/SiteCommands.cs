@@ -1,78 +1,60 @@
 using System.CommandLine;
-using Regatta.Client;
+using Regatta.Cli.Input;
+using Regatta.Cli.Running;
 using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Commands;
 
 /// <summary><c>regatta site</c>.</summary>
 internal static class SiteCommands
 {
-    private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
+    private static readonly string[] Columns =
+        ["table", "state", "staleness_ms", "revision", "leader_revision", "behind_bytes", "node"];
 
-    private static readonly Column[] Columns =
-        [new("table"), new("state"), new("staleness_ms"), new("revision"), new("leader_revision"), new("behind_bytes"), new("node")];
-
-    public static Command Create(CommonOptions common, CommandContext context)
-    {
-        Command site = new("site", "Show all sites and their replication, and change the leader site.")
+    public static Command Create(CommonOptions common) =>
+        common.Connected(new Command("site", "Show all sites and their replication, and change the leader site.")
         {
-            SiteListCommand.Create(common, context),
-            MakeStatus(common, context),
-            SitePromoteCommand.Create(common, context),
-            SiteSurplusCommand.Create(common, context),
-        };
-        site.Add(common.Output);
-        common.AddConnection(site);
-        return site;
-    }
+            SiteListCommand.Create(common),
+            MakeStatus(common),
+            SitePromoteCommand.Create(common),
+            SiteSurplusCommand.Create(common),
+        });
 
-    private static Command MakeStatus(CommonOptions common, CommandContext context)
+    private static Command MakeStatus(CommonOptions common)
     {
-        Option<bool> watch = new("--watch", "-w") { Description = "Repeat every second, until Ctrl-C." };
+        Flag watch = new("--watch", "Repeat every second, until Ctrl-C.", "-w");
         Command command = new(
             "status",
-            "Show the replication of each table of a follower site, and of its catalogue: state, maximum staleness, revision here and at the leader site, approximate "
-                + "lag in bytes, and the node that pulls the changes. Exit code 1 if replication of a table is interrupted.")
+            "Show the replication of each table of a follower site, and of its catalogue: state, maximum staleness, "
+                + "revision here and at the leader site, approximate lag in bytes, and the node that pulls the changes. "
+                + "Exit code 1 if replication of a table is interrupted.")
         {
             watch,
         };
-        command.SetAction(async (parsed, token) =>
+        return common.Runs(command, async (run, token) =>
         {
-            using RegattaClient client = common.Connect(parsed);
-            OutputFormat format = common.Format(parsed, OutputFormat.Table);
-            if (!parsed.GetValue(watch))
-                return await ShowAsync(client, format, context, token);
-            using PeriodicTimer timer = new(Interval, context.Clock);
-            try
-            {
-                do
-                    await ShowAsync(client, format, context, token);
-                while (await timer.WaitForNextTickAsync(token));
-            }
-            catch (OperationCanceledException) when (token.IsCancellationRequested)
-            {
-                // Ctrl-C is the normal way to end this.
-            }
+            if (!run.Get(watch))
+                return await ShowAsync(run, token);
+            await run.RepeatAsync(() => ShowAsync(run, token), token);
             return ExitCode.Ok;
         });
-        return command;
     }
 
-    private static async Task<int> ShowAsync(RegattaClient client, OutputFormat format, CommandContext context, CancellationToken token)
+    private static async Task<int> ShowAsync(Invocation run, CancellationToken token)
     {
-        FollowingResponse reply = await client.Site.FollowingAsync(token);
+        FollowingResponse reply = await run.Client.Site.FollowingAsync(token);
         if (!reply.IsFollower)
-            throw new CommandException(ExitCode.Failed, "the node belongs to a leader site, which does not replicate from others", "use --endpoints with a node of a follower site");
-        OutputSink output = new(context.Output);
-        Records.Write(output, format, Columns, [.. reply.Tables.Select(Row)]);
-        await output.FlushAsync(token);
+            throw new CommandException(ExitCode.Failed, "the node belongs to a leader site, which does not replicate from others",
+                "use --endpoints with a node of a follower site");
+        await run.PrintRowsAsync(Columns, reply.Tables.Select(Row));
         foreach (FollowedTable table in reply.Tables.Where(static table => table.Following.Reason.Length > 0))
-            ErrorReport.Write(context.Error, $"{table.Name}: {table.Following.Reason}", "");
+            run.Warn($"{table.Name}: {table.Following.Reason}");
         return reply.Tables.All(Follows) ? ExitCode.Ok : ExitCode.Failed;
     }
 
-    private static bool Follows(FollowedTable table) => table.Following is { Reason: "", State: Following.Types.State.Following or Following.Types.State.CatchingUp };
+    private static bool Follows(FollowedTable table) =>
+        table.Following is { Reason: "", State: Following.Types.State.Following or Following.Types.State.CatchingUp };
 
     private static object?[] Row(FollowedTable table) =>
     [

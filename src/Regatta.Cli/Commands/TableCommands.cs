@@ -1,108 +1,88 @@
 using System.CommandLine;
-using Regatta.Client;
+using Regatta.Cli.Input;
+using Regatta.Cli.Running;
 using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Commands;
 
 /// <summary><c>regatta table</c>.</summary>
 internal static class TableCommands
 {
-    public static Command Create(CommonOptions common, CommandContext context)
-    {
-        Command table = new("table", "Create, delete, list and revert tables, and compare them between nodes.")
+    public static Command Create(CommonOptions common) =>
+        common.Connected(new Command("table", "Create, delete, list and revert tables, and compare them between nodes.")
         {
-            MakeCreate(common, context), MakeDelete(common, context), MakeList(common, context),
-            TableHashCommand.Create(common, context), TableRevertCommand.Create(common, context), MakeAdopt(common, context),
-        };
-        table.Add(common.Output);
-        common.AddConnection(table);
-        return table;
-    }
+            MakeCreate(common), MakeDelete(common), MakeList(common),
+            TableHashCommand.Create(common), TableRevertCommand.Create(common), MakeAdopt(common),
+        });
 
-    private static Command MakeCreate(CommonOptions common, CommandContext context)
+    private static Command MakeCreate(CommonOptions common)
     {
-        Argument<string> name = new("NAME")
-        {
-            Description = "1 to 128 characters of A-Z, a-z, 0-9, '.', '_' and '-', the first one a letter or a digit.",
-        };
+        Positional<string> name = new("NAME", "1 to 128 characters of A-Z, a-z, 0-9, '.', '_' and '-', the first one a letter or a digit.");
         Command command = new("create", "Create an empty table, and wait until it accepts writes.") { name };
-        command.SetAction(async (parsed, token) =>
+        return common.Runs(command, async (run, token) =>
         {
-            using RegattaClient client = common.Connect(parsed);
-            CreateTableResponse reply = await client.Tables.CreateAsync(parsed.GetValue(name)!, token);
-            await context.PrintAsync(output => Records.WriteOne(
-                output, common.Format(parsed, OutputFormat.Simple), [new("created"), new("id")], [parsed.GetValue(name)!, reply.Id]));
-            return ExitCode.Ok;
+            CreateTableResponse reply = await run.Client.Tables.CreateAsync(run.Get(name), token);
+            await run.PrintFieldsAsync(("created", run.Get(name)), ("id", reply.Id));
         });
-        return command;
     }
 
-    private static Command MakeDelete(CommonOptions common, CommandContext context)
+    private static Command MakeDelete(CommonOptions common)
     {
-        Argument<string> name = new("NAME") { Description = "The table." };
-        Option<bool> yes = MakeYes();
-        Command command = new("delete", "Delete a table and all its data, at every site. Asks for confirmation in a terminal.") { name, yes };
-        command.SetAction(async (parsed, token) =>
+        Positional<string> name = new("NAME", "The table.");
+        Flag yes = MakeYes();
+        Command command = new(
+            "delete", "Delete a table and all its data, at every site. Asks for confirmation in a terminal.") { name, yes };
+        return common.Runs(command, async (run, token) =>
         {
-            string table = parsed.GetValue(name)!;
-            if (context.InputIsTerminal && !parsed.GetValue(yes) && !await ConfirmedAsync($"Delete table {table} and all its data, at every site?", table, context, token))
+            string table = run.Get(name);
+            if (!run.Get(yes) && !await ConfirmedAsync($"Delete table {table} and all its data, at every site?", table, run.Context, token))
                 throw new CommandException(ExitCode.Failed, "nothing was deleted");
-            using RegattaClient client = common.Connect(parsed);
-            await client.Tables.DeleteAsync(table, token);
-            await context.PrintAsync(output => Records.WriteOne(
-                output, common.Format(parsed, OutputFormat.Simple), [new("deleted")], [table]));
-            return ExitCode.Ok;
+            await run.Client.Tables.DeleteAsync(table, token);
+            await run.PrintFieldsAsync(("deleted", table));
         });
-        return command;
     }
 
-    private static Command MakeList(CommonOptions common, CommandContext context)
+    private static Command MakeList(CommonOptions common)
     {
         Command command = new("list", "List the tables, by name.");
-        command.SetAction(async (parsed, token) =>
+        return common.Runs(command, async (run, token) =>
         {
-            using RegattaClient client = common.Connect(parsed);
-            ListTablesResponse reply = await client.Tables.ListAsync(token);
-            await context.PrintAsync(output => Records.Write(
-                output, common.Format(parsed, OutputFormat.Table), [new("name"), new("id")],
-                [.. reply.Tables.Select(table => (object[])[table.Name, table.Id])]));
-            return ExitCode.Ok;
+            ListTablesResponse reply = await run.Client.Tables.ListAsync(token);
+            await run.PrintRowsAsync(["name", "id"], reply.Tables.Select(table => (object[])[table.Name, table.Id]));
         });
-        return command;
     }
 
-    private static Command MakeAdopt(CommonOptions common, CommandContext context)
+    private static Command MakeAdopt(CommonOptions common)
     {
-        Argument<string> name = new("NAME") { Description = "The table." };
-        Option<bool> yes = MakeYes();
+        Positional<string> name = new("NAME", "The table.");
+        Flag yes = MakeYes();
         Command command = new(
             "adopt",
-            "At a follower site: replace a fenced table by the leader site's table. A table is fenced if the leader site was restored from an older backup and has "
-                + "accepted writes since. Changes that only this site has are lost: save them with 'regatta kv dump' first. The command returns at once; 'regatta site "
-                + "status' shows the progress. If the table gets another leader before it is done, it stays fenced: repeat the command. Asks for confirmation in a terminal.")
+            "At a follower site: replace a fenced table by the leader site's table. A table is fenced if the leader site was restored from "
+                + "an older backup and has accepted writes since. Changes that only this site has are lost: save them with 'regatta kv "
+                + "dump' first. The command returns at once; 'regatta site status' shows the progress. If the table gets another leader "
+                + "before it is done, it stays fenced: repeat the command. Asks for confirmation in a terminal.")
         {
             name, yes,
         };
-        command.SetAction(async (parsed, token) =>
+        return common.Runs(command, async (run, token) =>
         {
-            string table = parsed.GetValue(name)!;
+            string table = run.Get(name);
             string question = $"Replace table {table} of this site by the leader site's, and lose this site's own changes?";
-            if (context.InputIsTerminal && !parsed.GetValue(yes) && !await ConfirmedAsync(question, table, context, token))
+            if (!run.Get(yes) && !await ConfirmedAsync(question, table, run.Context, token))
                 throw new CommandException(ExitCode.Failed, "nothing was changed");
-            using RegattaClient client = common.Connect(parsed);
-            AdoptResponse reply = await client.Site.AdoptAsync(table, token);
-            await context.PrintAsync(output => Records.WriteOne(
-                output, common.Format(parsed, OutputFormat.Simple), [new("adopting"), new("given_up_revision")], [table, reply.Header.Revision]));
-            return ExitCode.Ok;
+            AdoptResponse reply = await run.Client.Site.AdoptAsync(table, token);
+            await run.PrintFieldsAsync(("adopting", table), ("given_up_revision", reply.Header.Revision));
         });
-        return command;
     }
 
-    private static Option<bool> MakeYes() => new("--yes", "-y") { Description = "Do not ask for confirmation." };
+    private static Flag MakeYes() => new("--yes", "Do not ask for confirmation.", "-y");
 
     private static async Task<bool> ConfirmedAsync(string question, string table, CommandContext context, CancellationToken token)
     {
+        if (!context.InputIsTerminal)
+            return true;
         await context.Error.WriteAsync($"{question} Type its name to confirm: ");
         using StreamReader reader = new(context.Input, leaveOpen: true);
         return (await reader.ReadLineAsync(token))?.Trim() == table;

@@ -1,30 +1,28 @@
 using System.CommandLine;
 using System.Globalization;
-using System.Text;
 using Google.Protobuf;
-using Regatta.Client;
+using Regatta.Cli.Input;
+using Regatta.Cli.Output;
+using Regatta.Cli.Running;
 using Regatta.Protocol.V1Ext;
-using KeyValue = Regatta.Protocol.Mvcc.KeyValue;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Commands;
 
 internal static class TableRevertCommand
 {
-    private const int ShownValue = 60;
-
-    public static Command Create(CommonOptions common, CommandContext context)
+    public static Command Create(CommonOptions common)
     {
-        Argument<string> name = new("NAME") { Description = "The table." };
-        Option<string?> to = new("--to")
-        {
-            Description = "The revision, or the time, such as 2026-12-24T18:00:00Z, or 90m for 90 minutes ago. Times are exact to a minute: see --dry-run.",
-            HelpName = "REVISION|TIME",
-        };
-        Option<string?> like = new("--like") { Description = "Instead: the content that this table has now, for example one restored from a backup.", HelpName = "TABLE" };
-        Option<bool> dryRun = new("--dry-run") { Description = "Only show what would change." };
+        Positional<string> name = new("NAME", "The table.");
+        ValueOption<string?> to = new("--to", "REVISION|TIME",
+            "The revision, or the time, such as 2026-12-24T18:00:00Z, or 90m for 90 minutes ago. Times are exact to a minute: "
+                + "see --dry-run.");
+        ValueOption<string?> like = new(
+            "--like", "TABLE", "Instead: the content that this table has now, for example one restored from a backup.");
+        Flag dryRun = new("--dry-run", "Only show what would change.");
         Command command = new(
             "revert",
-            "Write a table's earlier content as one new revision. Follower sites and watches see an ordinary change; keys that are written meanwhile keep what was written.")
+            "Write a table's earlier content as one new revision. Follower sites and watches see an ordinary change; "
+                + "keys that are written meanwhile keep what was written.")
         {
             name, to, like, dryRun,
         };
@@ -33,24 +31,20 @@ internal static class TableRevertCommand
             if (result.GetResult(to) is null == result.GetResult(like) is null)
                 result.AddError("give either --to or --like");
         });
-        command.SetAction(async (parsed, token) =>
+        return common.Runs(command, async (run, token) =>
         {
-            PastState state = Parse(parsed.GetValue(to), parsed.GetValue(like), context.Clock);
-            state.Table = ByteString.CopyFromUtf8(parsed.GetValue(name)!);
-            using RegattaClient client = common.Connect(parsed);
-            if (parsed.GetValue(dryRun))
+            PastState state = Parse(run.Get(to), run.Get(like), run.Context.Clock);
+            state.Table = ByteString.CopyFromUtf8(run.Get(name));
+            if (run.Get(dryRun))
             {
-                await ShowAsync(client, state, common.Format(parsed, OutputFormat.Table), context, token);
-                return ExitCode.Ok;
+                await ShowAsync(run, state, token);
+                return;
             }
 
-            RevertResponse reply = await client.History.RevertAsync(state, token);
-            await context.PrintAsync(output => Records.WriteOne(
-                output, common.Format(parsed, OutputFormat.Simple), [new("revision"), new("changed"), new("as_of_revision")],
-                [reply.Header.Revision, reply.Changed, reply.Revision > 0 || state.StateCase != PastState.StateOneofCase.OtherTable ? reply.Revision : null]));
-            return ExitCode.Ok;
+            RevertResponse reply = await run.Client.History.RevertAsync(state, token);
+            await run.PrintFieldsAsync(("revision", reply.Header.Revision), ("changed", reply.Changed),
+                ("as_of_revision", reply.Revision > 0 || state.StateCase != PastState.StateOneofCase.OtherTable ? reply.Revision : null));
         });
-        return command;
     }
 
     private static PastState Parse(string? to, string? like, TimeProvider clock)
@@ -66,18 +60,16 @@ internal static class TableRevertCommand
             : throw CommandException.Usage($"--to must be a revision or a time, not {to}", "write 1234, 2026-12-24T18:00:00Z or 90m");
     }
 
-    private static async Task ShowAsync(RegattaClient client, PastState state, OutputFormat format, CommandContext context, CancellationToken token)
+    private static async Task ShowAsync(Invocation run, PastState state, CancellationToken token)
     {
+        OutputFormat format = run.Format(OutputFormat.Table);
         List<object?[]> rows = [];
-        await foreach (CompareResponse page in client.History.CompareAsync(state, token))
-            rows.AddRange(page.Differences.Select(one => (object?[])[(one.Now ?? one.Then).Key.ToStringUtf8(), Text(one.Now, format), Text(one.Then, format)]));
-        await context.PrintAsync(output => Records.Write(output, format, [new("key"), new("now"), new("then")], rows));
-    }
-
-    /// <summary>A value as text; null: there is none.</summary>
-    internal static string? Text(KeyValue? pair, OutputFormat format)
-    {
-        string? text = pair is null ? null : Encoding.UTF8.GetString(pair.Value.Span);
-        return format == OutputFormat.Table && text?.Length > ShownValue ? text[..ShownValue] + "..." : text;
+        await foreach (CompareResponse page in run.Client.History.CompareAsync(state, token))
+            rows.AddRange(page.Differences.Select(one => (object?[])
+            [
+                (one.Now ?? one.Then).Key.ToStringUtf8(), Records.ValueText(one.Now?.Value, format),
+                Records.ValueText(one.Then?.Value, format),
+            ]));
+        await run.PrintRowsAsync(["key", "now", "then"], rows);
     }
 }

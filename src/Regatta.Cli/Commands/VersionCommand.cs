@@ -1,7 +1,8 @@
 using System.CommandLine;
 using System.Reflection;
+using Regatta.Cli.Running;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Commands;
 
 /// <summary><c>regatta version</c>: the version of this program; for that of a node use <c>regatta cluster status -o json</c>.</summary>
 internal static class VersionCommand
@@ -12,13 +13,7 @@ internal static class VersionCommand
     public static Command Create(CommandContext context)
     {
         Command command = new("version", "Print the version of this program.");
-        command.SetAction(async (_, token) =>
-        {
-            OutputSink output = new(context.Output);
-            output.WriteLine("regatta " + Version);
-            await output.FlushAsync(token);
-            return ExitCode.Ok;
-        });
+        command.SetAction((_, _) => context.PrintLineAsync("regatta " + Version));
         return command;
     }
 }

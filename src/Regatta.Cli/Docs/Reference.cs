@@ -2,10 +2,11 @@ using System.CommandLine;
 using System.CommandLine.Help;
 using System.Text;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Docs;
 
 /// <summary>
-/// Generates docs/reference/cli.md: all commands, arguments and options from the command tree, and the chapters of <see cref="ReferenceSections"/>.
+/// Generates docs/reference/cli.md: all commands, arguments and options from the command tree, and the chapters of
+/// <see cref="ReferenceSections"/>.
 /// </summary>
 internal static class Reference
 {
@@ -28,7 +29,8 @@ internal static class Reference
         text.Append($"\n## `{path}`\n\n{command.Description}\n");
         if (command.Subcommands.Count == 0)
             text.Append($"\n    {path}{string.Concat(command.Arguments.Select(Usage))} [options]\n");
-        Table(text, "Argument", [.. command.Arguments.Select(argument => ($"`{argument.Name}`", argument.Description, DefaultOf(argument)))]);
+        Table(
+            text, "Argument", [.. command.Arguments.Select(argument => ($"`{argument.Name}`", argument.Description, DefaultOf(argument)))]);
         string heading = command.Subcommands.Count > 0 ? "Option of all of them" : "Option";
         IEnumerable<Option> options = command.Options.Where(option => option is not HelpOption);
         Table(text, heading, [.. options.Select(option => (Names(option), option.Description, DefaultOf(option)))]);
@@ -48,7 +50,8 @@ internal static class Reference
     private static string Names(Option option)
     {
         string value = option.ValueType == typeof(bool) ? "" : " " + option.HelpName;
-        return Cell(string.Join(", ", option.Aliases.Order(StringComparer.Ordinal).Prepend(option.Name).Select(name => $"`{name}{value}`")));
+        return Cell(
+            string.Join(", ", option.Aliases.Order(StringComparer.Ordinal).Prepend(option.Name).Select(name => $"`{name}{value}`")));
     }
 
     private static string Usage(Argument argument) =>
@@ -66,5 +69,6 @@ internal static class Reference
     }
 
     // Escape bars, which end a table cell, and angle brackets, which start a tag.
-    private static string Cell(string text) => text.Replace("|", "\\|", StringComparison.Ordinal).Replace("<", "&lt;", StringComparison.Ordinal);
+    private static string Cell(string text) =>
+        text.Replace("|", "\\|", StringComparison.Ordinal).Replace("<", "&lt;", StringComparison.Ordinal);
 }

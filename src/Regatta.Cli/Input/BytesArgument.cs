@@ -1,16 +1,15 @@
-using System.CommandLine;
 using System.Text;
 using Google.Protobuf;
+using Regatta.Cli.Output;
+using Regatta.Cli.Running;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Input;
 
 /// <summary>Keys and values from the command line.</summary>
 internal static class BytesArgument
 {
-    public static Option<bool> MakeEscapedOption() => new("--escaped")
-    {
-        Description = "KEY, RANGE_END and VALUE use the escapes that this program prints: \\n \\t \\r \\\\ and \\xNN.",
-    };
+    public static Flag MakeEscapedOption() =>
+        new("--escaped", "KEY, RANGE_END and VALUE use the escapes that this program prints: \\n \\t \\r \\\\ and \\xNN.");
 
     /// <param name="text">The argument.</param>
     /// <param name="what">The argument's name, for error messages.</param>

@@ -1,17 +1,21 @@
 using System.Globalization;
+using Regatta.Cli.Running;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Input;
 
 /// <summary>
-/// Durations of client options: a number and ms, s, m or h. (The node's options have their own reader; loading the node for it would cost every
-/// command its start-up time.)
+/// Durations of client options: a number and ms, s, m or h. (The node's options have their own reader; loading the node for it would cost
+/// every command its start-up time.)
 /// </summary>
 internal static class Duration
 {
-    /// <summary>Hint for invalid durations.</summary>
-    public const string Examples = "write 500ms, 5s or 1m";
-
     private static readonly (string Suffix, double Seconds)[] Units = [("ms", 0.001), ("s", 1), ("m", 60), ("h", 3600)];
+
+    /// <param name="option">The option's name, for the error message.</param>
+    /// <exception cref="CommandException">The text is not a duration.</exception>
+    public static TimeSpan Parse(string text, string option) => TryParse(text, out TimeSpan value)
+        ? value
+        : throw CommandException.Usage($"{option}: \"{text}\" is not a duration from 1ms to 24h", "write 500ms, 5s or 1m");
 
     /// <summary>More than 0 and at most a day.</summary>
     public static bool TryParse(string text, out TimeSpan value)

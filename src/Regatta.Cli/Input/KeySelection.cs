@@ -1,7 +1,8 @@
 using System.CommandLine;
 using Google.Protobuf;
+using Regatta.Cli.Running;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Input;
 
 /// <summary>The keys that a command selects: a key and a range end as in the protocol.</summary>
 internal readonly record struct KeySelection(ByteString Key, ByteString RangeEnd)
@@ -24,7 +25,8 @@ internal readonly record struct KeySelection(ByteString Key, ByteString RangeEnd
     }
 
     /// <summary>From the arguments KEY [RANGE_END] and --prefix.</summary>
-    public static KeySelection Of(ParseResult parsed, Argument<string> key, Argument<string?> end, Option<bool> prefix, Option<bool> escaped)
+    public static KeySelection Of(
+        ParseResult parsed, Argument<string> key, Argument<string?> end, Option<bool> prefix, Option<bool> escaped)
     {
         bool isEscaped = parsed.GetValue(escaped);
         ByteString first = BytesArgument.Parse(parsed.GetValue(key)!, "KEY", isEscaped);
@@ -44,6 +46,7 @@ internal readonly record struct KeySelection(ByteString Key, ByteString RangeEnd
         ByteString end = BytesArgument.Parse(text, "RANGE_END", escaped);
         return !end.IsEmpty
             ? end
-            : throw CommandException.Usage("RANGE_END is empty", "leave it out for one key; for all keys from KEY on use `regatta kv range --from KEY`");
+            : throw CommandException.Usage(
+                "RANGE_END is empty", "leave it out for one key; for all keys from KEY on use `regatta kv range --from KEY`");
     }
 }

@@ -1,4 +1,4 @@
-namespace Regatta.Cli;
+namespace Regatta.Cli.Input;
 
 /// <summary>Suggests corrections for mistyped names.</summary>
 internal static class Suggestions
@@ -20,7 +20,8 @@ internal static class Suggestions
     }
 
     /// <summary>"; did you mean X?", or nothing.</summary>
-    public static string Question(string word, IEnumerable<string> candidates) => Of(word, candidates) is { } nearest ? $"; did you mean {nearest}?" : "";
+    public static string Question(string word, IEnumerable<string> candidates) =>
+        Of(word, candidates) is { } nearest ? $"; did you mean {nearest}?" : "";
 
     // Ignore the common prefix of all candidates.
     private static int Letters(string word) =>

@@ -1,4 +1,6 @@
-namespace Regatta.Cli;
+using Regatta.Cli.Running;
+
+namespace Regatta.Cli.Input;
 
 /// <summary>
 /// Opens files named on the command line, with better error messages than the runtime's, which reports "access denied" for a directory and

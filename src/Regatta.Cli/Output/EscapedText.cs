@@ -2,7 +2,7 @@ using System.Buffers;
 using System.Globalization;
 using System.Text;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Output;
 
 /// <summary>
 /// Converts bytes to one line of readable text and back. UTF-8 is unchanged. \n \t \r \\ and \xNN represent bytes that are not UTF-8, break
@@ -54,7 +54,8 @@ internal static class EscapedText
 
     private static string? TakeEscape(ref ReadOnlySpan<char> rest, ArrayBufferWriter<byte> buffer)
     {
-        if (rest.Length >= 4 && rest[1] == 'x' && byte.TryParse(rest[2..4], NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out byte value))
+        if (rest.Length >= 4 && rest[1] == 'x'
+            && byte.TryParse(rest[2..4], NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out byte value))
         {
             buffer.Write([value]);
             rest = rest[4..];

@@ -3,7 +3,7 @@ using System.Buffers.Text;
 using System.Text;
 using System.Text.Unicode;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Output;
 
 /// <summary>
 /// Writes bytes as JSON strings. UTF-8 becomes a string with only the escapes that JSON requires (plus DEL and C1 controls, which control

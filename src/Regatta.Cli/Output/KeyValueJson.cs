@@ -2,7 +2,7 @@ using System.Buffers;
 using System.Buffers.Text;
 using Regatta.Protocol.Mvcc;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Output;
 
 /// <summary>Writes a key and its value as a JSON object, for -o json, jsonl and dump; load reads it.</summary>
 internal static class KeyValueJson

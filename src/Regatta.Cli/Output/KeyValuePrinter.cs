@@ -5,13 +5,13 @@ using Regatta.Client;
 using Regatta.Protocol.Mvcc;
 using Regatta.Protocol.V1;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Output;
 
 /// <summary>
 /// Prints the pages of a range as they arrive. Use one instance per range; call <see cref="PageAsync"/> for each page, then
 /// <see cref="EndAsync"/>.
 /// </summary>
-internal sealed class KeyValuePrinter(OutputSink output, OutputFormat format, KeyValueView view)
+internal sealed class KeyValuePrinter(OutputSink output, OutputFormat format, KeyValueParts view)
 {
     private const int RowsPerTable = 1000;
     private const int ShownValue = 60;
@@ -30,7 +30,7 @@ internal sealed class KeyValuePrinter(OutputSink output, OutputFormat format, Ke
         {
             Print(pair);
             _count++;
-            await output.PassOnAsync(token);
+            await output.FlushIfFullAsync(token);
         }
         if (view.CountOnly)
             _count += page.Count;
@@ -38,7 +38,7 @@ internal sealed class KeyValuePrinter(OutputSink output, OutputFormat format, Ke
     }
 
     /// <summary>The provenance of the answer, which arrives last.</summary>
-    public void Tell(Provenance provenance) => _provenance = provenance;
+    public void SetProvenance(Provenance provenance) => _provenance = provenance;
 
     public async ValueTask EndAsync(CancellationToken token)
     {
@@ -131,4 +131,4 @@ internal sealed class KeyValuePrinter(OutputSink output, OutputFormat format, Ke
 }
 
 /// <summary>The requested parts of the pairs.</summary>
-internal readonly record struct KeyValueView(bool KeysOnly, bool CountOnly);
+internal readonly record struct KeyValueParts(bool KeysOnly, bool CountOnly);

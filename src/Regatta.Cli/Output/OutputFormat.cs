@@ -1,4 +1,4 @@
-namespace Regatta.Cli;
+namespace Regatta.Cli.Output;
 
 /// <summary>The formats of -o.</summary>
 internal enum OutputFormat

@@ -1,14 +1,14 @@
 using System.Buffers;
 using System.Text;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Output;
 
-/// <summary>Buffers output to save system calls. Not thread-safe; dispose writes the rest.</summary>
+/// <summary>Buffers output to save system calls. Not thread-safe. Flush it at the end.</summary>
 internal sealed class OutputSink(Stream stream) : IBufferWriter<byte>
 {
-    private const int Piece = 64 << 10;
+    private const int BufferBytes = 64 << 10;
 
-    private readonly ArrayBufferWriter<byte> _buffer = new(Piece);
+    private readonly ArrayBufferWriter<byte> _buffer = new(BufferBytes);
 
     public void Advance(int count) => _buffer.Advance(count);
 
@@ -30,7 +30,8 @@ internal sealed class OutputSink(Stream stream) : IBufferWriter<byte>
     }
 
     /// <summary>Writes the buffer if it is large enough. Call it between records.</summary>
-    public ValueTask PassOnAsync(CancellationToken token) => _buffer.WrittenCount < Piece ? ValueTask.CompletedTask : FlushAsync(token);
+    public ValueTask FlushIfFullAsync(CancellationToken token) =>
+        _buffer.WrittenCount < BufferBytes ? ValueTask.CompletedTask : FlushAsync(token);
 
     public async ValueTask FlushAsync(CancellationToken token)
     {

@@ -2,34 +2,40 @@ using System.Globalization;
 using System.Text;
 using System.Text.Encodings.Web;
 using System.Text.Json;
+using Google.Protobuf;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Output;
 
-/// <summary>A column: its heading in tables, its field in JSON.</summary>
-internal sealed record Column(string Field)
-{
-    public string Heading => Field.Replace('_', ' ').ToUpperInvariant();
-}
-
-/// <summary>Prints rows of plain values (text, numbers, lists of text, null for unknown) in the chosen format.</summary>
+/// <summary>
+/// Prints rows of plain values (text, integers, lists of text, null for unknown) in the chosen format. A column is named as its
+/// JSON field; its heading is that name in upper case.
+/// </summary>
 internal static class Records
 {
+    private const int ShownValue = 60;
+
     private static readonly JsonWriterOptions Json = new() { Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping };
 
-    public static void Write(OutputSink output, OutputFormat format, IReadOnlyList<Column> columns, IReadOnlyList<object?[]> rows)
+    public static void Write(OutputSink output, OutputFormat format, string[] columns, IEnumerable<object?[]> rows)
     {
         switch (format)
         {
             case OutputFormat.Table:
-                string table = TableText.Render([.. columns.Select(column => column.Heading)], rows.Select(Cells));
-                Encoding.UTF8.GetBytes(table, output);
+                string[] headings = [.. columns.Select(static column => column.Replace('_', ' ').ToUpperInvariant())];
+                Encoding.UTF8.GetBytes(TableText.Render(headings, rows.Select(Cells)), output);
                 break;
             case OutputFormat.Json:
-                WriteJson(output, columns, rows);
+                WriteJsonLine(output, writer =>
+                {
+                    writer.WriteStartArray();
+                    foreach (object?[] row in rows)
+                        WriteObject(writer, columns.Zip(row));
+                    writer.WriteEndArray();
+                });
                 break;
             case OutputFormat.JsonLines:
                 foreach (object?[] row in rows)
-                    WriteJsonLine(output, columns, row);
+                    WriteJsonLine(output, writer => WriteObject(writer, columns.Zip(row)));
                 break;
             default:
                 foreach (object?[] row in rows)
@@ -39,48 +45,43 @@ internal static class Records
     }
 
     /// <summary>One record: an object in JSON, "name value" lines in the simple format.</summary>
-    public static void WriteOne(OutputSink output, OutputFormat format, IReadOnlyList<Column> columns, object?[] row)
+    public static void WriteOne(OutputSink output, OutputFormat format, params (string Name, object? Value)[] fields)
     {
         switch (format)
         {
             case OutputFormat.Table:
-                Write(output, format, columns, [row]);
+                Write(output, format, [.. fields.Select(static field => field.Name)], [[.. fields.Select(static field => field.Value)]]);
                 break;
             case OutputFormat.Simple:
-                foreach ((Column column, string cell) in columns.Zip(Cells(row)))
-                    output.WriteLine($"{column.Field} {cell}");
+                foreach ((string name, object? value) in fields)
+                    output.WriteLine($"{name} {Cell(value)}");
                 break;
             default:
-                WriteJsonLine(output, columns, row);
+                WriteJsonLine(output, writer => WriteObject(writer, fields));
                 break;
         }
     }
 
-    private static void WriteJson(OutputSink output, IReadOnlyList<Column> columns, IReadOnlyList<object?[]> rows)
+    /// <summary>A stored value for a row, shortened in a table.</summary>
+    public static string? ValueText(ByteString? value, OutputFormat format)
+    {
+        string? text = value?.ToStringUtf8();
+        return format == OutputFormat.Table && text?.Length > ShownValue ? text[..ShownValue] + "..." : text;
+    }
+
+    private static void WriteJsonLine(OutputSink output, Action<Utf8JsonWriter> write)
     {
         using (Utf8JsonWriter writer = new(output, Json))
-        {
-            writer.WriteStartArray();
-            foreach (object?[] row in rows)
-                WriteObject(writer, columns, row);
-            writer.WriteEndArray();
-        }
+            write(writer);
         output.WriteLine("");
     }
 
-    private static void WriteJsonLine(OutputSink output, IReadOnlyList<Column> columns, object?[] row)
-    {
-        using (Utf8JsonWriter writer = new(output, Json))
-            WriteObject(writer, columns, row);
-        output.WriteLine("");
-    }
-
-    private static void WriteObject(Utf8JsonWriter writer, IReadOnlyList<Column> columns, object?[] row)
+    private static void WriteObject(Utf8JsonWriter writer, IEnumerable<(string, object?)> fields)
     {
         writer.WriteStartObject();
-        foreach ((Column column, object? value) in columns.Zip(row))
+        foreach ((string name, object? value) in fields)
         {
-            writer.WritePropertyName(column.Field);
+            writer.WritePropertyName(name);
             WriteValue(writer, value);
         }
         writer.WriteEndObject();

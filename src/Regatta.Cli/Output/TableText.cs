@@ -1,58 +1,25 @@
-using System.Globalization;
 using System.Text;
 using Spectre.Console;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Output;
 
 /// <summary>Formats columns for people, without borders and escape codes, so that grep and awk work, too.</summary>
 internal static class TableText
 {
-    // Cells are not wrapped: lines wrapped by the terminal are easier to read.
-    private const int Unlimited = 100_000;
+    private const int Gap = 3;
 
     /// <param name="headings">One per column.</param>
-    /// <param name="rows">Cells without line breaks.</param>
+    /// <param name="rows">Cells without line breaks. They are not wrapped: lines wrapped by the terminal are easier to read.</param>
     public static string Render(IReadOnlyList<string> headings, IEnumerable<IReadOnlyList<string>> rows)
     {
-        using StringWriter text = new(CultureInfo.InvariantCulture);
-        IAnsiConsole console = AnsiConsole.Create(new AnsiConsoleSettings
+        IReadOnlyList<string>[] lines = [headings, .. rows];
+        int[] widths = [.. headings.Select((_, column) => lines.Max(line => line[column].GetCellWidth()))];
+        StringBuilder text = new();
+        foreach (IReadOnlyList<string> line in lines)
         {
-            Ansi = AnsiSupport.No,
-            ColorSystem = ColorSystemSupport.NoColors,
-            Interactive = InteractionSupport.No,
-            Out = new PlainOutput(text),
-        });
-        Table table = new() { Border = TableBorder.None };
-        foreach (string heading in headings)
-            table.AddColumn(new TableColumn(new Text(heading)) { Padding = new Padding(0, 0, 3, 0) });
-        foreach (IReadOnlyList<string> row in rows)
-            table.AddRow(row.Select(cell => new Text(cell)));
-        console.Write(table);
-        return Trimmed(text.ToString());
-    }
-
-    private static string Trimmed(string text)
-    {
-        StringBuilder trimmed = new(text.Length);
-        foreach (ReadOnlySpan<char> line in text.AsSpan().TrimEnd().EnumerateLines())
-            trimmed.Append(line.TrimEnd(' ')).Append('\n');
-        return trimmed.ToString();
-    }
-
-    // Spectre's own output requests the terminal's size, which writes escape codes.
-    private sealed class PlainOutput(TextWriter writer) : IAnsiConsoleOutput
-    {
-        public TextWriter Writer => writer;
-
-        public bool IsTerminal => false;
-
-        public int Width => Unlimited;
-
-        public int Height => Unlimited;
-
-        public void SetEncoding(Encoding encoding)
-        {
-            // Do not interpret markup.
+            IEnumerable<string> padded = line.Select((cell, column) => cell + new string(' ', widths[column] - cell.GetCellWidth() + Gap));
+            text.Append(string.Concat(padded).AsSpan().TrimEnd(' ')).Append('\n');
         }
+        return text.ToString();
     }
 }

@@ -3,7 +3,7 @@ using System.Globalization;
 using Regatta.Protocol.Mvcc;
 using Regatta.Protocol.V1;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Output;
 
 /// <summary>Prints the result of a put or a delete.</summary>
 /// <param name="Header">The reply's header.</param>
@@ -35,9 +35,9 @@ internal sealed record WriteReply(ResponseHeader? Header, long? Deleted, IReadOn
     private void WriteTable(OutputSink output)
     {
         if (Deleted is { } deleted)
-            Records.WriteOne(output, OutputFormat.Table, [new("revision"), new("deleted")], [Revision, deleted]);
+            Records.WriteOne(output, OutputFormat.Table, ("revision", Revision), ("deleted", deleted));
         else
-            Records.WriteOne(output, OutputFormat.Table, [new("revision")], [Revision]);
+            Records.WriteOne(output, OutputFormat.Table, ("revision", Revision));
         if (Previous.Count > 0)
             KeyValuePrinter.PrintTable(output, Previous);
     }

@@ -1,6 +1,7 @@
 using System.Text;
+using Regatta.Cli.Output;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Running;
 
 /// <summary>The environment of a command: streams, variables, clock and so on. Tests replace it.</summary>
 internal sealed record CommandContext
@@ -33,10 +34,14 @@ internal sealed record CommandContext
         await output.FlushAsync(CancellationToken.None);
     }
 
+    public Task PrintLineAsync(string line) => PrintAsync(output => output.WriteLine(line));
+
     public static CommandContext OfThisProcess()
     {
         // Console.Error would use the locale's encoding; output is UTF-8 everywhere.
-        StreamWriter error = new(Console.OpenStandardError(), new UTF8Encoding(encoderShouldEmitUTF8Identifier: false)) { AutoFlush = true };
+        StreamWriter error = new(
+            Console.OpenStandardError(), new UTF8Encoding(encoderShouldEmitUTF8Identifier: false))
+        { AutoFlush = true };
         return new CommandContext
         {
             Input = new InterruptibleInput(Console.OpenStandardInput()),

@@ -1,4 +1,4 @@
-namespace Regatta.Cli;
+namespace Regatta.Cli.Running;
 
 /// <summary>An expected error: ends a command with an exit code and a message for the user.</summary>
 internal sealed class CommandException(int exitCode, string message, string hint = "") : Exception(message)
@@ -8,5 +8,5 @@ internal sealed class CommandException(int exitCode, string message, string hint
     /// <summary>What the user can do; empty if the message is enough.</summary>
     public string Hint { get; } = hint;
 
-    public static CommandException Usage(string message, string hint = "") => new(Cli.ExitCode.Usage, message, hint);
+    public static CommandException Usage(string message, string hint = "") => new(Running.ExitCode.Usage, message, hint);
 }

@@ -3,7 +3,7 @@ using Regatta.Backups;
 using Regatta.Client;
 using Regatta.Security;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Running;
 
 /// <summary>Converts an exception to an exit code, and prints the reason and what to do on standard error.</summary>
 internal static class ErrorReport
@@ -46,14 +46,19 @@ internal static class ErrorReport
 
     private static string HintOf(RegattaException e) => e switch
     {
-        { Status: StatusCode.NotFound, Message: "table not found" } => "see `regatta table list`; `regatta table create NAME` makes one, -t chooses it",
-        { Kind: FailureKind.Unreachable, Status: StatusCode.Unavailable, InnerException: RpcException { Status.DebugException: not null } } =>
+        { Status: StatusCode.NotFound, Message: "table not found" } =>
+            "see `regatta table list`; `regatta table create NAME` makes one, -t chooses it",
+        {
+            Kind: FailureKind.Unreachable, Status: StatusCode.Unavailable, InnerException: RpcException { Status.DebugException: not null },
+        } =>
             "start a node with `regatta dev`, or use --endpoints with the address of a running one",
         { Kind: FailureKind.TimedOut } => "allow more time with --timeout, or try again",
-        { Status: StatusCode.Unauthenticated, Message: "Invalid token" or "Request unauthenticated with bearer" } => "give the node's tables.token with --token or REGATTA_TOKEN",
+        { Status: StatusCode.Unauthenticated, Message: "Invalid token" or "Request unauthenticated with bearer" } =>
+            "give the node's tables.token with --token or REGATTA_TOKEN",
         { Status: StatusCode.Unauthenticated } => "use --cert and --key, or --token",
         // The node's messages say what to do; gRPC's do not.
-        { Status: StatusCode.Unimplemented } when e.Message.EndsWith("is unimplemented.", StringComparison.Ordinal) => "the node does not offer this call; is it a Regatta node of this version?",
+        { Status: StatusCode.Unimplemented } when e.Message.EndsWith("is unimplemented.", StringComparison.Ordinal) =>
+            "the node does not offer this call; is it a Regatta node of this version?",
         _ => e.Hint,
     };
 }

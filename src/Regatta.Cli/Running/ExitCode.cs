@@ -1,4 +1,4 @@
-namespace Regatta.Cli;
+namespace Regatta.Cli.Running;
 
 /// <summary>Exit codes for scripts. Documented in docs/reference/cli.md, which is generated from <see cref="Meanings"/>.</summary>
 internal static class ExitCode

@@ -1,4 +1,4 @@
-namespace Regatta.Cli;
+namespace Regatta.Cli.Running;
 
 /// <summary>
 /// Standard input with reads that can be cancelled. The system's read cannot be interrupted, so it continues on its own thread, which does

@@ -1,6 +1,6 @@
 using System.Runtime.InteropServices;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Running;
 
 /// <summary>Converts Ctrl-C and SIGTERM to a cancellation. After the first signal, Ctrl-C ends the process at once.</summary>
 internal sealed class Interruption : IDisposable

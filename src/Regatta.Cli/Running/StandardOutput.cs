@@ -1,7 +1,7 @@
 using System.ComponentModel;
 using System.Runtime.InteropServices;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Running;
 
 /// <summary>
 /// Standard output that reports a closed pipe. .NET's own stream ignores that error, so a command whose output goes to <c>head</c> would

@@ -1,6 +1,9 @@
 using Regatta.Node.Options;
+using Regatta.Cli.Input;
+using Regatta.Cli.Running;
+using Regatta.Node;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Settings;
 
 /// <summary>
 /// Reads a node's configuration file. Options have their full names (<c>api.address: ...</c>) or are nested (<c>api: {address: ...}</c>).
@@ -53,7 +56,8 @@ internal sealed class ConfigFile
         else if (node is ConfigMap map && OptionCatalog.All.Any(known => known.Name.StartsWith(name + ".", StringComparison.Ordinal)))
             AddAll(name + ".", map);
         else
-            _errors.Add($"{node.Place}: {name} is not an option{Suggestions.Question(name, OptionCatalog.All.Select(known => known.Name))}");
+            _errors.Add(
+                $"{node.Place}: {name} is not an option{Suggestions.Question(name, OptionCatalog.All.Select(known => known.Name))}");
     }
 
     private void Set(OptionDefinition option, ConfigNode node)

@@ -1,4 +1,4 @@
-namespace Regatta.Cli;
+namespace Regatta.Cli.Settings;
 
 /// <summary>A value in a configuration file, whatever its syntax.</summary>
 /// <param name="Place">File, and line if known.</param>

@@ -4,7 +4,7 @@ using System.Text.Json;
 using System.Text.RegularExpressions;
 using Regatta.Node.Options;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Settings;
 
 /// <summary>
 /// Prints the effective settings as a YAML file that a node can be started with, each followed by its source. Secrets are masked.

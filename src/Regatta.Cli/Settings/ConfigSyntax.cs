@@ -2,7 +2,7 @@ using System.Text.Json;
 using YamlDotNet.Core;
 using YamlDotNet.RepresentationModel;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Settings;
 
 /// <summary>Reads YAML and JSON into <see cref="ConfigNode"/>.</summary>
 internal static class ConfigSyntax
@@ -75,5 +75,7 @@ internal static class ConfigSyntax
     }
 
     private static string KeyOf(string path, YamlNode key) =>
-        key is YamlScalarNode { Value: { } name } ? name : throw new FormatException($"{path}, line {key.Start.Line}: a key must be a name");
+        key is YamlScalarNode { Value: { } name }
+            ? name
+            : throw new FormatException($"{path}, line {key.Start.Line}: a key must be a name");
 }

@@ -1,6 +1,6 @@
 using Regatta.Node.Options;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Settings;
 
 /// <summary>Merges all sources by option. Priority: flag, environment, file, default.</summary>
 /// <param name="Options">The resulting options, without invalid values.</param>

@@ -1,7 +1,9 @@
 using System.Text.RegularExpressions;
 using Regatta.Node.Options;
+using Regatta.Cli.Input;
+using Regatta.Node;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Settings;
 
 /// <summary>
 /// Reads a node's options from environment variables: REGATTA_ and the option's name in upper case with _ for dots and dashes, or Go
@@ -24,9 +26,14 @@ internal static partial class EnvironmentSettings
 
     private static IEnumerable<string> Unknown(IReadOnlyDictionary<string, string> environment)
     {
-        string[] known = [.. OptionCatalog.All.SelectMany(option => option.EnvironmentNames), .. CommonOptions.Variables.Select(variable => variable.Variable)];
+        string[] known =
+        [
+            .. OptionCatalog.All.SelectMany(option => option.EnvironmentNames),
+            .. ClientVariables.All.Select(variable => variable.Variable),
+        ];
         return environment.Keys
-            .Where(name => name.StartsWith(Prefix, StringComparison.Ordinal) && !known.Contains(name) && !IsFromKubernetes(name) && !IsForTests(name))
+            .Where(name => name.StartsWith(Prefix, StringComparison.Ordinal) && !known.Contains(name) && !IsFromKubernetes(name)
+                && !IsForTests(name))
             .Order(StringComparer.Ordinal)
             .Select(name => $"environment variable {name} is not an option{Suggestions.Question(name, known)}");
     }

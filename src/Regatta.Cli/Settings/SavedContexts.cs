@@ -1,7 +1,10 @@
 using System.Text.Json;
 using System.Text.Json.Serialization;
+using Regatta.Cli.Bulk;
+using Regatta.Cli.Input;
+using Regatta.Cli.Running;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Settings;
 
 /// <summary>How to reach a site, and as whom. A value that is null has its usual default. Paths are absolute.</summary>
 internal sealed record SavedContext
@@ -33,7 +36,8 @@ internal sealed record SavedContexts(string Current, SortedDictionary<string, Sa
             return new SavedContexts("", new SortedDictionary<string, SavedContext>(StringComparer.Ordinal));
         try
         {
-            return JsonSerializer.Deserialize(File.ReadAllBytes(path), ContextsJson.Default.SavedContexts) ?? throw new JsonException("it is empty");
+            return JsonSerializer.Deserialize(File.ReadAllBytes(path), ContextsJson.Default.SavedContexts)
+                ?? throw new JsonException("it is empty");
         }
         catch (Exception e) when (e is JsonException or IOException or UnauthorizedAccessException)
         {
@@ -59,7 +63,8 @@ internal sealed record SavedContexts(string Current, SortedDictionary<string, Sa
         if (wanted.Length == 0)
             return new SavedContext();
         return All.GetValueOrDefault(wanted)
-            ?? throw CommandException.Usage($"there is no context {wanted}{Suggestions.Question(wanted, All.Keys)}", "`regatta context list` shows them");
+            ?? throw CommandException.Usage(
+                $"there is no context {wanted}{Suggestions.Question(wanted, All.Keys)}", "`regatta context list` shows them");
     }
 
     private static string PathOf(IReadOnlyDictionary<string, string> environment)
@@ -69,13 +74,17 @@ internal sealed record SavedContexts(string Current, SortedDictionary<string, Sa
         if (string.IsNullOrEmpty(directory) || !Path.IsPathFullyQualified(directory))
         {
             directory = Path.Combine(
-                environment.GetValueOrDefault("HOME") is { Length: > 0 } home ? home : Environment.GetFolderPath(Environment.SpecialFolder.UserProfile), ".config");
+                environment.GetValueOrDefault("HOME") is { Length: > 0 } home
+                    ? home
+                    : Environment.GetFolderPath(Environment.SpecialFolder.UserProfile),
+                ".config");
         }
 
         return Path.Combine(directory, "regatta", "contexts.json");
     }
 }
 
-[JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.KebabCaseLower, DefaultIgnoreCondition = JsonIgnoreCondition.WhenWritingNull, WriteIndented = true)]
+[JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.KebabCaseLower,
+    DefaultIgnoreCondition = JsonIgnoreCondition.WhenWritingNull, WriteIndented = true)]
 [JsonSerializable(typeof(SavedContexts))]
 internal sealed partial class ContextsJson : JsonSerializerContext;

@@ -1,4 +1,4 @@
-namespace Regatta.Cli;
+namespace Regatta.Cli.Settings;
 
 /// <summary>A value for a node's option.</summary>
 /// <param name="Name">The name of an existing option.</param>

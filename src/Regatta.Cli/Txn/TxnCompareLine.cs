@@ -2,7 +2,7 @@ using System.Globalization;
 using Google.Protobuf;
 using Regatta.Protocol.Mvcc;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Txn;
 
 /// <summary>
 /// Parses a compare: <c>TARGET(KEY [, RANGE_END]) SIGN VALUE</c> with value, version, create or mod as target; <c>exists(KEY)</c> and

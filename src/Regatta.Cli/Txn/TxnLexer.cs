@@ -1,6 +1,7 @@
 using System.Text;
+using Regatta.Cli.Output;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Txn;
 
 /// <summary>
 /// Splits a line into words. In "..." the escapes of <see cref="EscapedText"/> are allowed, '...' is literal; both may contain anything but
@@ -45,7 +46,9 @@ internal static class TxnLexer
             throw new FormatException($"a blank must follow the quote at column {end + 1}");
         if (quote == '\'')
             return new(Encoding.UTF8.GetBytes(inner), inner, true);
-        return EscapedText.TryParse(inner, out byte[] bytes, out string? error) ? new(bytes, inner, true) : throw new FormatException(error);
+        return EscapedText.TryParse(inner, out byte[] bytes, out string? error)
+            ? new(bytes, inner, true)
+            : throw new FormatException(error);
     }
 
     private static TxnWord Sign(string line, ref int at)
@@ -59,7 +62,8 @@ internal static class TxnLexer
     private static TxnWord Bare(string line, ref int at, bool withSigns)
     {
         int end = at;
-        while (end < line.Length && !char.IsWhiteSpace(line[end]) && !(withSigns && CompareSigns.Contains(line[end], StringComparison.Ordinal)))
+        while (end < line.Length && !char.IsWhiteSpace(line[end])
+            && !(withSigns && CompareSigns.Contains(line[end], StringComparison.Ordinal)))
             end++;
         string text = line[at..end];
         at = end;

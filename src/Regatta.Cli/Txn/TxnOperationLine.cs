@@ -1,8 +1,9 @@
 using System.Globalization;
 using Google.Protobuf;
+using Regatta.Cli.Input;
 using Regatta.Protocol.Mvcc;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Txn;
 
 /// <summary>
 /// Parses an operation: <c>put KEY VALUE [--prev-kv]</c>, <c>get KEY [RANGE_END] [--prefix] [--limit N] [--keys-only] [--count-only]</c> or
@@ -41,7 +42,9 @@ internal static class TxnOperationLine
             {
                 Key = keys.Key,
                 RangeEnd = keys.RangeEnd,
-                Limit = options.TryGetValue("--limit", out string? limit) ? long.Parse(limit, NumberStyles.None, CultureInfo.InvariantCulture) : 0,
+                Limit = options.TryGetValue("--limit", out string? limit)
+                    ? long.Parse(limit, NumberStyles.None, CultureInfo.InvariantCulture)
+                    : 0,
                 KeysOnly = options.ContainsKey("--keys-only"),
                 CountOnly = options.ContainsKey("--count-only"),
             },
@@ -88,7 +91,8 @@ internal static class TxnOperationLine
             if (!words[i].IsOption)
                 operands.Add(words[i]);
             else if (!allowed.Contains(words[i].Text))
-                throw new FormatException($"{verb} has no option {words[i]}; it has {string.Join(", ", allowed)} (quote it if it is a key or a value)");
+                throw new FormatException(
+                    $"{verb} has no option {words[i]}; it has {string.Join(", ", allowed)} (quote it if it is a key or a value)");
             else if (!options.TryAdd(words[i].Text, words[i].Text == "--limit" ? Limit(words, ++i) : ""))
                 throw new FormatException($"{words[i]} is given twice");
         }
@@ -103,5 +107,6 @@ internal static class TxnOperationLine
     private static ByteString Bytes(TxnWord word) => ByteString.CopyFrom(word.Bytes);
 
     // An empty range end would mean a single key in the protocol.
-    private static ByteString NotEmpty(ByteString end) => end.IsEmpty ? throw new FormatException("RANGE_END is empty; leave it out for one key") : end;
+    private static ByteString NotEmpty(ByteString end) =>
+        end.IsEmpty ? throw new FormatException("RANGE_END is empty; leave it out for one key") : end;
 }

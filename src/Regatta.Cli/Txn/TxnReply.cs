@@ -1,10 +1,11 @@
 using System.Buffers;
 using System.Globalization;
 using Google.Protobuf.Collections;
+using Regatta.Cli.Output;
 using Regatta.Protocol.Mvcc;
 using Regatta.Protocol.V1;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Txn;
 
 /// <summary>
 /// Prints the result of a transaction. It needs the request, too, because a reply does not say whether values were requested.

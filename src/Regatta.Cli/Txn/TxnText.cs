@@ -1,6 +1,7 @@
+using Regatta.Cli.Running;
 using Regatta.Protocol.V1;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Txn;
 
 /// <summary>
 /// Parses transactions in text form. The lines compares:, success: and failure: start the sections, in any order; without them the sections

@@ -1,4 +1,6 @@
-namespace Regatta.Cli;
+using Regatta.Cli.Output;
+
+namespace Regatta.Cli.Txn;
 
 /// <summary>A word of a line.</summary>
 /// <param name="Bytes">The word's value.</param>

@@ -1,6 +1,6 @@
 using Microsoft.Extensions.Logging;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Nodes;
 
 /// <summary>The log of one of several nodes in a process: adds the node's name to each line.</summary>
 internal sealed class NodeLoggers(ILoggerFactory loggers, string node) : ILoggerFactory

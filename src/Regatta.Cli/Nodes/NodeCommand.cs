@@ -1,8 +1,12 @@
 using System.CommandLine;
 using Regatta.Node.Options;
+using Regatta.Cli.Input;
+using Regatta.Cli.Running;
+using Regatta.Cli.Settings;
+using Regatta.Node;
 using Regatta.Storage;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Nodes;
 
 /// <summary><c>regatta leader</c> and <c>regatta follower</c>: run one node in the foreground.</summary>
 internal static class NodeCommand
@@ -16,20 +20,15 @@ internal static class NodeCommand
     /// <summary>The command without its options, which are created from the node's.</summary>
     public static Command Bare(string name) => new(name, name == Leader
         ? "Run one node of the leader site in the foreground, until Ctrl-C or SIGTERM. " + Sources
-        : "Run one node of a follower site in the foreground, until Ctrl-C or SIGTERM: it follows the leader site at replication.leader-address. " + Sources);
+        : "Run one node of a follower site in the foreground, until Ctrl-C or SIGTERM: "
+            + "it follows the leader site at replication.leader-address. " + Sources);
 
     public static Command Create(string name, CommandContext context)
     {
         NodeOptions defaults = new() { Role = name == Leader ? NodeRole.Leader : NodeRole.Follower };
-        Option<string?> config = new("--config")
-        {
-            Description = "Configuration file, YAML (.yaml, .yml) or JSON (.json); also REGATTA_CONFIG.",
-            HelpName = "FILE",
-        };
-        Option<bool> print = new("--print-config")
-        {
-            Description = "Print all options with their effective values and sources as YAML, and exit.",
-        };
+        ValueOption<string?> config = new(
+            "--config", "FILE", "Configuration file, YAML (.yaml, .yml) or JSON (.json); also REGATTA_CONFIG.");
+        Flag print = new("--print-config", "Print all options with their effective values and sources as YAML, and exit.");
         Command command = Bare(name);
         command.Add(config);
         command.Add(print);
@@ -38,26 +37,26 @@ internal static class NodeCommand
         {
             EffectiveSettings settings = EffectiveSettings.Resolve(
                 defaults, FileLayer(parsed.GetValue(config), context), EnvironmentSettings.Read(context.Environment), flags.Read(parsed));
-            return parsed.GetValue(print) ? PrintAsync(name, settings, context, token) : RunAsync(name, settings, context, token);
+            return parsed.GetValue(print) ? PrintAsync(name, settings, context) : RunAsync(name, settings, context, token);
         });
         return command;
     }
 
     private static SettingsLayer FileLayer(string? flag, CommandContext context) =>
-        (flag ?? context.Environment.GetValueOrDefault("REGATTA_CONFIG")) is { Length: > 0 } path ? ConfigFile.Read(path) : SettingsLayer.Empty;
+        (flag ?? context.Environment.GetValueOrDefault("REGATTA_CONFIG")) is { Length: > 0 } path
+            ? ConfigFile.Read(path)
+            : SettingsLayer.Empty;
 
-    private static async Task<int> PrintAsync(string name, EffectiveSettings settings, CommandContext context, CancellationToken token)
+    private static async Task<int> PrintAsync(string name, EffectiveSettings settings, CommandContext context)
     {
-        OutputSink output = new(context.Output);
-        output.WriteLine(ConfigPrinter.Print(settings).TrimEnd('\n'));
-        await output.FlushAsync(token);
+        await context.PrintLineAsync(ConfigPrinter.Print(settings).TrimEnd('\n'));
         return Refused(name, settings, context) ? ExitCode.Usage : ExitCode.Ok;
     }
 
     private static async Task<int> RunAsync(string name, EffectiveSettings settings, CommandContext context, CancellationToken token) =>
         Refused(name, settings, context)
             ? ExitCode.Usage
-            : await NodeRun.RunAsync([settings.Options], context, _ => [], token);
+            : await NodeRunner.RunAsync([settings.Options], context, _ => [], token);
 
     private static bool Refused(string name, EffectiveSettings settings, CommandContext context)
     {

@@ -3,10 +3,10 @@ using Regatta.Backups;
 using Regatta.Client;
 using Regatta.Protocol.V1Ext;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Commands;
 
 /// <summary>The tables of a site, for its backup.</summary>
-internal sealed class SiteTables(RegattaClient client) : ITableSource
+internal sealed class SiteBackupSource(RegattaClient client) : ITableSource
 {
     public string? Node => null;
 
@@ -41,7 +41,8 @@ internal sealed class SiteTables(RegattaClient client) : ITableSource
     {
         public TableFiles Files => copied.Files;
 
-        public Task<ReadOnlyMemory<byte>> ReadAsync(FilePart part, CancellationToken cancellationToken) => RetriedAsync(() => copied.ReadAsync(part, cancellationToken));
+        public Task<ReadOnlyMemory<byte>> ReadAsync(FilePart part, CancellationToken cancellationToken) =>
+            RetriedAsync(() => copied.ReadAsync(part, cancellationToken));
 
         public ValueTask DisposeAsync()
         {

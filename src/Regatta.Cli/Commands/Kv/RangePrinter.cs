@@ -1,11 +1,12 @@
 using System.Runtime.CompilerServices;
+using Regatta.Cli.Output;
 using Regatta.Client;
 using Regatta.Protocol.V1;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Commands.Kv;
 
 /// <summary>Reads a range as pages and prints them.</summary>
-internal static class RangeReading
+internal static class RangePrinter
 {
     /// <returns>Number of keys.</returns>
     public static async Task<long> PrintAsync(RegattaClient client, RangeRequest request, KeyValuePrinter printer, CancellationToken token)
@@ -21,7 +22,8 @@ internal static class RangeReading
     }
 
     // A count or a single key is one message. Everything else is a stream of one consistent view.
-    private static async IAsyncEnumerable<RangeResponse> Pages(RegattaClient client, RangeRequest request, [EnumeratorCancellation] CancellationToken token)
+    private static async IAsyncEnumerable<RangeResponse> Pages(
+        RegattaClient client, RangeRequest request, [EnumeratorCancellation] CancellationToken token)
     {
         if (request.CountOnly || request.RangeEnd.IsEmpty)
         {

@@ -1,53 +1,48 @@
 using System.CommandLine;
 using System.Globalization;
-using Google.Protobuf;
+using Regatta.Cli.Bulk;
+using Regatta.Cli.Input;
+using Regatta.Cli.Output;
+using Regatta.Cli.Running;
 using Regatta.Client;
 using Regatta.Protocol.V1;
 using KeyValue = Regatta.Protocol.Mvcc.KeyValue;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Commands.Kv;
 
 internal static class KvDumpCommand
 {
-    public static Command Create(CommonOptions common, CommandContext context)
+    public static Command Create(CommonOptions common)
     {
-        Argument<string> file = new("FILE")
-        {
-            Description = "Output file, created only when the dump is complete; - is standard output.",
-            DefaultValueFactory = _ => "-",
-        };
-        Option<string?> prefix = new("--prefix") { Description = "Only keys that begin with this.", HelpName = "PREFIX" };
-        Option<bool> local = new("--local")
-        {
-            Description = "Read the node's own state. Without this option the dump is linearizable.",
-        };
-        Option<bool> escaped = BytesArgument.MakeEscapedOption();
+        Positional<string> file = new(
+            "FILE", "Output file, created only when the dump is complete; - is standard output.")
+        { DefaultValueFactory = _ => "-" };
+        ValueOption<string?> prefix = new("--prefix", "PREFIX", "Only keys that begin with this.");
+        Flag local = new("--local", "Read the node's own state. Without this option the dump is linearizable.");
+        Flag escaped = BytesArgument.MakeEscapedOption();
         Command command = new("dump",
             "Write all keys and values at one revision as JSON lines, which `kv load` reads. Equal tables give equal bytes.")
         {
             file, prefix, local, escaped,
         };
-        command.SetAction(async (parsed, token) =>
+        return common.Runs(command, async (run, token) =>
         {
-            KeySelection keys = KeySelection.Prefix(BytesArgument.Parse(parsed.GetValue(prefix) ?? "", "--prefix", parsed.GetValue(escaped)));
+            KeySelection keys = KeySelection.Prefix(BytesArgument.Parse(run.Get(prefix) ?? "", "--prefix", run.Get(escaped)));
             RangeRequest request = new()
             {
-                Table = ByteString.CopyFromUtf8(parsed.GetValue(common.Table)!),
+                Table = run.TableBytes,
                 Key = keys.Key,
                 RangeEnd = keys.RangeEnd,
-                Linearizable = !parsed.GetValue(local),
+                Linearizable = !run.Get(local),
             };
-            using RegattaClient client = common.Connect(parsed);
-            Dump dump = new(client, request);
-            if (parsed.GetValue(file) is { } path && path != "-")
-                await ToFileAsync(dump, path, context, token);
+            Dump dump = new(run.Client, request);
+            if (run.Get(file) is { } path && path != "-")
+                await ToFileAsync(dump, path, run.Context, token);
             else
-                await dump.WriteAsync(context.Output, token);
-            await context.Error.WriteLineAsync(string.Create(CultureInfo.InvariantCulture,
-                $"dumped {dump.Records} records of table {parsed.GetValue(common.Table)} at revision {dump.Revision}"));
-            return ExitCode.Ok;
+                await dump.WriteAsync(run.Context.Output, token);
+            await run.Context.Error.WriteLineAsync(string.Create(CultureInfo.InvariantCulture,
+                $"dumped {dump.Records} records of table {run.Table} at revision {dump.Revision}"));
         });
-        return command;
     }
 
     private static async Task ToFileAsync(Dump dump, string path, CommandContext context, CancellationToken token)
@@ -80,7 +75,7 @@ internal static class KvDumpCommand
                     KeyValueJson.Write(output, pair, withValue: true, withRevisions: false);
                     output.WriteRaw("\n"u8, newLine: false);
                     Interlocked.Increment(ref _records);
-                    await output.PassOnAsync(token);
+                    await output.FlushIfFullAsync(token);
                 }
             }
             await output.FlushAsync(token);

@@ -1,12 +1,14 @@
 using System.Net;
 using System.Net.Sockets;
+using Regatta.Cli.Running;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Nodes;
 
 /// <summary>
 /// The ports of <c>regatta dev</c>, all on 127.0.0.1. With a base port P, node n of site s has port P + 100 s + 10 (n - 1) for clients, and
-/// the following ones for replication, peers, REST and etcd's clients, which look for 2379 unless told otherwise. Without a base port the system chooses them. Exceptions are ports that other nodes
-/// must know before the first one starts: peers in a site of several nodes, and replication if there are follower sites.
+/// the following ones for replication, peers, REST and etcd's clients, which look for 2379 unless told otherwise. Without a base port the
+/// system chooses them. Exceptions are ports that other nodes must know before the first one starts: peers in a site of several nodes, and
+/// replication if there are follower sites.
 /// </summary>
 internal sealed class DevPorts
 {
@@ -29,9 +31,9 @@ internal sealed class DevPorts
     private readonly int _base;
     private readonly int _free;
     private readonly int _etcd;
-    private readonly DevSize _size;
+    private readonly DevTopology _size;
 
-    private DevPorts(int basePort, int free, DevSize size)
+    private DevPorts(int basePort, int free, DevTopology size)
     {
         (_base, _free, _size) = (basePort, free, size);
         _etcd = basePort + Etcd;
@@ -41,7 +43,7 @@ internal sealed class DevPorts
     }
 
     /// <exception cref="CommandException">The ports of all nodes do not fit above the base port.</exception>
-    public static DevPorts From(int basePort, DevSize size)
+    public static DevPorts From(int basePort, DevTopology size)
     {
         int largest = 65535 - Etcd - (SiteStride * (size.Sites - 1)) - (size.Sites > 1 ? 0 : NodeStride * (size.Nodes - 1));
         if (basePort < 0 || basePort > largest)
@@ -89,7 +91,8 @@ internal sealed class DevPorts
             if (Enumerable.Range(first, count).All(IsFree))
                 return first;
         }
-        throw new CommandException(ExitCode.Failed, $"no {count} free ports in a row from {FirstProbed} to {LastProbed}", "give --base-port");
+        throw new CommandException(
+            ExitCode.Failed, $"no {count} free ports in a row from {FirstProbed} to {LastProbed}", "give --base-port");
     }
 
     private static bool IsFree(int port)
@@ -110,12 +113,15 @@ internal sealed class DevPorts
 /// <summary>The sites and nodes of <c>regatta dev</c>.</summary>
 /// <param name="Nodes">Number of nodes of the leader site; a follower site has one.</param>
 /// <param name="Sites">Number of sites, including the leader site.</param>
-internal sealed record DevSize(int Nodes, int Sites)
+internal sealed record DevTopology(int Nodes, int Sites)
 {
     /// <summary>A single-node site has no peers.</summary>
     public bool HasPeers => Nodes > 1;
 
     /// <summary>Site (from 0) and id of every node.</summary>
     public IEnumerable<(int Site, int Node)> All =>
-        [.. Enumerable.Range(1, Nodes).Select(static node => (0, node)), .. Enumerable.Range(1, Sites - 1).Select(static site => (site, 1))];
+        [
+            .. Enumerable.Range(1, Nodes).Select(static node => (0, node)),
+            .. Enumerable.Range(1, Sites - 1).Select(static site => (site, 1)),
+        ];
 }

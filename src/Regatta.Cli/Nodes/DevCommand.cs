@@ -1,10 +1,12 @@
 using System.CommandLine;
 using Regatta.Node.Options;
 using System.Runtime.InteropServices;
+using Regatta.Cli.Input;
+using Regatta.Cli.Running;
 using Regatta.Node;
 using Regatta.Storage;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Nodes;
 
 /// <summary><c>regatta dev</c>: runs whole sites in one process on loopback, for development.</summary>
 internal static class DevCommand
@@ -18,41 +20,32 @@ internal static class DevCommand
 
     public static Command Create(CommandContext context)
     {
-        Option<int> nodes = new("--nodes") { Description = "Nodes of the leader site: 1, 3 or 5.", HelpName = "N", DefaultValueFactory = _ => DefaultNodes };
-        Option<int> sites = new("--sites") { Description = "Sites: the leader site, and follower sites of one node each; 1 to 10.", HelpName = "S", DefaultValueFactory = _ => 1 };
-        Option<int> port = new("--base-port")
-        {
-            Description = "P: clients connect to P, replication is P+1, peers P+2, health and metrics P+3, clients of etcd P+4 (with the default P: 2379); the second "
-                + "node begins at P+10, the second site at P+100, and so on. 0: free ports.",
-            HelpName = "P",
-            DefaultValueFactory = _ => DevPorts.Default,
-        };
-        Option<string?> directory = new("--data-dir")
-        {
-            Description = "Data directory, kept between runs. [default: regatta/dev under XDG_STATE_HOME or ~/.local/state]",
-            HelpName = "DIR",
-        };
-        Option<string> level = new("--log-level")
-        {
-            Description = "DEBUG, INFO, WARN or ERROR.",
-            HelpName = "LEVEL",
-            DefaultValueFactory = _ => "WARN",
-        };
+        ValueOption<int> nodes = new("--nodes", "N", "Nodes of the leader site: 1, 3 or 5.", defaultValue: DefaultNodes);
+        ValueOption<int> sites = new(
+            "--sites", "S", "Sites: the leader site, and follower sites of one node each; 1 to 10.", defaultValue: 1);
+        ValueOption<int> port = new("--base-port", "P",
+            "P: clients connect to P, replication is P+1, peers P+2, health and metrics P+3, clients of etcd P+4 (with the default P: "
+                + "2379); the second node begins at P+10, the second site at P+100, and so on. 0: free ports.",
+            defaultValue: DevPorts.Default);
+        ValueOption<string?> directory = new(
+            "--data-dir", "DIR", "Data directory, kept between runs. [default: regatta/dev under XDG_STATE_HOME or ~/.local/state]");
+        ValueOption<string> level = new("--log-level", "LEVEL", "DEBUG, INFO, WARN or ERROR.", defaultValue: "WARN");
         Command command = new("dev",
-            "Run a leader site for development, and follower sites if wanted, in one process on 127.0.0.1, until Ctrl-C or SIGTERM. It makes a table `default` and prints "
-                + "`ready` when every table accepts writes on every node. A node that fails ends the process.")
+            "Run a leader site for development, and follower sites if wanted, in one process on 127.0.0.1, until Ctrl-C or SIGTERM. "
+                + "It makes a table `default` and prints `ready` when every table accepts writes on every node. "
+                + "A node that fails ends the process.")
         {
             nodes, sites, port, directory, level,
         };
         command.SetAction((parsed, token) =>
         {
-            DevSize size = new(parsed.GetValue(nodes), parsed.GetValue(sites));
+            DevTopology size = new(parsed.GetValue(nodes), parsed.GetValue(sites));
             RefuseMany(size);
             string root = parsed.GetValue(directory) ?? DefaultDirectory(context.Environment);
             if (root.Length == 0)
                 throw CommandException.Usage("--data-dir is empty", "name a directory, or leave the option out");
             NodeOptions[] options = Options(root, size, parsed.GetValue(port), parsed.GetValue(level)!);
-            return NodeRun.RunAsync(options, context, started => Hints(started, context), token);
+            return NodeRunner.RunAsync(options, context, started => Hints(started, context), token);
         });
         return command;
     }
@@ -77,16 +70,17 @@ internal static class DevCommand
     /// <param name="root">The directory of all sites and nodes.</param>
     /// <param name="port">The client port of the first node; 0 for free ports.</param>
     /// <param name="level">As in the option log-level.</param>
-    public static NodeOptions[] Options(string root, DevSize size, int port, string level)
+    public static NodeOptions[] Options(string root, DevTopology size, int port, string level)
     {
         DevPorts ports = DevPorts.From(port, size);
         return [.. size.All.Select(place => Options(Path.GetFullPath(root), place.Site, place.Node, size, ports, level))];
     }
 
-    private static NodeOptions Options(string root, int site, int node, DevSize size, DevPorts ports, string level)
+    private static NodeOptions Options(string root, int site, int node, DevTopology size, DevPorts ports, string level)
     {
         string name = size.Sites > 1 ? $"site-{site}-node-{node}" : "";
-        string members = string.Join(',', Enumerable.Range(1, site == 0 ? size.Nodes : 1).Select(member => $"{member}={ports.PeerAddress(site, member)}"));
+        string members = string.Join(
+            ',', Enumerable.Range(1, site == 0 ? size.Nodes : 1).Select(member => $"{member}={ports.PeerAddress(site, member)}"));
         string leaders = string.Join(',', Enumerable.Range(1, size.Nodes).Select(member => ports.ReplicationUrl(0, member)));
         KeyValuePair<string, string> ofSite = site == 0 ? new("tables.names", Table) : new("replication.leader-address", leaders);
         OptionsOutcome outcome = OptionCatalog.Apply(
@@ -108,7 +102,7 @@ internal static class DevCommand
         return outcome.Options ?? throw CommandException.Usage(string.Join("; ", outcome.Errors));
     }
 
-    private static void RefuseMany(DevSize size)
+    private static void RefuseMany(DevTopology size)
     {
         if (size.Nodes is not (1 or 3 or 5))
             throw CommandException.Usage($"--nodes must be 1, 3 or 5, not {size.Nodes}");

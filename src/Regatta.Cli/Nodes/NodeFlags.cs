@@ -1,8 +1,10 @@
 using System.CommandLine;
 using System.CommandLine.Parsing;
 using Regatta.Node.Options;
+using Regatta.Cli.Settings;
+using Regatta.Node;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Nodes;
 
 /// <summary>The node's options as flags of a command.</summary>
 internal sealed class NodeFlags
@@ -34,7 +36,8 @@ internal sealed class NodeFlags
 
     private static string Describe(OptionDefinition definition)
     {
-        string range = definition.Range.Length == 0 ? "" : $" {definition.Range}{(definition.Unit.Length > 0 ? " " + definition.Unit : "")}.";
+        string range =
+            definition.Range.Length == 0 ? "" : $" {definition.Range}{(definition.Unit.Length > 0 ? " " + definition.Unit : "")}.";
         string otherwise = definition.Default.Length == 0 ? "" : $" [default: {definition.Default}]";
         return definition.Description + range + otherwise;
     }

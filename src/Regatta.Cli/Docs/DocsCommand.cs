@@ -1,21 +1,20 @@
 using System.CommandLine;
+using Regatta.Cli.Running;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Docs;
 
 /// <summary>The hidden command <c>regatta docs</c> generates docs/reference/cli.md from the command tree.</summary>
 internal static class DocsCommand
 {
-    public static Command Create(CommandContext context)
+    /// <param name="tree">Builds the whole command tree.</param>
+    public static Command Create(CommandContext context, Func<CommandContext, RootCommand> tree)
     {
         Command command = new("docs", "Print the reference of this program as Markdown.") { Hidden = true };
-        command.SetAction(async (_, token) =>
+        command.SetAction((_, _) =>
         {
             // Use the defaults, not the current environment.
             CommandContext plain = context with { Environment = new Dictionary<string, string>() };
-            OutputSink output = new(context.Output);
-            output.WriteLine(Reference.Write(CommandLine.Tree(plain, withNodeOptions: true)));
-            await output.FlushAsync(token);
-            return ExitCode.Ok;
+            return context.PrintLineAsync(Reference.Write(tree(plain)));
         });
         return command;
     }

@@ -2,8 +2,10 @@ using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Logging.Console;
 using Regatta.Node.Options;
+using Regatta.Cli.Running;
+using Regatta.Node;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Nodes;
 
 /// <summary>The log of a process that runs nodes, one line each, on standard error.</summary>
 internal static class ConsoleLog
@@ -22,15 +24,18 @@ internal static class ConsoleLog
     /// <param name="holdsWarnings">
     /// Whether to drop warnings now; called for each of them. Has no effect if the level is higher than warning.
     /// </param>
-    public static ILoggerFactory Open(NodeOptions node, CommandContext context, Func<bool> holdsWarnings) => LoggerFactory.Create(builder => Format(builder, node.LogsJson, context)
-        // The node's own message already has the web server's error.
-        .AddFilter("Microsoft.Extensions.Hosting", LogLevel.None)
-        .Services.Configure(Options)
-        .Configure<LoggerFilterOptions>(filter => filter.Rules.Add(new LoggerFilterRule(
-            providerName: null, categoryName: null, node.LogLevel, (_, _, message) => message != LogLevel.Warning || node.LogLevel < LogLevel.Warning || !holdsWarnings()))));
+    public static ILoggerFactory Open(NodeOptions node, CommandContext context, Func<bool> holdsWarnings) =>
+        LoggerFactory.Create(builder => Format(builder, node.LogsJson, context)
+            // The node's own message already has the web server's error.
+            .AddFilter("Microsoft.Extensions.Hosting", LogLevel.None)
+            .Services.Configure(Options)
+            .Configure<LoggerFilterOptions>(filter => filter.Rules.Add(new LoggerFilterRule(
+                providerName: null, categoryName: null, node.LogLevel,
+                (_, _, message) => message != LogLevel.Warning || node.LogLevel < LogLevel.Warning || !holdsWarnings()))));
 
     private static ILoggingBuilder Format(ILoggingBuilder builder, bool isJson, CommandContext context) => isJson
-        ? builder.Configure(static factory => factory.ActivityTrackingOptions = ActivityTrackingOptions.TraceId | ActivityTrackingOptions.SpanId)
+        ? builder
+            .Configure(static factory => factory.ActivityTrackingOptions = ActivityTrackingOptions.TraceId | ActivityTrackingOptions.SpanId)
             .AddJsonConsole(static format =>
             {
                 format.UseUtcTimestamp = true;
@@ -42,6 +47,7 @@ internal static class ConsoleLog
             format.SingleLine = true;
             format.UseUtcTimestamp = true;
             format.TimestampFormat = Timestamp + " ";
-            format.ColorBehavior = context.ErrorIsTerminal && !context.WithoutColors ? LoggerColorBehavior.Default : LoggerColorBehavior.Disabled;
+            format.ColorBehavior =
+                context.ErrorIsTerminal && !context.WithoutColors ? LoggerColorBehavior.Default : LoggerColorBehavior.Disabled;
         });
 }

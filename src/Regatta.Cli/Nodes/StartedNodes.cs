@@ -5,7 +5,7 @@ using Regatta.Node.Options;
 using Regatta.Node.Startup;
 using Regatta.Storage;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Nodes;
 
 /// <summary>
 /// The nodes of this process. They are started and stopped concurrently, because the nodes of a site wait for each other.
@@ -34,7 +34,8 @@ internal sealed class StartedNodes : IAsyncDisposable
     {
         using CancellationTokenSource starting = CancellationTokenSource.CreateLinkedTokenSource(stop);
         OpenFileLimit files = OpenFileLimit.OfProcess(options.Count);
-        Task<RegattaNode>[] starts = [.. options.Select(one => RegattaNode.StartAsync(one with { OpenFiles = files }, Named(loggers, one, options.Count), clock, starting.Token))];
+        Task<RegattaNode>[] starts = [.. options.Select(
+            one => RegattaNode.StartAsync(one with { OpenFiles = files }, Named(loggers, one, options.Count), clock, starting.Token))];
         Task<RegattaNode>? failed = null;
         await foreach (Task<RegattaNode> start in Task.WhenEach(starts))
         {
@@ -44,7 +45,8 @@ internal sealed class StartedNodes : IAsyncDisposable
             // Other nodes may wait for the failed one: stop them.
             await starting.CancelAsync();
         }
-        StartedNode[] started = [.. await Task.WhenAll(options.Zip(starts).Where(pair => pair.Second.IsCompletedSuccessfully).Select(StartedAsync))];
+        StartedNode[] started = [.. await Task.WhenAll(
+            options.Zip(starts).Where(pair => pair.Second.IsCompletedSuccessfully).Select(StartedAsync))];
         if (failed is null)
             return new StartedNodes([.. started]);
         await Task.WhenAll(started.Select(node => node.Node.StopAsync(CancellationToken.None)));
@@ -64,7 +66,8 @@ internal sealed class StartedNodes : IAsyncDisposable
 
     public async ValueTask DisposeAsync() => await StopAsync();
 
-    private static async Task<StartedNode> StartedAsync((NodeOptions Options, Task<RegattaNode> Start) pair) => new(pair.Options, await pair.Start);
+    private static async Task<StartedNode> StartedAsync((NodeOptions Options, Task<RegattaNode> Start) pair) =>
+        new(pair.Options, await pair.Start);
 
     private static async Task<Exception> ReasonAsync(NodeOptions options, int nodes, Task<RegattaNode> failed)
     {

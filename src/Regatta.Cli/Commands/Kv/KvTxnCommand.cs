@@ -1,9 +1,11 @@
 using System.CommandLine;
 using System.Text;
-using Regatta.Client;
+using Regatta.Cli.Input;
+using Regatta.Cli.Running;
+using Regatta.Cli.Txn;
 using Regatta.Protocol.V1;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Commands.Kv;
 
 internal static class KvTxnCommand
 {
@@ -22,27 +24,20 @@ internal static class KvTxnCommand
         get lock
         """;
 
-    public static Command Create(CommonOptions common, CommandContext context)
+    public static Command Create(CommonOptions common)
     {
-        Argument<string> file = new("FILE")
-        {
-            Description = "The transaction's text; - is standard input.",
-            DefaultValueFactory = _ => "-",
-        };
+        Positional<string> file = new("FILE", "The transaction's text; - is standard input.") { DefaultValueFactory = _ => "-" };
         Command command = new("txn",
-            "Run a transaction: the success operations if all compares are true, otherwise the failure operations.") { file };
-        command.Add(common.Session);
-        command.SetAction(async (parsed, token) =>
+            "Run a transaction: the success operations if all compares are true, otherwise the failure operations.")
+            {
+                file, common.Session,
+            };
+        return common.Runs(command, async (run, token) =>
         {
-            TxnRequest request = TxnText.Parse(await ReadAsync(parsed.GetValue(file)!, context, token), parsed.GetValue(common.Table)!);
-            using RegattaClient client = common.Connect(parsed);
-            TxnResponse reply = await client.Kv.TxnAsync(request, token);
-            OutputSink output = new(context.Output);
-            new TxnReply(request, reply).Write(output, common.Format(parsed, OutputFormat.Simple));
-            await output.FlushAsync(token);
-            return ExitCode.Ok;
+            TxnRequest request = TxnText.Parse(await ReadAsync(run.Get(file), run.Context, token), run.Table);
+            TxnResponse reply = await run.Client.Kv.TxnAsync(request, token);
+            await run.Context.PrintAsync(output => new TxnReply(request, reply).Write(output, run.Format()));
         });
-        return command;
     }
 
     private static async Task<string> ReadAsync(string file, CommandContext context, CancellationToken token)

@@ -1,15 +1,17 @@
 using Microsoft.Extensions.Hosting.Systemd;
 using Microsoft.Extensions.Logging;
+using Regatta.Cli.Output;
+using Regatta.Cli.Running;
 using Regatta.Node;
 using Regatta.Node.Options;
 using Regatta.Node.Startup;
 using Regatta.Server.Options;
 using Regatta.Storage;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Nodes;
 
 /// <summary>Runs nodes in the foreground: starts them, prints their addresses, waits for a signal or a failure, and stops them.</summary>
-internal static class NodeRun
+internal static class NodeRunner
 {
     /// <summary>The line that scripts wait for.</summary>
     public const string Ready = "ready";
@@ -70,7 +72,8 @@ internal static class NodeRun
         {
             code = exit.Code;
             ErrorReport.Write(
-                error, $"{StartedNodes.Name(one, options.Count)} stopped: {exit.Reason}", "acknowledged writes are on disk; fix the cause and start the node again");
+                error, $"{StartedNodes.Name(one, options.Count)} stopped: {exit.Reason}",
+                "acknowledged writes are on disk; fix the cause and start the node again");
         }
         return code;
     }
@@ -98,8 +101,8 @@ internal static class NodeRun
     }
 
     /// <summary>
-    /// Prints `ready`, and tells systemd, when every table accepts writes on every node, and until then, once, the reason why not. A damaged
-    /// table prevents `ready`; the others are served.
+    /// Prints `ready`, and tells systemd, when every table accepts writes on every node, and until then, once, the reason why not. A
+    /// damaged table prevents `ready`; the others are served.
     /// </summary>
     private static async Task SayWhenReadyAsync(StartedNodes nodes, CommandContext context, CancellationToken stop)
     {
@@ -109,12 +112,11 @@ internal static class NodeRun
             for (int interval = 0; nodes.NotReadyReasons is { Count: > 0 } reasons; interval++)
             {
                 if (interval == UsualIntervals)
-                    ErrorReport.Write(context.Error, "not ready: " + string.Join("; ", reasons), "other tables are available; /readyz shows when all are ready");
+                    ErrorReport.Write(context.Error, "not ready: " + string.Join("; ", reasons),
+                        "other tables are available; /readyz shows when all are ready");
                 await timer.WaitForNextTickAsync(stop);
             }
-            OutputSink output = new(context.Output);
-            output.WriteLine(Ready);
-            await output.FlushAsync(CancellationToken.None);
+            await context.PrintLineAsync(Ready);
             // Ends `systemctl start`. Without systemd it does nothing.
             new SystemdNotifier().Notify(ServiceState.Ready);
         }

@@ -6,7 +6,7 @@ using OpenTelemetry.Trace;
 using Regatta.Node.Metrics;
 using Regatta.Node.Options;
 
-namespace Regatta.Cli;
+namespace Regatta.Cli.Nodes;
 
 /// <summary>Sends the traces and metrics of this process's nodes to an OpenTelemetry collector.</summary>
 internal sealed class Telemetry : IDisposable
@@ -16,7 +16,8 @@ internal sealed class Telemetry : IDisposable
 
     private Telemetry(NodeOptions options, Uri collector)
     {
-        ResourceBuilder node = ResourceBuilder.CreateDefault().AddService("regatta", serviceVersion: NodeTelemetry.Version, serviceInstanceId: $"{options.ClusterName}/{options.EffectiveNodeName}")
+        ResourceBuilder node = ResourceBuilder.CreateDefault().AddService(
+            "regatta", serviceVersion: NodeTelemetry.Version, serviceInstanceId: $"{options.ClusterName}/{options.EffectiveNodeName}")
             .AddAttributes([new("regatta.site", options.ClusterName)]);
         _traces = Sdk.CreateTracerProviderBuilder()
             .SetResourceBuilder(node)
@@ -33,7 +34,8 @@ internal sealed class Telemetry : IDisposable
 
     /// <summary>Begins if the node has a collector.</summary>
     /// <returns>Null: it has none. Disposing it sends the rest, within seconds.</returns>
-    public static Telemetry? Open(NodeOptions options) => options.TelemetryEndpoint is { } collector ? new Telemetry(options, collector) : null;
+    public static Telemetry? Open(NodeOptions options) =>
+        options.TelemetryEndpoint is { } collector ? new Telemetry(options, collector) : null;
 
     public void Dispose()
     {

@@ -1,0 +1,63 @@
+using System.CommandLine;
+using Google.Protobuf;
+using Regatta.Cli.Output;
+using Regatta.Cli.Running;
+using Regatta.Client;
+
+namespace Regatta.Cli.Commands;
+
+/// <summary>One run of a command: its parsed arguments, its client and its output. Not thread-safe.</summary>
+internal sealed class Invocation(ParseResult parsed, CommonOptions common, CommandContext context) : IDisposable
+{
+    private RegattaClient? _client;
+
+    public ParseResult Parsed => parsed;
+
+    public CommandContext Context => context;
+
+    /// <exception cref="CommandException">The value of a connection option is wrong.</exception>
+    public ClientOptions Connection => common.Connection(parsed);
+
+    /// <summary>The client for <see cref="Connection"/>; created at its first use.</summary>
+    public RegattaClient Client => _client ??= new RegattaClient(Connection);
+
+    public string Table => Get(common.Table);
+
+    public ByteString TableBytes => ByteString.CopyFromUtf8(Table);
+
+    public T Get<T>(Option<T> option) => parsed.GetValue(option)!;
+
+    public T Get<T>(Argument<T> argument) => parsed.GetValue(argument)!;
+
+    /// <summary>The format of --output.</summary>
+    public OutputFormat Format(OutputFormat otherwise = OutputFormat.Simple) => common.Format(parsed, otherwise);
+
+    /// <summary>Prints a list; by default as a table.</summary>
+    public Task PrintRowsAsync(string[] columns, IEnumerable<object?[]> rows, OutputFormat otherwise = OutputFormat.Table) =>
+        context.PrintAsync(output => Records.Write(output, Format(otherwise), columns, rows));
+
+    /// <summary>Prints one record; by default as "name value" lines.</summary>
+    public Task PrintFieldsAsync(params (string Name, object? Value)[] fields) =>
+        context.PrintAsync(output => Records.WriteOne(output, Format(), fields));
+
+    /// <summary>Prints a problem on standard error; the command goes on.</summary>
+    public void Warn(string message, string hint = "") => ErrorReport.Write(context.Error, message, hint);
+
+    /// <summary>Runs <paramref name="show"/> every second, until Ctrl-C.</summary>
+    public async Task RepeatAsync(Func<Task> show, CancellationToken interrupted)
+    {
+        using PeriodicTimer timer = new(TimeSpan.FromSeconds(1), context.Clock);
+        try
+        {
+            do
+                await show();
+            while (await timer.WaitForNextTickAsync(interrupted));
+        }
+        catch (OperationCanceledException) when (interrupted.IsCancellationRequested)
+        {
+            // Ctrl-C is the normal way to end this.
+        }
+    }
+
+    public void Dispose() => _client?.Dispose();
+}

@@ -1,0 +1,21 @@
+using System.CommandLine;
+
+namespace Regatta.Cli.Commands.Kv;
+
+/// <summary><c>regatta kv</c>.</summary>
+internal static class KvCommands
+{
+    public static Command Create(CommonOptions common) => common.Connected(new Command("kv", "Read and write the keys of a table.")
+    {
+        KvGetCommand.Create(common),
+        KvRangeCommand.Create(common),
+        KvPutCommand.Create(common),
+        KvDelCommand.Create(common),
+        KvTxnCommand.Create(common),
+        KvWatchCommand.Create(common),
+        KvHistoryCommand.Create(common),
+        KvLoadCommand.Create(common),
+        KvDumpCommand.Create(common),
+        common.Table,
+    });
+}

@@ -1,0 +1,40 @@
+using System.CommandLine;
+using Regatta.Cli.Input;
+using Regatta.Cli.Output;
+using Regatta.Protocol.V1;
+
+namespace Regatta.Cli.Commands.Kv;
+
+internal static class KvDelCommand
+{
+    public static Command Create(CommonOptions common)
+    {
+        Positional<string> key = new("KEY", "The key.");
+        Positional<string?> end = new(
+            "RANGE_END", "Delete the keys from KEY up to, but not including, this one.")
+        { Arity = ArgumentArity.ZeroOrOne };
+        Flag prefix = new("--prefix", "Delete all keys that begin with KEY.");
+        Flag previous = new("--prev-kv", "Print the deleted keys and values, and their number.");
+        Flag count = new("--count", "Print how many keys were deleted.");
+        Flag escaped = BytesArgument.MakeEscapedOption();
+        Command command = new("del", "Delete a key or a range of keys. Exit code 0 also if there was none.")
+        {
+            key, end, prefix, previous, count, escaped, common.Session,
+        };
+        return common.Runs(command, async (run, token) =>
+        {
+            KeySelection keys = KeySelection.Of(run.Parsed, key, end, prefix, escaped);
+            DeleteRangeRequest request = new()
+            {
+                Table = run.TableBytes,
+                Key = keys.Key,
+                RangeEnd = keys.RangeEnd,
+                PrevKv = run.Get(previous),
+                Count = run.Get(count),
+            };
+            DeleteRangeResponse reply = await run.Client.Kv.DeleteRangeAsync(request, token);
+            WriteReply reported = new(reply.Header, request.Count || request.PrevKv ? reply.Deleted : null, reply.PrevKvs);
+            await run.Context.PrintAsync(output => reported.Write(output, run.Format()));
+        });
+    }
+}

@@ -1,0 +1,49 @@
+using System.CommandLine;
+using System.Globalization;
+using Regatta.Cli.Input;
+using Regatta.Cli.Output;
+using Regatta.Cli.Running;
+using Regatta.Protocol.V1Ext;
+
+namespace Regatta.Cli.Commands.Kv;
+
+internal static class KvHistoryCommand
+{
+    public static Command Create(CommonOptions common)
+    {
+        Positional<string> key = new("KEY", "The key.");
+        Flag escaped = BytesArgument.MakeEscapedOption();
+        Command command = new(
+            "history",
+            "Show who changed a key and when, oldest first, as far as the changelog has it. Names are known of clients with a certificate "
+                + "or token, at the leader site. Without a name the time is exact to a minute.")
+        {
+            key, escaped,
+        };
+        return common.Runs(command, async (run, token) =>
+        {
+            OutputFormat format = run.Format(OutputFormat.Table);
+            KeyHistoryRequest request = new()
+            {
+                Table = run.TableBytes,
+                Key = BytesArgument.Parse(run.Get(key), "KEY", run.Get(escaped)),
+            };
+            List<object?[]> rows = [];
+            await foreach (KeyHistoryResponse page in run.Client.History.KeyAsync(request, token))
+                rows.AddRange(page.Changes.Select(change => Row(change, format)));
+            await run.PrintRowsAsync(["revision", "time", "author", "change", "value"], rows);
+            return rows.Count > 0 ? ExitCode.Ok : ExitCode.NotFound;
+        });
+    }
+
+    private static object?[] Row(KeyChange change, OutputFormat format) =>
+    [
+        change.Revision,
+        change.TimeMs > 0
+            ? DateTimeOffset.FromUnixTimeMilliseconds(change.TimeMs).ToString("yyyy-MM-dd'T'HH:mm:ss'Z'", CultureInfo.InvariantCulture)
+            : null,
+        change.Author.Length > 0 ? change.Author : null,
+        change.Kv is null ? "delete" : "put",
+        Records.ValueText(change.Kv?.Value, format),
+    ];
+}

@@ -1,0 +1,90 @@
+using System.CommandLine;
+using Regatta.Cli.Input;
+using Regatta.Cli.Output;
+using Regatta.Cli.Running;
+using Regatta.Protocol.V1;
+using KeyValue = Regatta.Protocol.Mvcc.KeyValue;
+
+namespace Regatta.Cli.Commands.Kv;
+
+internal static class KvWatchCommand
+{
+    public static Command Create(CommonOptions common)
+    {
+        Positional<string> key = new("KEY", "The key.");
+        Positional<string?> end = new(
+            "RANGE_END", "Watch the keys from KEY up to, but not including, this one.")
+        { Arity = ArgumentArity.ZeroOrOne };
+        Flag prefix = new("--prefix", "Watch all keys that begin with KEY; an empty KEY means all.");
+        ValueOption<ulong> from = new("--from-revision", "REVISION",
+            "First revision to print; the changelog limits how old it may be. Without it: changes from now on.");
+        Flag previous = new("--prev-kv",
+            "Also print the replaced value, as a fifth column. A value that has left the changelog is printed as (not kept), "
+                + "in JSON as a prev_kv with version 0.");
+        Flag escaped = BytesArgument.MakeEscapedOption();
+        Command command = new("watch",
+            "Print every change of a key or range in order, until Ctrl-C. If a node fails, the watch continues at the next endpoint, "
+                + "at the same site or another. A line has revision, PUT or DELETE, key and value, separated by tabs; "
+                + "use -o jsonl in scripts.") { key, end, prefix, from, previous, escaped };
+        return common.Runs(command, async (run, token) =>
+        {
+            OutputFormat format = run.Format();
+            if (format is OutputFormat.Json or OutputFormat.Table)
+                throw CommandException.Usage("a watch has no end, so it cannot be one document or table", "use -o jsonl or -o simple");
+            KeySelection keys =
+                run.Get(prefix) && run.Get(key).Length == 0 ? KeySelection.All : KeySelection.Of(run.Parsed, key, end, prefix, escaped);
+            CreateWatch request = new()
+            {
+                Table = run.TableBytes,
+                Key = keys.Key,
+                RangeEnd = keys.RangeEnd,
+                StartRevision = run.Get(from),
+                PrevKv = run.Get(previous),
+            };
+            OutputSink output = new(run.Context.Output);
+            try
+            {
+                await foreach (WatchResponse message in run.Client.Kv.WatchAsync(request, token))
+                {
+                    foreach (WatchEvent change in message.Events)
+                        Print(output, format, change);
+                    await output.FlushAsync(token);
+                }
+            }
+            catch (OperationCanceledException) when (token.IsCancellationRequested)
+            {
+                // Ctrl-C is the normal way to end a watch.
+            }
+
+        });
+    }
+
+    private static void Print(OutputSink output, OutputFormat format, WatchEvent change)
+    {
+        bool isPut = change.Type == WatchEvent.Types.Type.Put;
+        if (format == OutputFormat.JsonLines)
+        {
+            KeyValueJson.WriteNumber(output, "{\"revision\":"u8, change.Kv.ModRevision);
+            output.WriteRaw(isPut ? ",\"type\":\"put\",\"kv\":"u8 : ",\"type\":\"delete\",\"kv\":"u8, newLine: false);
+            KeyValueJson.Write(output, change.Kv, withValue: isPut, withRevisions: isPut);
+            if (change.PrevKv is { } previous)
+            {
+                output.WriteRaw(",\"prev_kv\":"u8, newLine: false);
+                KeyValueJson.Write(output, previous, withValue: IsKept(previous), withRevisions: true);
+            }
+
+            output.WriteRaw("}"u8, newLine: true);
+        }
+        else
+        {
+            string value = isPut ? "\t" + EscapedText.Of(change.Kv.Value.Span) : "";
+            string replaced = change.PrevKv is { } previous
+                ? (isPut ? "\t" : "\t\t") + (IsKept(previous) ? EscapedText.Of(previous.Value.Span) : "(not kept)")
+                : "";
+            output.WriteLine(
+                $"{change.Kv.ModRevision}\t{(isPut ? "PUT" : "DELETE")}\t{EscapedText.Of(change.Kv.Key.Span)}{value}{replaced}");
+        }
+    }
+
+    private static bool IsKept(KeyValue previous) => previous.Version > 0;
+}

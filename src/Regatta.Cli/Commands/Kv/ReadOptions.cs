@@ -1,0 +1,95 @@
+using System.CommandLine;
+using Regatta.Cli.Input;
+using Regatta.Cli.Output;
+using Regatta.Client;
+using Regatta.Protocol.V1;
+
+namespace Regatta.Cli.Commands.Kv;
+
+/// <summary>Options of both <c>kv get</c> and <c>kv range</c>.</summary>
+internal sealed class ReadOptions
+{
+    private readonly ValueOption<long> _limit = new("--limit", "N", "Maximum number of keys. 0: no limit.");
+    private readonly Flag _keysOnly = new("--keys-only", "Print keys only.");
+    private readonly Flag _countOnly = new("--count-only", "Print only the number of keys.");
+
+    private readonly Flag _linearizable = new("--linearizable",
+        "Linearizable read: sees every write acknowledged in this site. Without it the node answers from its own state (serializable).");
+
+    private readonly ValueOption<string> _consistency = new("--consistency", "local|site|global",
+        "local: the node's own state. site: as --linearizable. global: sees every write acknowledged at any site; "
+            + "a follower site asks the leader site.",
+        defaultValue: "local");
+
+    private readonly Flag _forward = new(
+        "--forward", "At a follower site: if the node lags behind --session, --min-revision or --max-staleness, the leader site answers.");
+
+    private readonly ValueOption<ulong> _minRevision = new(
+        "--min-revision", "REVISION", "Wait until the node has this revision of the table, at most until the timeout.");
+
+    private readonly ValueOption<ulong> _revision = new("--revision", "REVISION",
+        "Read the table as it was at this revision. Only tables with a port for etcd's clients keep earlier revisions.");
+
+    private readonly ValueOption<string?> _maxStaleness = new(
+        "--max-staleness", "DURATION", "Maximum age of the answer, such as 50ms: every write acknowledged earlier is visible.");
+
+    private readonly Option<long>[] _bounds =
+    [
+        Bound("--min-mod-revision", "Only keys last written at this revision or later."),
+        Bound("--max-mod-revision", "Only keys last written at this revision or earlier."),
+        Bound("--min-create-revision", "Only keys created at this revision or later."),
+        Bound("--max-create-revision", "Only keys created at this revision or earlier."),
+    ];
+
+    public void AddTo(Command command)
+    {
+        _consistency.AcceptOnlyFromAmong("local", "site", "global");
+        foreach (Option option in (Option[])
+        [
+            _limit, _keysOnly, _countOnly, _linearizable, _consistency, _revision, _minRevision, _maxStaleness, _forward, .. _bounds,
+        ])
+            command.Add(option);
+        command.Validators.Add(result =>
+        {
+            if (result.GetValue(_keysOnly) && result.GetValue(_countOnly))
+                result.AddError("--keys-only and --count-only exclude each other");
+            if (result.GetValue(_linearizable) && result.GetValue(_consistency) == "local"
+                && result.GetResult(_consistency) is { Implicit: false })
+                result.AddError("--linearizable and --consistency local exclude each other");
+        });
+    }
+
+    /// <summary>A client that tells the printer where each answer came from.</summary>
+    public RegattaClient Connect(Invocation run, KeyValuePrinter printer) =>
+        new(run.Connection with { ForwardReads = run.Get(_forward), Answered = printer.SetProvenance });
+
+    public KeyValueParts View(Invocation run) => new(run.Get(_keysOnly), run.Get(_countOnly));
+
+    public RangeRequest Request(Invocation run, KeySelection keys) => new()
+    {
+        Table = run.TableBytes,
+        Key = keys.Key,
+        RangeEnd = keys.RangeEnd,
+        Limit = run.Get(_limit),
+        KeysOnly = run.Get(_keysOnly),
+        CountOnly = run.Get(_countOnly),
+        Linearizable = run.Get(_linearizable),
+        Consistency = ConsistencyOf(run.Get(_consistency)),
+        Revision = run.Get(_revision),
+        MinRevision = run.Get(_minRevision),
+        MaxStalenessMs = run.Get(_maxStaleness) is { } most ? (ulong)Duration.Parse(most, "--max-staleness").TotalMilliseconds : 0,
+        MinModRevision = run.Get(_bounds[0]),
+        MaxModRevision = run.Get(_bounds[1]),
+        MinCreateRevision = run.Get(_bounds[2]),
+        MaxCreateRevision = run.Get(_bounds[3]),
+    };
+
+    private static Consistency ConsistencyOf(string text) => text switch
+    {
+        "site" => Consistency.Site,
+        "global" => Consistency.Global,
+        _ => Consistency.Local,
+    };
+
+    private static Option<long> Bound(string name, string description) => new(name) { Description = description, HelpName = "REVISION" };
+}
