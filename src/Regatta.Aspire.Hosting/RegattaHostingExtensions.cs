@@ -9,11 +9,12 @@ public static class RegattaHostingExtensions
     private const string DataDirectory = "REGATTA_DATA_DIR";
 
     /// <summary>
-    /// Runs a leader site: one node, with the table <c>default</c>. Its data lasts as long as the application runs, see <see cref="WithDataVolume"/>. All options of a node can be set with
-    /// <c>WithEnvironment</c>.
+    /// Runs a leader site: one node, with the table <c>default</c>. Its data lasts as long as the application runs, see
+    /// <see cref="WithDataVolume"/>. All options of a node can be set with <c>WithEnvironment</c>.
     /// </summary>
     /// <param name="command">The command of the package Regatta.Tool, or its path.</param>
-    public static IResourceBuilder<IRegattaSite> AddRegatta(this IDistributedApplicationBuilder builder, [ResourceName] string name, string command = "regatta")
+    public static IResourceBuilder<IRegattaSite> AddRegatta(
+        this IDistributedApplicationBuilder builder, [ResourceName] string name, string command = "regatta")
     {
         ArgumentNullException.ThrowIfNull(builder);
         return builder.AddNode(name, command).Leads();
@@ -21,7 +22,8 @@ public static class RegattaHostingExtensions
 
     /// <summary>As <see cref="AddRegatta"/>, in a container.</summary>
     /// <param name="image">With its registry, if it has one, and its tag.</param>
-    public static IResourceBuilder<IRegattaSite> AddRegattaContainer(this IDistributedApplicationBuilder builder, [ResourceName] string name, string image)
+    public static IResourceBuilder<IRegattaSite> AddRegattaContainer(
+        this IDistributedApplicationBuilder builder, [ResourceName] string name, string image)
     {
         ArgumentNullException.ThrowIfNull(builder);
         return builder.AddContainerNode(name).WithImage(image).Leads();
@@ -36,7 +38,8 @@ public static class RegattaHostingExtensions
         IResourceBuilder<IRegattaSite> follower = leader.Resource is RegattaExecutable { Command: var command }
             ? builder.AddNode(name, command)
             : builder.AddContainerNode(name).WithAnnotation(leader.Resource.Annotations.OfType<ContainerImageAnnotation>().Last());
-        return follower.WithArgs("follower").WithEnvironment("REGATTA_REPLICATION_LEADER_ADDRESS", leader.GetEndpoint(RegattaEndpoints.Replication)).WaitFor(leader);
+        return follower.WithArgs("follower")
+            .WithEnvironment("REGATTA_REPLICATION_LEADER_ADDRESS", leader.GetEndpoint(RegattaEndpoints.Replication)).WaitFor(leader);
     }
 
     /// <summary>Keeps the site's data for the next time.</summary>
@@ -47,7 +50,8 @@ public static class RegattaHostingExtensions
         return site.WithVolume(volume ?? $"{site.Resource.Name}-data", "/var/lib/regatta", DataDirectory);
     }
 
-    private static IResourceBuilder<IRegattaSite> Leads(this IResourceBuilder<IRegattaSite> site) => site.WithArgs("leader").WithEnvironment("REGATTA_TABLES_NAMES", "default");
+    private static IResourceBuilder<IRegattaSite> Leads(this IResourceBuilder<IRegattaSite> site) =>
+        site.WithArgs("leader").WithEnvironment("REGATTA_TABLES_NAMES", "default");
 
     private static IResourceBuilder<IRegattaSite> AddNode(this IDistributedApplicationBuilder builder, string name, string command)
     {
@@ -55,12 +59,14 @@ public static class RegattaHostingExtensions
         foreach (string endpoint in RegattaEndpoints.InContainer.Keys)
         {
             node.WithHttpEndpoint(name: endpoint).WithEnvironment(
-                $"REGATTA_{endpoint.ToUpperInvariant()}_ADDRESS", ReferenceExpression.Create($"http://127.0.0.1:{node.GetEndpoint(endpoint).Property(EndpointProperty.TargetPort)}"));
+                $"REGATTA_{endpoint.ToUpperInvariant()}_ADDRESS",
+                ReferenceExpression.Create($"http://127.0.0.1:{node.GetEndpoint(endpoint).Property(EndpointProperty.TargetPort)}"));
         }
 
         builder.Services.AddKeyedSingleton<TemporaryDirectory>(name);
         return node.WithHttpHealthCheck("/readyz", endpointName: RegattaEndpoints.Rest)
-            .WithEnvironment(context => context.EnvironmentVariables[DataDirectory] = context.ExecutionContext.Services.GetRequiredKeyedService<TemporaryDirectory>(name).Path);
+            .WithEnvironment(context => context.EnvironmentVariables[DataDirectory] =
+                context.ExecutionContext.Services.GetRequiredKeyedService<TemporaryDirectory>(name).Path);
     }
 
     private static IResourceBuilder<RegattaContainer> AddContainerNode(this IDistributedApplicationBuilder builder, string name)

@@ -4,7 +4,10 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Backups;
 
-/// <summary>A backup of one table as a tar archive. Unpacked it is a directory that <see cref="BackupSet"/> reads. For one caller at a time; disposing deletes the copy of the table.</summary>
+/// <summary>
+/// A backup of one table as a tar archive. Unpacked it is a directory that <see cref="BackupSet"/> reads. For one caller at a time;
+/// disposing deletes the copy of the table.
+/// </summary>
 public sealed class BackupArchive : IAsyncDisposable
 {
     /// <summary>Of the archive's headers and contents, in bytes.</summary>
@@ -46,7 +49,8 @@ public sealed class BackupArchive : IAsyncDisposable
         for (int index = 0; index < _table.Files.Length; index++)
         {
             await using CopiedFile content = new(_copy, index, _table.Files[index]);
-            await archive.WriteEntryAsync(new UstarTarEntry(TarEntryType.RegularFile, BackupSet.PathOf(_table.Files[index])) { DataStream = content }, token);
+            await archive.WriteEntryAsync(
+                new UstarTarEntry(TarEntryType.RegularFile, BackupSet.PathOf(_table.Files[index])) { DataStream = content }, token);
         }
 
         using MemoryStream manifest = new(_manifest, writable: false);
@@ -85,14 +89,18 @@ public sealed class BackupArchive : IAsyncDisposable
             if (_position == file.Bytes)
                 return 0;
             uint count = (uint)Math.Min(Math.Min(buffer.Length, PartBytes), file.Bytes - _position);
-            ReadOnlyMemory<byte> part = await copy.ReadAsync(new FilePart { File = (uint)index, Offset = (ulong)_position, Count = count }, cancellationToken);
+            ReadOnlyMemory<byte> part = await copy.ReadAsync(
+                new FilePart { File = (uint)index, Offset = (ulong)_position, Count = count }, cancellationToken);
             part.CopyTo(buffer);
             _hash.Append(part.Span);
             _position += part.Length;
-            return _position < file.Bytes || Convert.ToHexStringLower(_hash.GetCurrentHash()) == file.Hash ? part.Length : throw new BackupException($"file {file.Name} is damaged");
+            return _position < file.Bytes || Convert.ToHexStringLower(_hash.GetCurrentHash()) == file.Hash
+                ? part.Length
+                : throw new BackupException($"file {file.Name} is damaged");
         }
 
-        public override Task<int> ReadAsync(byte[] buffer, int offset, int count, CancellationToken cancellationToken) => ReadAsync(buffer.AsMemory(offset, count), cancellationToken).AsTask();
+        public override Task<int> ReadAsync(byte[] buffer, int offset, int count, CancellationToken cancellationToken) =>
+            ReadAsync(buffer.AsMemory(offset, count), cancellationToken).AsTask();
 
         public override int Read(byte[] buffer, int offset, int count) => throw new NotSupportedException();
 

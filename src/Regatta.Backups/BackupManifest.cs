@@ -6,7 +6,7 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Backups;
 
-/// <summary>What a backup has: tables, each at one revision, and the files that hold them.</summary>
+/// <summary>The content of a backup: tables, each at one revision, and the files that hold them.</summary>
 /// <param name="Format">Version of this record; 1.</param>
 /// <param name="Node">Name of the node that made it by itself; null: a command has made it.</param>
 public sealed record BackupManifest(int Format, DateTimeOffset Created, string? Node, ImmutableArray<BackedUpTable> Tables)
@@ -39,7 +39,8 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
 /// <param name="Incarnation">The table's incarnation when it was copied.</param>
 /// <param name="LogIndex">Position in the Raft log of the site that it was copied from.</param>
 public sealed record BackedUpTable(
-    string Name, string HistoryId, ulong Incarnation, ulong Revision, string ChainHash, ulong LogIndex, ulong LogTerm, ImmutableArray<BackedUpFile> Files)
+    string Name, string HistoryId, ulong Incarnation, ulong Revision, string ChainHash, ulong LogIndex, ulong LogTerm,
+    ImmutableArray<BackedUpFile> Files)
 {
     [JsonIgnore]
     public long Bytes => Files.Sum(static file => file.Bytes);
@@ -60,7 +61,8 @@ public sealed record BackedUpTable(
             LogIndex = LogIndex,
             LogTerm = LogTerm,
         };
-        message.Files.AddRange(Files.Select(static file => new TableFile { Name = file.Name, Bytes = (ulong)file.Bytes, Hash = Parse(file.Hash) }));
+        message.Files.AddRange(
+            Files.Select(static file => new TableFile { Name = file.Name, Bytes = (ulong)file.Bytes, Hash = Parse(file.Hash) }));
         return message;
     }
 
@@ -74,6 +76,7 @@ public sealed record BackedUpTable(
 /// <param name="Stored">The name in the storage.</param>
 public sealed record BackedUpFile(string Name, long Bytes, string Hash, string Stored);
 
-[JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, RespectRequiredConstructorParameters = true, WriteIndented = true)]
+[JsonSourceGenerationOptions(
+    PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, RespectRequiredConstructorParameters = true, WriteIndented = true)]
 [JsonSerializable(typeof(BackupManifest))]
 internal sealed partial class ManifestJson : JsonSerializerContext;

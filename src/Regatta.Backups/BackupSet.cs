@@ -17,8 +17,9 @@ public sealed record DeletedBackups(int Backups, long Bytes);
 
 /// <summary>
 /// The backups in one storage. <c>files/HASH-ID</c> are files of tables, which several backups may have; ID is the backup that sent it.
-/// <c>backups/ID-HASH.json</c> describes a backup and is written last, so one that was interrupted is none. Before that the same is in <c>pending/</c>: then
-/// nobody deletes its files, but nobody else relies on it yet. Several processes may use a storage, but only one site.
+/// <c>backups/ID-HASH.json</c> describes a backup and is written last, so an interrupted backup does not count. Until
+/// then its manifest is in <c>pending/</c>: pruning keeps its files, but other backups do not rely on it yet. Several
+/// processes may use a storage, but only one site.
 /// </summary>
 public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
 {
@@ -30,7 +31,7 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
     private const string Files = "files";
     private const string IdFormat = "yyyyMMdd'T'HHmmss.fff'Z'";
 
-    /// <summary>Files that no backup has yet are used by one that is made now if they are younger than this, and deleted when they are older than twice this.</summary>
+    /// <summary>A new backup reuses unreferenced files younger than this; pruning deletes those older than twice this.</summary>
     private static readonly TimeSpan LongestBackup = TimeSpan.FromHours(12);
 
     private static readonly TimeSpan AbandonedAfter = TimeSpan.FromDays(7);
@@ -40,7 +41,8 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
     /// <param name="tables">Empty: all.</param>
     /// <exception cref="IOException">The site cannot be read, or the storage cannot be written.</exception>
     /// <exception cref="BackupException">There is no such table, or a file was damaged on the way.</exception>
-    public async Task<CreatedBackup> CreateAsync(ITableSource source, IReadOnlyList<string> tables, IProgress<BackupProgress> progress, CancellationToken token)
+    public async Task<CreatedBackup> CreateAsync(
+        ITableSource source, IReadOnlyList<string> tables, IProgress<BackupProgress> progress, CancellationToken token)
     {
         while (true)
         {
@@ -62,7 +64,7 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
             byte[] json = manifest.Encode();
             string manifestName = NameOf(id, json);
             await storage.WriteAsync($"{Pending}/{manifestName}", stream => stream.WriteAsync(json, token).AsTask(), token);
-            // Whoever deletes backups from now on finds this one, and keeps its files. Somebody who did it before may have deleted some of them.
+            // From now on pruning sees this backup and keeps its files. An earlier prune may have deleted some of them.
             bool isLate = time.GetUtcNow() - created > LongestBackup;
             bool isSure = !isLate && !earlier.Except(await NamesAsync(token)).Any();
             if (isSure)
@@ -71,7 +73,8 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
             if (isSure)
                 return new CreatedBackup(new StoredBackup(id, manifest), sending.Bytes);
             if (isLate)
-                throw new BackupException($"the backup took more than {LongestBackup.TotalHours} hours; start it again: most of its files are there now");
+                throw new BackupException(
+                    $"the backup took more than {LongestBackup.TotalHours} hours; start it again: most of its files are there now");
         }
     }
 
@@ -129,7 +132,9 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
     public async Task<StoredBackup> FindAsync(string id, CancellationToken token)
     {
         IReadOnlyList<string> names = await NamesAsync(token);
-        string? name = id.Length == 0 ? Past(names).LastOrDefault() : names.FirstOrDefault(name => name.StartsWith(id + "-", StringComparison.Ordinal));
+        string? name = id.Length == 0
+            ? Past(names).LastOrDefault()
+            : names.FirstOrDefault(name => name.StartsWith(id + "-", StringComparison.Ordinal));
         StoredBackup? found = name is null ? null : await LoadAsync(Manifests, name, token);
         return found ?? throw new BackupException(id.Length == 0 ? "there are no backups" : $"there is no backup {id}");
     }
@@ -146,7 +151,7 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
             {
                 try
                 {
-                    await using Stream stream = await CheckedFiles.OpenAsync(storage, table, file, token);
+                    await using Stream stream = await VerifiedFileReader.OpenAsync(storage, table, file, token);
                 }
                 catch (BackupException e)
                 {
@@ -168,10 +173,11 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         RestoreCall restore, BackedUpTable table, string name, bool replaces, IProgress<BackupProgress> progress, CancellationToken token)
     {
         // What can be seen without reading the files is said at once.
-        Dictionary<string, long> sizes = (await storage.ListAsync(Files, token)).ToDictionary(static file => file.Name, static file => file.Bytes);
+        Dictionary<string, long> sizes = (await storage.ListAsync(Files, token))
+            .ToDictionary(static file => file.Name, static file => file.Bytes);
         if (table.Files.FirstOrDefault(file => sizes.GetValueOrDefault(file.Stored, -1) != file.Bytes) is { } wrong)
-            throw CheckedFiles.Problem(table, wrong, sizes.ContainsKey(wrong.Stored) ? "damaged" : "missing");
-        await using CheckedFiles files = new(storage, table);
+            throw VerifiedFileReader.Problem(table, wrong, sizes.ContainsKey(wrong.Stored) ? "damaged" : "missing");
+        await using VerifiedFileReader files = new(storage, table);
         long done = 0;
         return await restore(
             new RestoreTable { Name = name, Replace = replaces, Files = table.Message() },
@@ -186,11 +192,12 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
 
     /// <summary>Deletes all backups but the newest, and then the files that none of these has.</summary>
     /// <param name="onlyOfNodes">Leaves alone, and does not count, what commands have made.</param>
-    /// <exception cref="BackupException">One is damaged, so nobody knows its files. Nothing was deleted.</exception>
+    /// <exception cref="BackupException">One is damaged, so its files are unknown. Nothing was deleted.</exception>
     public async Task<DeletedBackups> DeleteAsync(int keep, bool onlyOfNodes, CancellationToken token)
     {
         DateTimeOffset now = time.GetUtcNow();
-        StoredBackup[] old = [.. (await ListSoundAsync(token)).Where(backup => !onlyOfNodes || backup.Manifest.Node is not null).SkipLast(keep)];
+        StoredBackup[] old = [.. (await ListSoundAsync(token)).Where(backup => !onlyOfNodes || backup.Manifest.Node is not null)
+            .SkipLast(keep)];
         foreach (StoredBackup backup in old)
         {
             foreach (string name in (await NamesAsync(token)).Where(name => name.StartsWith(backup.Id + "-", StringComparison.Ordinal)))
@@ -223,7 +230,8 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
 
     /// <summary>File names of all backups, oldest first. Anything else in the folder is left alone.</summary>
     private async Task<IReadOnlyList<string>> NamesAsync(CancellationToken token) =>
-        [.. (await storage.ListAsync(Manifests, token)).Select(static file => file.Name).Where(static name => ManifestName().IsMatch(name))];
+        [.. (await storage.ListAsync(Manifests, token)).Select(static file => file.Name)
+            .Where(static name => ManifestName().IsMatch(name))];
 
     /// <summary>Without those of a clock that was wrong: they would stay the newest for a long time.</summary>
     private IEnumerable<string> Past(IEnumerable<string> names)
@@ -240,9 +248,10 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
             IReadOnlyList<string> before = await NamesAsync(token);
             // In this order: a backup that ceases to be pending is among the others before.
             IEnumerable<StoredBackup> found = [.. await ListPendingAsync(token), .. await ListSoundAsync(token)];
-            // If somebody else has deleted a backup meanwhile, a pending one may have relied on it that was not there yet when the pending ones were listed.
+            // If another process deleted a backup meanwhile, a pending backup that began after our listing may need its files.
             if (!before.Except(await NamesAsync(token)).Any())
-                return [.. found.SelectMany(static backup => backup.Manifest.Tables).SelectMany(static table => table.Files).Select(static file => file.Stored)];
+                return [.. found.SelectMany(static backup => backup.Manifest.Tables).SelectMany(static table => table.Files)
+                    .Select(static file => file.Stored)];
         }
     }
 
@@ -253,7 +262,7 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         {
             if (time.GetUtcNow() - file.Written > AbandonedAfter)
             {
-                // Whoever made it was killed.
+                // Its process was killed.
                 await storage.DeleteAsync($"{Pending}/{file.Name}", token);
                 continue;
             }
@@ -269,10 +278,12 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
     {
         List<string> problems = [];
         IReadOnlyList<StoredBackup> found = await ListAsync(problems, token);
-        return problems.Count == 0 ? found : throw new BackupException($"{problems[0]}; nobody knows which files it needs, so delete it first");
+        return problems.Count == 0
+            ? found
+            : throw new BackupException($"{problems[0]}; nobody knows which files it needs, so delete it first");
     }
 
-    /// <summary>Finds the files that a new backup may use: those of other backups, and those that an interrupted one has just sent.</summary>
+    /// <summary>Finds the files that a new backup may reuse: those of other backups, and of a recently interrupted one.</summary>
     private async Task FindFilesAsync(Sending sending, IReadOnlyList<string> manifests, DateTimeOffset now, CancellationToken token)
     {
         foreach (StoredFile file in await storage.ListAsync(Files, token))
@@ -365,11 +376,12 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         return table;
     }
 
-    /// <summary>A new site has other tables of the same names. Its backups would be taken for newer ones of the old site, and displace them.</summary>
+    /// <summary>Refuses a second site: its backups would count as newer ones of the first site, and displace them.</summary>
     private static void ThrowIfOther(string known, string history)
     {
         if (known != history)
-            throw new BackupException($"these are the backups of another site, whose history is {known}: use another place for this one, which has {history}");
+            throw new BackupException(
+                $"these are the backups of another site, whose history is {known}: use another place for this one, which has {history}");
     }
 
     private static async Task SendAsync(ICopiedTable copy, BackedUpFile file, int index, Stream target, CancellationToken token)
@@ -378,7 +390,8 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         for (long offset = 0; offset < file.Bytes;)
         {
             uint count = (uint)Math.Min(PartBytes, file.Bytes - offset);
-            ReadOnlyMemory<byte> part = await copy.ReadAsync(new FilePart { File = (uint)index, Offset = (ulong)offset, Count = count }, token);
+            ReadOnlyMemory<byte> part = await copy.ReadAsync(
+                new FilePart { File = (uint)index, Offset = (ulong)offset, Count = count }, token);
             hash.Append(part.Span);
             await target.WriteAsync(part, token);
             offset += part.Length;
@@ -393,7 +406,7 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
     {
         public string Id => id;
 
-        /// <summary>Names of files by their hash. One that is missing or too short is sent again, which repairs older backups, too.</summary>
+        /// <summary>File names by hash. A missing or truncated file is sent again, which also repairs older backups.</summary>
         public Dictionary<string, string> Names { get; } = [];
 
         /// <summary>Sizes of the files in the storage, by their name.</summary>

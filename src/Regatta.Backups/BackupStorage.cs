@@ -1,6 +1,6 @@
 namespace Regatta.Backups;
 
-/// <summary>Finds the storage that an operator has named.</summary>
+/// <summary>Opens a directory or an S3 bucket by its name.</summary>
 public static class BackupStorage
 {
     private const string Scheme = "s3://";
@@ -9,13 +9,14 @@ public static class BackupStorage
     /// <exception cref="BackupException">It is neither.</exception>
     public static IBackupStorage Open(string place, TimeProvider time) =>
         Problem(place) is { } problem ? throw new BackupException(problem)
-        : !place.StartsWith(Scheme, StringComparison.Ordinal) ? new FolderStorage(place, time)
-        : place[Scheme.Length..].Split('/', 2) is [var bucket, var prefix] ? new ObjectStorage(bucket, prefix.Trim('/'))
-        : new ObjectStorage(place[Scheme.Length..], "");
+        : !place.StartsWith(Scheme, StringComparison.Ordinal) ? new DirectoryStorage(place, time)
+        : place[Scheme.Length..].Split('/', 2) is [var bucket, var prefix] ? new S3Storage(bucket, prefix.Trim('/'))
+        : new S3Storage(place[Scheme.Length..], "");
 
     /// <summary>What is wrong with a name for <see cref="Open"/>; null: nothing.</summary>
     public static string? Problem(string place) =>
-        place.Length == 0 || place.StartsWith("s3:///", StringComparison.Ordinal) || place == Scheme || (place.Contains("://", StringComparison.Ordinal) && !place.StartsWith(Scheme, StringComparison.Ordinal))
+        place.Length == 0 || place.StartsWith("s3:///", StringComparison.Ordinal) || place == Scheme
+            || (place.Contains("://", StringComparison.Ordinal) && !place.StartsWith(Scheme, StringComparison.Ordinal))
             ? $"must be a directory or s3://BUCKET/PREFIX, not \"{place}\""
             : null;
 }

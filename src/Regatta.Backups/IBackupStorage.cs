@@ -1,6 +1,6 @@
 namespace Regatta.Backups;
 
-/// <summary>Where backups are kept: files with names such as <c>files/NAME</c>, which are written once and never changed. Thread-safe.</summary>
+/// <summary>Stores backups as immutable files with names such as <c>files/NAME</c>. Thread-safe.</summary>
 public interface IBackupStorage : IDisposable
 {
     /// <summary>The files in a folder, sorted by name; none if it does not exist.</summary>

@@ -4,11 +4,12 @@ namespace Regatta.Client.Configuration;
 
 /// <summary>The values of a table in a file, as JSON. Without the serializer, whose first use would add 60 ms to a start.</summary>
 /// <param name="Values">By the names of the settings.</param>
-internal sealed record ConfigurationCopy(string Table, string Prefix, long Revision, DateTimeOffset? CurrentAt, Dictionary<string, string?> Values)
+internal sealed record ConfigurationCopy(
+    string Table, string Prefix, long Revision, DateTimeOffset? CurrentAt, Dictionary<string, string?> Values)
 {
     private const UnixFileMode OwnerOnly = UnixFileMode.UserRead | UnixFileMode.UserWrite;
 
-    /// <returns>Null: there is none, or it is of another table, or damaged: then it is as if there was none.</returns>
+    /// <returns>Null if the file is missing, damaged, or of another table.</returns>
     public static ConfigurationCopy? Read(string path, string table, string prefix)
     {
         try
@@ -23,7 +24,8 @@ internal sealed record ConfigurationCopy(string Table, string Prefix, long Revis
             DateTimeOffset? currentAt = json.TryGetProperty(nameof(CurrentAt), out JsonElement time) ? time.GetDateTimeOffset() : null;
             return new ConfigurationCopy(table, prefix, json.GetProperty(nameof(Revision)).GetInt64(), currentAt, values);
         }
-        catch (Exception e) when (e is IOException or UnauthorizedAccessException or JsonException or KeyNotFoundException or InvalidOperationException or FormatException)
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException or JsonException or KeyNotFoundException
+            or InvalidOperationException or FormatException)
         {
             return null;
         }

@@ -5,9 +5,10 @@ namespace Regatta.Client.Configuration;
 public static class RegattaConfigurationExtensions
 {
     /// <summary>
-    /// Adds the values of a table. Changes arrive while the application runs, as reloads. If there is a copy from an earlier run, it is used at once, and the table is read afterwards.
+    /// Adds the values of a table. Changes arrive while the application runs, as reloads. If there is a copy from an earlier run, it is
+    /// used at once, and the table is read afterwards.
     /// </summary>
-    /// <exception cref="InvalidOperationException">When the configuration is built: there is no copy, and no site has answered in time.</exception>
+    /// <exception cref="InvalidOperationException">At build time: there is no copy, and no site answered in time.</exception>
     public static IConfigurationBuilder AddRegatta(this IConfigurationBuilder builder, Action<RegattaConfigurationOptions> configure)
     {
         ArgumentNullException.ThrowIfNull(builder);
@@ -30,11 +31,13 @@ public static class RegattaConfigurationExtensions
     }
 }
 
-/// <summary>The values of one table.</summary>
+/// <summary>Whether the configuration from one table is current.</summary>
 /// <param name="Revision">The table's revision that they show; 0: there are none yet.</param>
 /// <param name="CurrentAt">
-/// They have all writes that any site has acknowledged before this time. It advances every ten seconds, while the node can be reached and its
-/// site is up to date. Null: not known.
+/// They have all writes that any site has acknowledged before this time. It advances every ten seconds, while the node can be reached and
+/// its site is up to date. Null: not known.
 /// </param>
-/// <param name="Problem">Why the table cannot be read, the copy cannot be written, or the application has refused a value; null: none is known.</param>
+/// <param name="Problem">
+/// Why the table cannot be read, the copy cannot be written, or the application has refused a value; null: none is known.
+/// </param>
 public sealed record RegattaConfigurationStatus(string Table, long Revision, DateTimeOffset? CurrentAt, string? Problem);

@@ -1,6 +1,6 @@
 namespace Regatta.Client.Configuration;
 
-/// <summary>Where an application's configuration is. Set it before <see cref="RegattaConfigurationExtensions.AddRegatta"/> returns.</summary>
+/// <summary>Names the table with the configuration. Set it inside <see cref="RegattaConfigurationExtensions.AddRegatta"/>.</summary>
 public sealed class RegattaConfigurationOptions
 {
     /// <summary>The nodes, best of the nearest site.</summary>
@@ -8,11 +8,12 @@ public sealed class RegattaConfigurationOptions
 
     public string Table { get; set; } = "default";
 
-    /// <summary>Only keys that begin so are read. It is not a part of the settings' names. In these, <c>/</c> separates sections, as <c>:</c> does.</summary>
+    /// <summary>Only keys with this prefix are read, and named without it. In names, <c>/</c> separates sections like <c>:</c>.</summary>
     public string Prefix { get; set; } = "";
 
     /// <summary>
-    /// Keeps the last values, so that the application starts when no site can be reached. Only its owner can read it. Null: the application waits for a site at each start.
+    /// Keeps the last values, so that the application starts when no site can be reached. Only its owner can read it. Null: the application
+    /// waits for a site at each start.
     /// </summary>
     public string? CopyFile { get; set; }
 

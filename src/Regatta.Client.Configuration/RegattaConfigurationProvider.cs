@@ -47,8 +47,9 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
             return;
         Dispose();
         throw new InvalidOperationException(
-            $"no values of table {options.Table} within {options.StartTimeout.TotalSeconds} s, and there is no copy of them: {Status.Problem ?? "no node has answered"}. Set {nameof(options.CopyFile)} "
-            + $"to start without a site from the second time on, or {nameof(options.IsOptional)}.");
+            $"no values of table {options.Table} within {options.StartTimeout.TotalSeconds} s, and there is no copy of them: "
+                + $"{Status.Problem ?? "no node has answered"}. "
+                + $"Set {nameof(options.CopyFile)} to start without a site from the second time on, or {nameof(options.IsOptional)}.");
     }
 
     public void Dispose()
@@ -66,7 +67,8 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
         {
             try
             {
-                client ??= new RegattaClient(options.Client with { Answered = options.Client.Answered + (answer => _staleness = answer.Staleness) });
+                client ??= new RegattaClient(
+                    options.Client with { Answered = options.Client.Answered + (answer => _staleness = answer.Staleness) });
                 await ReadAndWatchAsync(client, stopping);
             }
             catch (Exception e) when (e is RegattaException or CertificateException)
@@ -84,13 +86,14 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
         client?.Dispose();
     }
 
-    /// <summary>Ends with an error if changes were lost, for example because the table was created again. Then it has to be read again.</summary>
+    /// <summary>Fails if changes were lost, for example because the table was recreated. The caller then reads it again.</summary>
     private async Task ReadAndWatchAsync(RegattaClient client, CancellationToken stopping)
     {
         Watermark watermark = await ReadWatermarkAsync(client, stopping);
         SortedDictionary<string, string> pairs = new(StringComparer.Ordinal);
         ulong revision = 0;
-        await foreach (RangeResponse page in client.Kv.IterateAsync(new RangeRequest { Table = Table, Key = Keys.First, RangeEnd = Keys.AfterLast }, stopping))
+        await foreach (RangeResponse page in client.Kv.IterateAsync(
+            new RangeRequest { Table = Table, Key = Keys.First, RangeEnd = Keys.AfterLast }, stopping))
         {
             revision = page.Header.Revision;
             foreach (KeyValue pair in page.Kvs)
@@ -98,7 +101,8 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
         }
 
         Publish(pairs, revision, watermark.TimeOf(revision));
-        CreateWatch request = new() { Table = Table, Key = Keys.First, RangeEnd = Keys.AfterLast, StartRevision = revision + 1, Progress = true };
+        CreateWatch request =
+            new() { Table = Table, Key = Keys.First, RangeEnd = Keys.AfterLast, StartRevision = revision + 1, Progress = true };
         await foreach (WatchResponse message in client.Kv.WatchAsync(request, stopping))
         {
             foreach (WatchEvent change in message.Events)
@@ -119,7 +123,7 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
         }
     }
 
-    /// <summary>A node answers, and its watches go on, also while its site is cut off. Only the staleness of a read tells how old it is.</summary>
+    /// <summary>A node of a disconnected site still answers and keeps its watches. Only the staleness of a read shows the lag.</summary>
     private async Task<Watermark> ReadWatermarkAsync(RegattaClient client, CancellationToken stopping)
     {
         DateTimeOffset asked = options.Client.Clock.GetUtcNow();
@@ -128,7 +132,8 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
         return new Watermark(answer.Header.Revision, asked - _staleness);
     }
 
-    private string NameOf(string key) => key[options.Prefix.Length..].Trim('/').Replace("/", ConfigurationPath.KeyDelimiter, StringComparison.Ordinal);
+    private string NameOf(string key) =>
+        key[options.Prefix.Length..].Trim('/').Replace("/", ConfigurationPath.KeyDelimiter, StringComparison.Ordinal);
 
     private void Publish(SortedDictionary<string, string> pairs, ulong revision, DateTimeOffset? currentAt)
     {
@@ -139,7 +144,8 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
         bool isChanged = !AreEqual(Data, values);
         string? copyProblem = Save(new ConfigurationCopy(options.Table, options.Prefix, (long)revision, currentAt, values));
         Data = values;
-        Status = new RegattaConfigurationStatus(options.Table, (long)revision, currentAt, copyProblem ?? (isChanged ? null : _listenerProblem));
+        Status = new RegattaConfigurationStatus(
+            options.Table, (long)revision, currentAt, copyProblem ?? (isChanged ? null : _listenerProblem));
         if (!_stopping.IsCancellationRequested)
             _hasRead.Set();
         if (isChanged && (_listenerProblem = TellListeners()) is { } problem)
@@ -164,7 +170,8 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
     /// <returns>Why the copy could not be written; null: it was, or need not be.</returns>
     private string? Save(ConfigurationCopy copy)
     {
-        if (options.CopyFile is not { } file || (_saved is not null && AreEqual(_saved.Values, copy.Values) && !IsMuchLater(copy.CurrentAt, _saved.CurrentAt)))
+        if (options.CopyFile is not { } file
+            || (_saved is not null && AreEqual(_saved.Values, copy.Values) && !IsMuchLater(copy.CurrentAt, _saved.CurrentAt)))
             return null;
         try
         {
@@ -178,12 +185,13 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
         }
     }
 
-    private static bool IsMuchLater(DateTimeOffset? time, DateTimeOffset? before) => time - (before ?? DateTimeOffset.MinValue) >= CopyInterval;
+    private static bool IsMuchLater(DateTimeOffset? time, DateTimeOffset? before) =>
+        time - (before ?? DateTimeOffset.MinValue) >= CopyInterval;
 
     private static bool AreEqual(IDictionary<string, string?> one, Dictionary<string, string?> other) =>
         one.Count == other.Count && other.All(value => one.TryGetValue(value.Key, out string? same) && same == value.Value);
 
-    /// <summary>A freshness watermark: <paramref name="Revision"/> has all writes that were acknowledged before <paramref name="Time"/>.</summary>
+    /// <summary>A freshness watermark: <paramref name="Revision"/> has all writes acknowledged before <paramref name="Time"/>.</summary>
     /// <param name="Time">Null: the node does not know its staleness.</param>
     private readonly record struct Watermark(ulong Revision, DateTimeOffset? Time)
     {

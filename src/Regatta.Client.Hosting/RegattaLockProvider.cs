@@ -4,7 +4,7 @@ using Medallion.Threading;
 
 namespace Regatta.Client.Hosting;
 
-/// <summary>Locks of a table, for programs that use DistributedLock. They are those of <c>regatta lock</c> and of etcd's API. Thread-safe.</summary>
+/// <summary>Locks for DistributedLock: the same ones as those of <c>regatta lock</c> and of etcd's API. Thread-safe.</summary>
 /// <param name="ttl">If a holder fails, others get its locks after this time, in seconds. At least 2.</param>
 public sealed class RegattaLockProvider(RegattaClient client, string table, long ttl = 30) : IDistributedLockProvider
 {
@@ -14,20 +14,26 @@ public sealed class RegattaLockProvider(RegattaClient client, string table, long
     {
         public string Name => name;
 
-        public async ValueTask<IDistributedSynchronizationHandle?> TryAcquireAsync(TimeSpan timeout = default, CancellationToken cancellationToken = default)
+        public async ValueTask<IDistributedSynchronizationHandle?> TryAcquireAsync(
+            TimeSpan timeout = default, CancellationToken cancellationToken = default)
         {
             // Even a free lock needs a moment.
             TimeSpan wait = timeout < ShortestWait && timeout != Timeout.InfiniteTimeSpan ? ShortestWait : timeout;
-            return await client.Leases.TryLockAsync(table, ByteString.CopyFromUtf8(name), ttl, wait, cancellationToken) is { } held ? new Handle(held) : null;
+            return await client.Leases.TryLockAsync(table, ByteString.CopyFromUtf8(name), ttl, wait, cancellationToken) is { } held
+                ? new Handle(held)
+                : null;
         }
 
-        public async ValueTask<IDistributedSynchronizationHandle> AcquireAsync(TimeSpan? timeout = null, CancellationToken cancellationToken = default) =>
-            await TryAcquireAsync(timeout ?? Timeout.InfiniteTimeSpan, cancellationToken) ?? throw new TimeoutException($"others have the lock {name}");
+        public async ValueTask<IDistributedSynchronizationHandle> AcquireAsync(
+            TimeSpan? timeout = null, CancellationToken cancellationToken = default) =>
+            await TryAcquireAsync(timeout ?? Timeout.InfiniteTimeSpan, cancellationToken)
+                ?? throw new TimeoutException($"others have the lock {name}");
 
         public IDistributedSynchronizationHandle? TryAcquire(TimeSpan timeout = default, CancellationToken cancellationToken = default) =>
             Wait(() => TryAcquireAsync(timeout, cancellationToken).AsTask());
 
-        public IDistributedSynchronizationHandle Acquire(TimeSpan? timeout = null, CancellationToken cancellationToken = default) => Wait(() => AcquireAsync(timeout, cancellationToken).AsTask());
+        public IDistributedSynchronizationHandle Acquire(TimeSpan? timeout = null, CancellationToken cancellationToken = default) =>
+            Wait(() => AcquireAsync(timeout, cancellationToken).AsTask());
     }
 
     private static readonly TimeSpan ShortestWait = TimeSpan.FromSeconds(1);

@@ -18,12 +18,13 @@ public sealed class AccessCalls
         _runner.WriteAsync((invoker, options) => new Access.AccessClient(invoker).RevokeAsync(rule, options), token);
 
     public Task<ListAccessResponse> ListAsync(CancellationToken token) =>
-        _runner.ReadAsync((invoker, options) => new Access.AccessClient(invoker).ListAsync(new ListAccessRequest(), options), token);
+        _runner.ReadAsync((invoker, options) => new Access.AccessClient(invoker).ListAsync(new(), options), token);
 
     /// <summary>Creates a token that identifies its bearer as <paramref name="who"/>. It cannot be read again later.</summary>
     public async Task<string> CreateTokenAsync(string who, CancellationToken token) =>
-        (await _runner.WriteAsync((invoker, options) => new Access.AccessClient(invoker).CreateTokenAsync(new CreateTokenRequest { Who = who }, options), token)).Token;
+        (await _runner.WriteAsync(
+            (invoker, options) => new Access.AccessClient(invoker).CreateTokenAsync(new() { Who = who }, options), token)).Token;
 
     public Task<AccessChanged> DeleteTokensAsync(string who, CancellationToken token) =>
-        _runner.WriteAsync((invoker, options) => new Access.AccessClient(invoker).DeleteTokensAsync(new DeleteTokensRequest { Who = who }, options), token);
+        _runner.WriteAsync((invoker, options) => new Access.AccessClient(invoker).DeleteTokensAsync(new() { Who = who }, options), token);
 }

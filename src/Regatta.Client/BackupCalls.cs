@@ -12,7 +12,8 @@ public sealed class BackupCalls
     /// <summary>Copies a table on the node, as it is after this call.</summary>
     public async Task<CopiedTable> CopyAsync(string table, CancellationToken token)
     {
-        DuplexCall<CopyRequest, CopyResponse> call = _runner.Duplex((invoker, options) => new Backup.BackupClient(invoker).Copy(options), isWrite: false, token);
+        DuplexCall<CopyRequest, CopyResponse> call = _runner.Duplex(
+            (invoker, options) => new Backup.BackupClient(invoker).Copy(options), isWrite: false, token);
         try
         {
             return new CopiedTable(call, (await call.AskAsync(new CopyRequest { Table = table }, token)).Files);
@@ -26,9 +27,11 @@ public sealed class BackupCalls
 
     /// <summary>Creates a table from a copy. Completes when the table can be used.</summary>
     /// <param name="read">Reads a part of the copy's files.</param>
-    public async Task<RestoredTable> RestoreAsync(RestoreTable table, Func<FilePart, CancellationToken, Task<ReadOnlyMemory<byte>>> read, CancellationToken token)
+    public async Task<RestoredTable> RestoreAsync(
+        RestoreTable table, Func<FilePart, CancellationToken, Task<ReadOnlyMemory<byte>>> read, CancellationToken token)
     {
-        using DuplexCall<RestoreRequest, RestoreResponse> call = _runner.Duplex((invoker, options) => new Backup.BackupClient(invoker).Restore(options), isWrite: true, token);
+        using DuplexCall<RestoreRequest, RestoreResponse> call = _runner.Duplex(
+            (invoker, options) => new Backup.BackupClient(invoker).Restore(options), isWrite: true, token);
         RestoreResponse reply = await call.AskAsync(new RestoreRequest { Table = table }, token);
         while (reply.Part is { } part)
         {

@@ -6,21 +6,22 @@ namespace Regatta.Client;
 /// <summary>Streams of replies.</summary>
 internal sealed partial class CallRunner
 {
-    public IAsyncEnumerable<TReply> StreamAsync<TReply>(Func<CallInvoker, CallOptions, AsyncServerStreamingCall<TReply>> call, CancellationToken token) =>
+    public IAsyncEnumerable<TReply> StreamAsync<TReply>(StreamingCall<TReply> call, CancellationToken token) =>
         StreamAsync(session: null, call, token);
 
     /// <summary>
     /// Fails over until the first message. After it, another node's stream would show another revision, so the stream ends with an error.
     /// </summary>
     public async IAsyncEnumerable<TReply> StreamAsync<TReply>(
-        Session? session, Func<CallInvoker, CallOptions, AsyncServerStreamingCall<TReply>> call, [EnumeratorCancellation] CancellationToken token)
+        Session? session, StreamingCall<TReply> call, [EnumeratorCancellation] CancellationToken token)
     {
-        using ObservedCall? observed = ObservedCall.Begin();
+        using CallTelemetry? observed = CallTelemetry.Begin();
         for (int attempts = 1; ; attempts++)
         {
             Attempt attempt = new(_endpoints.Current, session, session?.Token, observed);
             using CancellationTokenSource idle = CancellationTokenSource.CreateLinkedTokenSource(token);
-            using AsyncServerStreamingCall<TReply> stream = call(attempt.Invoker, new CallOptions(Headers(attempt.Sent), cancellationToken: idle.Token));
+            using AsyncServerStreamingCall<TReply> stream = call(
+                attempt.Invoker, new CallOptions(Headers(attempt.Sent), cancellationToken: idle.Token));
             for (bool started = false; ; started = true)
             {
                 Task<Step> next = NextAsync(stream, idle, attempt, started, mayFailOver: !started && attempts < _endpoints.Count, token);
@@ -48,7 +49,8 @@ internal sealed partial class CallRunner
     }
 
     private async Task<Step> NextAsync<TReply>(
-        AsyncServerStreamingCall<TReply> stream, CancellationTokenSource idle, Attempt attempt, bool hasStarted, bool mayFailOver, CancellationToken token)
+        AsyncServerStreamingCall<TReply> stream, CancellationTokenSource idle, Attempt attempt, bool hasStarted, bool mayFailOver,
+        CancellationToken token)
     {
         try
         {

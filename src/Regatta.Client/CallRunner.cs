@@ -9,6 +9,12 @@ using Regatta.Security;
 
 namespace Regatta.Client;
 
+/// <summary>Starts a call at one node; invoked again for each node that is tried.</summary>
+internal delegate AsyncUnaryCall<TReply> UnaryCall<TReply>(CallInvoker invoker, CallOptions options);
+
+/// <inheritdoc cref="UnaryCall{TReply}"/>
+internal delegate AsyncServerStreamingCall<TReply> StreamingCall<TReply>(CallInvoker invoker, CallOptions options);
+
 /// <summary>
 /// Runs calls with deadline and failover. If a node is unavailable, a read is sent to the next endpoint; a write only if it certainly was
 /// not applied. Every failure is a <see cref="RegattaException"/>. Cancellation by the caller is an
@@ -17,15 +23,18 @@ namespace Regatta.Client;
 /// </summary>
 internal sealed partial class CallRunner(ClientOptions options) : IDisposable
 {
-    private readonly ChannelSet _endpoints = new([.. options.Endpoints.Select(endpoint => endpoint.Url(options.Certificates is not null))], new ChannelSettings
-    {
-        ConnectTimeout = ConnectTimeout(options),
-        PingDelay = TimeSpan.FromSeconds(30),
-        PingTimeout = TimeSpan.FromSeconds(10),
-        MaxReceiveBytes = options.MaxReceiveBytes,
-        Clock = options.Clock,
-        Certificates = options.Certificates is { } files ? new CertificateStore(files, options.Clock, NullLogger.Instance) : CertificateStore.OfSystem,
-    });
+    private readonly ChannelSet _endpoints = new(
+        [.. options.Endpoints.Select(endpoint => endpoint.Url(options.Certificates is not null))], new ChannelSettings
+        {
+            ConnectTimeout = ConnectTimeout(options),
+            PingDelay = TimeSpan.FromSeconds(30),
+            PingTimeout = TimeSpan.FromSeconds(10),
+            MaxReceiveBytes = options.MaxReceiveBytes,
+            Clock = options.Clock,
+            Certificates = options.Certificates is { } files
+                ? new CertificateStore(files, options.Clock, NullLogger.Instance)
+                : CertificateStore.OfSystem,
+        });
 
     private readonly Metadata? _fixed = Fixed(options);
 
@@ -40,26 +49,27 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
         { } session => session,
     };
 
-    public Task<TReply> ReadAsync<TReply>(Func<CallInvoker, CallOptions, AsyncUnaryCall<TReply>> call, CancellationToken token) => ReadAsync(session: null, call, token);
+    public Task<TReply> ReadAsync<TReply>(UnaryCall<TReply> call, CancellationToken token) => ReadAsync(session: null, call, token);
 
-    public Task<TReply> ReadAsync<TReply>(Session? session, Func<CallInvoker, CallOptions, AsyncUnaryCall<TReply>> call, CancellationToken token) =>
+    public Task<TReply> ReadAsync<TReply>(Session? session, UnaryCall<TReply> call, CancellationToken token) =>
         UnaryAsync(call, session, isWrite: false, options.Timeout, token);
 
     /// <summary>A read that may have less time than others. A node that does not answer within it is left.</summary>
-    public Task<TReply> ReadAsync<TReply>(TimeSpan limit, Func<CallInvoker, CallOptions, AsyncUnaryCall<TReply>> call, CancellationToken token) =>
+    public Task<TReply> ReadAsync<TReply>(TimeSpan limit, UnaryCall<TReply> call, CancellationToken token) =>
         UnaryAsync(call, session: null, isWrite: false, limit < options.Timeout ? limit : options.Timeout, token);
 
     /// <summary>A call that takes any time, and may be repeated.</summary>
-    public Task<TReply> WaitAsync<TReply>(Func<CallInvoker, CallOptions, AsyncUnaryCall<TReply>> call, CancellationToken token) =>
+    public Task<TReply> WaitAsync<TReply>(UnaryCall<TReply> call, CancellationToken token) =>
         UnaryAsync(call, session: null, isWrite: false, timeout: null, token);
 
-    public Task<TReply> WriteAsync<TReply>(Func<CallInvoker, CallOptions, AsyncUnaryCall<TReply>> call, CancellationToken token) => WriteAsync(session: null, call, token);
+    public Task<TReply> WriteAsync<TReply>(UnaryCall<TReply> call, CancellationToken token) => WriteAsync(session: null, call, token);
 
-    public Task<TReply> WriteAsync<TReply>(Session? session, Func<CallInvoker, CallOptions, AsyncUnaryCall<TReply>> call, CancellationToken token) =>
+    public Task<TReply> WriteAsync<TReply>(Session? session, UnaryCall<TReply> call, CancellationToken token) =>
         UnaryAsync(call, session, isWrite: true, options.Timeout, token);
 
     /// <summary>Requests that are answered one by one, by one endpoint.</summary>
-    public DuplexCall<TRequest, TReply> Duplex<TRequest, TReply>(Func<CallInvoker, CallOptions, AsyncDuplexStreamingCall<TRequest, TReply>> call, bool isWrite, CancellationToken token)
+    public DuplexCall<TRequest, TReply> Duplex<TRequest, TReply>(
+        Func<CallInvoker, CallOptions, AsyncDuplexStreamingCall<TRequest, TReply>> call, bool isWrite, CancellationToken token)
         where TReply : class
     {
         Attempt attempt = new(_endpoints.Current, Session: null, Sent: null, Observed: null);
@@ -82,15 +92,16 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
     internal static bool MayMoveOn(RpcException e, bool isWrite) =>
         BrokenCall.NeverSent(e) || (Failure.IsUnavailable(e) && (!isWrite || WriteOutcomes.Of(e) == WriteOutcome.NotApplied));
 
-    private Task<TReply> UnaryAsync<TReply>(Func<CallInvoker, CallOptions, AsyncUnaryCall<TReply>> call, Session? session, bool isWrite, TimeSpan? timeout, CancellationToken token)
+    private Task<TReply> UnaryAsync<TReply>(
+        UnaryCall<TReply> call, Session? session, bool isWrite, TimeSpan? timeout, CancellationToken token)
     {
-        ObservedCall? observed = ObservedCall.Begin();
+        CallTelemetry? observed = CallTelemetry.Begin();
         Task<TReply> running = SendAsync(call, session, isWrite, timeout, observed, token);
         return observed?.EndAsync(running) ?? running;
     }
 
     private async Task<TReply> SendAsync<TReply>(
-        Func<CallInvoker, CallOptions, AsyncUnaryCall<TReply>> call, Session? session, bool isWrite, TimeSpan? timeout, ObservedCall? observed, CancellationToken token)
+        UnaryCall<TReply> call, Session? session, bool isWrite, TimeSpan? timeout, CallTelemetry? observed, CancellationToken token)
     {
         DateTime? deadline = (options.Clock.GetUtcNow() + timeout)?.UtcDateTime;
         for (int failures = 0; ;)
@@ -164,8 +175,8 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
     }
 
     /// <summary>
-    /// The table was deleted and created again, or restored, since the session has seen it. The call had no effect. A session of the client's own
-    /// goes on with the new table; callers who brought one must know that what it promises does not hold.
+    /// The table was deleted and created again, or restored, since the session has seen it. The call had no effect. A session of the
+    /// client's own goes on with the new table; callers who brought one must know that what it promises does not hold.
     /// </summary>
     private bool IsAnotherTable(in Attempt attempt, RpcException refused) =>
         options.Session is null && attempt.Session is not null && refused.StatusCode == StatusCode.FailedPrecondition
@@ -178,12 +189,13 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
         attempt.Observed?.NoteFailover(attempt.Node, why);
     }
 
-    private RegattaException FailureOf(in Attempt attempt, RpcException e, bool isWrite) => Failure.Of(e, options.Endpoints[attempt.Node.Index], isWrite);
+    private RegattaException FailureOf(in Attempt attempt, RpcException e, bool isWrite) =>
+        Failure.Of(e, options.Endpoints[attempt.Node.Index], isWrite);
 
     /// <summary>A call at one node.</summary>
     /// <param name="Sent">The session's token.</param>
-    /// <param name="Observed">Null: nobody collects it.</param>
-    private readonly record struct Attempt(ChannelRoute Node, Session? Session, string? Sent, ObservedCall? Observed)
+    /// <param name="Observed">Null without a telemetry listener.</param>
+    private readonly record struct Attempt(ChannelRoute Node, Session? Session, string? Sent, CallTelemetry? Observed)
     {
         public CallInvoker Invoker => Observed?.Through(Node) ?? Node.Invoker;
     }

@@ -18,7 +18,8 @@ public sealed record ClientOptions
     public TimeSpan ConnectTimeout { get; init; } = TimeSpan.FromSeconds(5);
 
     /// <summary>
-    /// The client's certificate and the CAs that it trusts; null: none, and those of the operating system. Files that change are read again.
+    /// The client's certificate and the CAs that it trusts; null: none, and those of the operating system. Files that
+    /// change are read again.
     /// </summary>
     public CertificateFiles? Certificates { get; init; }
 
@@ -29,7 +30,8 @@ public sealed record ClientOptions
     public int MaxReceiveBytes { get; init; } = 256 << 20;
 
     /// <summary>
-    /// The session of the KV calls. Null: the client has its own, so that it reads what it has written, at any node. See <see cref="Session.None"/>.
+    /// The session of the KV calls. Null: the client has its own, so that it reads what it has written, at any node. See
+    /// <see cref="Session.None"/>.
     /// </summary>
     public Session? Session { get; init; }
 

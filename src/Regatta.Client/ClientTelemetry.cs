@@ -7,7 +7,8 @@ using Regatta.Protocol.Channels;
 namespace Regatta.Client;
 
 /// <summary>
-/// The traces and metrics <c>Regatta.Client</c>. Names and units follow OpenTelemetry's conventions for database clients; docs/how-to/dotnet.md lists them.
+/// The traces and metrics <c>Regatta.Client</c>. Names and units follow OpenTelemetry's conventions for database clients;
+/// docs/how-to/dotnet.md lists them.
 /// </summary>
 internal static class ClientTelemetry
 {
@@ -34,10 +35,11 @@ internal static class ClientTelemetry
     private static readonly Counter<long> Failovers = Meter.CreateCounter<long>(
         "regatta.client.failovers", "{failover}", "Calls and watches that a node failed, so that the client went on to the next one.");
 
-    /// <summary>Counted also while nobody collects it, so that it is right when somebody begins to.</summary>
+    /// <summary>Counted even without a listener, so that a listener that starts later reads the right value.</summary>
     private static long _watches;
 
-    static ClientTelemetry() => Meter.CreateObservableUpDownCounter("regatta.client.watches", static () => Volatile.Read(ref _watches), "{watch}", "Watches under way.");
+    static ClientTelemetry() => Meter.CreateObservableUpDownCounter(
+        "regatta.client.watches", static () => Volatile.Read(ref _watches), "{watch}", "Watches under way.");
 
     /// <param name="change">1 when a watch begins, -1 when it ends.</param>
     public static void CountWatch(int change) => Interlocked.Add(ref _watches, change);
@@ -49,7 +51,10 @@ internal static class ClientTelemetry
     }
 
     public static TagList FailedNode(ChannelRoute node, RpcException why) =>
-        new() { { "server.address", node.Address.IdnHost }, { "server.port", node.Address.Port }, { "error.type", StatusName(why.StatusCode) } };
+        new()
+        {
+            { "server.address", node.Address.IdnHost }, { "server.port", node.Address.Port }, { "error.type", StatusName(why.StatusCode) },
+        };
 
     /// <summary>As gRPC's specification writes it, such as DEADLINE_EXCEEDED.</summary>
     public static string StatusName(StatusCode status) => JsonNamingPolicy.SnakeCaseUpper.ConvertName(status.ToString());

@@ -10,10 +10,10 @@ public sealed class ClusterCalls
     internal ClusterCalls(CallRunner runner) => _runner = runner;
 
     public Task<MemberListResponse> MembersAsync(CancellationToken token) =>
-        _runner.ReadAsync((invoker, options) => new Cluster.ClusterClient(invoker).MemberListAsync(new MemberListRequest(), options), token);
+        _runner.ReadAsync((invoker, options) => new Cluster.ClusterClient(invoker).MemberListAsync(new(), options), token);
 
     /// <param name="config">Include the node's effective settings.</param>
     /// <param name="token">Cancels the call.</param>
     public Task<StatusResponse> StatusAsync(bool config, CancellationToken token) =>
-        _runner.ReadAsync((invoker, options) => new Cluster.ClusterClient(invoker).StatusAsync(new StatusRequest { Config = config }, options), token);
+        _runner.ReadAsync((invoker, options) => new Cluster.ClusterClient(invoker).StatusAsync(new() { Config = config }, options), token);
 }

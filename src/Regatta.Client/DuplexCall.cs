@@ -4,7 +4,8 @@ namespace Regatta.Client;
 
 /// <summary>A stream of requests that are answered one by one. For one caller at a time.</summary>
 /// <param name="failed">Converts an error, and chooses another endpoint for the next call if this one is at fault.</param>
-internal sealed class DuplexCall<TRequest, TReply>(AsyncDuplexStreamingCall<TRequest, TReply> call, Func<RpcException, CancellationToken, Exception> failed) : IDisposable
+internal sealed class DuplexCall<TRequest, TReply>(
+    AsyncDuplexStreamingCall<TRequest, TReply> call, Func<RpcException, CancellationToken, Exception> failed) : IDisposable
     where TReply : class
 {
     /// <summary>Sends a request and waits for the next message.</summary>

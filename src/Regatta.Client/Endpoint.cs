@@ -27,11 +27,14 @@ public sealed record Endpoint(string Host, int Port)
     {
         endpoint = null;
         ReadOnlySpan<char> rest = text.AsSpan().Trim().TrimEnd('/');
-        bool? usesTls = rest.StartsWith(Secure, StringComparison.OrdinalIgnoreCase) ? true : rest.StartsWith(Insecure, StringComparison.OrdinalIgnoreCase) ? false : null;
+        bool? usesTls = rest.StartsWith(Secure, StringComparison.OrdinalIgnoreCase) ? true
+            : rest.StartsWith(Insecure, StringComparison.OrdinalIgnoreCase) ? false
+            : null;
         rest = rest[(usesTls switch { true => Secure.Length, false => Insecure.Length, null => 0 })..];
         error = null;
         int colon = rest.LastIndexOf(':');
-        if (colon <= 0 || !int.TryParse(rest[(colon + 1)..], NumberStyles.None, CultureInfo.InvariantCulture, out int port) || port is 0 or > 65535
+        if (colon <= 0 || !int.TryParse(rest[(colon + 1)..], NumberStyles.None, CultureInfo.InvariantCulture, out int port)
+            || port is 0 or > 65535
             || HostOf(rest[..colon]) is not { } host)
             error = $"\"{text}\" is not an endpoint; write {Allowed}";
         else if (IPAddress.TryParse(host, out IPAddress? ip) && (ip.Equals(IPAddress.Any) || ip.Equals(IPAddress.IPv6Any)))
@@ -41,7 +44,8 @@ public sealed record Endpoint(string Host, int Port)
         return endpoint is not null;
     }
 
-    internal Uri Url(bool hasCertificates) => new UriBuilder(UsesTls ?? hasCertificates ? Uri.UriSchemeHttps : Uri.UriSchemeHttp, Host, Port).Uri;
+    internal Uri Url(bool hasCertificates) =>
+        new UriBuilder(UsesTls ?? hasCertificates ? Uri.UriSchemeHttps : Uri.UriSchemeHttp, Host, Port).Uri;
 
     private static string? HostOf(ReadOnlySpan<char> text)
     {

@@ -20,28 +20,33 @@ internal static class Failure
             return Unreachable(e, endpoint);
         WriteOutcome outcome = WriteOutcomes.Of(e);
         // Some connection errors have status codes that nodes also use for refusals.
-        bool isNodesWord = !BrokenCall.Broke(e);
+        bool isFromNode = !BrokenCall.Broke(e);
         return e.StatusCode switch
         {
-            StatusCode.InvalidArgument or StatusCode.FailedPrecondition or StatusCode.NotFound or StatusCode.AlreadyExists or StatusCode.OutOfRange
-                or StatusCode.ResourceExhausted or StatusCode.Unauthenticated or StatusCode.PermissionDenied or StatusCode.Unimplemented when isNodesWord =>
+            StatusCode.InvalidArgument or StatusCode.FailedPrecondition or StatusCode.NotFound or StatusCode.AlreadyExists
+                or StatusCode.OutOfRange
+                or StatusCode.ResourceExhausted or StatusCode.Unauthenticated or StatusCode.PermissionDenied
+                or StatusCode.Unimplemented when isFromNode =>
                 new(FailureKind.Refused, e.StatusCode, Detail(e), RefusedHint(e.StatusCode, Detail(e)), e),
             _ when isWrite && outcome == WriteOutcome.Applied =>
                 new(FailureKind.Applied, e.StatusCode, Detail(e), "do not repeat the write: it was applied", e),
             _ when isWrite && outcome == WriteOutcome.Unknown =>
                 new(FailureKind.OutcomeUnknown, e.StatusCode, Detail(e), "the write may have been applied: read before you repeat it", e),
             StatusCode.DeadlineExceeded =>
-                new(FailureKind.TimedOut, e.StatusCode, IsSilent(e) ? $"{endpoint} did not answer in time" : Detail(e), "allow more time or try again", e),
+                new(FailureKind.TimedOut, e.StatusCode, IsSilent(e) ? $"{endpoint} did not answer in time" : Detail(e),
+                    "allow more time or try again", e),
             _ when IsUnavailable(e) => new(FailureKind.Unreachable, e.StatusCode, Detail(e), "try again", e),
             _ => new(FailureKind.Refused, e.StatusCode, Detail(e), "", e),
         };
     }
 
     private static RegattaException Unreachable(RpcException e, Endpoint endpoint) => new(
-        FailureKind.Unreachable, e.StatusCode, $"no node answers at {endpoint} ({BrokenCall.Cause(e)})", "is a node running there, and is the address right?", e);
+        FailureKind.Unreachable, e.StatusCode, $"no node answers at {endpoint} ({BrokenCall.Cause(e)})",
+        "is a node running there, and is the address right?", e);
 
     /// <summary>The deadline passed before the node answered.</summary>
-    private static bool IsSilent(RpcException e) => e is { StatusCode: StatusCode.DeadlineExceeded, Status.Detail: "" or "Deadline Exceeded" };
+    private static bool IsSilent(RpcException e) =>
+        e is { StatusCode: StatusCode.DeadlineExceeded, Status.Detail: "" or "Deadline Exceeded" };
 
     private static string Detail(RpcException e) => e switch
     {

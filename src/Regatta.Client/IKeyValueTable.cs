@@ -1,7 +1,10 @@
 namespace Regatta.Client;
 
-/// <summary>A table for applications: its keys and values as text, JSON or bytes. Tests of an application can replace it. Thread-safe.</summary>
-/// <remarks>All calls throw <see cref="RegattaException"/>, or <see cref="OperationCanceledException"/> when the caller cancels. A write is never repeated if it may have been done.</remarks>
+/// <summary>A table with keys and values as text, JSON or bytes. Applications can fake it in their tests. Thread-safe.</summary>
+/// <remarks>
+/// All calls throw <see cref="RegattaException"/>, or <see cref="OperationCanceledException"/> when the caller cancels. A write is never
+/// repeated if it may have been done.
+/// </remarks>
 public interface IKeyValueTable
 {
     string Name { get; }

@@ -107,7 +107,7 @@ public sealed class HeldLock : IAsyncDisposable
 
     internal HeldLock(KeptLease lease, LockResponse held) => (_lease, Key, CreateRevision) = (lease, held.Key, held.CreateRevision);
 
-    /// <summary>It exists as long as this process has the lock. What the lock guards should be written in transactions that compare its create revision.</summary>
+    /// <summary>Exists while this process holds the lock. Guard writes with a compare of its create revision.</summary>
     public Google.Protobuf.ByteString Key { get; }
 
     /// <summary>Of <see cref="Key"/>. Later holders have a higher one.</summary>

@@ -1,4 +1,3 @@
-using Grpc.Core;
 using Regatta.Protocol.Mvcc;
 using Regatta.Protocol.V1;
 
@@ -15,17 +14,21 @@ public sealed class KeyValueCalls
 
     /// <summary>One key, or the first page of a range.</summary>
     public Task<RangeResponse> RangeAsync(RangeRequest request, CancellationToken token) =>
-        _runner.ReadAsync(_runner.SessionOf(request.Table), (invoker, options) => new KV.KVClient(invoker).RangeAsync(request, options), token);
+        _runner.ReadAsync(
+            _runner.SessionOf(request.Table), (invoker, options) => new KV.KVClient(invoker).RangeAsync(request, options), token);
 
     /// <summary>A whole range, page by page, all pages at the same revision. Returns at least one page, which has the header.</summary>
     public IAsyncEnumerable<RangeResponse> IterateAsync(RangeRequest request, CancellationToken token) =>
-        _runner.StreamAsync(_runner.SessionOf(request.Table), (invoker, options) => new KV.KVClient(invoker).IterateRange(request, options), token);
+        _runner.StreamAsync(
+            _runner.SessionOf(request.Table), (invoker, options) => new KV.KVClient(invoker).IterateRange(request, options), token);
 
     public Task<PutResponse> PutAsync(PutRequest request, CancellationToken token) =>
-        _runner.WriteAsync(_runner.SessionOf(request.Table), (invoker, options) => new KV.KVClient(invoker).PutAsync(request, options), token);
+        _runner.WriteAsync(
+            _runner.SessionOf(request.Table), (invoker, options) => new KV.KVClient(invoker).PutAsync(request, options), token);
 
     public Task<DeleteRangeResponse> DeleteRangeAsync(DeleteRangeRequest request, CancellationToken token) =>
-        _runner.WriteAsync(_runner.SessionOf(request.Table), (invoker, options) => new KV.KVClient(invoker).DeleteRangeAsync(request, options), token);
+        _runner.WriteAsync(
+            _runner.SessionOf(request.Table), (invoker, options) => new KV.KVClient(invoker).DeleteRangeAsync(request, options), token);
 
     /// <summary>
     /// Watches changes from a revision on: each change of the keys exactly once and in order, also if the watch breaks and continues at
@@ -37,7 +40,7 @@ public sealed class KeyValueCalls
     /// <summary>A read-only transaction is retried at another node like any read.</summary>
     public Task<TxnResponse> TxnAsync(TxnRequest request, CancellationToken token)
     {
-        Func<CallInvoker, CallOptions, AsyncUnaryCall<TxnResponse>> call = (invoker, options) => new KV.KVClient(invoker).TxnAsync(request, options);
+        UnaryCall<TxnResponse> call = (invoker, options) => new KV.KVClient(invoker).TxnAsync(request, options);
         return request.Success.Concat(request.Failure).All(operation => operation.RequestCase == RequestOp.RequestOneofCase.RequestRange)
             ? _runner.ReadAsync(_runner.SessionOf(request.Table), call, token)
             : _runner.WriteAsync(_runner.SessionOf(request.Table), call, token);

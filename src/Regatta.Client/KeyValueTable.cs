@@ -20,7 +20,8 @@ internal sealed class KeyValueTable(RegattaClient client, string name) : IKeyVal
     public async IAsyncEnumerable<TableEntry> ListAsync(string prefix, [EnumeratorCancellation] CancellationToken token)
     {
         (ByteString first, ByteString afterLast) = KeyRanges.OfPrefix(prefix);
-        await foreach (RangeResponse page in client.Kv.IterateAsync(new RangeRequest { Table = _table, Key = first, RangeEnd = afterLast }, token))
+        await foreach (RangeResponse page in client.Kv.IterateAsync(
+            new RangeRequest { Table = _table, Key = first, RangeEnd = afterLast }, token))
         {
             foreach (KeyValue pair in page.Kvs)
                 yield return Entry(pair);
@@ -28,12 +29,19 @@ internal sealed class KeyValueTable(RegattaClient client, string name) : IKeyVal
     }
 
     public async Task<long> PutAsync(string key, ReadOnlyMemory<byte> value, CancellationToken token) =>
-        (long)(await client.Kv.PutAsync(new PutRequest { Table = _table, Key = Key(key), Value = ByteString.CopyFrom(value.Span) }, token)).Header.Revision;
+        (long)(await client.Kv.PutAsync(
+            new PutRequest { Table = _table, Key = Key(key), Value = ByteString.CopyFrom(value.Span) }, token)).Header.Revision;
 
     public async Task<bool> TryPutAsync(string key, ReadOnlyMemory<byte> value, TableEntry? before, CancellationToken token)
     {
         // The revision of a missing key is 0.
-        Compare unchanged = new() { Key = Key(key), Target = Compare.Types.CompareTarget.Mod, Result = Compare.Types.CompareResult.Equal, ModRevision = before?.Revision ?? 0 };
+        Compare unchanged = new()
+        {
+            Key = Key(key),
+            Target = Compare.Types.CompareTarget.Mod,
+            Result = Compare.Types.CompareResult.Equal,
+            ModRevision = before?.Revision ?? 0,
+        };
         RequestOp put = new() { RequestPut = new RequestOp.Types.Put { Key = Key(key), Value = ByteString.CopyFrom(value.Span) } };
         return (await client.Kv.TxnAsync(new TxnRequest { Table = _table, Compare = { unchanged }, Success = { put } }, token)).Succeeded;
     }
@@ -44,10 +52,12 @@ internal sealed class KeyValueTable(RegattaClient client, string name) : IKeyVal
     public async IAsyncEnumerable<TableChange> WatchAsync(string prefix, long from, [EnumeratorCancellation] CancellationToken token)
     {
         (ByteString first, ByteString afterLast) = KeyRanges.OfPrefix(prefix);
-        await foreach (WatchResponse message in client.Kv.WatchAsync(new CreateWatch { Table = _table, Key = first, RangeEnd = afterLast, StartRevision = (ulong)from }, token))
+        await foreach (WatchResponse message in client.Kv.WatchAsync(
+            new CreateWatch { Table = _table, Key = first, RangeEnd = afterLast, StartRevision = (ulong)from }, token))
         {
             foreach (WatchEvent change in message.Events)
-                yield return new TableChange(change.Kv.Key.ToStringUtf8(), change.Type == WatchEvent.Types.Type.Delete ? null : Entry(change.Kv), change.Kv.ModRevision);
+                yield return new TableChange(change.Kv.Key.ToStringUtf8(),
+                    change.Type == WatchEvent.Types.Type.Delete ? null : Entry(change.Kv), change.Kv.ModRevision);
         }
     }
 

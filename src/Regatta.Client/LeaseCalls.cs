@@ -5,11 +5,12 @@ using Regatta.Protocol.V1Ext;
 namespace Regatta.Client;
 
 /// <summary>
-/// The Leases service. Errors as in <see cref="KeyValueCalls"/>; a lease that has ended is <see cref="Grpc.Core.StatusCode.NotFound"/>. Times are in seconds.
+/// The Leases service. Errors as in <see cref="KeyValueCalls"/>; a lease that has ended is <see cref="Grpc.Core.StatusCode.NotFound"/>.
+/// Times are in seconds.
 /// </summary>
 public sealed class LeaseCalls
 {
-    private static readonly TimeSpan AskAgain = TimeSpan.FromMilliseconds(200);
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(200);
 
     private readonly CallRunner _runner;
     private readonly KeyValueCalls _kv;
@@ -57,8 +58,9 @@ public sealed class LeaseCalls
     }
 
     /// <summary>
-    /// Waits for a lock, and keeps it until the result is disposed. Callers with the same name get it one after the other. While no node can be reached it goes on waiting, as long as its lease
-    /// lasts. Afterwards this client's reads of the table include what earlier holders have written to it.
+    /// Waits for a lock, and keeps it until the result is disposed. Callers with the same name get it one after the other. While no node
+    /// can be reached it goes on waiting, as long as its lease lasts. Afterwards this client's reads of the table include what earlier
+    /// holders have written to it.
     /// </summary>
     /// <param name="name">The lock's keys are below <c>NAME/</c>. Any other key there counts as a holder.</param>
     /// <param name="ttl">If this process ends without giving the lock back, others get it after this time, in seconds. At least 2.</param>
@@ -84,14 +86,16 @@ public sealed class LeaseCalls
                 try
                 {
                     // It may be repeated: the caller keeps its place, which is the lease's.
-                    LockResponse held = await _runner.WaitAsync((invoker, options) => new Leases.LeasesClient(invoker).LockAsync(request, options), waiting.Token);
+                    LockResponse held = await _runner.WaitAsync(
+                        (invoker, options) => new Leases.LeasesClient(invoker).LockAsync(request, options), waiting.Token);
                     // The session learns the revision, so that no later read is from before the lock.
-                    await _kv.RangeAsync(new RangeRequest { Table = request.Table, Key = held.Key, MinRevision = held.Header.Revision }, waiting.Token);
+                    await _kv.RangeAsync(
+                        new RangeRequest { Table = request.Table, Key = held.Key, MinRevision = held.Header.Revision }, waiting.Token);
                     return new HeldLock(lease, held);
                 }
                 catch (RegattaException e) when (e.Kind is not FailureKind.Refused)
                 {
-                    await Task.Delay(AskAgain, _clock, waiting.Token);
+                    await Task.Delay(RetryDelay, _clock, waiting.Token);
                 }
             }
         }
@@ -99,7 +103,8 @@ public sealed class LeaseCalls
         {
             await lease.DisposeAsync();
             return limit.IsCancellationRequested ? null : throw new RegattaException(
-                FailureKind.Unreachable, Grpc.Core.StatusCode.Unavailable, "the lease could not be renewed while its holder waited for the lock", "try again", e);
+                FailureKind.Unreachable, Grpc.Core.StatusCode.Unavailable,
+                "the lease could not be renewed while its holder waited for the lock", "try again", e);
         }
         catch
         {

@@ -18,7 +18,7 @@ internal sealed class PutWindow(int puts, long bytes)
     {
         while (true)
         {
-            // Also if there is room: with a fast site there always is.
+            // Also if the window is not full: with a fast site it never is.
             token.ThrowIfCancellationRequested();
             if (TryEnter(size, out Task change))
                 return;

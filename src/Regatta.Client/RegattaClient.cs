@@ -1,8 +1,8 @@
 namespace Regatta.Client;
 
 /// <summary>
-/// A client for a site's KV, Tables, Cluster, Site, Access, Backup, History and Leases services. Requests and replies are the protocol's own messages; this adds failover,
-/// deadlines, a single exception type and bulk writes. Opens connections on demand. Thread-safe.
+/// A client for a site's KV, Tables, Cluster, Site, Access, Backup, History and Leases services. Requests and replies are the protocol's
+/// own messages; this adds failover, deadlines, a single exception type and bulk writes. Opens connections on demand. Thread-safe.
 /// </summary>
 public sealed class RegattaClient : IDisposable
 {

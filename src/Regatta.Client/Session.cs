@@ -5,8 +5,8 @@ namespace Regatta.Client;
 
 /// <summary>
 /// Remembers the revisions that the calls of a session have seen and written: later reads never return an older state, at any node of any
-/// site (guarantees G3 and G4). A client does that by itself. Create a session to use it with several clients, or to give its token to another
-/// process, which then continues it. A token has room for about 40 tables. Thread-safe.
+/// site (guarantees G3 and G4). A client does that by itself. Create a session to use it with several clients, or to give its token to
+/// another process, which then continues it. A token has room for about 40 tables. Thread-safe.
 /// </summary>
 public sealed class Session
 {
@@ -17,7 +17,7 @@ public sealed class Session
 
     private Session(SessionToken seen, Action<string>? changed) => (_seen, _token, _changed) = (seen, seen.ToString(), changed);
 
-    /// <summary>For clients whose reads may return an older state than the ones before: they never wait for what a node does not have yet.</summary>
+    /// <summary>No session: a read never waits for a lagging node, and may return an older state than the read before.</summary>
     public static Session None { get; } = Begin();
 
     /// <summary>The token to store or pass on; opaque, at most 1 kB. Empty before the first call.</summary>
@@ -39,9 +39,10 @@ public sealed class Session
     /// Called with the new token after each change, one call at a time. Calls of the session wait until it returns.
     /// </param>
     /// <exception cref="FormatException">The text is no token, or has a newer version.</exception>
-    public static Session Resume(string token, Action<string>? changed = null) => SessionToken.TryParse(token, out SessionToken? seen, out string? problem)
-        ? new Session(seen, changed)
-        : throw new FormatException($"this is not a session token: {problem}");
+    public static Session Resume(string token, Action<string>? changed = null) =>
+        SessionToken.TryParse(token, out SessionToken? seen, out string? problem)
+            ? new Session(seen, changed)
+            : throw new FormatException($"this is not a session token: {problem}");
 
     /// <summary>Merges the token of an answer.</summary>
     /// <param name="replaces">

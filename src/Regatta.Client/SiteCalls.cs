@@ -41,31 +41,33 @@ public sealed class SiteCalls
     /// <summary>Makes a follower site the leader site. Completes when it accepts writes to all tables.</summary>
     /// <param name="isForced">The leader site is lost: writes that only it has are given up.</param>
     public Task<PromoteResponse> PromoteAsync(bool isForced, CancellationToken token) =>
-        _runner.ReadAsync((invoker, options) => new Site.SiteClient(invoker).PromoteAsync(new PromoteRequest { Force = isForced }, options), token);
+        _runner.ReadAsync((invoker, options) => new Site.SiteClient(invoker).PromoteAsync(new() { Force = isForced }, options), token);
 
     /// <summary>Adds a node to the site, gives one another address, or removes one.</summary>
     /// <param name="address">HOST:PORT for the other nodes; empty: the node is removed.</param>
     public Task<ChangeNodeResponse> ChangeNodeAsync(ulong nodeId, string address, CancellationToken token) =>
-        _runner.ReadAsync((invoker, options) => new Site.SiteClient(invoker).ChangeNodeAsync(new ChangeNodeRequest { NodeId = nodeId, Address = address }, options), token);
+        _runner.ReadAsync(
+            (invoker, options) => new Site.SiteClient(invoker).ChangeNodeAsync(new() { NodeId = nodeId, Address = address }, options),
+            token);
 
     /// <summary>The nodes of the site.</summary>
     public Task<NodesResponse> NodesAsync(CancellationToken token) =>
-        _runner.ReadAsync(static (invoker, options) => new Site.SiteClient(invoker).NodesAsync(new NodesRequest(), options), token);
+        _runner.ReadAsync(static (invoker, options) => new Site.SiteClient(invoker).NodesAsync(new(), options), token);
 
     /// <summary>The writes that the node's site gave up when another one became the leader site, in pages.</summary>
     /// <param name="table">Empty: all tables.</param>
     public IAsyncEnumerable<SurplusResponse> SurplusAsync(string table, CancellationToken token) =>
-        _runner.StreamAsync((invoker, options) => new Site.SiteClient(invoker).Surplus(new SurplusRequest { Table = table }, options), token);
+        _runner.StreamAsync((invoker, options) => new Site.SiteClient(invoker).Surplus(new() { Table = table }, options), token);
 
     /// <summary>The keys that have the most calls at this site.</summary>
     public Task<HotKeysResponse> HotKeysAsync(CancellationToken token) =>
-        _runner.ReadAsync(static (invoker, options) => new Site.SiteClient(invoker).HotKeysAsync(new HotKeysRequest(), options), token);
+        _runner.ReadAsync(static (invoker, options) => new Site.SiteClient(invoker).HotKeysAsync(new(), options), token);
 
     /// <summary>The state of all sites, each as it reports itself; the answering one first.</summary>
     public Task<SitesResponse> SitesAsync(CancellationToken token) =>
-        _runner.ReadAsync(static (invoker, options) => new Site.SiteClient(invoker).SitesAsync(new SitesRequest(), options), token);
+        _runner.ReadAsync(static (invoker, options) => new Site.SiteClient(invoker).SitesAsync(new(), options), token);
 
     /// <summary>Replication status of a follower site's tables.</summary>
     public Task<FollowingResponse> FollowingAsync(CancellationToken token) =>
-        _runner.ReadAsync(static (invoker, options) => new Site.SiteClient(invoker).FollowingAsync(new FollowingRequest(), options), token);
+        _runner.ReadAsync(static (invoker, options) => new Site.SiteClient(invoker).FollowingAsync(new(), options), token);
 }

@@ -11,9 +11,10 @@ public sealed record TableEntry(string Key, ReadOnlyMemory<byte> Value, long Rev
 {
     public string Text => Encoding.UTF8.GetString(Value.Span);
 
-    /// <param name="type">From a <see cref="JsonSerializerContext"/>; null: found by reflection, with the names that JavaScript uses.</param>
+    /// <param name="type">From a <see cref="JsonSerializerContext"/>; null: by reflection, with camelCase names.</param>
     /// <exception cref="JsonException">The value is no such object.</exception>
-    public T? Json<T>(JsonTypeInfo<T>? type = null) => JsonSerializer.Deserialize(Value.Span, type ?? KeyValueTableExtensions.ByReflection<T>());
+    public T? Json<T>(JsonTypeInfo<T>? type = null) =>
+        JsonSerializer.Deserialize(Value.Span, type ?? KeyValueTableExtensions.ByReflection<T>());
 }
 
 /// <summary>A change of a key.</summary>
@@ -31,7 +32,8 @@ public static class KeyValueTableExtensions
     }
 
     /// <inheritdoc cref="IKeyValueTable.TryPutAsync"/>
-    public static Task<bool> TryPutAsync(this IKeyValueTable table, string key, string value, TableEntry? before, CancellationToken token = default)
+    public static Task<bool> TryPutAsync(
+        this IKeyValueTable table, string key, string value, TableEntry? before, CancellationToken token = default)
     {
         ArgumentNullException.ThrowIfNull(table);
         return table.TryPutAsync(key, Encoding.UTF8.GetBytes(value), before, token);
@@ -39,7 +41,8 @@ public static class KeyValueTableExtensions
 
     /// <inheritdoc cref="IKeyValueTable.PutAsync"/>
     /// <param name="type">As for <see cref="TableEntry.Json{T}"/>.</param>
-    public static Task<long> PutJsonAsync<T>(this IKeyValueTable table, string key, T value, JsonTypeInfo<T>? type = null, CancellationToken token = default)
+    public static Task<long> PutJsonAsync<T>(
+        this IKeyValueTable table, string key, T value, JsonTypeInfo<T>? type = null, CancellationToken token = default)
     {
         ArgumentNullException.ThrowIfNull(table);
         return table.PutAsync(key, JsonSerializer.SerializeToUtf8Bytes(value, type ?? ByReflection<T>()), token);

@@ -31,7 +31,8 @@ internal sealed class WatchRunner(ChannelSet endpoints, ClientOptions options, S
             while (true)
             {
                 ChannelRoute route = endpoints.Current;
-                using (AsyncDuplexStreamingCall<WatchRequest, WatchResponse> call = new KV.KVClient(route.Invoker).Watch(new CallOptions(headers, cancellationToken: token)))
+                using (AsyncDuplexStreamingCall<WatchRequest, WatchResponse> call = new KV.KVClient(route.Invoker)
+                    .Watch(new CallOptions(headers, cancellationToken: token)))
                 {
                     await OpenAsync(call, token);
                     while (await NextAsync(call, route, token) is { } message)
@@ -66,16 +67,17 @@ internal sealed class WatchRunner(ChannelSet endpoints, ClientOptions options, S
     }
 
     /// <returns>Null: this stream has ended; continue the watch at another endpoint.</returns>
-    private Task<WatchResponse?> NextAsync(AsyncDuplexStreamingCall<WatchRequest, WatchResponse> call, ChannelRoute route, CancellationToken token) => TryAsync(
-        async () =>
-        {
-            if (!await call.ResponseStream.MoveNext(token))
-                return null;
-            WatchResponse message = call.ResponseStream.Current;
-            return message.End is { } end ? throw new RpcException(new Status(CodeOf(end), end.Reason)) : message;
-        },
-        route,
-        token);
+    private Task<WatchResponse?> NextAsync(
+        AsyncDuplexStreamingCall<WatchRequest, WatchResponse> call, ChannelRoute route, CancellationToken token) => TryAsync(
+            async () =>
+            {
+                if (!await call.ResponseStream.MoveNext(token))
+                    return null;
+                WatchResponse message = call.ResponseStream.Current;
+                return message.End is { } end ? throw new RpcException(new Status(CodeOf(end), end.Reason)) : message;
+            },
+            route,
+            token);
 
     /// <summary>
     /// When a node fails, its watches move to another one, which may then reach its limit. That must not end a running watch.
@@ -136,6 +138,7 @@ internal sealed class WatchRunner(ChannelSet endpoints, ClientOptions options, S
 
         // A client that was told of a change finds it at any node. A revision before the start may not exist yet.
         if (!message.Created && revision >= request.StartRevision && _position.HistoryId.Length == HistoryIdBytes)
-            session?.Take(request.Table, new SeenTable(new Guid(_position.HistoryId.Span, bigEndian: true), (long)_position.Incarnation, (long)revision));
+            session?.Take(request.Table, new SeenTable(
+                new Guid(_position.HistoryId.Span, bigEndian: true), (long)_position.Incarnation, (long)revision));
     }
 }

@@ -27,8 +27,10 @@ public sealed class CertificateAuthority : IDisposable
     {
         using ECDsa key = ECDsa.Create(ECCurve.NamedCurves.nistP256);
         CertificateRequest request = new(Subject(name), key, HashAlgorithmName.SHA256);
-        request.CertificateExtensions.Add(new X509BasicConstraintsExtension(certificateAuthority: true, hasPathLengthConstraint: false, 0, critical: true));
-        request.CertificateExtensions.Add(new X509KeyUsageExtension(X509KeyUsageFlags.KeyCertSign | X509KeyUsageFlags.CrlSign, critical: true));
+        request.CertificateExtensions.Add(
+            new X509BasicConstraintsExtension(certificateAuthority: true, hasPathLengthConstraint: false, 0, critical: true));
+        request.CertificateExtensions.Add(
+            new X509KeyUsageExtension(X509KeyUsageFlags.KeyCertSign | X509KeyUsageFlags.CrlSign, critical: true));
         request.CertificateExtensions.Add(new X509SubjectKeyIdentifierExtension(request.PublicKey, critical: false));
         return new CertificateAuthority(request.CreateSelfSigned(now - Overlap, now + lifetime));
     }
@@ -48,14 +50,15 @@ public sealed class CertificateAuthority : IDisposable
 
     /// <summary>Issues a certificate with a new key.</summary>
     /// <param name="name">Whom it identifies: the common name.</param>
-    /// <param name="hosts">Names and numeric addresses of a node. Empty: a client's certificate, with which nobody can pretend to be a node.</param>
+    /// <param name="hosts">Names and numeric addresses of a node. Empty for a client, which then cannot pose as a node.</param>
     /// <returns>Certificate and key in PEM format.</returns>
     public (string Certificate, string Key) Issue(string name, IReadOnlyCollection<string> hosts, DateTimeOffset now, TimeSpan lifetime)
     {
         ArgumentNullException.ThrowIfNull(hosts);
         using ECDsa key = ECDsa.Create(ECCurve.NamedCurves.nistP256);
         CertificateRequest request = new(Subject(name), key, HashAlgorithmName.SHA256);
-        request.CertificateExtensions.Add(new X509BasicConstraintsExtension(certificateAuthority: false, hasPathLengthConstraint: false, 0, critical: true));
+        request.CertificateExtensions.Add(
+            new X509BasicConstraintsExtension(certificateAuthority: false, hasPathLengthConstraint: false, 0, critical: true));
         request.CertificateExtensions.Add(new X509KeyUsageExtension(X509KeyUsageFlags.DigitalSignature, critical: true));
         // Nodes also connect to other nodes.
         OidCollection uses = [new Oid(ClientAuthentication)];
@@ -66,7 +69,8 @@ public sealed class CertificateAuthority : IDisposable
         }
 
         request.CertificateExtensions.Add(new X509EnhancedKeyUsageExtension(uses, critical: false));
-        request.CertificateExtensions.Add(X509AuthorityKeyIdentifierExtension.CreateFromCertificate(_certificate, includeKeyIdentifier: true, includeIssuerAndSerial: false));
+        request.CertificateExtensions.Add(X509AuthorityKeyIdentifierExtension.CreateFromCertificate(
+            _certificate, includeKeyIdentifier: true, includeIssuerAndSerial: false));
         DateTimeOffset end = now + lifetime;
         DateTimeOffset last = new(_certificate.NotAfter.ToUniversalTime());
         DateTimeOffset first = new(_certificate.NotBefore.ToUniversalTime());

@@ -15,7 +15,9 @@ public static class CertificateNames
     {
         ArgumentNullException.ThrowIfNull(certificate);
         X509SubjectAlternativeNameExtension? names = certificate.Extensions.OfType<X509SubjectAlternativeNameExtension>().FirstOrDefault();
-        string[] found = names is null ? [] : [.. names.EnumerateDnsNames(), .. names.EnumerateIPAddresses().Select(static address => address.ToString())];
+        string[] found = names is null
+            ? []
+            : [.. names.EnumerateDnsNames(), .. names.EnumerateIPAddresses().Select(static address => address.ToString())];
         return found.Length > 0 ? Printable(string.Join(", ", found)) : "no host";
     }
 
@@ -32,7 +34,8 @@ public static class CertificateNames
     {
         ArgumentNullException.ThrowIfNull(certificate);
         X509EnhancedKeyUsageExtension? uses = certificate.Extensions.OfType<X509EnhancedKeyUsageExtension>().FirstOrDefault();
-        return uses is not null && uses.EnhancedKeyUsages.Cast<Oid>().Any(static use => use.Value == CertificateAuthority.ServerAuthentication);
+        return uses is not null
+            && uses.EnhancedKeyUsages.Cast<Oid>().Any(static use => use.Value == CertificateAuthority.ServerAuthentication);
     }
 
     /// <summary>The common name of its subject; empty if it has none or several.</summary>

@@ -15,7 +15,8 @@ public sealed class Certificates
     /// <summary>Null: those of the operating system.</summary>
     private readonly X509Certificate2Collection? _authorities;
 
-    private Certificates(SslStreamCertificateContext? own, X509Certificate2Collection? authorities) => (_own, _authorities) = (own, authorities);
+    private Certificates(SslStreamCertificateContext? own, X509Certificate2Collection? authorities) =>
+        (_own, _authorities) = (own, authorities);
 
     /// <summary>When this process's certificate expires; null: it has none.</summary>
     public DateTimeOffset? NotAfter => _own is null ? null : new DateTimeOffset(_own.TargetCertificate.NotAfter.ToUniversalTime());
@@ -56,7 +57,7 @@ public sealed class Certificates
         return options;
     }
 
-    /// <summary>Options for the side that connects. A refused server becomes an <see cref="AuthenticationException"/> with the reason.</summary>
+    /// <summary>TLS options of a client. A refused server causes an <see cref="AuthenticationException"/> with the reason.</summary>
     /// <param name="server">The name or numeric address that the server's certificate must have.</param>
     public SslClientAuthenticationOptions ForClient(string server) => new()
     {
@@ -65,7 +66,9 @@ public sealed class Certificates
         EnabledSslProtocols = Protocols,
         CertificateChainPolicy = Policy(),
         RemoteCertificateValidationCallback = (_, certificate, chain, errors) =>
-            RemoteCertificate.Problem(certificate, chain, errors, server) is { } problem ? throw new AuthenticationException(problem) : true,
+            RemoteCertificate.Problem(certificate, chain, errors, server) is { } problem
+                ? throw new AuthenticationException(problem)
+                : true,
     };
 
     private static SslStreamCertificateContext Own(string file, string keyFile, DateTimeOffset now)
@@ -80,7 +83,8 @@ public sealed class Certificates
         }
         catch (Exception e) when (e is CryptographicException or ArgumentException)
         {
-            throw new CertificateException($"'{keyFile}' is not the private key of the certificate '{file}', or is encrypted: {e.Message}", e);
+            throw new CertificateException(
+                $"'{keyFile}' is not the private key of the certificate '{file}', or is encrypted: {e.Message}", e);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
@@ -109,7 +113,9 @@ public sealed class Certificates
             throw new CertificateException($"the certificate '{file}' cannot be read: {e.Message}", e);
         }
 
-        return found.Count > 0 ? found : throw new CertificateException($"'{file}' has no certificate in PEM format (-----BEGIN CERTIFICATE-----)");
+        return found.Count > 0
+            ? found
+            : throw new CertificateException($"'{file}' has no certificate in PEM format (-----BEGIN CERTIFICATE-----)");
     }
 
     private X509ChainPolicy Policy()

@@ -29,15 +29,19 @@ internal static class RemoteCertificate
     {
         if (now.UtcDateTime > certificate.NotAfter.ToUniversalTime())
             return $"expired on {Text(certificate.NotAfter)}";
-        return now.UtcDateTime < certificate.NotBefore.ToUniversalTime() ? $"is not valid before {Text(certificate.NotBefore)}; is this machine's clock right?" : null;
+        return now.UtcDateTime < certificate.NotBefore.ToUniversalTime()
+            ? $"is not valid before {Text(certificate.NotBefore)}; is this machine's clock right?"
+            : null;
     }
 
     private static string ChainProblem(X509Chain? chain)
     {
-        X509ChainStatusFlags flags = chain?.ChainStatus.Aggregate(X509ChainStatusFlags.NoError, static (all, status) => all | status.Status) ?? X509ChainStatusFlags.PartialChain;
+        X509ChainStatusFlags flags = chain?.ChainStatus.Aggregate(X509ChainStatusFlags.NoError, static (all, status) => all | status.Status)
+            ?? X509ChainStatusFlags.PartialChain;
         if (flags.HasFlag(X509ChainStatusFlags.NotTimeValid))
         {
-            X509Certificate2 certificate = chain!.ChainElements.First(static element => element.ChainElementStatus.Any(static status => status.Status == X509ChainStatusFlags.NotTimeValid)).Certificate;
+            X509Certificate2 certificate = chain!.ChainElements.First(static element =>
+                element.ChainElementStatus.Any(static status => status.Status == X509ChainStatusFlags.NotTimeValid)).Certificate;
             return ValidityProblem(certificate, chain.ChainPolicy.VerificationTime) ?? "is not valid now";
         }
 

@@ -67,7 +67,8 @@ internal sealed partial class ConnectionLog(ILogger logger, TimeProvider time)
             return _logged.GetValueOrDefault((nodeId, true))?.Reason ?? _logged.GetValueOrDefault((nodeId, false))?.Reason;
     }
 
-    public void HandlerFailed(long nodeId, long group, PeerMethod method, Exception cause) => LogHandlerFailed(nodeId, method, group, cause);
+    public void HandlerFailed(long nodeId, long group, PeerMethod method, Exception cause) =>
+        LogHandlerFailed(nodeId, method, group, cause);
 
     private void Forget((long, bool) key)
     {

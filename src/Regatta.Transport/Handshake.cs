@@ -42,21 +42,24 @@ internal sealed class Handshake(PeerNetworkOptions options, IDuplexPipe pipe)
         {
             return new HandshakeOutcome(
                 expected,
-                $"closed the connection during the handshake: it is stopping, or refuses this node, and then its log has the reason. Check that memberlist.cluster-name and "
-                + "raft.initial-members are the same on both nodes, and that both data directories belong to this site");
+                "closed the connection during the handshake: it is stopping, or refuses this node, and then its log has the reason. "
+                    + "Check that memberlist.cluster-name and raft.initial-members are the same on both nodes, "
+                    + "and that both data directories belong to this site");
         }
 
         if (frame.Kind == FrameKind.Refused)
             return new HandshakeOutcome(expected, "refuses this node: " + Encoding.UTF8.GetString(body));
         if (Welcome.Fault(frame.Kind == FrameKind.Accepted ? body : [], hello, key) is { } fault)
             return new HandshakeOutcome(expected, fault);
-        await WriteAsync(FrameKind.Accepted, key?.Prove(ProofOf.Presence, [.. hello, .. body]), cancellationToken).ConfigureAwait(false);
+        await WriteAsync(FrameKind.Accepted, key?.Prove(ProofPurpose.Presence, [.. hello, .. body]), cancellationToken)
+            .ConfigureAwait(false);
         return new HandshakeOutcome(expected, null);
     }
 
     /// <param name="remote">The remote address.</param>
     /// <param name="certificate">The other node's, which was checked but for its names; null: the connection has no TLS.</param>
-    public async Task<HandshakeOutcome> ListenAsync(EndPoint? remote, X509Certificate2? certificate, UnprovenMembers unproven, CancellationToken cancellationToken)
+    public async Task<HandshakeOutcome> ListenAsync(
+        EndPoint? remote, X509Certificate2? certificate, UnprovenMembers unproven, CancellationToken cancellationToken)
     {
         (Frame frame, byte[] said) = await ReadAsync(cancellationToken).ConfigureAwait(false);
         if (frame.Kind != FrameKind.Hello && said is [TlsHandshake, ..])
@@ -70,7 +73,8 @@ internal sealed class Handshake(PeerNetworkOptions options, IDuplexPipe pipe)
         if (fault is null && !isProven)
         {
             fault = key is not null && hello.HasProof
-                ? "It does not know the key of this site: its data directory belongs to another site. Give it an empty one, or start it with the members of its own site."
+                ? "It does not know the key of this site: its data directory belongs to another site. Give it an empty one, "
+                    + "or start it with the members of its own site."
                 : certificate is not null ? null
                 : await unproven.ObjectionAsync(hello.NodeId, remote, cancellationToken).ConfigureAwait(false);
         }
@@ -87,8 +91,9 @@ internal sealed class Handshake(PeerNetworkOptions options, IDuplexPipe pipe)
         (frame, byte[] end) = await ReadAsync(cancellationToken).ConfigureAwait(false);
         if (frame.Kind != FrameKind.Accepted)
             return new HandshakeOutcome(hello.NodeId, "did not end the handshake as a node does");
-        return isProven && !key!.IsProof(end, ProofOf.Presence, [.. said, .. welcome])
-            ? new HandshakeOutcome(hello.NodeId, "is refused: It repeats the recorded first message of a node, and does not know the key of this site.")
+        return isProven && !key!.IsProof(end, ProofPurpose.Presence, [.. said, .. welcome])
+            ? new HandshakeOutcome(
+                hello.NodeId, "is refused: It repeats the recorded first message of a node, and does not know the key of this site.")
             : new HandshakeOutcome(hello.NodeId, null);
     }
 
@@ -103,21 +108,25 @@ internal sealed class Handshake(PeerNetworkOptions options, IDuplexPipe pipe)
     {
         if (peer.Site != options.SiteName)
         {
-            return $"Node {peer.NodeId} belongs to the site '{CertificateNames.Printable(peer.Site)}', and node {options.NodeId} to '{options.SiteName}'. "
-                + "Set memberlist.cluster-name to the same name on all nodes of a site.";
+            return $"Node {peer.NodeId} belongs to the site '{CertificateNames.Printable(peer.Site)}', and node {options.NodeId} to "
+                + $"'{options.SiteName}'. Set memberlist.cluster-name to the same name on all nodes of a site.";
         }
 
         if (peer.Engine != options.Engine)
         {
-            return $"Node {peer.NodeId} has raft.engine '{CertificateNames.Printable(peer.Engine)}', and node {options.NodeId} '{options.Engine}'. "
-                + "Set the same engine on all nodes of a site.";
+            return $"Node {peer.NodeId} has raft.engine '{CertificateNames.Printable(peer.Engine)}', "
+                + $"and node {options.NodeId} '{options.Engine}'. Set the same engine on all nodes of a site.";
         }
 
         if (peer.NodeId == options.NodeId || !options.Members.ContainsKey(peer.NodeId))
-            return $"Node {peer.NodeId} is no other node of this site, as node {options.NodeId} knows it. A new site needs the same raft.initial-members on all nodes; nodes join a site with `regatta node add`.";
+            return $"Node {peer.NodeId} is no other node of this site, as node {options.NodeId} knows it. "
+                + "A new site needs the same raft.initial-members on all nodes; nodes join a site with `regatta node add`.";
         if (peer.Expected != options.NodeId)
-            return $"Node {peer.Expected} is expected here, but this is node {options.NodeId}. Look whether raft.initial-members gives each node its own address.";
-        return peer.NodeId > options.NodeId ? $"Node {peer.NodeId} must not dial node {options.NodeId}: the one with the lower id dials." : null;
+            return $"Node {peer.Expected} is expected here, but this is node {options.NodeId}. "
+                + "Look whether raft.initial-members gives each node its own address.";
+        return peer.NodeId > options.NodeId
+            ? $"Node {peer.NodeId} must not dial node {options.NodeId}: the one with the lower id dials."
+            : null;
     }
 
     private string? CertificateObjection(Hello peer, X509Certificate2? certificate)
@@ -125,7 +134,8 @@ internal sealed class Handshake(PeerNetworkOptions options, IDuplexPipe pipe)
         string host = options.HostOf(peer.NodeId);
         return certificate is null || certificate.MatchesHostname(host, allowWildcards: true, allowCommonName: false)
             ? null
-            : $"Its certificate is for {CertificateNames.Of(certificate)}, and not for {host}, the host of node {peer.NodeId} in this site.";
+            : $"Its certificate is for {CertificateNames.Of(certificate)}, and not for {host}, "
+                + $"the host of node {peer.NodeId} in this site.";
     }
 
     /// <summary>Waits until the other side has closed: closing first could take the reason away from it.</summary>

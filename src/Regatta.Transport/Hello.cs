@@ -5,8 +5,8 @@ using System.Text;
 namespace Regatta.Transport;
 
 /// <summary>
-/// The first message on a connection, from the node that dials: [magic u32][version u16][site, 0 and engine u16 + UTF-8][own id i64][expected
-/// id i64][nonce 16][has proof u8][proof 32]. Magic and version stay in front in all versions.
+/// The first message on a connection, from the node that dials: [magic u32][version u16][site, 0 and engine u16 + UTF-8][own id
+/// i64][expected id i64][nonce 16][has proof u8][proof 32]. Magic and version stay in front in all versions.
 /// </summary>
 /// <param name="Expected">The node that the sender expects at this address.</param>
 /// <param name="Engine">See <see cref="PeerNetworkOptions.Engine"/>.</param>
@@ -36,7 +36,7 @@ internal sealed record Hello(string Site, long NodeId, long Expected, string Eng
         if (key is null)
             return bytes;
         bytes[^ProofPart] = 1;
-        key.Prove(ProofOf.Dialler, bytes.AsSpan(..^ProofPart)).CopyTo(bytes, bytes.Length - SiteKey.ProofBytes);
+        key.Prove(ProofPurpose.Dialler, bytes.AsSpan(..^ProofPart)).CopyTo(bytes, bytes.Length - SiteKey.ProofBytes);
         return bytes;
     }
 
@@ -47,8 +47,11 @@ internal sealed record Hello(string Site, long NodeId, long Expected, string Eng
             return (null, "It does not speak the protocol between nodes.");
         ushort version = BinaryPrimitives.ReadUInt16LittleEndian(bytes[4..]);
         if (version != Version)
-            return (null, $"It speaks version {version} of the protocol between nodes, and this node version {Version}. Run the same release on all nodes.");
-        if (bytes.Length < FixedBytes || bytes.Length != FixedBytes + BinaryPrimitives.ReadUInt16LittleEndian(bytes[6..]) || bytes[^ProofPart] > 1)
+            return (null,
+                $"It speaks version {version} of the protocol between nodes, and this node version {Version}. "
+                    + "Run the same release on all nodes.");
+        if (bytes.Length < FixedBytes || bytes.Length != FixedBytes + BinaryPrimitives.ReadUInt16LittleEndian(bytes[6..])
+            || bytes[^ProofPart] > 1)
             return (null, "Its first message is damaged.");
         ReadOnlySpan<byte> rest = bytes[^(FixedBytes - 8)..];
         string names = Encoding.UTF8.GetString(bytes[8..^rest.Length]);
@@ -67,5 +70,5 @@ internal sealed record Hello(string Site, long NodeId, long Expected, string Eng
 
     /// <summary>Whether the sender of this complete message knows the key.</summary>
     public static bool IsProven(ReadOnlySpan<byte> bytes, SiteKey key) =>
-        bytes[^ProofPart] == 1 && key.IsProof(bytes[^SiteKey.ProofBytes..], ProofOf.Dialler, bytes[..^ProofPart]);
+        bytes[^ProofPart] == 1 && key.IsProof(bytes[^SiteKey.ProofBytes..], ProofPurpose.Dialler, bytes[..^ProofPart]);
 }

@@ -29,7 +29,8 @@ internal interface IPeer
     Task<ReadOnlyMemory<byte>> CallAsync(long group, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken);
 
     /// <summary>
-    /// Sends a message that has no reply; it is dropped without a connection. Messages arrive in the order of calls. The caller limits how many are on their way.
+    /// Sends a message that has no reply; it is dropped without a connection. Messages arrive in the order of calls. The caller limits how
+    /// many are on their way.
     /// </summary>
     /// <param name="message">Must not be changed any more.</param>
     void Post(PeerMethod method, ReadOnlyMemory<byte> message) => _ = CallAsync(0, method, message, CancellationToken.None).ContinueWith(
@@ -43,12 +44,14 @@ internal interface IPeerHandler
 {
     /// <summary>An exception becomes a <see cref="PeerCallException"/> at the caller, with the same message.</summary>
     /// <param name="request">The callee's own.</param>
-    ValueTask<ReadOnlyMemory<byte>> HandleAsync(long fromNode, long group, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken);
+    ValueTask<ReadOnlyMemory<byte>> HandleAsync(
+        long fromNode, long group, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken);
 
     /// <summary>Takes a message that has no reply, see <see cref="IPeer.Post"/>. Called on the connection's reader: must be fast.</summary>
     /// <param name="message">The callee's own.</param>
     /// <exception cref="IOException">The message is malformed: the connection is closed.</exception>
-    void Receive(long fromNode, PeerMethod method, ReadOnlyMemory<byte> message) => throw new MalformedFrameException($"it sent {method} without expecting a reply");
+    void Receive(long fromNode, PeerMethod method, ReadOnlyMemory<byte> message) =>
+        throw new MalformedFrameException($"it sent {method} without expecting a reply");
 }
 
 /// <summary>Calls between the nodes of a site. Numbers are on the wire and never change. The transport does not interpret them.</summary>

@@ -37,7 +37,8 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
             return _admissions.GetValueOrDefault(group)?.Waiting ?? 0;
     }
 
-    public Task<ReadOnlyMemory<byte>> CallAsync(long group, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
+    public Task<ReadOnlyMemory<byte>> CallAsync(
+        long group, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
     {
         ArgumentOutOfRangeException.ThrowIfGreaterThan(request.Length, options.MaxMessageBytes, nameof(request));
         if (cancellationToken.IsCancellationRequested)
@@ -95,7 +96,7 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
     /// <summary>Sends a message without a reply; dropped when the connection is down.</summary>
     public void Post(PeerMethod method, ReadOnlyMemory<byte> message) => Reply(FrameKind.Message, 0, 0, method, message);
 
-    /// <summary>Sends a reply; dropped when the connection is down. As many can be queued as the other side may have requests unanswered.</summary>
+    /// <summary>Queues a reply, or drops it if the connection is down. The peer's limit of open requests bounds the queue.</summary>
     public void Reply(FrameKind kind, long group, uint id, PeerMethod method, ReadOnlyMemory<byte> body)
     {
         TaskCompletionSource? wake;

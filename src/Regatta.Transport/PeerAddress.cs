@@ -33,7 +33,8 @@ internal static class PeerAddress
     {
         int colon = address.LastIndexOf(':');
         string host = colon > 0 ? address[..colon].TrimStart('[').TrimEnd(']') : "";
-        if (host.Length == 0 || !ushort.TryParse(address.AsSpan(colon + 1), NumberStyles.None, CultureInfo.InvariantCulture, out ushort port))
+        if (host.Length == 0
+            || !ushort.TryParse(address.AsSpan(colon + 1), NumberStyles.None, CultureInfo.InvariantCulture, out ushort port))
             throw new ArgumentException($"'{address}' must be HOST:PORT", nameof(address));
         return (host, port);
     }

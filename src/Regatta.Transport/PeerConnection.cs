@@ -4,7 +4,7 @@ using Microsoft.AspNetCore.Connections;
 
 namespace Regatta.Transport;
 
-/// <summary>A connection that both sides have accepted, until it breaks or is closed. Calls and <see cref="Close"/> may come from any thread.</summary>
+/// <summary>A connection after its handshake. Calls and <see cref="Close"/> may come from any thread.</summary>
 internal sealed class PeerConnection : IDisposable
 {
     private const int UnflushedBytes = 256 << 10;
@@ -21,7 +21,8 @@ internal sealed class PeerConnection : IDisposable
     private long _heard;
 
     public PeerConnection(
-        ConnectionContext context, long peer, PeerNetworkOptions options, IPeerHandler handler, ServedCalls served, ConnectionLog journal, TimeProvider time)
+        ConnectionContext context, long peer, PeerNetworkOptions options, IPeerHandler handler, IncomingCallCount served,
+        ConnectionLog journal, TimeProvider time)
     {
         (_context, _options, _time) = (context, options, time);
         _heard = time.GetTimestamp();

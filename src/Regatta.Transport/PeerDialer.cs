@@ -7,7 +7,8 @@ namespace Regatta.Transport;
 
 /// <summary>Keeps dialling one member with a higher id, for as long as the network is open.</summary>
 internal sealed class PeerDialer(
-    long nodeId, PeerNetworkOptions options, PeerSessions sessions, SocketConnectionContextFactory connections, ConnectionLog journal, TimeProvider time)
+    long nodeId, PeerNetworkOptions options, PeerSessions sessions, SocketConnectionContextFactory connections, ConnectionLog journal,
+    TimeProvider time)
 {
     public async Task RunAsync(CancellationToken stopping)
     {

@@ -15,7 +15,8 @@ internal sealed class PeerLink(long nodeId, Action<PeerLink> changed) : IPeer
 
     public TimeSpan TimeSinceLastMessage => Volatile.Read(ref _connection)?.TimeSinceLastMessage ?? TimeSpan.MaxValue;
 
-    public Task<ReadOnlyMemory<byte>> CallAsync(long group, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken) =>
+    public Task<ReadOnlyMemory<byte>> CallAsync(
+        long group, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken) =>
         Volatile.Read(ref _connection) is { } connection
             ? connection.Outbox.CallAsync(group, method, request, cancellationToken)
             : Outbox.Unavailable(nodeId, "there is no connection to it");

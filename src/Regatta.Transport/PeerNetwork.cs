@@ -8,8 +8,8 @@ using Microsoft.Extensions.Logging;
 namespace Regatta.Transport;
 
 /// <summary>
-/// The other nodes of the site and one connection with each: calls of all groups go over it, in both directions. The node with the lower id dials.
-/// Knows nothing of Raft. Thread-safe, but for closing.
+/// The other nodes of the site and one connection with each: calls of all groups go over it, in both directions. The node with the lower id
+/// dials. Knows nothing of Raft. Thread-safe, but for closing.
 /// </summary>
 internal sealed class PeerNetwork : IAsyncDisposable
 {
@@ -18,7 +18,7 @@ internal sealed class PeerNetwork : IAsyncDisposable
     /// <summary>As <see cref="PeerNetworkOptions.Members"/>, now.</summary>
     private readonly ConcurrentDictionary<long, string> _members;
     private readonly Dictionary<long, (CancellationTokenSource End, Task Running)> _dialling = [];
-    private readonly ServedCalls _served = new();
+    private readonly IncomingCallCount _served = new();
     private readonly PeerNetworkOptions _options;
     private readonly ConnectionLog _journal;
     private readonly PeerListener _listener;
@@ -71,7 +71,9 @@ internal sealed class PeerNetwork : IAsyncDisposable
     public ImmutableArray<string> Unreachable =>
     [
         .. _links.Values.Where(link => !link.IsConnected).OrderBy(link => link.NodeId).Select(
-            link => $"node {link.NodeId} ({_members.GetValueOrDefault(link.NodeId)}) {_journal.Reason(link.NodeId) ?? "has not connected yet"}"),
+            link =>
+                $"node {link.NodeId} ({_members.GetValueOrDefault(link.NodeId)}) "
+                + $"{_journal.Reason(link.NodeId) ?? "has not connected yet"}"),
     ];
 
     /// <summary>Starts to listen and to dial. Does not wait for connections. Does nothing if it has started.</summary>

@@ -31,7 +31,8 @@ internal sealed record PeerNetworkOptions
     public Func<long, EndPoint>? AddressOf { get; init; }
 
     /// <summary>
-    /// The largest request or reply. Above the largest write that the node's options can allow, whatever they are: an entry that cannot be sent would block its table for ever.
+    /// The largest request or reply. Above the largest write that the node's options can allow, whatever they are: an entry that cannot be
+    /// sent would block its table for ever.
     /// </summary>
     public int MaxMessageBytes { get; init; } = 272 << 20;
 

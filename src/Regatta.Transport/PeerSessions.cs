@@ -6,7 +6,8 @@ namespace Regatta.Transport;
 /// Handles a connection from handshake to end, whichever side dialled. Errors of the other side never leave this class as exceptions.
 /// </summary>
 internal sealed class PeerSessions(
-    PeerNetworkOptions options, IReadOnlyDictionary<long, PeerLink> links, IPeerHandler handler, ServedCalls served, ConnectionLog journal, TimeProvider time)
+    PeerNetworkOptions options, IReadOnlyDictionary<long, PeerLink> links, IPeerHandler handler, IncomingCallCount served,
+    ConnectionLog journal, TimeProvider time)
 {
     private readonly UnprovenMembers _unproven = new(options, links);
     private readonly PendingHandshakes _pending = new(options.MaxPendingHandshakes);
@@ -29,7 +30,8 @@ internal sealed class PeerSessions(
         }
     }
 
-    private async Task<bool> ServeAsync(ConnectionContext context, long? dialled, string address, HandshakeOutcome outcome, CancellationToken stopping)
+    private async Task<bool> ServeAsync(
+        ConnectionContext context, long? dialled, string address, HandshakeOutcome outcome, CancellationToken stopping)
     {
         PeerLink? link = outcome.NodeId is { } id ? links.GetValueOrDefault(id) : null;
         if (outcome.Reason is not null || link is null)
@@ -60,7 +62,8 @@ internal sealed class PeerSessions(
         return true;
     }
 
-    private async Task<HandshakeOutcome> ShakeHandsAsync(ConnectionContext context, long? dialled, Action<PeerTls> secured, CancellationToken stopping)
+    private async Task<HandshakeOutcome> ShakeHandsAsync(
+        ConnectionContext context, long? dialled, Action<PeerTls> secured, CancellationToken stopping)
     {
         using CancellationTokenSource late = new(options.HandshakeTimeout, time);
         using CancellationTokenSource crowded = new();
@@ -71,7 +74,8 @@ internal sealed class PeerSessions(
             PeerTls? tls = null;
             if (options.Certificates is { } store)
             {
-                tls = await PeerTls.StartAsync(context, store.Current, dialled is { } host ? options.HostOf(host) : null, any.Token).ConfigureAwait(false);
+                tls = await PeerTls.StartAsync(context, store.Current, dialled is { } host ? options.HostOf(host) : null, any.Token)
+                    .ConfigureAwait(false);
                 secured(tls);
             }
 

@@ -32,9 +32,10 @@ internal sealed class PeerTls : IDuplexPipe, IAsyncDisposable
     public X509Certificate2 Remote => (X509Certificate2)_stream.RemoteCertificate!;
 
     /// <param name="certificates">This node's.</param>
-    /// <param name="dialled">The host that was dialled, which the other node's certificate must be for; null: the other node has dialled.</param>
+    /// <param name="dialled">The dialled host, which the peer's certificate must name; null if the peer dialled.</param>
     /// <exception cref="AuthenticationException">One side refuses the other's certificate, or the other does not use TLS.</exception>
-    public static async Task<PeerTls> StartAsync(ConnectionContext context, Certificates certificates, string? dialled, CancellationToken cancellationToken)
+    public static async Task<PeerTls> StartAsync(
+        ConnectionContext context, Certificates certificates, string? dialled, CancellationToken cancellationToken)
     {
         SslStream stream = new(new PipeStream(context.Transport));
         string? refused = null;
@@ -43,12 +44,14 @@ internal sealed class PeerTls : IDuplexPipe, IAsyncDisposable
             if (dialled is not null)
                 await stream.AuthenticateAsClientAsync(certificates.ForClient(dialled), cancellationToken).ConfigureAwait(false);
             else
-                await stream.AuthenticateAsServerAsync(certificates.ForServer(needsClientCertificate: true, reason => refused = reason), cancellationToken).ConfigureAwait(false);
+                await stream.AuthenticateAsServerAsync(certificates.ForServer(needsClientCertificate: true, reason => refused = reason),
+                    cancellationToken).ConfigureAwait(false);
         }
         catch (Exception e) when ((refused ?? TlsFailure.Describe(e)) is { } reason)
         {
             await stream.DisposeAsync().ConfigureAwait(false);
-            throw new AuthenticationException(reason == TlsFailure.NoTls ? $"{reason}, and this node does: set tls.cert on all nodes of a site" : reason, e);
+            throw new AuthenticationException(
+                reason == TlsFailure.NoTls ? $"{reason}, and this node does: set tls.cert on all nodes of a site" : reason, e);
         }
         catch
         {

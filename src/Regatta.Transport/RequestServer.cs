@@ -5,7 +5,8 @@ namespace Regatta.Transport;
 /// <summary>Serves the requests that come over one connection. <see cref="Check"/> and <see cref="Add"/> are the reader's.</summary>
 /// <param name="down">Cancelled when the connection is closed.</param>
 internal sealed class RequestServer(
-    long peer, PeerNetworkOptions options, IPeerHandler handler, Outbox outbox, ServedCalls served, ConnectionLog journal, CancellationToken down)
+    long peer, PeerNetworkOptions options, IPeerHandler handler, Outbox outbox, IncomingCallCount served, ConnectionLog journal,
+    CancellationToken down)
 {
     private const int GroupsKept = 1024;
     private const int MaxMessageChars = 4096;
@@ -20,7 +21,8 @@ internal sealed class RequestServer(
     public void Check(long group, int length)
     {
         if (_groups.TryGetValue(group, out IncomingGroup? requests) && requests.Bytes + PeerNetworkOptions.CostOf(length) > _limit)
-            throw new MalformedFrameException($"it sent more than {_limit} bytes of requests of group {group} without waiting for the replies");
+            throw new MalformedFrameException(
+                $"it sent more than {_limit} bytes of requests of group {group} without waiting for the replies");
     }
 
     public void Add(IncomingRequest request)
@@ -44,7 +46,7 @@ internal sealed class RequestServer(
         return group = new IncomingGroup(request => _ = ServeAsync(group!, request));
     }
 
-    /// <summary>Not awaited here: <see cref="ServedCalls"/> counts it, and closing the network waits for that.</summary>
+    /// <summary>Not awaited here: <see cref="IncomingCallCount"/> counts it, and closing the network waits for that.</summary>
     private async Task ServeAsync(IncomingGroup group, IncomingRequest request)
     {
         (FrameKind kind, ReadOnlyMemory<byte> reply) = (FrameKind.Failure, default);
@@ -53,7 +55,8 @@ internal sealed class RequestServer(
             down.ThrowIfCancellationRequested();
             reply = await handler.HandleAsync(peer, request.Group, request.Method, request.Body, down).ConfigureAwait(false);
             if (reply.Length > options.MaxMessageBytes)
-                throw new InvalidOperationException($"The reply has {reply.Length} bytes, more than the {options.MaxMessageBytes} that may be sent");
+                throw new InvalidOperationException(
+                    $"The reply has {reply.Length} bytes, more than the {options.MaxMessageBytes} that may be sent");
             kind = FrameKind.Reply;
         }
         catch (Exception e)

@@ -4,7 +4,7 @@ using System.Security.Cryptography;
 namespace Regatta.Transport;
 
 /// <summary>The purpose of a proof. Numbers are part of the proof and never change.</summary>
-internal enum ProofOf : byte
+internal enum ProofPurpose : byte
 {
     /// <summary>The first message: the node that dials knows the key.</summary>
     Dialler = 1,
@@ -38,8 +38,9 @@ internal sealed class SiteKey
         return new SiteKey(SHA256.HashData(known));
     }
 
-    /// <param name="said">All messages so far.</param>
-    public byte[] Prove(ProofOf what, ReadOnlySpan<byte> said) => HMACSHA256.HashData(_key, (byte[])[(byte)what, .. said]);
+    /// <param name="transcript">All messages so far.</param>
+    public byte[] Prove(ProofPurpose what, ReadOnlySpan<byte> transcript) => HMACSHA256.HashData(_key, (byte[])[(byte)what, .. transcript]);
 
-    public bool IsProof(ReadOnlySpan<byte> proof, ProofOf what, ReadOnlySpan<byte> said) => CryptographicOperations.FixedTimeEquals(proof, Prove(what, said));
+    public bool IsProof(ReadOnlySpan<byte> proof, ProofPurpose what, ReadOnlySpan<byte> transcript) =>
+        CryptographicOperations.FixedTimeEquals(proof, Prove(what, transcript));
 }

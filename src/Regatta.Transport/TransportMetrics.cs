@@ -14,7 +14,8 @@ internal static class TransportMetrics
         Meter.CreateCounter<long>("regatta.raft.peer.frames", "{frame}", "Frames sent to other nodes of the site");
 
     public static readonly Counter<long> PeerFlushes =
-        Meter.CreateCounter<long>("regatta.raft.peer.flushes", "{flush}", "Socket writes to other nodes of the site; each sends many frames");
+        Meter.CreateCounter<long>(
+            "regatta.raft.peer.flushes", "{flush}", "Socket writes to other nodes of the site; each sends many frames");
 
     public static readonly Counter<long> PeerBytes =
         Meter.CreateCounter<long>("regatta.raft.peer.bytes", "By", "Bytes sent to other nodes of the site");

@@ -21,17 +21,21 @@ internal sealed class UnprovenMembers(PeerNetworkOptions options, IReadOnlyDicti
         EndPoint member = options.DialAddress(nodeId);
         try
         {
-            known = member is IPEndPoint numeric ? [numeric.Address] : await Dns.GetHostAddressesAsync(((DnsEndPoint)member).Host, cancellationToken).ConfigureAwait(false);
+            known = member is IPEndPoint numeric
+                ? [numeric.Address]
+                : await Dns.GetHostAddressesAsync(((DnsEndPoint)member).Host, cancellationToken).ConfigureAwait(false);
         }
         catch (SocketException e)
         {
-            return $"It has no proof that it is node {nodeId}, because one of the two disks is empty, and the address of node {nodeId} cannot be looked up: {e.Message}";
+            return $"It has no proof that it is node {nodeId}, because one of the two disks is empty, "
+                + $"and the address of node {nodeId} cannot be looked up: {e.Message}";
         }
 
         return known.Any(address => IsSame(address, source))
             ? null
-            : $"It has no proof that it is node {nodeId}, because one of the two disks is empty, and {source} is no address of node {nodeId}: {member} stands for "
-                + $"{string.Join(", ", known.Select(static address => address.ToString()))}. Let that name stand for {source}, too.";
+            : $"It has no proof that it is node {nodeId}, because one of the two disks is empty, and {source} is no address of node "
+                + $"{nodeId}: {member} stands for {string.Join(", ", known.Select(static address => address.ToString()))}. "
+                + $"Let that name stand for {source}, too.";
     }
 
     /// <summary>A machine reaches itself by any of its loopback addresses.</summary>

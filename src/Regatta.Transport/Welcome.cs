@@ -20,7 +20,7 @@ internal static class Welcome
         if (key is null)
             return bytes;
         bytes[NonceBytes] = 1;
-        key.Prove(ProofOf.Listener, [.. hello, .. bytes.AsSpan(..NonceBytes)]).CopyTo(bytes, NonceBytes + 1);
+        key.Prove(ProofPurpose.Listener, [.. hello, .. bytes.AsSpan(..NonceBytes)]).CopyTo(bytes, NonceBytes + 1);
         return bytes;
     }
 
@@ -31,7 +31,8 @@ internal static class Welcome
         if (bytes.Length != Bytes || bytes[NonceBytes] > 1)
             return "answered with something else than the protocol between nodes";
         // A node without a proof has an empty disk. It is identified by its address: this node has dialled it.
-        return key is null || bytes[NonceBytes] == 0 || key.IsProof(bytes[(NonceBytes + 1)..], ProofOf.Listener, [.. hello, .. bytes[..NonceBytes]])
+        return key is null || bytes[NonceBytes] == 0
+            || key.IsProof(bytes[(NonceBytes + 1)..], ProofPurpose.Listener, [.. hello, .. bytes[..NonceBytes]])
             ? null
             : "does not know the key of this site: another program answers there, or the node's data directory belongs to another site";
     }

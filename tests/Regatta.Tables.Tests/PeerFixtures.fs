@@ -299,7 +299,7 @@ type RawPeer(client: TcpClient) =
             let proof =
                 match key with
                 | null -> [||]
-                | key -> key.Prove(ProofOf.Presence, ReadOnlySpan(Array.append hello welcome))
+                | key -> key.Prove(ProofPurpose.Presence, ReadOnlySpan(Array.append hello welcome))
 
             do! stranger.Send(frame FrameKind.Accepted 0L 0u proof)
         }

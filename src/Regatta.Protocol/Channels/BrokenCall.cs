@@ -7,7 +7,7 @@ namespace Regatta.Protocol.Channels;
 /// <summary>Classifies gRPC errors: was the call sent, did the connection break? Pure and thread-safe.</summary>
 public static class BrokenCall
 {
-    /// <summary>The request never left this process, or the node has said that it has not begun it: trying another node is safe even for a write.</summary>
+    /// <summary>The request was not sent, or the node says that it did not begin it: even a write may go to another node.</summary>
     public static bool NeverSent(RpcException e) => Of(e) is HttpRequestException failure && HadNoConnection(failure);
 
     /// <summary>
@@ -31,7 +31,8 @@ public static class BrokenCall
         };
 
     internal static bool HadNoConnection(HttpRequestException e) =>
-        e.HttpRequestError is HttpRequestError.ConnectionError or HttpRequestError.NameResolutionError or HttpRequestError.SecureConnectionError
+        e.HttpRequestError is HttpRequestError.ConnectionError or HttpRequestError.NameResolutionError
+            or HttpRequestError.SecureConnectionError
         || e.InnerException is UnansweredException;
 
     private static Exception? Of(RpcException e)

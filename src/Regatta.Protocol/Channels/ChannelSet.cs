@@ -18,7 +18,9 @@ public sealed class ChannelSet : IDisposable
     private readonly List<Nodes> _former = [];
     private volatile Nodes _nodes;
 
-    /// <param name="addresses">http://HOST:PORT or https://HOST:PORT. If there are none, call <see cref="Redirect"/> before <see cref="Current"/>.</param>
+    /// <param name="addresses">
+    /// http://HOST:PORT or https://HOST:PORT. If empty, call <see cref="Redirect"/> before <see cref="Current"/>.
+    /// </param>
     /// <param name="settings">Settings of all channels.</param>
     /// <param name="first">Index of the first node to use, modulo their number.</param>
     public ChannelSet(ImmutableArray<Uri> addresses, ChannelSettings settings, int first = 0)
@@ -68,18 +70,22 @@ public sealed class ChannelSet : IDisposable
     {
         lock (_former)
         {
-            foreach (Lazy<GrpcChannel> channel in _former.Append(_nodes).SelectMany(static nodes => nodes.Channels).Where(static channel => channel.IsValueCreated))
+            foreach (Lazy<GrpcChannel> channel in _former.Append(_nodes).SelectMany(static nodes => nodes.Channels)
+                .Where(static channel => channel.IsValueCreated))
                 channel.Value.Dispose();
         }
     }
 
     private Nodes New(ImmutableArray<Uri> addresses, int first) =>
-        new(addresses, [.. addresses.Select(address => new Lazy<GrpcChannel>(() => Open(address)))]) { Current = addresses.IsEmpty ? 0 : first % addresses.Length };
+        new(addresses, [.. addresses.Select(address => new Lazy<GrpcChannel>(() => Open(address)))])
+        {
+            Current = addresses.IsEmpty ? 0 : first % addresses.Length,
+        };
 
     private GrpcChannel Open(Uri address) => GrpcChannel.ForAddress(address, new GrpcChannelOptions
     {
         HttpHandler = new UnsentRequests(address.Scheme == Uri.UriSchemeHttps
-            ? new RenewedHandler(_settings.Certificates, certificates => NewHandler(certificates.ForClient(address.IdnHost)))
+            ? new CertificateRenewalHandler(_settings.Certificates, certificates => NewHandler(certificates.ForClient(address.IdnHost)))
             : NewHandler(tls: null)),
         DisposeHttpClient = true,
         MaxReceiveMessageSize = _settings.MaxReceiveBytes,
@@ -94,7 +100,8 @@ public sealed class ChannelSet : IDisposable
             KeepAlivePingDelay = _settings.PingDelay,
             KeepAlivePingTimeout = _settings.PingTimeout,
             ConnectCallback = (context, token) => ConnectAsync(context.DnsEndPoint, token),
-            PlaintextStreamFilter = (context, token) => AnsweredStream.OpenAsync(context.PlaintextStream, _settings.ConnectTimeout, _settings.Clock, token),
+            PlaintextStreamFilter = (context, token) =>
+                Http2PrefaceStream.OpenAsync(context.PlaintextStream, _settings.ConnectTimeout, _settings.Clock, token),
             UseProxy = false,
             InitialHttp2StreamWindowSize = _settings.StreamWindowBytes,
         };
@@ -113,7 +120,7 @@ public sealed class ChannelSet : IDisposable
         try
         {
             await socket.ConnectAsync(endpoint, either.Token).ConfigureAwait(false);
-            return new LimitedSocketStream(socket, _settings.ConnectTimeout, _settings.Clock);
+            return new FirstReadTimeoutStream(socket, _settings.ConnectTimeout, _settings.Clock);
         }
         catch (OperationCanceledException) when (timeout.IsCancellationRequested && !token.IsCancellationRequested)
         {

@@ -3,21 +3,9 @@ using Grpc.Core;
 namespace Regatta.Protocol.Compression;
 
 /// <summary>Adapts a decoder to the stream that the gRPC library requires, and reports damage with the right status.</summary>
-internal sealed class DecodingStream(string encoding, MessageDecoder decoder) : Stream
+internal sealed class DecodingStream(string encoding, MessageDecoder decoder) : SequentialStream
 {
     public override bool CanRead => true;
-
-    public override bool CanSeek => false;
-
-    public override bool CanWrite => false;
-
-    public override long Length => throw new NotSupportedException();
-
-    public override long Position
-    {
-        get => throw new NotSupportedException();
-        set => throw new NotSupportedException();
-    }
 
     public override int Read(Span<byte> buffer)
     {
@@ -38,14 +26,6 @@ internal sealed class DecodingStream(string encoding, MessageDecoder decoder) : 
     }
 
     public override int Read(byte[] buffer, int offset, int count) => Read(buffer.AsSpan(offset, count));
-
-    public override void Flush() => throw new NotSupportedException();
-
-    public override long Seek(long offset, SeekOrigin origin) => throw new NotSupportedException();
-
-    public override void SetLength(long value) => throw new NotSupportedException();
-
-    public override void Write(byte[] buffer, int offset, int count) => throw new NotSupportedException();
 
     protected override void Dispose(bool disposing)
     {

@@ -9,25 +9,13 @@ internal delegate void MessageEncoder(ReadOnlySpan<byte> message, Stream target)
 /// Buffers a message and encodes it when disposed. This compresses better, because the encoder knows the size. It also encodes empty
 /// messages correctly, for which the library's streams write nothing, which peers refuse.
 /// </summary>
-internal sealed class EncodingStream(Stream target, MessageEncoder encode) : Stream
+internal sealed class EncodingStream(Stream target, MessageEncoder encode) : SequentialStream
 {
     private byte[] _message = [];
     private int _length;
     private bool _disposed;
 
-    public override bool CanRead => false;
-
-    public override bool CanSeek => false;
-
     public override bool CanWrite => !_disposed;
-
-    public override long Length => throw new NotSupportedException();
-
-    public override long Position
-    {
-        get => throw new NotSupportedException();
-        set => throw new NotSupportedException();
-    }
 
     public override void Write(ReadOnlySpan<byte> buffer)
     {
@@ -47,12 +35,6 @@ internal sealed class EncodingStream(Stream target, MessageEncoder encode) : Str
     public override void Flush()
     {
     }
-
-    public override int Read(byte[] buffer, int offset, int count) => throw new NotSupportedException();
-
-    public override long Seek(long offset, SeekOrigin origin) => throw new NotSupportedException();
-
-    public override void SetLength(long value) => throw new NotSupportedException();
 
     protected override void Dispose(bool disposing)
     {

@@ -9,8 +9,8 @@ namespace Regatta.Protocol.Compression;
 /// <remarks>
 /// <para>Guarantees for received messages:</para>
 /// <list type="bullet">
-/// <item>a truncated or damaged message fails with INTERNAL and an error message, as the gRPC specification requires, and never yields a part
-/// of itself as the whole (as far as the format tells: snappy does not mark its end, and zstd's checksum is optional);</item>
+/// <item>a truncated or damaged message fails with INTERNAL and an error message, as the gRPC specification requires, and never yields a
+/// part of itself as the whole (as far as the format tells: snappy does not mark its end, and zstd's checksum is optional);</item>
 /// <item>it is decoded piece by piece as the caller reads, and the memory used on the way does not depend on sizes that the message
 /// claims to have. The receive limit of server and channel counts decoded bytes and ends the reading, so a decompression bomb costs no
 /// more than one message of the permitted size;</item>
@@ -28,6 +28,6 @@ public static class MessageEncodings
     /// <summary>zstd.</summary>
     public static ICompressionProvider Zstd { get; } = new ZstdMessageEncoding();
 
-    /// <summary>All of them, as <c>GrpcServiceOptions.CompressionProviders</c> and <c>GrpcChannelOptions.CompressionProviders</c> take them.</summary>
+    /// <summary>All encodings, for the <c>CompressionProviders</c> of gRPC servers and channels.</summary>
     public static IReadOnlyList<ICompressionProvider> All { get; } = [Snappy, Zstd, Gzip];
 }

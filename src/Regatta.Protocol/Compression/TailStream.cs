@@ -1,7 +1,7 @@
 namespace Regatta.Protocol.Compression;
 
 /// <summary>Passes reads through and remembers the last eight bytes that passed.</summary>
-internal sealed class TailStream(Stream source) : Stream
+internal sealed class TailStream(Stream source) : SequentialStream
 {
     public const int TailLength = 8;
 
@@ -13,18 +13,6 @@ internal sealed class TailStream(Stream source) : Stream
     public long TotalLength { get; private set; }
 
     public override bool CanRead => true;
-
-    public override bool CanSeek => false;
-
-    public override bool CanWrite => false;
-
-    public override long Length => throw new NotSupportedException();
-
-    public override long Position
-    {
-        get => throw new NotSupportedException();
-        set => throw new NotSupportedException();
-    }
 
     public void SkipToEnd()
     {
@@ -45,12 +33,4 @@ internal sealed class TailStream(Stream source) : Stream
     }
 
     public override int Read(byte[] buffer, int offset, int count) => Read(buffer.AsSpan(offset, count));
-
-    public override void Flush() => throw new NotSupportedException();
-
-    public override long Seek(long offset, SeekOrigin origin) => throw new NotSupportedException();
-
-    public override void SetLength(long value) => throw new NotSupportedException();
-
-    public override void Write(byte[] buffer, int offset, int count) => throw new NotSupportedException();
 }

@@ -11,8 +11,9 @@ namespace Regatta.Protocol.Sessions;
 /// opaque; nodes parse it. Merging is commutative, associative and idempotent: the result is the smallest token that covers both.
 /// </summary>
 /// <remarks>
-/// The text is base64url without padding, of: a byte 1, then for each history its id (16 bytes, big endian), the number of its tables (varint), and for each table, sorted, XXH3-64 of its name
-/// (8 bytes, big endian), the incarnation's number (varint) and the revision (varint).
+/// The text is base64url without padding, of: a byte 1, then for each history its id (16 bytes, big endian), the number
+/// of its tables (varint), and for each table, sorted, XXH3-64 of its name (8 bytes, big endian), the incarnation's
+/// number (varint) and the revision (varint).
 /// </remarks>
 public sealed class SessionToken
 {
@@ -55,7 +56,8 @@ public sealed class SessionToken
 
     /// <summary>Parses a token's text. An empty text is a new session.</summary>
     /// <returns>False: the text is invalid or has a newer version; <paramref name="problem"/> says why.</returns>
-    public static bool TryParse(ReadOnlySpan<char> text, [NotNullWhen(true)] out SessionToken? token, [NotNullWhen(false)] out string? problem)
+    public static bool TryParse(
+        ReadOnlySpan<char> text, [NotNullWhen(true)] out SessionToken? token, [NotNullWhen(false)] out string? problem)
     {
         token = null;
         problem = null;
@@ -200,7 +202,8 @@ public sealed class SessionToken
                     return null;
                 Key key = new(history, BinaryPrimitives.ReadUInt64BigEndian(bytes));
                 bytes = bytes[NameBytes..];
-                if (!TryRead(ref bytes, out long number) || !TryRead(ref bytes, out long revision) || !seen.TryAdd(key, new SeenTable(history, number, revision)))
+                if (!TryRead(ref bytes, out long number) || !TryRead(ref bytes, out long revision)
+                    || !seen.TryAdd(key, new SeenTable(history, number, revision)))
                     return null;
             }
         }

@@ -6,7 +6,7 @@ namespace Regatta.Protocol.Channels;
 /// A new connection whose first read has a time limit. A process that is paused accepts connections and never answers. With TLS that read
 /// is part of the handshake, which has no limit of its own.
 /// </summary>
-internal sealed class LimitedSocketStream(Socket socket, TimeSpan limit, TimeProvider time) : NetworkStream(socket, ownsSocket: true)
+internal sealed class FirstReadTimeoutStream(Socket socket, TimeSpan limit, TimeProvider time) : NetworkStream(socket, ownsSocket: true)
 {
     private bool _isAnswered;
 

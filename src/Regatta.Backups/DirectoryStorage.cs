@@ -4,7 +4,7 @@ namespace Regatta.Backups;
 
 /// <summary>Backups in a directory.</summary>
 /// <param name="root">Created with the first file.</param>
-internal sealed class FolderStorage(string root, TimeProvider time) : IBackupStorage
+internal sealed class DirectoryStorage(string root, TimeProvider time) : IBackupStorage
 {
     private static readonly TimeSpan LongestWrite = TimeSpan.FromDays(1);
 

@@ -9,7 +9,7 @@ namespace Regatta.Protocol.Channels;
 /// once. A server process that was paused would find them in its socket when it continues, and would execute writes that the client has
 /// abandoned long ago.
 /// </summary>
-internal sealed class AnsweredStream : Stream
+internal sealed class Http2PrefaceStream : SequentialStream
 {
     private const byte TlsAlert = 0x15;
     private static readonly byte[] Preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"u8.ToArray();
@@ -18,25 +18,15 @@ internal sealed class AnsweredStream : Stream
     private byte[]? _first;
     private bool _prefaceIsDue = true;
 
-    private AnsweredStream(Stream inner, byte[] first) => (_inner, _first) = (inner, first);
+    private Http2PrefaceStream(Stream inner, byte[] first) => (_inner, _first) = (inner, first);
 
     public override bool CanRead => true;
 
     public override bool CanWrite => true;
 
-    public override bool CanSeek => false;
-
-    public override long Length => throw new NotSupportedException();
-
-    public override long Position
-    {
-        get => throw new NotSupportedException();
-        set => throw new NotSupportedException();
-    }
-
     /// <summary>Sends the HTTP/2 preface and waits for the first byte of the server's SETTINGS frame.</summary>
     /// <param name="connection">Owned by the stream after this succeeds.</param>
-    /// <exception cref="UnansweredException">The server has closed the connection, did not answer in time, or uses another protocol.</exception>
+    /// <exception cref="UnansweredException">The server closed the connection, timed out, or uses another protocol.</exception>
     public static async ValueTask<Stream> OpenAsync(Stream connection, TimeSpan limit, TimeProvider time, CancellationToken token)
     {
         using CancellationTokenSource timeout = new(limit, time);
@@ -55,13 +45,16 @@ internal sealed class AnsweredStream : Stream
         catch (Exception e) when (e is IOException or SocketException)
         {
             throw new UnansweredException(
-                TlsFailure.Describe(e) ?? (connection is SslStream { LocalCertificate: null } ? "connection closed; the server may require a client certificate" : "connection closed"), e);
+                TlsFailure.Describe(e) ?? (connection is SslStream { LocalCertificate: null }
+                    ? "connection closed; the server may require a client certificate"
+                    : "connection closed"),
+                e);
         }
 
         // A frame starts with its length in three bytes, and SETTINGS frames are short. HTTP/1 answers with text.
         return first[0] switch
         {
-            0 => new AnsweredStream(connection, first),
+            0 => new Http2PrefaceStream(connection, first),
             TlsAlert => throw new UnansweredException("the server there uses TLS; write https:// before its address"),
             _ => throw new UnansweredException("the server there does not speak gRPC; is it the port for clients?"),
         };
@@ -96,14 +89,6 @@ internal sealed class AnsweredStream : Stream
     public override Task FlushAsync(CancellationToken cancellationToken) => _inner.FlushAsync(cancellationToken);
 
     public override void Flush() => _inner.Flush();
-
-    public override int Read(byte[] buffer, int offset, int count) => throw new NotSupportedException();
-
-    public override void Write(byte[] buffer, int offset, int count) => throw new NotSupportedException();
-
-    public override long Seek(long offset, SeekOrigin origin) => throw new NotSupportedException();
-
-    public override void SetLength(long value) => throw new NotSupportedException();
 
     protected override void Dispose(bool disposing)
     {

@@ -3,8 +3,8 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Backups;
 
-/// <summary>Reads parts of a table's files. Each file is compared with its hash before anything of it is used. For one caller at a time.</summary>
-internal sealed class CheckedFiles(IBackupStorage storage, BackedUpTable table) : IAsyncDisposable
+/// <summary>Reads parts of a table's files, after it has checked each file against its hash. Not thread-safe.</summary>
+internal sealed class VerifiedFileReader(IBackupStorage storage, BackedUpTable table) : IAsyncDisposable
 {
     // The parts come in about the order of the files.
     private const int MostOpen = 4;

@@ -6,23 +6,26 @@ namespace Regatta.Backups;
 
 /// <summary>
 /// Backups in a bucket of S3, or of a store that speaks its protocol. Address and credentials are found as in all tools of AWS: in
-/// <c>AWS_ENDPOINT_URL</c>, <c>AWS_REGION</c>, <c>AWS_ACCESS_KEY_ID</c>, <c>AWS_SECRET_ACCESS_KEY</c>, the files in <c>~/.aws</c>, or from the machine's role.
+/// <c>AWS_ENDPOINT_URL</c>, <c>AWS_REGION</c>, <c>AWS_ACCESS_KEY_ID</c>, <c>AWS_SECRET_ACCESS_KEY</c>, the files in
+/// <c>~/.aws</c>, or from the machine's role.
 /// </summary>
 /// <param name="prefix">Before all names; may be empty.</param>
-internal sealed class ObjectStorage(string bucket, string prefix) : IBackupStorage
+internal sealed class S3Storage(string bucket, string prefix) : IBackupStorage
 {
     // Made at the first use: it throws if it finds no region.
     private readonly Lazy<AmazonS3Client> _client = new(MakeClient);
 
-    public Task<IReadOnlyList<StoredFile>> ListAsync(string folder, CancellationToken cancellationToken) => RunAsync<IReadOnlyList<StoredFile>>(async client =>
-    {
-        string start = KeyOf(folder + "/");
-        List<StoredFile> found = [];
-        IListObjectsV2Paginator pages = client.Paginators.ListObjectsV2(new ListObjectsV2Request { BucketName = bucket, Prefix = start });
-        await foreach (S3Object one in pages.S3Objects.WithCancellation(cancellationToken))
-            found.Add(new StoredFile(one.Key[start.Length..], one.Size ?? 0, one.LastModified ?? default));
-        return [.. found.OrderBy(static file => file.Name, StringComparer.Ordinal)];
-    });
+    public Task<IReadOnlyList<StoredFile>> ListAsync(string folder, CancellationToken cancellationToken) =>
+        RunAsync<IReadOnlyList<StoredFile>>(async client =>
+        {
+            string start = KeyOf(folder + "/");
+            List<StoredFile> found = [];
+            IListObjectsV2Paginator pages = client.Paginators.ListObjectsV2(
+                new ListObjectsV2Request { BucketName = bucket, Prefix = start });
+            await foreach (S3Object one in pages.S3Objects.WithCancellation(cancellationToken))
+                found.Add(new StoredFile(one.Key[start.Length..], one.Size ?? 0, one.LastModified ?? default));
+            return [.. found.OrderBy(static file => file.Name, StringComparer.Ordinal)];
+        });
 
     public Task<Stream> ReadAsync(string name, CancellationToken cancellationToken) => RunAsync<Stream>(async client =>
     {
@@ -50,16 +53,20 @@ internal sealed class ObjectStorage(string bucket, string prefix) : IBackupStora
         await RunAsync(async client =>
         {
             // Not in signed chunks: some stores take the signatures for content.
-            PutObjectRequest request = new() { BucketName = bucket, Key = KeyOf(name), InputStream = content, AutoCloseStream = false, UseChunkEncoding = false };
+            PutObjectRequest request =
+                new() { BucketName = bucket, Key = KeyOf(name), InputStream = content, AutoCloseStream = false, UseChunkEncoding = false };
             await client.PutObjectAsync(request, cancellationToken);
             GetObjectMetadataResponse stored = await client.GetObjectMetadataAsync(bucket, KeyOf(name), cancellationToken);
             return stored.ContentLength == content.Length
                 ? stored
-                : throw new IOException($"s3://{bucket} has stored {stored.ContentLength} bytes for {KeyOf(name)}, and not the {content.Length} that were sent");
+                : throw new IOException(
+                    $"s3://{bucket} has stored {stored.ContentLength} bytes for {KeyOf(name)}, "
+                        + $"and not the {content.Length} that were sent");
         });
     }
 
-    public Task DeleteAsync(string name, CancellationToken cancellationToken) => RunAsync(client => client.DeleteObjectAsync(bucket, KeyOf(name), cancellationToken));
+    public Task DeleteAsync(string name, CancellationToken cancellationToken) =>
+        RunAsync(client => client.DeleteObjectAsync(bucket, KeyOf(name), cancellationToken));
 
     public void Dispose()
     {
@@ -86,7 +93,8 @@ internal sealed class ObjectStorage(string bucket, string prefix) : IBackupStora
     }
 
     private static FileStream NewTemporary() => new(
-        Path.Combine(Path.GetTempPath(), $"regatta-backup-{Guid.NewGuid():N}"), FileMode.CreateNew, FileAccess.ReadWrite, FileShare.None, bufferSize: 1 << 16, FileOptions.DeleteOnClose | FileOptions.Asynchronous);
+        Path.Combine(Path.GetTempPath(), $"regatta-backup-{Guid.NewGuid():N}"), FileMode.CreateNew, FileAccess.ReadWrite, FileShare.None,
+        bufferSize: 1 << 16, FileOptions.DeleteOnClose | FileOptions.Asynchronous);
 
     private string KeyOf(string name) => prefix.Length == 0 ? name : $"{prefix}/{name}";
 

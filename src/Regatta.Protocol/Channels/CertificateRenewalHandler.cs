@@ -6,7 +6,7 @@ namespace Regatta.Protocol.Channels;
 /// Sends requests over connections that were made with the newest certificates. After the certificates changed, requests under way end on
 /// their former connections, which then close because they are idle. Thread-safe.
 /// </summary>
-internal sealed class RenewedHandler(CertificateStore store, Func<Certificates, SocketsHttpHandler> open) : HttpMessageHandler
+internal sealed class CertificateRenewalHandler(CertificateStore store, Func<Certificates, SocketsHttpHandler> open) : HttpMessageHandler
 {
     private readonly Lock _gate = new();
     private Certificates? _used;

@@ -1,7 +1,7 @@
 namespace Regatta.Transport;
 
-/// <summary>Counts the calls of other nodes that this one is serving, so that a network that closes can wait for the last of them. Thread-safe.</summary>
-internal sealed class ServedCalls
+/// <summary>Counts the incoming calls in progress, so that a closing network can wait for them. Thread-safe.</summary>
+internal sealed class IncomingCallCount
 {
     private readonly TaskCompletionSource _ended = new(TaskCreationOptions.RunContinuationsAsynchronously);
 

@@ -7,9 +7,9 @@ using Regatta.Protocol.Channels;
 namespace Regatta.Client;
 
 /// <summary>
-/// A call as one span and one measurement, over all nodes that it is sent to. Exists only while somebody collects them.
+/// A call as one span and one measurement, over all nodes that it is sent to. Exists only with a listener.
 /// </summary>
-internal sealed class ObservedCall : Interceptor, IDisposable
+internal sealed class CallTelemetry : Interceptor, IDisposable
 {
     private readonly long _began = Stopwatch.GetTimestamp();
     private TagList _tags = new() { { "db.system.name", "regatta" } };
@@ -17,8 +17,9 @@ internal sealed class ObservedCall : Interceptor, IDisposable
     private Activity? _span;
     private bool _hasBegun;
 
-    /// <returns>Null: nobody collects calls.</returns>
-    public static ObservedCall? Begin() => ClientTelemetry.Duration.Enabled || ClientTelemetry.Source.HasListeners() ? new ObservedCall() : null;
+    /// <returns>Null without a telemetry listener.</returns>
+    public static CallTelemetry? Begin() =>
+        ClientTelemetry.Duration.Enabled || ClientTelemetry.Source.HasListeners() ? new CallTelemetry() : null;
 
     /// <summary>Sends the next attempt to this node.</summary>
     public CallInvoker Through(ChannelRoute node)
@@ -28,11 +29,13 @@ internal sealed class ObservedCall : Interceptor, IDisposable
     }
 
     public override AsyncUnaryCall<TResponse> AsyncUnaryCall<TRequest, TResponse>(
-        TRequest request, ClientInterceptorContext<TRequest, TResponse> context, AsyncUnaryCallContinuation<TRequest, TResponse> continuation) =>
+        TRequest request, ClientInterceptorContext<TRequest, TResponse> context,
+        AsyncUnaryCallContinuation<TRequest, TResponse> continuation) =>
         continuation(request, Traced(request, context));
 
     public override AsyncServerStreamingCall<TResponse> AsyncServerStreamingCall<TRequest, TResponse>(
-        TRequest request, ClientInterceptorContext<TRequest, TResponse> context, AsyncServerStreamingCallContinuation<TRequest, TResponse> continuation) =>
+        TRequest request, ClientInterceptorContext<TRequest, TResponse> context,
+        AsyncServerStreamingCallContinuation<TRequest, TResponse> continuation) =>
         continuation(request, Traced(request, context));
 
     /// <summary>The node does not work, and the next one is tried.</summary>
@@ -75,12 +78,14 @@ internal sealed class ObservedCall : Interceptor, IDisposable
     }
 
     /// <summary>Begins the span with the first attempt. The node's own spans become its children.</summary>
-    private ClientInterceptorContext<TRequest, TResponse> Traced<TRequest, TResponse>(TRequest request, ClientInterceptorContext<TRequest, TResponse> context)
+    private ClientInterceptorContext<TRequest, TResponse> Traced<TRequest, TResponse>(
+        TRequest request, ClientInterceptorContext<TRequest, TResponse> context)
         where TRequest : class
         where TResponse : class
     {
         if (!_hasBegun)
-            Begin($"{context.Method.ServiceName[(context.Method.ServiceName.LastIndexOf('.') + 1)..]}.{context.Method.Name}", TableOf(request));
+            Begin($"{context.Method.ServiceName[(context.Method.ServiceName.LastIndexOf('.') + 1)..]}.{context.Method.Name}",
+                TableOf(request));
         _hasBegun = true;
         if (_span is null)
             return context;
@@ -96,7 +101,8 @@ internal sealed class ObservedCall : Interceptor, IDisposable
         if (table is not null)
             _tags.Add("db.collection.name", table);
         // The tags are for samplers, which decide now.
-        _span = ClientTelemetry.Source.StartActivity(table is null ? operation : $"{operation} {table}", ActivityKind.Client, parentContext: default, _tags);
+        _span = ClientTelemetry.Source.StartActivity(
+            table is null ? operation : $"{operation} {table}", ActivityKind.Client, parentContext: default, _tags);
     }
 
     private void Fail(Exception error)
@@ -124,10 +130,11 @@ internal sealed class ObservedCall : Interceptor, IDisposable
     }
 
     /// <summary>The field <c>table</c> of a request, if it has one.</summary>
-    private static string? TableOf(object request) => (request as IMessage)?.Descriptor.FindFieldByName("table")?.Accessor.GetValue((IMessage)request) switch
-    {
-        ByteString { Length: > 0 } name => name.ToStringUtf8(),
-        string { Length: > 0 } name => name,
-        _ => null,
-    };
+    private static string? TableOf(object request) =>
+        (request as IMessage)?.Descriptor.FindFieldByName("table")?.Accessor.GetValue((IMessage)request) switch
+        {
+            ByteString { Length: > 0 } name => name.ToStringUtf8(),
+            string { Length: > 0 } name => name,
+            _ => null,
+        };
 }
