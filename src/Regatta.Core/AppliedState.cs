@@ -11,13 +11,14 @@ namespace Regatta.Core;
 /// <param name="Chain">Chain hash at <paramref name="Revision"/>.</param>
 public readonly record struct AppliedState(long Index, long Term, long Revision, Incarnation Incarnation, ChainHash Chain)
 {
-    /// <summary>The last site epoch that begins in the history up to <see cref="Revision"/>. Follows from the history, so it is not compared.</summary>
+    /// <summary>The last site epoch that began up to <see cref="Revision"/>. Derived from the history, so it is not compared.</summary>
     public SiteEpoch Epoch { get; init; }
 
     /// <summary>See <see cref="CompactCommand"/>; 0: never. Not compared, because it changes without a revision.</summary>
     public long Compacted { get; init; }
 
-    public bool Equals(AppliedState other) => (Index, Term, Revision, Incarnation, Chain) == (other.Index, other.Term, other.Revision, other.Incarnation, other.Chain);
+    public bool Equals(AppliedState other) =>
+        (Index, Term, Revision, Incarnation, Chain) == (other.Index, other.Term, other.Revision, other.Incarnation, other.Chain);
 
     public override int GetHashCode() => HashCode.Combine(Index, Term, Revision, Incarnation, Chain);
 }

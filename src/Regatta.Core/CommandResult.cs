@@ -14,7 +14,7 @@ public sealed record DeleteRangeResult(long Revision, long Deleted, ImmutableArr
 
 public sealed record TxnResult(long Revision, bool Succeeded, ImmutableArray<TxnOpResult> Responses) : CommandResult(Revision);
 
-/// <summary>Of a <see cref="CompactCommand"/>, a <see cref="GrantLeaseCommand"/> or a <see cref="RevokeLeaseCommand"/>.</summary>
+/// <summary>The result of a <see cref="CompactCommand"/>, <see cref="GrantLeaseCommand"/> or <see cref="RevokeLeaseCommand"/>.</summary>
 /// <param name="Revision">The table's revision after it.</param>
 public sealed record AcceptedResult(long Revision) : CommandResult(Revision);
 

@@ -10,7 +10,8 @@ namespace Regatta.Core;
 /// <param name="Target">Which stored property is compared.</param>
 /// <param name="Value">Operand for <see cref="CompareTarget.Value"/>, compared bytewise.</param>
 /// <param name="Number">Operand for the numeric targets.</param>
-public readonly record struct Compare(KeyRange Keys, CompareOperator Operator, CompareTarget Target, ReadOnlyMemory<byte> Value, long Number);
+public readonly record struct Compare(
+    KeyRange Keys, CompareOperator Operator, CompareTarget Target, ReadOnlyMemory<byte> Value, long Number);
 
 /// <summary>The numbers equal those in the protobuf messages.</summary>
 public enum CompareOperator : byte

@@ -6,16 +6,16 @@ public interface ITableStore : ITableReader
     /// <summary>The position of the state. It may change at any time, except for the writer.</summary>
     AppliedState Applied { get; }
 
-    /// <summary>The newest state, for the writer: sees each <see cref="Write"/> at once and takes no snapshot. Not to be disposed by the caller.</summary>
+    /// <summary>The writer's view: no snapshot, it sees each <see cref="Write"/> at once. The caller must not dispose it.</summary>
     ITableView Latest { get; }
 
     /// <summary>
-    /// The changelog may soon lose the records of revisions before this one. If such a record is replaced or deleted, its value is saved with that change,
-    /// so that the table's earlier content can be found. 0: nothing is saved, because the disk is nearly full.
+    /// The changelog may soon lose the records of revisions before this one. If such a record is replaced or deleted, its value is saved
+    /// with that change, so that the table's earlier content can be found. 0: nothing is saved, because the disk is nearly full.
     /// </summary>
     long SavesBefore { get; }
 
-    /// <summary>The store can read earlier revisions, see <see cref="ITableReader.OpenPast"/>, and wants <see cref="ITableBatch.Replace"/> for that.</summary>
+    /// <summary>Whether <see cref="ITableReader.OpenPast"/> works. If so, the writer must call <see cref="ITableBatch.Replace"/>.</summary>
     bool KeepsHistory => false;
 
     /// <summary>An empty batch; the writer disposes it.</summary>
@@ -28,7 +28,7 @@ public interface ITableStore : ITableReader
 /// <summary>Reads from any thread.</summary>
 public interface ITableReader
 {
-    /// <summary>The newest revision that readers see. Decreases only if the state is replaced by that of a later site epoch, or by an operator.</summary>
+    /// <summary>The newest revision that readers see. Decreases only if a later site epoch or an operator replaces the state.</summary>
     long Revision { get; }
 
     /// <summary>As <see cref="AppliedState.Epoch"/>, of the newest state: a volatile read.</summary>
@@ -40,7 +40,7 @@ public interface ITableReader
     /// <summary>A consistent view of the newest state; holds resources until disposed.</summary>
     ITableView OpenView();
 
-    /// <summary>A view of an earlier revision, or of the newest one; null: its records are not all there any more, or this table keeps no history.</summary>
+    /// <summary>A view at a revision; null if that revision is compacted, or if this table keeps no history.</summary>
     /// <param name="revision">From 1 to <see cref="Revision"/>.</param>
     ITableView? OpenPast(long revision) => null;
 
@@ -62,7 +62,7 @@ public interface ITableReader
     /// <param name="from">1 or more; may be larger than <see cref="Revision"/>.</param>
     IChangeReader OpenChanges(long from, ChangeParts parts);
 
-    /// <summary>Revisions and when they were the newest, ascending, at least one for each minute with writes that the changelog has; none for the last minute.</summary>
+    /// <summary>Revisions with their times, ascending: at least one for each of the changelog's minutes with writes but the last.</summary>
     IReadOnlyList<RevisionTime> Times { get; }
 }
 
@@ -95,7 +95,7 @@ public interface ITableBatch : IDisposable
     /// </summary>
     void DeleteRange(ReadOnlySpan<byte> first, ReadOnlySpan<byte> last);
 
-    /// <summary>Notes that a revision has replaced or deleted a record of an earlier one. Only for a store that <see cref="ITableStore.KeepsHistory"/>.</summary>
+    /// <summary>Notes that a revision replaced or deleted an older record. Only if <see cref="ITableStore.KeepsHistory"/>.</summary>
     void Replace(ReadOnlySpan<byte> key, long revision, in RecordHeader replaced)
     {
     }

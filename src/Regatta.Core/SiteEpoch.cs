@@ -1,12 +1,12 @@
 namespace Regatta.Core;
 
 /// <summary>
-/// The time in which one site leads a history: only that site accepts writes. Its beginning is a revision of each table, so a table's content
-/// after it comes from that site. Later epochs are greater.
+/// The time in which one site leads a history: only that site accepts writes. Its beginning is a revision of each table, so a table's
+/// content after it comes from that site. Later epochs are greater.
 /// </summary>
 /// <param name="Number">0: the first epoch, of the site that has founded the history. Grows with each change.</param>
 /// <param name="Site">Id of the site that leads; empty for the first epoch.</param>
-/// <param name="By">Id of the site that has begun the epoch: the former leader site, or <paramref name="Site"/> itself if that was lost.</param>
+/// <param name="By">The site that began the epoch: the former leader site, or <paramref name="Site"/> if that was lost.</param>
 public readonly record struct SiteEpoch(long Number, Guid Site, Guid By) : IComparable<SiteEpoch>
 {
     /// <summary>The site has begun the epoch itself, perhaps without some writes of the former leader site.</summary>

@@ -5,9 +5,9 @@ namespace Regatta.Core;
 
 /// <summary>
 /// A mutating request in the Raft log. Every applied command gets exactly one table revision, also if it changes nothing. The exceptions
-/// are <see cref="ReplicatedBatch"/>, which contains several commands, <see cref="InstallCommand"/>, which replaces the state, transactions of etcd's API
-/// (<see cref="TxnCommand.IsEtcd"/>), <see cref="CompactCommand"/>, <see cref="GrantLeaseCommand"/>, and commands that are skipped because another site leads. Limits
-/// are checked before a command is proposed, never at apply: everything in the log is applied.
+/// are <see cref="ReplicatedBatch"/>, which contains several commands, <see cref="InstallCommand"/>, which replaces the state, transactions
+/// of etcd's API (<see cref="TxnCommand.IsEtcd"/>), <see cref="CompactCommand"/>, <see cref="GrantLeaseCommand"/>, and commands that are
+/// skipped because another site leads. Limits are checked before a command is proposed, never at apply: everything in the log is applied.
 /// </summary>
 public abstract record TableCommand
 {
@@ -15,7 +15,7 @@ public abstract record TableCommand
     public CommandOrigin? Origin { get; init; }
 }
 
-/// <summary>Who has written something, for the table's history. Never influences the state.</summary>
+/// <summary>The author of a write, for the table's history. Never influences the state.</summary>
 /// <param name="Author">Name of the client.</param>
 /// <param name="Time">Milliseconds since 1970, by the clock of the node that the client called.</param>
 public sealed record CommandOrigin(string Author, long Time)
@@ -36,11 +36,13 @@ public sealed record DeleteRangeCommand(KeyRange Range, bool WantPrevious, bool 
 /// <summary>
 /// If all compares hold, executes <paramref name="Success"/>, otherwise <paramref name="Failure"/>. Each operation sees the earlier ones.
 /// </summary>
-public sealed record TxnCommand(ImmutableArray<Compare> Compares, ImmutableArray<TxnOp> Success, ImmutableArray<TxnOp> Failure) : TableCommand
+public sealed record TxnCommand(ImmutableArray<Compare> Compares, ImmutableArray<TxnOp> Success, ImmutableArray<TxnOp> Failure)
+    : TableCommand
 {
     /// <summary>
-    /// The rules of etcd's API: it takes a revision only if it changes something; a compare of a range without keys sees a missing key; all compares, also those of inner
-    /// transactions, see the state before it; and it may be refused when it is applied, see <see cref="TxnRefusal"/>.
+    /// The rules of etcd's API: it takes a revision only if it changes something; a compare of a range without keys sees a missing key; all
+    /// compares, also those of inner transactions, see the state before it; and it may be refused when it is applied, see
+    /// <see cref="TxnRefusal"/>.
     /// </summary>
     public bool IsEtcd { get; init; }
 
@@ -48,10 +50,12 @@ public sealed record TxnCommand(ImmutableArray<Compare> Compares, ImmutableArray
     public bool IsReadOnly => Success.All(IsRead) && Failure.All(IsRead);
 
     /// <summary>The operations of both branches, with those of inner transactions.</summary>
-    public IEnumerable<TxnOp> Operations => Success.Concat(Failure).SelectMany(static op => op is TxnOp.Txn inner ? inner.Command.Operations : [op]);
+    public IEnumerable<TxnOp> Operations =>
+        Success.Concat(Failure).SelectMany(static op => op is TxnOp.Txn inner ? inner.Command.Operations : [op]);
 
     /// <summary>The compares, with those of inner transactions.</summary>
-    public IEnumerable<Compare> AllCompares => Compares.Concat(Success.Concat(Failure).OfType<TxnOp.Txn>().SelectMany(static inner => inner.Command.AllCompares));
+    public IEnumerable<Compare> AllCompares =>
+        Compares.Concat(Success.Concat(Failure).OfType<TxnOp.Txn>().SelectMany(static inner => inner.Command.AllCompares));
 
     private static bool IsRead(TxnOp op) => op is TxnOp.Range or TxnOp.Select;
 }
@@ -60,7 +64,8 @@ public sealed record TxnCommand(ImmutableArray<Compare> Compares, ImmutableArray
 public sealed record DummyCommand : TableCommand;
 
 /// <summary>
-/// Forgets the history before a revision: reads at earlier ones are refused from now on, at all sites. Takes no revision. What is on disk is compacted by each node for itself.
+/// Forgets the history before a revision: reads at earlier ones are refused from now on, at all sites. Takes no revision. What is on disk
+/// is compacted by each node for itself.
 /// </summary>
 public sealed record CompactCommand(long Revision) : TableCommand;
 
@@ -75,8 +80,8 @@ public sealed record GrantLeaseCommand(long Id, long Ttl) : TableCommand;
 public sealed record RevokeLeaseCommand(long Id, long Term, long Granted) : TableCommand;
 
 /// <summary>
-/// Begins a site epoch in this table: from its revision on, the table accepts writes at that site only. Skipped if the table is in that epoch or a
-/// later one.
+/// Begins a site epoch in this table: from its revision on, the table accepts writes at that site only. Skipped if the table is in that
+/// epoch or a later one.
 /// </summary>
 /// <param name="Incarnation">The table's. A table that was made from a copy ignores the epochs of the copied one.</param>
 public sealed record EpochCommand(SiteEpoch Epoch, Incarnation Incarnation) : TableCommand;
@@ -97,8 +102,8 @@ public sealed record ReplicatedBatch(Incarnation Incarnation, long Before, Immut
 
 /// <summary>
 /// Replaces the table's state with a newer one of the same incarnation, from a snapshot that the nodes have staged before. It is the only
-/// command of its entry. It replaces the store instead of writing to it, and is skipped if the table already has that revision. A state of a
-/// later site epoch is newer, whatever its revision is.
+/// command of its entry. It replaces the store instead of writing to it, and is skipped if the table already has that revision. A state of
+/// a later site epoch is newer, whatever its revision is.
 /// </summary>
 /// <param name="Revision">Of the state, 1 or more.</param>
 /// <param name="Chain">The chain hash at that revision.</param>

@@ -4,8 +4,8 @@ using System.IO.Hashing;
 namespace Regatta.Core;
 
 /// <summary>
-/// Hash over a table's content (XXH3, 128 bit, not cryptographic): every key in order with its value, revisions, version and lease. The table's
-/// own revision is not included. Pure and thread-safe.
+/// Hash over a table's content (XXH3, 128 bit, not cryptographic): every key in order with its value, revisions, version and lease. The
+/// table's own revision is not included. Pure and thread-safe.
 /// </summary>
 public readonly record struct TableHash(UInt128 Value)
 {

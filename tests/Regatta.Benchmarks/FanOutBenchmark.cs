@@ -4,11 +4,15 @@ using System.Net;
 using System.Text.Json;
 using Google.Protobuf;
 using Grpc.Net.Client;
+using Regatta.Benchmarks.Load;
 using Regatta.Protocol.Etcd;
 
 namespace Regatta.Benchmarks;
 
-/// <summary>Many watches of the same keys on a server with etcd's API, while callers put as fast as they can. Prints how many events all watches got together, and what they cost the server.</summary>
+/// <summary>
+/// Many watches of the same keys on a server with etcd's API, while callers put as fast as they can. Prints how many events all watches got
+/// together, and what they cost the server.
+/// </summary>
 internal sealed class FanOutBenchmark(Dictionary<string, string> options)
 {
     private const int WatchesPerConnection = 100;
@@ -20,11 +24,13 @@ internal sealed class FanOutBenchmark(Dictionary<string, string> options)
 
     public static async Task<int> RunAsync(string[] arguments)
     {
-        await new FanOutBenchmark(arguments.Chunk(2).ToDictionary(static pair => pair[0].TrimStart('-'), static pair => pair[1])).RunAsync();
+        await new FanOutBenchmark(arguments.Chunk(2).ToDictionary(static pair => pair[0].TrimStart('-'), static pair => pair[1]))
+            .RunAsync();
         return 0;
     }
 
-    private int Number(string name, int otherwise) => options.TryGetValue(name, out string? text) ? int.Parse(text, CultureInfo.InvariantCulture) : otherwise;
+    private int Number(string name, int otherwise) =>
+        options.TryGetValue(name, out string? text) ? int.Parse(text, CultureInfo.InvariantCulture) : otherwise;
 
     private async Task RunAsync()
     {
@@ -32,11 +38,14 @@ internal sealed class FanOutBenchmark(Dictionary<string, string> options)
         string endpoint = options.GetValueOrDefault("endpoint", "127.0.0.1:2379");
         using CancellationTokenSource ending = new();
         FanOutConnection[] connections =
-            [.. Enumerable.Range(0, watchers).Chunk(WatchesPerConnection).Select(part => new FanOutConnection(IPEndPoint.Parse(endpoint), part.Length, First, AfterLast))];
-        List<Task> running = [.. connections.Select(connection => Task.Factory.StartNew(() => connection.Run(ending.Token), CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default))];
+            [.. Enumerable.Range(0, watchers).Chunk(WatchesPerConnection)
+                .Select(part => new FanOutConnection(IPEndPoint.Parse(endpoint), part.Length, First, AfterLast))];
+        List<Task> running = [.. connections.Select(connection => Task.Factory.StartNew(
+            () => connection.Run(ending.Token), CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default))];
         await Task.WhenAny([Task.WhenAll(connections.Select(static connection => connection.Created)), .. running]);
         using GrpcChannel channel = GrpcChannel.ForAddress("http://" + endpoint);
-        running.AddRange(Enumerable.Range(0, Number("callers", 8)).Select(caller => PutAsync(new KV.KVClient(channel), caller, ending.Token)));
+        running.AddRange(
+            Enumerable.Range(0, Number("callers", 8)).Select(caller => PutAsync(new KV.KVClient(channel), caller, ending.Token)));
         await Task.Delay(TimeSpan.FromSeconds(Number("warmup", 5)), TimeProvider.System);
         (long events, long puts, TimeSpan cpu) before = (Events(), Volatile.Read(ref _puts), Cpu());
         long began = Stopwatch.GetTimestamp();
@@ -59,7 +68,11 @@ internal sealed class FanOutBenchmark(Dictionary<string, string> options)
 
     private async Task PutAsync(KV.KVClient kv, int caller, CancellationToken ending)
     {
-        PutRequest request = new() { Key = ByteString.CopyFromUtf8(string.Create(CultureInfo.InvariantCulture, $"fan-out/{caller}")), Value = ByteString.CopyFrom(new byte[Number("value-bytes", 128)]) };
+        PutRequest request = new()
+        {
+            Key = ByteString.CopyFromUtf8(string.Create(CultureInfo.InvariantCulture, $"fan-out/{caller}")),
+            Value = ByteString.CopyFrom(new byte[Number("value-bytes", 128)]),
+        };
         while (!ending.IsCancellationRequested)
         {
             await kv.PutAsync(request, cancellationToken: CancellationToken.None);

@@ -1,4 +1,5 @@
 using Regatta.Benchmarks;
+using Regatta.Benchmarks.Load;
 
 return args switch
 {
@@ -15,16 +16,16 @@ static int Usage()
         $"""
         {LoadOptions.Usage}
 
-        usage: dotnet run -c Release --project tests/Regatta.Benchmarks -- raft [--groups 1,100] [--callers 1,64,256] [--seconds 5] [--warmup 3]
-                   [--value-bytes 128] [--idle-seconds 0] [--directory DIR]
+        usage: dotnet run -c Release --project tests/Regatta.Benchmarks -- raft [--groups 1,100] [--callers 1,64,256] [--seconds 5]
+                   [--warmup 3] [--value-bytes 128] [--idle-seconds 0] [--directory DIR]
         Puts into the Raft groups of one node, in this process: batching, log, apply and RocksDB, without gRPC.
 
-        usage: dotnet run -c Release --project tests/Regatta.Benchmarks -- watch [--endpoint 127.0.0.1:8443] [--table default] [--watchers 1000] [--stalled 0] [--rate 1000]
-                   [--seconds 10] [--value-bytes 128] [--server-pid PID]
+        usage: dotnet run -c Release --project tests/Regatta.Benchmarks -- watch [--endpoint 127.0.0.1:8443] [--table default]
+                   [--watchers 1000] [--stalled 0] [--rate 1000] [--seconds 10] [--value-bytes 128] [--server-pid PID]
         Watches on a running node, one per key, while those keys are written: latency of the events, memory of the node before and after.
 
-        usage: dotnet run -c Release --project tests/Regatta.Benchmarks -- fan-out [--endpoint 127.0.0.1:2379] [--watchers 1000] [--callers 8] [--seconds 10] [--warmup 5]
-                   [--value-bytes 128] [--server-pids PID]
+        usage: dotnet run -c Release --project tests/Regatta.Benchmarks -- fan-out [--endpoint 127.0.0.1:2379] [--watchers 1000]
+                   [--callers 8] [--seconds 10] [--warmup 5] [--value-bytes 128] [--server-pids PID]
         Watches of the same keys by etcd's API, while callers put as fast as they can: events that all watches got together.
         """);
     return 2;

@@ -9,7 +9,9 @@ using Regatta.Tables;
 
 namespace Regatta.Benchmarks;
 
-/// <summary>Puts per second through the groups of one node, for some numbers of groups and of callers who each wait for their put.</summary>
+/// <summary>
+/// Puts per second through the groups of one node, for some numbers of groups and of callers who each wait for their put.
+/// </summary>
 internal static class RaftBenchmark
 {
     public static async Task<int> RunAsync(string[] args)
@@ -35,7 +37,8 @@ internal static class RaftBenchmark
     private static async Task RunAsync(Options options, int count, string path)
     {
         using NodeDirectory directory = NodeDirectory.Open(path, NodeRole.Leader, 1, null);
-        await using GroupHost host = await GroupHost.OpenAsync(directory, new GroupHostOptions(), NullLoggerFactory.Instance, TimeProvider.System);
+        await using GroupHost host = await GroupHost.OpenAsync(
+            directory, new GroupHostOptions(), NullLoggerFactory.Instance, TimeProvider.System);
         long opened = Stopwatch.GetTimestamp();
         ITableGroup[] groups = await Task.WhenAll(Enumerable.Range(0, count).Select(number => StartAsync(host, directory, number)));
         Console.WriteLine($"# {count} new group(s) writable after {Stopwatch.GetElapsedTime(opened).TotalMilliseconds:F0} ms");
@@ -49,7 +52,8 @@ internal static class RaftBenchmark
     }
 
     private static async Task<ITableGroup> StartAsync(GroupHost host, NodeDirectory directory, int number) =>
-        await host.StartAsync(new GroupSpec(number + 1, $"table{number}", new Incarnation(directory.Identity.History, number)), CancellationToken.None);
+        await host.StartAsync(
+            new GroupSpec(number + 1, $"table{number}", new Incarnation(directory.Identity.History, number)), CancellationToken.None);
 
     private static async Task IdleAsync(Options options)
     {
@@ -70,11 +74,13 @@ internal static class RaftBenchmark
         long started = Stopwatch.GetTimestamp();
         using CancellationTokenSource stop = new(TimeSpan.FromSeconds(seconds), TimeProvider.System);
         List<long>[] latencies = await Task.WhenAll(
-            Enumerable.Range(0, callers).Select(caller => Task.Run(() => PutAsync(groups[caller % groups.Length], caller, options.ValueBytes, stop.Token))));
+            Enumerable.Range(0, callers)
+                .Select(caller => Task.Run(() => PutAsync(groups[caller % groups.Length], caller, options.ValueBytes, stop.Token))));
         double elapsed = Stopwatch.GetElapsedTime(started).TotalSeconds;
         long[] all = [.. latencies.SelectMany(list => list).Order()];
         return new Measurement(
-            all, elapsed, (Cpu() - cpu).TotalMicroseconds / all.Length, syncs.Count, GC.CollectionCount(0) - gen0, GC.CollectionCount(2) - gen2);
+            all, elapsed, (Cpu() - cpu).TotalMicroseconds / all.Length, syncs.Count, GC.CollectionCount(0) - gen0,
+            GC.CollectionCount(2) - gen2);
     }
 
     private static async Task<List<long>> PutAsync(ITableGroup group, int caller, int valueBytes, CancellationToken stop)
@@ -100,10 +106,12 @@ internal static class RaftBenchmark
     {
         public override string ToString() => string.Create(
             CultureInfo.InvariantCulture,
-            $"{Latencies.Length / Seconds,10:F0} {Percentile(0.5),8:F2} {Percentile(0.99),8:F2} {CpuPerPut,11:F1} {Syncs / Seconds,8:F0} {(double)Latencies.Length / Math.Max(1, Syncs),10:F1}  {Gen0}/{Gen2}");
+            $"{Latencies.Length / Seconds,10:F0} {Percentile(0.5),8:F2} {Percentile(0.99),8:F2} {CpuPerPut,11:F1} {Syncs / Seconds,8:F0} "
+                + $"{(double)Latencies.Length / Math.Max(1, Syncs),10:F1}  {Gen0}/{Gen2}");
 
         private double Percentile(double share) =>
-            TimeSpan.FromTicks(Latencies[(int)(share * (Latencies.Length - 1))] * TimeSpan.TicksPerSecond / Stopwatch.Frequency).TotalMilliseconds;
+            TimeSpan.FromTicks(
+                Latencies[(int)(share * (Latencies.Length - 1))] * TimeSpan.TicksPerSecond / Stopwatch.Frequency).TotalMilliseconds;
     }
 
     /// <summary>Counts the log's syncs through its meter.</summary>

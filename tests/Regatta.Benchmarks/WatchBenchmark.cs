@@ -10,7 +10,8 @@ using Regatta.Protocol.V1;
 namespace Regatta.Benchmarks;
 
 /// <summary>
-/// Many watches on a running node, each of a key of its own on a stream of its own, while those keys are put in turn at a fixed rate; some streams are never read. Prints how long after the put's request, and after its reply, the event came.
+/// Many watches on a running node, each of a key of its own on a stream of its own, while those keys are put in turn at a fixed rate; some
+/// streams are never read. Prints how long after the put's request, and after its reply, the event came.
 /// </summary>
 internal sealed class WatchBenchmark
 {
@@ -38,17 +39,22 @@ internal sealed class WatchBenchmark
         return 0;
     }
 
-    private int Number(string name, int otherwise) => _options.TryGetValue(name, out string? text) ? int.Parse(text, CultureInfo.InvariantCulture) : otherwise;
+    private int Number(string name, int otherwise) =>
+        _options.TryGetValue(name, out string? text) ? int.Parse(text, CultureInfo.InvariantCulture) : otherwise;
 
-    private static ByteString Key(int number) => ByteString.CopyFromUtf8(string.Create(CultureInfo.InvariantCulture, $"watched/{number:d5}"));
+    private static ByteString Key(int number) =>
+        ByteString.CopyFromUtf8(string.Create(CultureInfo.InvariantCulture, $"watched/{number:d5}"));
 
     private async Task RunAsync()
     {
         string address = "http://" + _options.GetValueOrDefault("endpoint", "127.0.0.1:8443");
-        GrpcChannel[] channels = [.. Enumerable.Range(0, ((_watchers + StreamsPerConnection - 1) / StreamsPerConnection) + 1).Select(_ => GrpcChannel.ForAddress(address))];
+        GrpcChannel[] channels = [.. Enumerable.Range(0, ((_watchers + StreamsPerConnection - 1) / StreamsPerConnection) + 1)
+            .Select(_ => GrpcChannel.ForAddress(address))];
         using CancellationTokenSource ending = new();
-        TaskCompletionSource[] created = [.. Enumerable.Range(0, _watchers).Select(static _ => new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously))];
-        Task[] watching = [.. created.Select((begun, number) => WatchAsync(channels[1 + (number / StreamsPerConnection)], number, begun, ending.Token))];
+        TaskCompletionSource[] created = [.. Enumerable.Range(0, _watchers)
+            .Select(static _ => new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously))];
+        Task[] watching = [.. created.Select(
+            (begun, number) => WatchAsync(channels[1 + (number / StreamsPerConnection)], number, begun, ending.Token))];
         await Task.WhenAll(created.Select(static begun => begun.Task));
         long before = Resident();
         int puts = await PutAsync(new KV.KVClient(channels[0]));
@@ -64,7 +70,8 @@ internal sealed class WatchBenchmark
     private async Task WatchAsync(GrpcChannel channel, int number, TaskCompletionSource begun, CancellationToken ending)
     {
         using AsyncDuplexStreamingCall<WatchRequest, WatchResponse> call = new KV.KVClient(channel).Watch(cancellationToken: ending);
-        await call.RequestStream.WriteAsync(new WatchRequest { Create = new CreateWatch { WatchId = 1, Table = _table, Key = Key(number) } }, ending);
+        await call.RequestStream.WriteAsync(
+            new WatchRequest { Create = new CreateWatch { WatchId = 1, Table = _table, Key = Key(number) } }, ending);
         try
         {
             await call.ResponseStream.MoveNext(ending);

@@ -6,6 +6,9 @@ open System.Collections.Immutable
 open System.Text
 open Expecto
 open Regatta.Core
+open Regatta.Core.Apply
+open Regatta.Core.Codecs
+open Regatta.Core.Queries
 open Regatta.Testing.Tables
 
 let bytes (text: string) = ReadOnlyMemory(Encoding.UTF8.GetBytes text)

@@ -5,6 +5,8 @@ open System.IO
 open Expecto
 open FsCheck.FSharp
 open Regatta.Core
+open Regatta.Core.Apply
+open Regatta.Core.Changes
 open Regatta.Core.Tests.Build
 open Regatta.Testing
 

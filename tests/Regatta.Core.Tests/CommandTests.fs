@@ -5,6 +5,8 @@ open System
 open System.Collections.Immutable
 open Expecto
 open Regatta.Core
+open Regatta.Core.Changes
+open Regatta.Core.Codecs
 open Regatta.Core.Tests.Build
 
 let private install revision = InstallCommand(incarnation, revision, ChainHash(UInt128.One), UInt128.One)

@@ -73,7 +73,7 @@ let command (command: Core.TableCommand) =
 /// All commands of a payload.
 let entry (payload: System.ReadOnlyMemory<byte>) =
     let commands = ResizeArray()
-    let mutable reader = Core.EntryReader payload
+    let mutable reader = Core.Codecs.EntryReader payload
     let mutable command = Unchecked.defaultof<Core.TableCommand | null>
 
     while reader.TryRead &command do

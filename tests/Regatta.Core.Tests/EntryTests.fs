@@ -7,6 +7,7 @@ open System.Runtime.InteropServices
 open Expecto
 open FsCheck.FSharp
 open Regatta.Core
+open Regatta.Core.Codecs
 open Regatta.Core.Tests.Build
 open Regatta.Testing
 open Regatta.Testing.Tables

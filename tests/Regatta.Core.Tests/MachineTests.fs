@@ -3,6 +3,7 @@ module Regatta.Core.Tests.MachineTests
 open System
 open Expecto
 open Regatta.Core
+open Regatta.Core.Apply
 open Regatta.Core.Tests.Build
 open Regatta.Testing.Tables
 

@@ -3,7 +3,7 @@ module Regatta.Core.Tests.OverlayTests
 
 open Expecto
 open FsCheck.FSharp
-open Regatta.Core
+open Regatta.Core.Apply
 open Regatta.Core.Tests.Build
 open Regatta.Testing
 open Regatta.Testing.Tables

@@ -3,6 +3,7 @@ module Regatta.Core.Tests.QueryTests
 open System
 open Expecto
 open Regatta.Core
+open Regatta.Core.Queries
 open Regatta.Core.Tests.Build
 
 /// Keys a to e, whose records count 1 + 51 + 48 = 100 bytes each; an answer costs 32. Made by the first test that needs it: a table

@@ -6,6 +6,7 @@ open System.Collections.Generic
 open System.Text
 open Expecto
 open Regatta.Core
+open Regatta.Core.Apply
 open Regatta.Core.Tests.Build
 open Regatta.Testing
 

@@ -6,6 +6,8 @@ open System.Collections.Immutable
 open Expecto
 open FsCheck.FSharp
 open Regatta.Core
+open Regatta.Core.Changes
+open Regatta.Core.Codecs
 open Regatta.Core.Tests.Build
 open Regatta.Spec
 open Regatta.Testing

@@ -9,6 +9,7 @@ open FsCheck
 open FsCheck.FSharp
 open Regatta
 open Regatta.Core
+open Regatta.Core.Codecs
 open Regatta.Core.Tests.Build
 open Regatta.Testing
 open Regatta.Testing.Tables

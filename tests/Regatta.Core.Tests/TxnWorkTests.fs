@@ -4,6 +4,8 @@ module Regatta.Core.Tests.TxnWorkTests
 open Expecto
 open FsCheck.FSharp
 open Regatta.Core
+open Regatta.Core.Admission
+open Regatta.Core.Queries
 open Regatta.Core.Tests.Build
 open Regatta.Testing
 open Regatta.Testing.Tables

@@ -3,6 +3,7 @@ module Regatta.Core.Tests.ValidationTests
 open System
 open Expecto
 open Regatta.Core
+open Regatta.Core.Admission
 open Regatta.Core.Tests.Build
 
 let private limits = Limits(KeyBytes = 3, ValueBytes = 4, RequestBytes = 100, TxnOperations = 2)

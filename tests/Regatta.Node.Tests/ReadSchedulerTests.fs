@@ -7,6 +7,8 @@ open System.Threading.Tasks
 open Expecto
 open Regatta.Core
 open Regatta.Server.Reads
+open Regatta.Core.Queries
+open Regatta.Node
 
 /// A read of several time slices with a given action in each.
 let private readAs isLarge (scheduler: ReadScheduler) count (inTurn: int -> unit) token =

@@ -6,6 +6,8 @@ open System.Threading
 open System.Threading.Tasks
 open Regatta
 open Regatta.Core
+open Regatta.Core.Apply
+open Regatta.Core.Codecs
 open Regatta.RaftLog
 open Regatta.Tables
 

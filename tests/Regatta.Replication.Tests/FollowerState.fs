@@ -3,6 +3,8 @@ namespace Regatta.Replication.Tests
 open System
 open System.Collections.Generic
 open Regatta.Core
+open Regatta.Core.Apply
+open Regatta.Core.Codecs
 open Regatta.Testing.Tables
 
 /// A state machine that is wrong on purpose.

@@ -17,12 +17,12 @@ open Regatta.Testing.Tables
 type LeaderSiteTable
     private (context: SimulationContext, incarnation: Core.Incarnation, start: (Spec.State * Core.ChainHash * MemoryState) list) =
     let store = MemoryTableStore incarnation
-    let machine = Core.TableMachine(store, Guid.Empty)
+    let machine = Core.Apply.TableMachine(store, Guid.Empty)
     let states = ResizeArray<struct (Spec.State * Core.ChainHash * MemoryState)>()
     let times = ResizeArray<int64>()
     let events = Dictionary<int64, Seen list>()
     let waiting = Waiters()
-    let writer = Core.EntryWriter()
+    let writer = Core.Codecs.EntryWriter()
     let reader = store :> Core.ITableReader
 
     do
@@ -111,7 +111,7 @@ type LeaderSiteTable
         writer.Reset()
         writer.Append(Translation.command command)
         let index = (store :> Core.ITableStore).Applied.Index + 1L
-        machine.Apply(ReadOnlySpan [| Core.CommittedEntry(index, 1L, writer.ToPayload(), null) |])
+        machine.Apply(ReadOnlySpan [| Core.Apply.CommittedEntry(index, 1L, writer.ToPayload(), null) |])
         states.Add(struct (fst (Spec.Table.apply state command), (store :> Core.ITableStore).Applied.Chain, store.State))
         times.Add(context.Time.GetTimestamp())
         context.Tell(fun () -> $"{table} writes revision {table.Revision}")

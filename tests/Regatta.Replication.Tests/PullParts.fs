@@ -5,6 +5,8 @@ open System.Collections.Generic
 open System.Threading
 open System.Threading.Tasks
 open Regatta.Core
+open Regatta.Core.Apply
+open Regatta.Core.Codecs
 open Regatta.RaftLog
 open Regatta.Tables
 open Regatta.Replication

@@ -8,6 +8,7 @@ open System.Threading.Tasks
 open Expecto
 open Microsoft.Extensions.Logging.Abstractions
 open Regatta.Core
+open Regatta.Core.Codecs
 open Regatta.Tables
 open Regatta.Replication
 open Regatta.Storage

@@ -25,20 +25,20 @@ module Seen =
 
         let parts =
             [ for part in records.Tail do
-                  if Core.ChangeCodec.IsWanted(part.Part, part.Record.Span, Core.ChangeParts.RemovedKeys) then
-                      Core.ChangeCodec.ReadRemovedKeys part.Record ]
+                  if Core.Changes.ChangeCodec.IsWanted(part.Part, part.Record.Span, Core.ChangeParts.RemovedKeys) then
+                      Core.Changes.ChangeCodec.ReadRemovedKeys part.Record ]
 
         let deleted key = { Revision = revision; Key = text key; Value = None; Created = 0L; Version = 0L }
 
-        [ for position, change in Seq.indexed (Core.ChangeCodec.Read records.Head.Record).Changes do
+        [ for position, change in Seq.indexed (Core.Changes.ChangeCodec.Read records.Head.Record).Changes do
               match change with
-              | :? Core.Change.Put as put ->
+              | :? Core.Changes.Change.Put as put ->
                   { Revision = revision
                     Key = text put.Key
                     Value = Some(text put.Value)
                     Created = put.CreateRevision
                     Version = put.Version }
-              | :? Core.Change.Delete as delete -> deleted delete.Key
+              | :? Core.Changes.Change.Delete as delete -> deleted delete.Key
               | _ ->
                   for part in parts do
                       if part.Position = position then

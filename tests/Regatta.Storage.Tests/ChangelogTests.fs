@@ -7,6 +7,8 @@ open System.Threading.Tasks
 open Expecto
 open Microsoft.Extensions.Time.Testing
 open Regatta.Core
+open Regatta.Core.Apply
+open Regatta.Core.Codecs
 open Regatta.Storage
 open Regatta.Storage.Formats
 open Regatta.Storage.Rocks

@@ -5,6 +5,8 @@ open System
 open System.Threading
 open Expecto
 open Regatta.Core
+open Regatta.Core.Apply
+open Regatta.Core.Codecs
 open Regatta.Storage
 open Regatta.Storage.Tests
 open RocksDbSharp

@@ -6,6 +6,9 @@ open System.Collections.Generic
 open System.Collections.Immutable
 open Expecto
 open Regatta.Core
+open Regatta.Core.Apply
+open Regatta.Core.Changes
+open Regatta.Core.Codecs
 open Regatta.Storage
 open Regatta.Storage.Tests
 open Regatta.Testing

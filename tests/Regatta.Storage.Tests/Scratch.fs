@@ -5,6 +5,7 @@ open System.IO
 open System.Text
 open Expecto
 open Regatta.Core
+open Regatta.Core.Changes
 open Regatta.Storage
 open Regatta.Storage.Rocks
 open RocksDbSharp

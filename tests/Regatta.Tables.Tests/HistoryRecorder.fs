@@ -39,10 +39,10 @@ type HistoryRecorder(site: Site, group: int64, seed: int) =
 
         match query with
         | Query.Range(op, filter) ->
-            let page = Core.TableQueries.Range(view, Translation.rangeQuery op filter, Core.PageSize.Default)
+            let page = Core.Queries.TableQueries.Range(view, Translation.rangeQuery op filter, Core.PageSize.Default)
             Outcome.Answered { Revision = view.Revision; Response = Response.Range(Translation.answer page) }
         | Query.Txn txn ->
-            Outcome.Answered(Translation.reply (Core.TableQueries.Evaluate(view, Translation.txn txn, Core.PageSize.Default)))
+            Outcome.Answered(Translation.reply (Core.Queries.TableQueries.Evaluate(view, Translation.txn txn, Core.PageSize.Default)))
 
     let read (table: ITableGroup) query (token: CancellationToken) =
         task {

@@ -3,9 +3,8 @@ module Regatta.Tables.Tests.LogTailTests
 open System
 open System.Threading.Tasks
 open Expecto
-open Regatta.Core
+open Regatta.Core.Apply
 open Regatta.RaftLog
-open Regatta.Tables
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Testing
 

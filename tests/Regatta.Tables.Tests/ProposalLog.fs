@@ -7,6 +7,7 @@ open System.Threading
 open System.Threading.Tasks
 open Expecto
 open Regatta.Core
+open Regatta.Core.Codecs
 open Regatta.RaftLog
 open Regatta.Tables
 open Regatta.Tables.Tests.Fixtures

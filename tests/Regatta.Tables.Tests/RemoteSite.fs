@@ -10,6 +10,7 @@ open System.Threading.Tasks
 open Expecto
 open Microsoft.Extensions.Logging.Abstractions
 open Regatta.Core
+open Regatta.Core.Changes
 open Regatta.Transport
 open Regatta.Tables
 open Regatta.Storage

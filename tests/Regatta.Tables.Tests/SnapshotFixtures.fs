@@ -10,6 +10,8 @@ open System.Threading.Tasks
 open Microsoft.Extensions.Logging.Abstractions
 open Microsoft.Extensions.Time.Testing
 open Regatta.Core
+open Regatta.Core.Apply
+open Regatta.Core.Codecs
 open Regatta.Transport
 open Regatta.Tables
 open Regatta.Storage

@@ -17,7 +17,7 @@ let private byRevision changes =
         Expect.equal (List.map fst parts) [ 0 .. parts.Length - 1 ] $"parts of revision {revision}"
 
         let removed (part, record: byte array) =
-            part > 0 && Core.ChangeCodec.IsWanted(part, ReadOnlySpan record, Core.ChangeParts.RemovedKeys)
+            part > 0 && Core.Changes.ChangeCodec.IsWanted(part, ReadOnlySpan record, Core.ChangeParts.RemovedKeys)
 
         { Revision = revision
           Record = snd parts.Head
@@ -26,8 +26,8 @@ let private byRevision changes =
 
 /// What a record says that it did. It must name the revisions that it replaces; `written` has them, and goes on to this one's.
 let private effects (written: Dictionary<Bytes, int64>) logged =
-    let record = Core.ChangeCodec.Read(ReadOnlyMemory logged.Record)
-    let removed = logged.Parts |> List.map (fun part -> Core.ChangeCodec.ReadRemovedKeys(ReadOnlyMemory part))
+    let record = Core.Changes.ChangeCodec.Read(ReadOnlyMemory logged.Record)
+    let removed = logged.Parts |> List.map (fun part -> Core.Changes.ChangeCodec.ReadRemovedKeys(ReadOnlyMemory part))
 
     let keysOf position =
         [ for part in removed do
@@ -47,18 +47,18 @@ let private effects (written: Dictionary<Bytes, int64>) logged =
         written.Remove key |> ignore
         key
 
-    let effect position (change: Core.Change) =
+    let effect position (change: Core.Changes.Change) =
         match change with
-        | :? Core.Change.Put as put ->
+        | :? Core.Changes.Change.Put as put ->
             let key = Translation.bytes put.Key
             replace key put.Replaced
             written[key] <- logged.Revision
             let header = Core.RecordHeader(put.CreateRevision, logged.Revision, put.Version)
             Effect.Put(key, Translation.entry header put.Value)
-        | :? Core.Change.Delete as delete ->
+        | :? Core.Changes.Change.Delete as delete ->
             let key = deleted delete.Key delete.Replaced
             Effect.Delete(KeyRange.single key, [ key ])
-        | :? Core.Change.DeleteRange as delete ->
+        | :? Core.Changes.Change.DeleteRange as delete ->
             let keys = keysOf position |> List.map (fun removed -> deleted removed.Key removed.Replaced)
             Expect.equal delete.Removed (int64 keys.Length) $"keys that revision {logged.Revision} says it removed"
             Effect.Delete(Translation.rangeBack delete.Range, keys)
@@ -85,10 +85,10 @@ let records (reader: Core.ITableReader) =
 
 /// The log's effects, applied as commands to an empty table, lead to the same data by the same chain.
 let private replayed (commands: Core.TableCommand list) =
-    let writer = Core.EntryWriter()
+    let writer = Core.Codecs.EntryWriter()
     List.iter writer.Append commands
     let store = MemoryTableStore(Translation.incarnation Generate.incarnation)
-    Core.TableMachine(store, Guid.Empty).Apply(ReadOnlySpan [| Core.CommittedEntry(1L, 1L, writer.ToPayload(), null) |])
+    Core.Apply.TableMachine(store, Guid.Empty).Apply(ReadOnlySpan [| Core.Apply.CommittedEntry(1L, 1L, writer.ToPayload(), null) |])
     store :> Core.ITableStore
 
 /// Records of every revision, linked to one chain that ends in the store's, with the model's effects.
@@ -102,7 +102,7 @@ let verify (environment: ITableEnvironment) (model: State) content =
 
     for record in logged do
         let memory = ReadOnlyMemory record.Record
-        Expect.isTrue (Core.ChangeCodec.Continues(chain, record.Revision, memory)) $"revision {record.Revision} continues the chain"
+        Expect.isTrue (Core.Changes.ChangeCodec.Continues(chain, record.Revision, memory)) $"revision {record.Revision} continues the chain"
         let change, actual = effects written record
         Expect.equal actual model.Changelog.Records[record.Revision] $"effects of revision {record.Revision}"
         chain <- change.Chain

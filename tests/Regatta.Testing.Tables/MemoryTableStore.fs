@@ -3,6 +3,7 @@ namespace Regatta.Testing.Tables
 open System
 open System.Runtime.InteropServices
 open Regatta.Core
+open Regatta.Core.Changes
 
 /// All that a store holds, at one moment: kept, it is a snapshot; put back, it is a restore.
 [<NoComparison>]

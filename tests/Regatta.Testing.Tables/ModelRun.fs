@@ -11,7 +11,7 @@ type private Results(count: int) =
     /// In order; every command has one.
     member _.All = slots |> Seq.mapi (fun position slot -> Expect.wantSome slot $"position {position} is answered") |> List.ofSeq
 
-    interface Core.ICommandResults with
+    interface Core.Apply.ICommandResults with
         member _.Set(position, result) =
             Expect.isNone slots[position] $"position {position} is answered once"
             slots[position] <- Some result
@@ -23,12 +23,12 @@ type private Logged = { Index: int64; Term: int64; Payload: byte array; Replies:
 /// and one call each, without callers: neither grouping nor results may influence the state.
 type internal ModelRun(environment: ITableEnvironment, pageBytes: int) =
     let log = ResizeArray<Logged>()
-    let writer = Core.EntryWriter()
+    let writer = Core.Codecs.EntryWriter()
     let twin = MemoryTableStore(Translation.incarnation Generate.incarnation)
-    let twinMachine = Core.TableMachine(twin, Guid.Empty)
+    let twinMachine = Core.Apply.TableMachine(twin, Guid.Empty)
     /// The model's state after each entry of the log; at 0 before the first.
     let states = ResizeArray [ Table.create Generate.incarnation ]
-    let mutable machine = Core.TableMachine(environment.Store, pageBytes, Guid.Empty)
+    let mutable machine = Core.Apply.TableMachine(environment.Store, pageBytes, Guid.Empty)
     let mutable flushed = 0L
     let mutable kept: int64 option = None
 
@@ -71,10 +71,10 @@ type internal ModelRun(environment: ITableEnvironment, pageBytes: int) =
         let committed =
             [| for entry in entries ->
                    let results = if entry.Index % 5L = 0L then None else Some(Results entry.Replies.Length)
-                   let receiver = results |> Option.map (fun results -> results :> Core.ICommandResults) |> Option.toObj
+                   let receiver = results |> Option.map (fun results -> results :> Core.Apply.ICommandResults) |> Option.toObj
                    // The machine gets a copy that is wiped afterwards: no answer may be a slice of it.
                    let bytes = Array.copy entry.Payload
-                   bytes, results, Core.CommittedEntry(entry.Index, entry.Term, ReadOnlyMemory bytes, receiver) |]
+                   bytes, results, Core.Apply.CommittedEntry(entry.Index, entry.Term, ReadOnlyMemory bytes, receiver) |]
 
         let before = environment.Store.Applied.Index
         machine.Apply(ReadOnlySpan [| for _, _, entry in committed -> entry |])
@@ -105,7 +105,7 @@ type internal ModelRun(environment: ITableEnvironment, pageBytes: int) =
     let applyToTwin commands =
         for command in commands do
             let index = (twin :> Core.ITableStore).Applied.Index + 1L
-            twinMachine.Apply(ReadOnlySpan [| Core.CommittedEntry(index, 1L, ReadOnlyMemory(payload [ command ]), null) |])
+            twinMachine.Apply(ReadOnlySpan [| Core.Apply.CommittedEntry(index, 1L, ReadOnlyMemory(payload [ command ]), null) |])
 
     let sameAsTwin () =
         let actual = environment.Store.Applied
@@ -124,7 +124,7 @@ type internal ModelRun(environment: ITableEnvironment, pageBytes: int) =
     /// The table as it was after an earlier entry, made from its content now and the changelog.
     let samePast (earlier: State) =
         let store = environment.Store
-        let past = Core.PastRecords(store, earlier.Revision, store.Revision)
+        let past = Core.Queries.PastRecords(store, earlier.Revision, store.Revision)
 
         while past.Advance 100 do
             ()
@@ -144,21 +144,21 @@ type internal ModelRun(environment: ITableEnvironment, pageBytes: int) =
 
         match query, expected.Response with
         | Query.Range(op, filter), Response.Range whole ->
-            use reader = new Core.RangeReader(view, Translation.rangeQuery op filter, bytes)
+            use reader = new Core.Queries.RangeReader(view, Translation.rangeQuery op filter, bytes)
             let next () = reader.NextPage() |> Option.ofObj |> Option.map (fun page -> Translation.answer page, ())
             let pages = List.unfold next ()
-            let first = Core.TableQueries.Range(view, Translation.rangeQuery op filter, bytes)
+            let first = Core.Queries.TableQueries.Range(view, Translation.rangeQuery op filter, bytes)
             Expect.equal pages (PageCuts.pages bytes whole) "pages"
             Expect.wantOk (Pages.concatenate whole pages) "pages as the specification has them"
             Expect.equal (Translation.answer first) pages.Head "first page"
         | Query.Txn txn, _ ->
-            let actual = Core.TableQueries.Evaluate(view, Translation.txn txn, bytes)
+            let actual = Core.Queries.TableQueries.Evaluate(view, Translation.txn txn, bytes)
             Expect.equal (Translation.reply actual) (PageCuts.reply bytes expected) "read-only transaction"
         | other -> failtestf "the model answers %A" other
 
     /// The store is at an earlier entry of the log, or the same. The log is applied from there, with entries before it that must be skipped.
     let recover lowest =
-        machine <- Core.TableMachine(environment.Store, pageBytes, Guid.Empty)
+        machine <- Core.Apply.TableMachine(environment.Store, pageBytes, Guid.Empty)
         let applied = environment.Store.Applied.Index
         Expect.isTrue (lowest <= applied && applied <= int64 log.Count) $"entry {applied} is applied, between {lowest} and {log.Count}"
         sameState ()

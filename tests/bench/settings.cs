@@ -18,7 +18,9 @@ AddRegatta(settings);
 TimeSpan start = Stopwatch.GetElapsedTime(began);
 if (settings["write-to"] is not { } leaderSite)
 {
-    Console.WriteLine(settings[$"Setting{Changes}"] is null ? throw new InvalidDataException("the copy lacks a setting") : $"{start.TotalMilliseconds:F0}");
+    Console.WriteLine(settings[$"Setting{Changes}"] is null
+        ? throw new InvalidDataException("the copy lacks a setting")
+        : $"{start.TotalMilliseconds:F0}");
     return;
 }
 
@@ -36,7 +38,8 @@ for (int number = 1; number <= Changes; number++)
 }
 
 delays.Sort();
-Console.WriteLine($"{Changes} changes arrived after the start of their write: median {delays[Changes / 2]:F1} ms, at most {delays[^1]:F1} ms");
+Console.WriteLine(
+    $"{Changes} changes arrived after the start of their write: median {delays[Changes / 2]:F1} ms, at most {delays[^1]:F1} ms");
 
 // A function of its own, so that the time includes the loading of Regatta's assemblies.
 static void AddRegatta(ConfigurationManager settings) => settings.AddRegatta(options =>

@@ -3,6 +3,7 @@ using System.Runtime.CompilerServices;
 using Google.Protobuf;
 using Grpc.Core;
 using Regatta.Core;
+using Regatta.Core.Codecs;
 using Regatta.Protocol.Channels;
 using Regatta.Protocol.Replication;
 using Regatta.Protocol.V1Ext;

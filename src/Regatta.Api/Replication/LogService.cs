@@ -2,6 +2,7 @@ using Google.Protobuf;
 using Grpc.Core;
 using Regatta.Api.Transport;
 using Regatta.Core;
+using Regatta.Core.Codecs;
 using Regatta.Protocol.Replication;
 using Regatta.Replication;
 using Regatta.Server;

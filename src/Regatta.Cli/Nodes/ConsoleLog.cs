@@ -1,9 +1,8 @@
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Logging.Console;
-using Regatta.Node.Options;
 using Regatta.Cli.Running;
-using Regatta.Node;
+using Regatta.Node.Options;
 
 namespace Regatta.Cli.Nodes;
 

@@ -1,9 +1,8 @@
 using System.CommandLine;
-using Regatta.Node.Options;
 using Regatta.Cli.Input;
 using Regatta.Cli.Running;
 using Regatta.Cli.Settings;
-using Regatta.Node;
+using Regatta.Node.Options;
 using Regatta.Storage;
 
 namespace Regatta.Cli.Nodes;

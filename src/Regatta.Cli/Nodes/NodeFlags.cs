@@ -1,8 +1,7 @@
 using System.CommandLine;
 using System.CommandLine.Parsing;
-using Regatta.Node.Options;
 using Regatta.Cli.Settings;
-using Regatta.Node;
+using Regatta.Node.Options;
 
 namespace Regatta.Cli.Nodes;
 

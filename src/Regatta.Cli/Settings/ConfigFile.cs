@@ -1,7 +1,6 @@
-using Regatta.Node.Options;
 using Regatta.Cli.Input;
 using Regatta.Cli.Running;
-using Regatta.Node;
+using Regatta.Node.Options;
 
 namespace Regatta.Cli.Settings;
 

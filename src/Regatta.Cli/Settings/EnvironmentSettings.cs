@@ -1,7 +1,6 @@
 using System.Text.RegularExpressions;
-using Regatta.Node.Options;
 using Regatta.Cli.Input;
-using Regatta.Node;
+using Regatta.Node.Options;
 
 namespace Regatta.Cli.Settings;
 

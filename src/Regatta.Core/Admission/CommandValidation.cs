@@ -1,6 +1,6 @@
 using System.Collections.Immutable;
 
-namespace Regatta.Core;
+namespace Regatta.Core.Admission;
 
 /// <summary>
 /// Checks a request before it is executed or proposed; null means that it is valid. Pure and thread-safe. There are three steps, because

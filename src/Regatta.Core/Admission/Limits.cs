@@ -1,4 +1,4 @@
-namespace Regatta.Core;
+namespace Regatta.Core.Admission;
 
 /// <summary>Limits of requests. Checked at admission and never at apply, so that nodes with different limits have the same state.</summary>
 /// <param name="KeyBytes">Longest key or range end, in bytes; at least 1.</param>

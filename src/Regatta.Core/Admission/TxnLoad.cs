@@ -1,6 +1,7 @@
 using System.Collections.Immutable;
+using Regatta.Core.Queries;
 
-namespace Regatta.Core;
+namespace Regatta.Core.Admission;
 
 /// <summary>
 /// Estimates the cost of applying a transaction, which blocks its table meanwhile: measures what its compares and ranges read on the
@@ -65,7 +66,8 @@ public sealed class TxnLoad : IDisposable
     private static IEnumerable<Part> Compares(IEnumerable<Compare> compares)
     {
         PageBudget budget = new(0);
-        return compares.Select(compare => new Part(new RangeQuery(compare.Keys, 0, KeysOnly: false, CountOnly: !compare.Keys.IsSingle), budget));
+        return compares.Select(
+            compare => new Part(new RangeQuery(compare.Keys, 0, KeysOnly: false, CountOnly: !compare.Keys.IsSingle), budget));
     }
 
     private static IEnumerable<Part> Ranges(ImmutableArray<TxnOp> branch, int pageBytes)
@@ -74,11 +76,12 @@ public sealed class TxnLoad : IDisposable
         return branch.OfType<TxnOp.Range>().Select(range => new Part(TableQueries.Query(range), budget));
     }
 
-    /// <summary>Their answers are not cut.</summary>
+    /// <summary>Their responses are not split into pages.</summary>
     private static IEnumerable<Part> Selections(TxnCommand txn)
     {
         PageBudget budget = new(int.MaxValue);
-        return txn.Operations.OfType<TxnOp.Select>().Select(select => new Part(new RangeQuery(select.Selection.Keys, 0, select.Selection.KeysOnly, select.Selection.CountOnly), budget));
+        return txn.Operations.OfType<TxnOp.Select>().Select(
+            select => new Part(new RangeQuery(select.Selection.Keys, 0, select.Selection.KeysOnly, select.Selection.CountOnly), budget));
     }
 
     private bool Pass(Part part, ref ScanWork work)

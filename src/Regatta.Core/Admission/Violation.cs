@@ -1,4 +1,4 @@
-namespace Regatta.Core;
+namespace Regatta.Core.Admission;
 
 /// <summary>The reason why a request is invalid.</summary>
 /// <param name="Reason">Message for the client. The same text as in Go Regatta, if it has one for the case.</param>

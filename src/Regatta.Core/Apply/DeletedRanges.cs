@@ -1,4 +1,4 @@
-namespace Regatta.Core;
+namespace Regatta.Core.Apply;
 
 /// <summary>
 /// The ranges that a step has deleted from the stored state, disjoint and in ascending order. A range delete adds one element, however many
@@ -36,14 +36,14 @@ internal sealed class DeletedRanges
     public void Add(KeyRange range)
     {
         int first = FirstNotBelow(range.Start.Span);
-        int behind = first;
-        while (behind < _ranges.Count && !EndsBelow(range, _ranges[behind].Start.Span))
-            behind++;
+        int end = first;
+        while (end < _ranges.Count && !EndsBelow(range, _ranges[end].Start.Span))
+            end++;
 
-        if (behind > first)
+        if (end > first)
         {
-            range = range.Union(_ranges[first]).Union(_ranges[behind - 1]);
-            _ranges.RemoveRange(first, behind - first);
+            range = range.Union(_ranges[first]).Union(_ranges[end - 1]);
+            _ranges.RemoveRange(first, end - first);
         }
 
         _ranges.Insert(first, range);

@@ -1,6 +1,6 @@
 using System.Runtime.InteropServices;
 
-namespace Regatta.Core;
+namespace Regatta.Core.Apply;
 
 /// <summary>The pending write of one key.</summary>
 internal struct PendingRecord

@@ -1,11 +1,11 @@
 using System.Runtime.CompilerServices;
 
-namespace Regatta.Core;
+namespace Regatta.Core.Apply;
 
 /// <summary>
-/// A cache of the headers of recently written keys of one table: a put needs the previous header, and that look-up is expensive if the table
-/// is not in the processor's cache (decision 0010). All tables of the process share one memory of 12 MiB, for 131,072 keys of at most 63
-/// bytes. Not thread-safe; different tables do not disturb each other.
+/// A cache of the headers of recently written keys of one table: a put needs the previous header, and that look-up is expensive if the
+/// table is not in the processor's cache (decision 0010). All tables of the process share one memory of 12 MiB, for 131,072 keys of at most
+/// 63 bytes. Not thread-safe; different tables do not disturb each other.
 /// </summary>
 internal sealed class RecentHeaders
 {

@@ -1,4 +1,4 @@
-namespace Regatta.Core;
+namespace Regatta.Core.Apply;
 
 /// <summary>Merges stored records with those of the step, which take precedence; skips records that the step has deleted.</summary>
 internal sealed class StepCursor : ITableCursor

@@ -1,4 +1,4 @@
-namespace Regatta.Core;
+namespace Regatta.Core.Apply;
 
 /// <summary>
 /// The table as seen by the command that is being applied: the stored state plus the pending writes of earlier commands in the same step
@@ -107,7 +107,8 @@ internal sealed class StepView : ITableView
     }
 
     /// <summary>Finds a record of an earlier step, also if this one has replaced it.</summary>
-    public bool TryGetReplaced(ReadOnlySpan<byte> key, out RecordHeader header, out ReadOnlyMemory<byte> value) => Stored.TryGet(key, out header, out value);
+    public bool TryGetReplaced(ReadOnlySpan<byte> key, out RecordHeader header, out ReadOnlyMemory<byte> value) =>
+        Stored.TryGet(key, out header, out value);
 
     /// <summary>Writes while the cursor is open must wait until it is disposed.</summary>
     public ITableCursor Scan(KeyRange range) => _pending.Count == 0 && _deleted.IsEmpty

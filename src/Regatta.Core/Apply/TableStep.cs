@@ -1,7 +1,11 @@
 using System.Collections.Immutable;
 using System.Diagnostics;
+using Regatta.Core.Admission;
+using Regatta.Core.Changes;
+using Regatta.Core.Codecs;
+using Regatta.Core.Queries;
 
-namespace Regatta.Core;
+namespace Regatta.Core.Apply;
 
 /// <summary>
 /// Executes commands in order and collects their writes in one batch. Each command gets the next revision and one link of the hash chain,
@@ -24,7 +28,7 @@ internal sealed class TableStep(StepView view, int pageBytes, Guid site)
     /// <summary>The command comes from another site.</summary>
     private bool _isReplicated;
 
-    public Leases Leases { get; } = new();
+    public LeaseIndex Leases { get; } = new();
 
     /// <inheritdoc cref="TableMachine.Traced"/>
     public Action<Incarnation, long, ActivityContext>? Traced { private get; set; }
@@ -204,7 +208,9 @@ internal sealed class TableStep(StepView view, int pageBytes, Guid site)
     private DeleteRangeResult? DeleteRange(DeleteRangeCommand delete, bool wantResult)
     {
         DeletedRecords deleted = Delete(delete.Range, wantResult && delete.WantPrevious);
-        return wantResult ? new DeleteRangeResult(Revision, deleted.Reported(delete.WantPrevious, delete.WantCount), deleted.Previous) : null;
+        return wantResult
+            ? new DeleteRangeResult(Revision, deleted.Reported(delete.WantPrevious, delete.WantCount), deleted.Previous)
+            : null;
     }
 
     /// <summary>The compares see the state before the transaction; each operation of the chosen branch sees the earlier ones.</summary>
@@ -231,14 +237,16 @@ internal sealed class TableStep(StepView view, int pageBytes, Guid site)
         int inner = 0;
         foreach (TxnOp operation in branch.Operations)
         {
-            TxnOpResult? response = operation is TxnOp.Txn ? Inner(branch.Inner[inner++], budget, ref work) : Perform(operation, budget, ref work);
+            TxnOpResult? response =
+                operation is TxnOp.Txn ? Inner(branch.Inner[inner++], budget, ref work) : Perform(operation, budget, ref work);
             responses?.Add(response!);
         }
 
         return responses?.MoveToImmutable() ?? [];
     }
 
-    private TxnOpResult.Txn Inner(TxnBranch branch, PageBudget? budget, ref ScanWork work) => new(branch.Succeeded, Perform(branch, budget, ref work));
+    private TxnOpResult.Txn Inner(TxnBranch branch, PageBudget? budget, ref ScanWork work) =>
+        new(branch.Succeeded, Perform(branch, budget, ref work));
 
     /// <param name="budget">Null: no caller waits for the answer, so none is created.</param>
     /// <param name="work">Budget for operations that do not change the table.</param>
@@ -251,7 +259,9 @@ internal sealed class TableStep(StepView view, int pageBytes, Guid site)
                 return budget is null ? null : new TxnOpResult.Put(previous);
             case TxnOp.DeleteRange delete:
                 DeletedRecords deleted = Delete(delete.Keys, budget is not null && delete.WantPrevious);
-                return budget is null ? null : new TxnOpResult.DeleteRange(deleted.Reported(delete.WantPrevious, delete.WantCount), deleted.Previous);
+                return budget is null
+                    ? null
+                    : new TxnOpResult.DeleteRange(deleted.Reported(delete.WantPrevious, delete.WantCount), deleted.Previous);
             case TxnOp.Range range:
                 return budget is null ? null : Range(range, budget, ref work);
             case TxnOp.Select select:

@@ -1,6 +1,7 @@
 using System.Collections.Immutable;
+using Regatta.Core.Codecs;
 
-namespace Regatta.Core;
+namespace Regatta.Core.Changes;
 
 /// <summary>
 /// The bytes of the changelog. Of each revision, part 0 is
@@ -15,8 +16,8 @@ namespace Regatta.Core;
 /// The parts from 1 up are of three kinds:
 /// <code>
 /// [format 2] [position of the change], then [key] [mod revision] ...: keys that a range delete removed
-/// [format 3], then [key] [value] [create revision] [mod revision] [version] ...: records that were replaced or deleted, see <see cref="ITableStore.SavesBefore"/>
-/// [format 4] [author] [time]: who has written the revision, if it is known
+/// [format 3], then [key] [value] [create revision] [mod revision] [version] ...: records that were replaced or deleted, see
+/// <see cref="ITableStore.SavesBefore"/> [format 4] [author] [time]: who has written the revision, if it is known
 /// </code>
 /// Lengths and numbers are varints; ranges as in Raft entries. The chain hash covers only the changes: the rest may differ between nodes.
 /// </summary>

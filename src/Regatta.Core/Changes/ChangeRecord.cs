@@ -1,6 +1,6 @@
 using System.Collections.Immutable;
 
-namespace Regatta.Core;
+namespace Regatta.Core.Changes;
 
 /// <summary>The effects of one command, as stored in the changelog: without compares, reads and operations that had no effect.</summary>
 /// <param name="Chain">The chain hash including this record.</param>
@@ -33,7 +33,8 @@ public abstract record Change
     /// <param name="CreateRevision">The value after the put; equal to the record's revision for a new key.</param>
     /// <param name="Version">The value after the put.</param>
     /// <param name="Replaced">Mod revision of the replaced record; 0 for a new key.</param>
-    public sealed record Put(ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte> Value, long CreateRevision, long Version, long Replaced) : Change
+    public sealed record Put(ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte> Value, long CreateRevision, long Version, long Replaced)
+        : Change
     {
         /// <summary>The key's lease; 0: none.</summary>
         public long Lease { get; init; }

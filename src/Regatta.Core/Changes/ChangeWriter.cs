@@ -1,7 +1,9 @@
 using System.Buffers.Binary;
 using System.IO.Hashing;
+using Regatta.Core.Apply;
+using Regatta.Core.Codecs;
 
-namespace Regatta.Core;
+namespace Regatta.Core.Changes;
 
 /// <summary>
 /// Writes the changelog record of the command that is being applied, and adds it to the hash chain. Reused for each command.
@@ -11,7 +13,7 @@ internal sealed class ChangeWriter
     /// <summary>Approximate size of the parts with removed keys, so that deleting a whole table does not create one huge record.</summary>
     public const int PartBytes = 64 << 10;
 
-    /// <summary>At most so much is saved in one step, whose writes are in memory until all are done. Only a single entry can come so far: see <see cref="TableStep.IsFull"/>.</summary>
+    /// <summary>Limits what one step saves, all in memory. Only a single entry can reach it: see <see cref="TableStep.IsFull"/>.</summary>
     public const int MaxSavedBytes = 64 << 20;
 
     // The chain hash covers [previous hash][revision][operations]; the record is [format][hash][operations]. Both are contiguous in one

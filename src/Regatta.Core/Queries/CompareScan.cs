@@ -1,7 +1,7 @@
 using System.Collections.Immutable;
 using System.Runtime.InteropServices;
 
-namespace Regatta.Core;
+namespace Regatta.Core.Queries;
 
 /// <summary>
 /// Evaluates the conditions of a transaction. Each record is read only once: keys are looked up, and overlapping ranges are read together
@@ -67,7 +67,8 @@ internal sealed class CompareScan : IDisposable
         {
             if (work.IsUsedUp)
                 return null;
-            bool? holds = _cursor is null && _compares[_next].Keys.IsSingle ? HoldsForKey(_compares[_next++], ref work) : HoldForRanges(ref work);
+            bool? holds =
+                _cursor is null && _compares[_next].Keys.IsSingle ? HoldsForKey(_compares[_next++], ref work) : HoldForRanges(ref work);
             if (holds != true)
                 return holds;
         }
@@ -93,7 +94,9 @@ internal sealed class CompareScan : IDisposable
         {
             _key = key;
             _value = default;
-            _exists = compare.Target == CompareTarget.Value ? _view.TryGet(key.Span, out _header, out _value) : _view.TryGetHeader(key.Span, out _header);
+            _exists = compare.Target == CompareTarget.Value
+                ? _view.TryGet(key.Span, out _header, out _value)
+                : _view.TryGetHeader(key.Span, out _header);
             work.Find();
             work.Examine(key.Length, _value.Length);
         }
@@ -101,11 +104,11 @@ internal sealed class CompareScan : IDisposable
         return _exists ? Matches(compare, _header, _value.Span) : HoldsForMissing(compare);
     }
 
-    /// <summary>As in etcd, the numbers of a missing key are 0, so "create if absent" can be a compare. Existence and value are false.</summary>
+    /// <summary>As in etcd, a missing key has version and revisions 0. Compares of its existence or value are false.</summary>
     private static bool HoldsForMissing(in Compare compare) =>
         compare.Target is not (CompareTarget.Exists or CompareTarget.Value) && Matches(compare, default, default);
 
-    /// <summary>For each range: every existing key must match, and there must be one, unless an empty range counts as a missing key.</summary>
+    /// <summary>Every key of a range must match. An empty range fails, unless it counts as a missing key.</summary>
     private bool? HoldForRanges(ref ScanWork work)
     {
         if (_cursor is null)

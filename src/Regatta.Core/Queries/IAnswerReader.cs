@@ -1,6 +1,6 @@
-namespace Regatta.Core;
+namespace Regatta.Core.Queries;
 
-/// <summary>Reads an answer from a view in pieces, and keeps them until disposal. Not thread-safe.</summary>
+/// <summary>Reads a response from a view in steps, and holds its records until it is disposed. Not thread-safe.</summary>
 public interface IAnswerReader<out T> : IDisposable
 {
     /// <summary>Reads for about <paramref name="units"/> nanoseconds.</summary>

@@ -1,6 +1,7 @@
 using System.Collections.Immutable;
+using Regatta.Core.Changes;
 
-namespace Regatta.Core;
+namespace Regatta.Core.Queries;
 
 /// <summary>Finds the revisions in the changelog that have changed one key. Not thread-safe.</summary>
 /// <param name="from">The first revision to look at; if it was compacted, the oldest that is there.</param>
@@ -55,7 +56,8 @@ public sealed class KeyHistory(ITableReader table, ReadOnlyMemory<byte> key, lon
             for (int position = 0; position < changes.Length; position++)
             {
                 if (changes[position] is Change.Put put && IsKey(put.Key))
-                    Note(position, record.Revision, new KeyRecord(put.Key, new RecordHeader(put.CreateRevision, record.Revision, put.Version), put.Value));
+                    Note(position, record.Revision, new KeyRecord(
+                        put.Key, new RecordHeader(put.CreateRevision, record.Revision, put.Version), put.Value));
                 else if (changes[position] is Change.Delete delete && IsKey(delete.Key))
                     Note(position, record.Revision, null);
             }
@@ -74,7 +76,8 @@ public sealed class KeyHistory(ITableReader table, ReadOnlyMemory<byte> key, lon
         }
     }
 
-    private void Note(int position, long revision, KeyRecord? record) => (_position, _last) = (position, new KeyChange(revision, record, null));
+    private void Note(int position, long revision, KeyRecord? record) =>
+        (_position, _last) = (position, new KeyChange(revision, record, null));
 
     private void Finish(ICollection<KeyChange> found)
     {

@@ -1,4 +1,4 @@
-namespace Regatta.Core;
+namespace Regatta.Core.Queries;
 
 /// <summary>
 /// Remaining bytes of a reply. The first record always fits, otherwise a record larger than a page could never be returned. All range

@@ -1,6 +1,7 @@
 using System.Collections.Immutable;
+using Regatta.Core.Changes;
 
-namespace Regatta.Core;
+namespace Regatta.Core.Queries;
 
 /// <summary>
 /// What keys were at an earlier revision: the changelog says which changed since, and what each change has replaced. Not thread-safe.
@@ -27,9 +28,11 @@ public sealed class PastRecords(ITableReader table, long revision, long until)
     /// <summary>Approximate bytes of the values that were found so far.</summary>
     public long Bytes { get; private set; }
 
-    /// <summary>The changed keys, in order, with what they were; null: they did not exist. Complete when <see cref="Advance"/> has returned false.</summary>
+    /// <summary>
+    /// The changed keys in order, with their old records (null: none). Complete once <see cref="Advance"/> returns false.
+    /// </summary>
     public IReadOnlyList<KeyValuePair<ReadOnlyMemory<byte>, KeyRecord?>> Records =>
-        [.. _replaced.Keys.Order(KeyOrder.Instance).Select(key => KeyValuePair.Create(key, _records.GetValueOrDefault(key)))];
+        [.. _replaced.Keys.Order(KeyComparer.Instance).Select(key => KeyValuePair.Create(key, _records.GetValueOrDefault(key)))];
 
     /// <summary>Does the next part of the work: about <paramref name="maxBytes"/> of the changelog.</summary>
     /// <returns>False: it is done.</returns>
@@ -41,7 +44,8 @@ public sealed class PastRecords(ITableReader table, long revision, long until)
         {
             if (Read(maxBytes))
                 return true;
-            _wanted = new(_replaced.Where(one => one.Value.Replaced > 0 && !_records.ContainsKey(one.Key)).GroupBy(static one => one.Value.Replaced, static one => one.Key));
+            _wanted = new(_replaced.Where(one => one.Value.Replaced > 0 && !_records.ContainsKey(one.Key))
+                .GroupBy(static one => one.Value.Replaced, static one => one.Key));
         }
         else
         {
@@ -139,5 +143,5 @@ public sealed class PastRecords(ITableReader table, long revision, long until)
     private readonly record struct FirstChange(long Revision, int Position, long Replaced);
 }
 
-/// <summary>The changelog does not have an earlier state any more.</summary>
+/// <summary>The requested revision was compacted.</summary>
 public sealed class RevisionCompactedException(string message) : Exception(message);

@@ -1,10 +1,12 @@
 using System.Collections.Immutable;
+using Regatta.Core.Changes;
 
-namespace Regatta.Core;
+namespace Regatta.Core.Queries;
 
 /// <summary>
-/// Finds records that were replaced or deleted: in the revision that has written them, or, if the changelog has lost that, with the change that has replaced them, see
-/// <see cref="ITableStore.SavesBefore"/>. Keeps what it has read last, because many keys often have the same revisions. Not thread-safe.
+/// Finds records that were replaced or deleted: in the revision that has written them, or, if the changelog has lost that, with the change
+/// that has replaced them, see <see cref="ITableStore.SavesBefore"/>. Keeps what it has read last, because many keys often have the same
+/// revisions. Not thread-safe.
 /// </summary>
 /// <param name="open">The changelog from a revision on.</param>
 public sealed class PastValues(Func<long, ChangeParts, IChangeReader> open)

@@ -1,11 +1,13 @@
-namespace Regatta.Core;
+namespace Regatta.Core.Queries;
 
 /// <summary>
-/// A table at an earlier revision: records that were not replaced since are in the present view, the others in its history. Not thread-safe.
+/// A table at an earlier revision: records that were not replaced since are in the present view, the others in its
+/// history. Not thread-safe.
 /// </summary>
 /// <param name="present">A later view. It is disposed with this one.</param>
 /// <param name="replaced">
-/// Scans the history: for each key of a range, in order, the record that its first change after the revision has replaced. It may be a record of a later revision; then the key did not exist.
+/// Scans the history: for each key of a range, in order, the record that its first change after the revision has replaced. It may be a
+/// record of a later revision; then the key did not exist.
 /// </param>
 public sealed class PastView(ITableView present, long revision, Func<KeyRange, ITableCursor> replaced) : ITableView
 {

@@ -1,4 +1,4 @@
-namespace Regatta.Core;
+namespace Regatta.Core.Queries;
 
 /// <summary>A single key as a cursor: a point read is cheaper than a scan that ends after one step.</summary>
 internal sealed class PointCursor(ITableView view, ReadOnlyMemory<byte> key, bool withValue) : ITableCursor

@@ -1,4 +1,4 @@
-namespace Regatta.Core;
+namespace Regatta.Core.Queries;
 
 /// <summary>A view of a single key that was already read.</summary>
 internal sealed class PointView(PointRead read) : ITableView

@@ -1,4 +1,4 @@
-namespace Regatta.Core;
+namespace Regatta.Core.Queries;
 
 /// <summary>
 /// Reads the pages of one answer, all from the same view. Not thread-safe; the view must stay open while the reader is used.

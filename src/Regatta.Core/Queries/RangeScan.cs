@@ -1,6 +1,6 @@
 using System.Collections.Immutable;
 
-namespace Regatta.Core;
+namespace Regatta.Core.Queries;
 
 /// <summary>
 /// Finds the records that match a query, page by page. Filters are applied before the limit. The scan looks one record ahead, so that

@@ -1,4 +1,4 @@
-namespace Regatta.Core;
+namespace Regatta.Core.Queries;
 
 /// <summary>A copy of a record that may be used after cursor, view and entry are gone. Key and value share one array.</summary>
 public static class RecordCopy

@@ -1,4 +1,4 @@
-namespace Regatta.Core;
+namespace Regatta.Core.Queries;
 
 /// <summary>
 /// The remaining budget of a read before it pauses or ends. The unit is the time to read one byte, about a nanosecond. A record costs its

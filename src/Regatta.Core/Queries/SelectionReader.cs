@@ -1,11 +1,12 @@
-namespace Regatta.Core;
+namespace Regatta.Core.Queries;
 
 /// <summary>Reads the answer to a <see cref="Selection"/>. Not thread-safe; the view must stay open while the reader is used.</summary>
 /// <param name="view">Shows the revision that is wanted.</param>
 /// <param name="most">Maximum bytes of keys and values in the answer.</param>
 public sealed class SelectionReader(ITableView view, Selection selection, long most) : IAnswerReader<RangePage>
 {
-    private readonly ITableCursor _cursor = selection.Keys.IsSingle ? new PointCursor(view, selection.Keys.Start, WantsValues(selection)) : view.Scan(selection.Keys);
+    private readonly ITableCursor _cursor =
+        selection.Keys.IsSingle ? new PointCursor(view, selection.Keys.Start, WantsValues(selection)) : view.Scan(selection.Keys);
     private readonly List<KeyRecord> _records = [];
     private long _count;
     private long _matches;
@@ -40,7 +41,9 @@ public sealed class SelectionReader(ITableView view, Selection selection, long m
     {
         IEnumerable<KeyRecord> records = _records;
         if (!selection.IsInKeyOrder)
-            records = selection.Order == SelectionOrder.Descending ? records.OrderDescending(new ByTarget(selection.Target)) : records.Order(new ByTarget(selection.Target));
+            records = selection.Order == SelectionOrder.Descending
+                ? records.OrderDescending(new ByTarget(selection.Target))
+                : records.Order(new ByTarget(selection.Target));
         if (selection.Limit > 0)
             records = records.Take((int)Math.Min(selection.Limit, int.MaxValue));
         // The values were only needed for the order.
@@ -51,7 +54,8 @@ public sealed class SelectionReader(ITableView view, Selection selection, long m
 
     public void Dispose() => _cursor.Dispose();
 
-    private static bool WantsValues(in Selection selection) => !selection.CountOnly && (!selection.KeysOnly || selection.Target == SelectionTarget.Value);
+    private static bool WantsValues(in Selection selection) =>
+        !selection.CountOnly && (!selection.KeysOnly || selection.Target == SelectionTarget.Value);
 
     /// <summary>In key order the first ones are known at once.</summary>
     private bool IsWithinLimit(long matches) => selection.Limit <= 0 || matches <= selection.Limit || !selection.IsInKeyOrder;
@@ -82,5 +86,5 @@ public sealed class SelectionReader(ITableView view, Selection selection, long m
     }
 }
 
-/// <summary>An answer that must not be cut has too many bytes.</summary>
+/// <summary>A response that cannot be split into pages is too large.</summary>
 public sealed class AnswerTooLargeException(string message) : Exception(message);

@@ -1,4 +1,6 @@
-namespace Regatta.Core;
+using Regatta.Core.Admission;
+
+namespace Regatta.Core.Queries;
 
 /// <summary>Reads that are answered in one call. Pure functions of the view.</summary>
 public static class TableQueries
@@ -38,14 +40,15 @@ public static class TableQueries
         if (!txn.IsReadOnly)
             throw new ArgumentException("A transaction that writes has no answer without the log.", nameof(txn));
         TxnBranch branch = TxnBranch.Choose(view, txn);
-        return branch.Refusal(view, new Leases(), view.Revision, compacted) is { } refusal
+        return branch.Refusal(view, new LeaseIndex(), view.Revision, compacted) is { } refusal
             ? new TxnRefusedResult(view.Revision, refusal)
-            : new TxnResult(view.Revision, branch.Succeeded, [.. branch.Operations.Cast<TxnOp.Select>().Select(read => Select(view, read))]);
+            : new TxnResult(
+                view.Revision, branch.Succeeded, [.. branch.Operations.Cast<TxnOp.Select>().Select(read => Select(view, read))]);
     }
 
     /// <summary>
-    /// A transaction's reads are measured before it is proposed, see <see cref="TxnLoad"/>, and then answered as a whole. Those at an earlier revision are left empty: their answer does not change
-    /// any more, and the caller reads it afterwards.
+    /// A transaction's reads are measured before it is proposed, see <see cref="TxnLoad"/>, and then answered as a whole. Those at an
+    /// earlier revision are left empty: their answer does not change any more, and the caller reads it afterwards.
     /// </summary>
     internal static TxnOpResult Select(ITableView view, TxnOp.Select read)
     {

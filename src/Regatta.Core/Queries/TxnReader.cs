@@ -1,6 +1,6 @@
 using System.Collections.Immutable;
 
-namespace Regatta.Core;
+namespace Regatta.Core.Queries;
 
 /// <summary>
 /// Answers a read-only transaction at the view's revision. All its pages together fit into one reply. Not thread-safe; the view must stay

@@ -1,6 +1,7 @@
 using System.Diagnostics.CodeAnalysis;
 using System.Runtime.CompilerServices;
 using Regatta.Core;
+using Regatta.Core.Changes;
 using Regatta.RaftLog;
 using Regatta.Tables;
 

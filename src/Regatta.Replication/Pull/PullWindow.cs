@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using Regatta.Core;
+using Regatta.Core.Codecs;
 using Regatta.Tables;
 
 namespace Regatta.Replication;

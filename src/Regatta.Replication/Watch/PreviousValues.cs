@@ -1,5 +1,7 @@
 using System.Collections.Immutable;
 using Regatta.Core;
+using Regatta.Core.Changes;
+using Regatta.Core.Queries;
 
 namespace Regatta.Replication;
 

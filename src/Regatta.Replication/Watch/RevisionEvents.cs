@@ -1,5 +1,6 @@
 using System.Collections.Immutable;
 using Regatta.Core;
+using Regatta.Core.Changes;
 
 namespace Regatta.Replication;
 

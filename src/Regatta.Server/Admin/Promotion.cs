@@ -1,5 +1,6 @@
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
+using Regatta.Core.Changes;
 using Regatta.Protocol.Replication;
 using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;

@@ -1,6 +1,7 @@
 using System.Collections.Immutable;
 using Google.Protobuf;
 using Regatta.Core;
+using Regatta.Core.Admission;
 
 namespace Regatta.Server.Calls;
 

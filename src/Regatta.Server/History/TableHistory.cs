@@ -1,5 +1,6 @@
 using Google.Protobuf;
 using Regatta.Core;
+using Regatta.Core.Queries;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;

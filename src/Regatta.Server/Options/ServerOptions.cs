@@ -1,6 +1,6 @@
 using System.Collections.Immutable;
 using System.Net;
-using Regatta.Core;
+using Regatta.Core.Admission;
 using Regatta.Storage;
 
 namespace Regatta.Server.Options;

@@ -1,6 +1,8 @@
 using System.Collections.Immutable;
 using Google.Protobuf;
 using Regatta.Core;
+using Regatta.Core.Admission;
+using Regatta.Core.Queries;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Options;

@@ -1,4 +1,4 @@
-using Regatta.Core;
+using Regatta.Core.Queries;
 
 namespace Regatta.Server.Reads;
 

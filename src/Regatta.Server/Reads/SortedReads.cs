@@ -1,5 +1,6 @@
 using System.Collections.Immutable;
 using Regatta.Core;
+using Regatta.Core.Queries;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 

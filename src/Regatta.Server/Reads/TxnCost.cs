@@ -1,4 +1,5 @@
 using Regatta.Core;
+using Regatta.Core.Admission;
 using Regatta.Server.Calls;
 using Regatta.Server.Options;
 

@@ -1,5 +1,6 @@
 using Google.Protobuf;
 using Regatta.Core;
+using Regatta.Core.Admission;
 using Regatta.Protocol.Channels;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;

@@ -1,5 +1,6 @@
 using System.Collections.Immutable;
 using Regatta.Core;
+using Regatta.Core.Changes;
 using Regatta.Storage.Formats;
 using Regatta.Storage.Rocks;
 

@@ -1,4 +1,5 @@
 using Regatta.Core;
+using Regatta.Core.Queries;
 using Regatta.Storage.Formats;
 using Regatta.Storage.Rocks;
 

@@ -1,4 +1,6 @@
 using Regatta.Core;
+using Regatta.Core.Changes;
+using Regatta.Core.Queries;
 using Regatta.Storage.Formats;
 using Regatta.Storage.Rocks;
 

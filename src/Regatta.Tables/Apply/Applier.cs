@@ -1,5 +1,7 @@
 using System.Runtime.InteropServices;
 using Regatta.Core;
+using Regatta.Core.Apply;
+using Regatta.Core.Codecs;
 using Regatta.RaftLog;
 
 namespace Regatta.Tables;

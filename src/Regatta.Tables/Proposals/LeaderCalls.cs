@@ -1,4 +1,5 @@
 using Regatta.Core;
+using Regatta.Core.Codecs;
 using Regatta.RaftLog;
 using Regatta.Transport;
 

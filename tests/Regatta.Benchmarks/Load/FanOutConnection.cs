@@ -5,9 +5,11 @@ using System.Net.Sockets;
 using Google.Protobuf;
 using Regatta.Protocol.Etcd;
 
-namespace Regatta.Benchmarks;
+namespace Regatta.Benchmarks.Load;
 
-/// <summary>One connection with many watches by etcd's API, on a thread of its own. By hand for the reason of <see cref="LoadConnection"/>.</summary>
+/// <summary>
+/// One connection with many watches by etcd's API, on a thread of its own. By hand for the reason of <see cref="LoadConnection"/>.
+/// </summary>
 internal sealed class FanOutConnection(IPEndPoint endpoint, int watches, ByteString first, ByteString afterLast)
 {
     private const int PrefixBytes = 5;
@@ -57,9 +59,11 @@ internal sealed class FanOutConnection(IPEndPoint endpoint, int watches, ByteStr
     private int ReadFrames(int count)
     {
         Span<byte> rest = _input.AsSpan(0, count);
-        while (rest.Length >= HttpFrames.HeaderBytes && HttpFrames.HeaderBytes + (BinaryPrimitives.ReadInt32BigEndian(rest) >>> 8) is var end && rest.Length >= end)
+        while (rest.Length >= HttpFrames.HeaderBytes
+            && HttpFrames.HeaderBytes + (BinaryPrimitives.ReadInt32BigEndian(rest) >>> 8) is var end && rest.Length >= end)
         {
-            OnFrame((HttpFrameKind)rest[3], rest[4], BinaryPrimitives.ReadUInt32BigEndian(rest[5..]) & int.MaxValue, rest[HttpFrames.HeaderBytes..end]);
+            OnFrame((HttpFrameKind)rest[3], rest[4], BinaryPrimitives.ReadUInt32BigEndian(rest[5..]) & int.MaxValue,
+                rest[HttpFrames.HeaderBytes..end]);
             rest = rest[end..];
         }
 
@@ -92,7 +96,8 @@ internal sealed class FanOutConnection(IPEndPoint endpoint, int watches, ByteStr
 
     private void ReadMessages(uint stream, ReadOnlySpan<byte> content)
     {
-        while (content.Length >= PrefixBytes && PrefixBytes + BinaryPrimitives.ReadInt32BigEndian(content[1..]) is var end && content.Length >= end)
+        while (content.Length >= PrefixBytes && PrefixBytes + BinaryPrimitives.ReadInt32BigEndian(content[1..]) is var end
+            && content.Length >= end)
         {
             Volatile.Write(ref _events, _events + Count(content[PrefixBytes..end]));
             if (++_messages == watches)

@@ -2,7 +2,7 @@ using System.Buffers;
 using System.Buffers.Binary;
 using System.Text;
 
-namespace Regatta.Benchmarks;
+namespace Regatta.Benchmarks.Load;
 
 internal enum HttpFrameKind : byte
 {

@@ -1,8 +1,10 @@
 using System.Numerics;
 
-namespace Regatta.Benchmarks;
+namespace Regatta.Benchmarks.Load;
 
-/// <summary>Latencies in buckets whose width grows with the value, with an error below 0.8 %. Not thread-safe: one per connection.</summary>
+/// <summary>
+/// Latencies in buckets whose width grows with the value, with an error below 0.8 %. Not thread-safe: one per connection.
+/// </summary>
 internal sealed class LatencyHistogram
 {
     private const int PrecisionBits = 7;

@@ -2,7 +2,7 @@ using System.Diagnostics;
 using System.Net.Sockets;
 using Grpc.Core;
 
-namespace Regatta.Benchmarks;
+namespace Regatta.Benchmarks.Load;
 
 /// <summary>Load on running nodes of Regatta or etcd, see <see cref="LoadOptions.Usage"/>.</summary>
 internal static class LoadBenchmark
@@ -27,7 +27,8 @@ internal static class LoadBenchmark
         }
         catch (Exception e) when (e is SocketException or IOException or ArgumentException or RpcException)
         {
-            await Console.Error.WriteLineAsync($"load: {e.Message} (servers: {string.Join(", ", options.Endpoints)}; they must run during the whole measurement)");
+            await Console.Error.WriteLineAsync(
+                $"load: {e.Message} (servers: {string.Join(", ", options.Endpoints)}; they must run during the whole measurement)");
             return 1;
         }
     }
@@ -99,7 +100,8 @@ internal static class LoadBenchmark
         [.. Enumerable.Range(0, options.Connections).Select(index => new LoadConnection(options, operation, index, callers, phase))];
 
     private static Task[] Start(LoadConnection[] connections) =>
-        [.. connections.Select(static connection => Task.Factory.StartNew(connection.Run, CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default))];
+        [.. connections.Select(static connection =>
+            Task.Factory.StartNew(connection.Run, CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default))];
 
     /// <summary>A connection that ends before the measurement does has failed; its exception ends the run.</summary>
     private static async Task UnlessItFailsAsync(Task[] load, Task step) => await await Task.WhenAny([step, .. load]);

@@ -5,13 +5,15 @@ using System.Net;
 using System.Net.Sockets;
 using System.Text;
 
-namespace Regatta.Benchmarks;
+namespace Regatta.Benchmarks.Load;
 
 /// <summary>
-/// One connection with many calls in flight, on a thread of its own. It builds HTTP/2 frames by hand because it shares the machine with the servers, and a gRPC client library needs as much CPU time
-/// for a call as a server does. Requests are below 64 KiB.
+/// One connection with many calls in flight, on a thread of its own. It builds HTTP/2 frames by hand because it shares the machine with the
+/// servers, and a gRPC client library needs as much CPU time for a call as a server does. Requests are below 64 KiB.
 /// </summary>
-/// <param name="index">From 0. Caller n of the run belongs to connection n modulo the number of connections; so does key n of a preload.</param>
+/// <param name="index">
+/// From 0. Caller n of the run belongs to connection n modulo the number of connections; so does key n of a preload.
+/// </param>
 /// <param name="phase">Null: preload, one call for each key. Otherwise calls for random keys until the phase is over.</param>
 internal sealed class LoadConnection(LoadOptions options, LoadOperation operation, int index, int callers, LoadPhase? phase)
 {
@@ -183,7 +185,8 @@ internal sealed class LoadConnection(LoadOptions options, LoadOperation operatio
         FirstError ??= reason;
     }
 
-    private static string Printable(ReadOnlySpan<byte> bytes) => string.Concat(Encoding.ASCII.GetString(bytes).Select(static letter => char.IsControl(letter) ? ' ' : letter));
+    private static string Printable(ReadOnlySpan<byte> bytes) =>
+        string.Concat(Encoding.ASCII.GetString(bytes).Select(static letter => char.IsControl(letter) ? ' ' : letter));
 
     /// <param name="ReplyBytes">Received so far.</param>
     private readonly record struct Call(int Caller, long Sent, int ReplyBytes);

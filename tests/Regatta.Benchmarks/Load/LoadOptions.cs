@@ -4,7 +4,7 @@ using System.Net;
 using Microsoft.Extensions.Logging.Abstractions;
 using Regatta.Security;
 
-namespace Regatta.Benchmarks;
+namespace Regatta.Benchmarks.Load;
 
 internal enum LoadOperation
 {
@@ -22,7 +22,8 @@ internal sealed record LoadOptions
     public const string Usage =
         """
         usage: dotnet run -c Release --project tests/Regatta.Benchmarks -- load [options]
-        Puts and gets against running nodes of Regatta or etcd; each caller sends its next request when it has the reply to the last one. Prints a table.
+        Puts and gets against running nodes of Regatta or etcd; each caller sends its next request when it has the reply
+        to the last one. Prints a table.
 
           --endpoints HOST:PORT,...    Nodes, by numeric address; connections are spread over them. [127.0.0.1:8443]
           --target regatta|etcd        What runs there. [regatta]
@@ -45,7 +46,8 @@ internal sealed record LoadOptions
 
     public bool IsEtcd { get; private init; }
     public ImmutableArray<IPEndPoint> Endpoints { get; private init; } = [IPEndPoint.Parse("127.0.0.1:8443")];
-    public ImmutableArray<LoadOperation> Operations { get; private init; } = [LoadOperation.Put, LoadOperation.Get, LoadOperation.LinearizableGet];
+    public ImmutableArray<LoadOperation> Operations { get; private init; } =
+        [LoadOperation.Put, LoadOperation.Get, LoadOperation.LinearizableGet];
     public ImmutableArray<int> Callers { get; private init; } = [64];
     public int Connections { get; private init; } = 2;
     public int Rate { get; private init; }
@@ -75,12 +77,15 @@ internal sealed record LoadOptions
         Queue<string> rest = new(arguments);
         LoadOptions options = new();
         while (rest.TryDequeue(out string? name))
-            options = options.With(name, () => rest.TryDequeue(out string? value) ? value : throw new FormatException($"{name} needs a value"));
+            options = options.With(
+                name, () => rest.TryDequeue(out string? value) ? value : throw new FormatException($"{name} needs a value"));
         if (options.Tables > 1 && (options.IsEtcd || options.Preload))
             throw new FormatException("--tables cannot be combined with --target etcd or --preload");
         if (options.IsEtcd && options.Follower is not null)
             throw new FormatException("--follower cannot be combined with --target etcd");
-        return options.Tls.Authorities.Length > 0 ? options with { Certificates = new CertificateStore(options.Tls, TimeProvider.System, NullLogger.Instance) } : options;
+        return options.Tls.Authorities.Length > 0
+            ? options with { Certificates = new CertificateStore(options.Tls, TimeProvider.System, NullLogger.Instance) }
+            : options;
     }
 
     private LoadOptions With(string name, Func<string> value) => name switch
@@ -130,7 +135,9 @@ internal sealed record LoadOptions
     }
 
     private static int Number(string name, string text, int least, int most) =>
-        int.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out int number) && number >= least && number <= most ? number : throw Wrong(name, text);
+        int.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out int number) && number >= least && number <= most
+            ? number
+            : throw Wrong(name, text);
 
     private static FormatException Wrong(string name, string text) => new($"{name} cannot be '{text}'");
 }

@@ -1,4 +1,4 @@
-namespace Regatta.Benchmarks;
+namespace Regatta.Benchmarks.Load;
 
 /// <summary>What all connections of a run do at the moment: warm up, measure, or end. Thread-safe.</summary>
 internal sealed class LoadPhase

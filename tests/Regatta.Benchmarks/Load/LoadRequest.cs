@@ -2,11 +2,11 @@ using System.Buffers.Binary;
 using System.Globalization;
 using Google.Protobuf;
 
-namespace Regatta.Benchmarks;
+namespace Regatta.Benchmarks.Load;
 
 /// <summary>
-/// An encoded gRPC request in which only the key, and the number of the table, change from call to call. Fields are written by number: the few that are needed are not worth a copy of etcd's
-/// .proto files.
+/// An encoded gRPC request in which only the key, and the number of the table, change from call to call. Fields are written by number: the
+/// few that are needed are not worth a copy of etcd's .proto files.
 /// </summary>
 internal sealed class LoadRequest
 {

@@ -2,15 +2,17 @@ using System.Globalization;
 using System.Text;
 using System.Text.Json;
 
-namespace Regatta.Benchmarks;
+namespace Regatta.Benchmarks.Load;
 
 /// <summary>The outcome of one run.</summary>
 /// <param name="Usage">Of the servers during the measurement: CPU time used, memory at the end; null: it was not asked for.</param>
 /// <param name="Lag">Null: it was not asked for.</param>
 internal sealed record LoadResult(
-    LoadOperation Operation, int Callers, double Seconds, LatencyHistogram Latencies, int Errors, int Misses, string? FirstError, ServerUsage? Usage, LatencyHistogram? Lag)
+    LoadOperation Operation, int Callers, double Seconds, LatencyHistogram Latencies, int Errors, int Misses, string? FirstError,
+    ServerUsage? Usage, LatencyHistogram? Lag)
 {
-    private static readonly CompositeFormat Columns = CompositeFormat.Parse("{0,-18}{1,8}{2,12}{3,10}{4,10}{5,10}{6,10}{7,10}{8,10}{9,10}{10,9}{11,9}");
+    private static readonly CompositeFormat Columns = CompositeFormat.Parse(
+        "{0,-18}{1,8}{2,12}{3,10}{4,10}{5,10}{6,10}{7,10}{8,10}{9,10}{10,9}{11,9}");
 
     public static string Heading => Row(
         "operation", "callers", "calls/s", "p50 ms", "p99 ms", "max ms", "CPU us", "memory MB", "lag p50", "lag p99", "errors", "misses");
@@ -20,8 +22,10 @@ internal sealed record LoadResult(
     private double? CpuPerCall => Usage?.Cpu.TotalMicroseconds / Math.Max(1, Latencies.Count);
 
     public string ToRow() => Row(
-        Name(Operation), Callers, Text(PerSecond, 0), Text(Latencies.PercentileMs(0.5), 2), Text(Latencies.PercentileMs(0.99), 2), Text(Latencies.MaxMs, 1),
-        Text(CpuPerCall, 1), Text(Usage?.MemoryBytes / 1e6, 0), Text(Lag?.PercentileMs(0.5), 2), Text(Lag?.PercentileMs(0.99), 2), Errors, Misses);
+        Name(Operation), Callers, Text(PerSecond, 0), Text(Latencies.PercentileMs(0.5), 2), Text(Latencies.PercentileMs(0.99), 2),
+        Text(Latencies.MaxMs, 1),
+        Text(CpuPerCall, 1), Text(Usage?.MemoryBytes / 1e6, 0), Text(Lag?.PercentileMs(0.5), 2), Text(Lag?.PercentileMs(0.99), 2), Errors,
+        Misses);
 
     public string ToJson(string label) => JsonSerializer.Serialize(new
     {
@@ -38,7 +42,8 @@ internal sealed record LoadResult(
         first_error = FirstError,
     });
 
-    private static string Name(LoadOperation operation) => operation == LoadOperation.LinearizableGet ? "linearizable-get" : operation == LoadOperation.Get ? "get" : "put";
+    private static string Name(LoadOperation operation) =>
+        operation == LoadOperation.LinearizableGet ? "linearizable-get" : operation == LoadOperation.Get ? "get" : "put";
 
     private static object Percentiles(LatencyHistogram latencies) =>
         new { p50 = Rounded(latencies.PercentileMs(0.5)), p99 = Rounded(latencies.PercentileMs(0.99)), max = Rounded(latencies.MaxMs) };

@@ -3,10 +3,11 @@ using System.Net.Security;
 using System.Net.Sockets;
 using Regatta.Security;
 
-namespace Regatta.Benchmarks;
+namespace Regatta.Benchmarks.Load;
 
 /// <summary>
-/// A connected socket, with TLS if there are certificates. Says whether a read would wait, which <see cref="SslStream"/> cannot: so it gets one TLS record at a time.
+/// A connected socket, with TLS if there are certificates. Says whether a read would wait, which <see cref="SslStream"/> cannot: so it gets
+/// one TLS record at a time.
 /// </summary>
 internal sealed class LoadStream : Stream
 {

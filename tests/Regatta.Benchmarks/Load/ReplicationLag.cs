@@ -4,11 +4,11 @@ using Google.Protobuf;
 using Grpc.Net.Client;
 using Regatta.Protocol.V1;
 
-namespace Regatta.Benchmarks;
+namespace Regatta.Benchmarks.Load;
 
 /// <summary>
-/// Measures how long after its acknowledgement a write can be read at a follower site: puts a key at the leader site, asks the follower for that revision, and takes the time between the two replies. That
-/// includes the round trip of the second request.
+/// Measures how long after its acknowledgement a write can be read at a follower site: puts a key at the leader site, asks the follower for
+/// that revision, and takes the time between the two replies. That includes the round trip of the second request.
 /// </summary>
 internal static class ReplicationLag
 {
@@ -19,7 +19,12 @@ internal static class ReplicationLag
         using GrpcChannel leaderChannel = GrpcChannel.ForAddress($"http://{options.Endpoints[0]}");
         using GrpcChannel followerChannel = GrpcChannel.ForAddress($"http://{follower}");
         KV.KVClient leader = new(leaderChannel), reader = new(followerChannel);
-        PutRequest put = new() { Table = ByteString.CopyFromUtf8(options.Table), Key = ByteString.CopyFromUtf8("lag"), Value = ByteString.CopyFromUtf8("lag") };
+        PutRequest put = new()
+        {
+            Table = ByteString.CopyFromUtf8(options.Table),
+            Key = ByteString.CopyFromUtf8("lag"),
+            Value = ByteString.CopyFromUtf8("lag"),
+        };
         LatencyHistogram lag = new();
         while (!phase.IsOver)
         {

@@ -1,7 +1,7 @@
 using System.Collections.Immutable;
 using System.Diagnostics;
 
-namespace Regatta.Benchmarks;
+namespace Regatta.Benchmarks.Load;
 
 /// <summary>CPU time and resident memory of some processes.</summary>
 internal readonly record struct ServerUsage(TimeSpan Cpu, long MemoryBytes)

@@ -3,7 +3,7 @@ using System.Collections.Immutable;
 using System.Runtime.InteropServices;
 using System.Text;
 
-namespace Regatta.Core;
+namespace Regatta.Core.Codecs;
 
 /// <summary>First byte of each command in an entry. The numbers are stored on disk: never reuse or change them.</summary>
 internal enum CommandKind : byte
@@ -69,7 +69,8 @@ internal enum OperationKind : byte
 /// compare      [range] [operator] [target] [value] [number]
 /// operation    1 as put | 2 as delete range | 3 [flags: 1 keys only, 2 count only] [limit] [range]
 ///              4 [flags: 1 previous, 2 keeps the lease, 4 keeps the value] [key] [value] [lease] [its TTL] | 6 as txn
-///              5 [flags: 1 keys only, 2 count only] [order] [target] [limit] [revision] [least and most mod revision, least and most create revision] [range]
+///              5 [flags: 1 keys only, 2 count only] [order] [target] [limit] [revision]
+///                [least and most mod revision, least and most create revision] [range]
 /// range        0 [key] | 1 [start] | 2 [start] [end]
 /// </code>
 /// </summary>
@@ -194,7 +195,8 @@ internal static class CommandEncoding
     public static long SizeOf(CommandOrigin origin)
     {
         int author = Encoding.UTF8.GetByteCount(origin.Author);
-        return Sizes.Varint((uint)author) + author + Sizes.Varint(checked((ulong)origin.Time)) + (origin.Trace is null ? 0 : TraceBytes.Length);
+        return Sizes.Varint((uint)author) + author + Sizes.Varint(checked((ulong)origin.Time))
+            + (origin.Trace is null ? 0 : TraceBytes.Length);
     }
 
     /// <summary>The fields of the command, also in the changelog.</summary>
@@ -211,10 +213,12 @@ internal static class CommandEncoding
     /// <summary>Both kinds are alone in their entry.</summary>
     public static bool IsInstall(CommandKind kind) => kind is CommandKind.Install or CommandKind.InstallOfEpoch;
 
-    private static CommandKind KindOf(InstallCommand install) => install.Epoch == default ? CommandKind.Install : CommandKind.InstallOfEpoch;
+    private static CommandKind KindOf(InstallCommand install) =>
+        install.Epoch == default ? CommandKind.Install : CommandKind.InstallOfEpoch;
 
     private static CommandKind Known(byte kind, in ByteReader reader) =>
-        (CommandKind)kind is >= CommandKind.Put and <= CommandKind.Install or CommandKind.Epoch or (>= CommandKind.InstallOfEpoch and <= CommandKind.RevokeLease)
+        (CommandKind)kind is >= CommandKind.Put and <= CommandKind.Install or CommandKind.Epoch
+            or (>= CommandKind.InstallOfEpoch and <= CommandKind.RevokeLease)
             or CommandKind.ExpireLease
         ? (CommandKind)kind
         : throw reader.Corrupt($"unknown kind of command {kind}; a newer version may have written it");
@@ -237,7 +241,8 @@ internal static class CommandEncoding
     };
 
     private static InstallCommand ReadInstall(ref ByteReader reader, SiteEpoch epoch) => new(
-        ReadIncarnation(ref reader), reader.Natural(), ChainHash.ReadFrom(reader.Fixed(ChainHash.Bytes)), BinaryPrimitives.ReadUInt128LittleEndian(reader.Fixed(FilesBytes)))
+        ReadIncarnation(ref reader), reader.Natural(), ChainHash.ReadFrom(reader.Fixed(ChainHash.Bytes)),
+        BinaryPrimitives.ReadUInt128LittleEndian(reader.Fixed(FilesBytes)))
     {
         Epoch = epoch,
     };
@@ -378,7 +383,8 @@ internal static class CommandEncoding
         {
             case TxnOp.Put put when put.NeedsKey || put.Lease != 0:
                 writer.Byte((byte)OperationKind.ConditionalPut);
-                writer.Byte((byte)((put.WantPrevious ? Previous : 0) | (put.KeepsLease ? KeepsLease : 0) | (put.KeepsValue ? KeepsValue : 0)));
+                writer.Byte(
+                    (byte)((put.WantPrevious ? Previous : 0) | (put.KeepsLease ? KeepsLease : 0) | (put.KeepsValue ? KeepsValue : 0)));
                 writer.Bytes(put.Key.Span);
                 writer.Bytes(put.Value.Span);
                 writer.Signed(put.Lease);
@@ -497,4 +503,5 @@ internal static class CommandEncoding
 }
 
 /// <summary>Reads a put as slices of its entry: the hot path allocates no object for it.</summary>
-internal readonly record struct PutFields(ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte> Value, bool WantPrevious, CommandOrigin? Origin = null);
+internal readonly record struct PutFields(
+    ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte> Value, bool WantPrevious, CommandOrigin? Origin = null);

@@ -1,6 +1,6 @@
 namespace Regatta.Core;
 
-/// <summary>What a reader of the changelog wants of each revision.</summary>
+/// <summary>Which parts of each changelog record to read.</summary>
 public enum ChangeParts
 {
     /// <summary>Its effects, in one record.</summary>

@@ -1,6 +1,6 @@
 using System.Buffers.Binary;
 
-namespace Regatta.Core;
+namespace Regatta.Core.Codecs;
 
 /// <summary>A growing, reusable byte buffer. Not thread-safe.</summary>
 internal sealed class ByteWriter(int initialCapacity)
@@ -29,9 +29,9 @@ internal sealed class ByteWriter(int initialCapacity)
     {
         if (count > _buffer.Length - Length)
             Grow(count);
-        Span<byte> room = _buffer.AsSpan(Length, count);
+        Span<byte> target = _buffer.AsSpan(Length, count);
         Length += count;
-        return room;
+        return target;
     }
 
     /// <summary>Bytes written earlier, to fill in values that are known only later.</summary>
@@ -44,10 +44,10 @@ internal sealed class ByteWriter(int initialCapacity)
     /// <summary>Varint, seven bits per byte, lowest first: lengths and revisions are mostly small.</summary>
     public void Varint(ulong value)
     {
-        Span<byte> room = Take(Sizes.Varint(value));
-        for (int i = 0; i < room.Length - 1; i++, value >>= 7)
-            room[i] = (byte)(value | 0x80);
-        room[^1] = (byte)value;
+        Span<byte> target = Take(Sizes.Varint(value));
+        for (int i = 0; i < target.Length - 1; i++, value >>= 7)
+            target[i] = (byte)(value | 0x80);
+        target[^1] = (byte)value;
     }
 
     public void Signed(long value) => Varint(Sizes.ZigZag(value));

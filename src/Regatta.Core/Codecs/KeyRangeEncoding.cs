@@ -1,4 +1,4 @@
-namespace Regatta.Core;
+namespace Regatta.Core.Codecs;
 
 /// <summary>Encoding of a range: kind, start, and the end if there is one. Shared by Raft entries and changelog records.</summary>
 internal static class KeyRangeEncoding

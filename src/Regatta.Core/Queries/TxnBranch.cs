@@ -1,11 +1,12 @@
 using System.Collections.Immutable;
 
-namespace Regatta.Core;
+namespace Regatta.Core.Queries;
 
-/// <summary>The branch that a transaction takes. With the rules of etcd's API the branches of inner transactions are chosen with it, before anything changes.</summary>
+/// <summary>The branch that a transaction takes. As in etcd, nested transactions choose theirs before anything changes.</summary>
 internal sealed class TxnBranch
 {
-    private TxnBranch(bool succeeded, ImmutableArray<TxnOp> operations, TxnBranch[] inner) => (Succeeded, Operations, Inner) = (succeeded, operations, inner);
+    private TxnBranch(bool succeeded, ImmutableArray<TxnOp> operations, TxnBranch[] inner) =>
+        (Succeeded, Operations, Inner) = (succeeded, operations, inner);
 
     public bool Succeeded { get; }
 
@@ -18,16 +19,18 @@ internal sealed class TxnBranch
     {
         bool succeeded = CompareScan.AllHold(view, txn);
         ImmutableArray<TxnOp> operations = succeeded ? txn.Success : txn.Failure;
-        return new TxnBranch(succeeded, operations, txn.IsEtcd ? [.. operations.OfType<TxnOp.Txn>().Select(inner => Choose(view, inner.Command))] : []);
+        return new TxnBranch(
+            succeeded, operations, txn.IsEtcd ? [.. operations.OfType<TxnOp.Txn>().Select(inner => Choose(view, inner.Command))] : []);
     }
 
     /// <summary>Why a transaction of etcd's API cannot be done; null: it can. The result is the same on every node.</summary>
     /// <param name="revision">The table's, before the transaction.</param>
     /// <param name="compacted">See <see cref="CompactCommand"/>.</param>
-    public TxnRefusal? Refusal(ITableView view, Leases leases, long revision, long compacted) => PutRefusal(view, leases) ?? ReadRefusal(revision, compacted);
+    public TxnRefusal? Refusal(ITableView view, LeaseIndex leases, long revision, long compacted) =>
+        PutRefusal(view, leases) ?? ReadRefusal(revision, compacted);
 
     /// <summary>In the order of the operations.</summary>
-    private TxnRefusal? PutRefusal(ITableView view, Leases leases)
+    private TxnRefusal? PutRefusal(ITableView view, LeaseIndex leases)
     {
         int inner = 0;
         foreach (TxnOp operation in Operations)

@@ -1,6 +1,6 @@
 using System.Buffers.Binary;
 
-namespace Regatta.Core;
+namespace Regatta.Core.Codecs;
 
 /// <summary>
 /// Builds the payload of a Raft entry from its commands: <c>[format 1][count u32 LE]</c>, then the commands (layout:

@@ -1,4 +1,4 @@
-namespace Regatta.Core;
+namespace Regatta.Core.Codecs;
 
 /// <summary>
 /// Encoding of one command that is sent to the leader: <c>[format 1]</c>, then the command as in an entry (layout: <c>CommandEncoding</c>),
@@ -28,7 +28,8 @@ public static class ProposalEncoding
         byte format = reader.Byte();
         if (format != Format)
             throw reader.Corrupt($"format {format} is unknown; a newer version may have written it");
-        TableCommand command = CommandEncoding.ReadBody(ref reader, CommandEncoding.ReadKind(ref reader, out CommandOrigin? origin), origin);
+        TableCommand command = CommandEncoding.ReadBody(
+            ref reader, CommandEncoding.ReadKind(ref reader, out CommandOrigin? origin), origin);
         return reader.Remaining == 0 ? command : throw reader.Corrupt($"{reader.Remaining} bytes are left after the command");
     }
 }

@@ -1,6 +1,6 @@
 using System.Collections.Immutable;
 
-namespace Regatta.Core;
+namespace Regatta.Core.Codecs;
 
 /// <summary>Computes how many bytes <see cref="CommandEncoding"/> will write.</summary>
 internal static class CommandSize
@@ -19,7 +19,8 @@ internal static class CommandSize
         RevokeLeaseCommand revoke => 1L + Sizes.Signed(revoke.Id) + Sizes.Varint((ulong)revoke.Term)
             + (revoke.Granted == 0 ? 0 : Sizes.Varint((ulong)revoke.Granted)),
         CompactCommand compact => 1L + Sizes.Signed(compact.Revision),
-        InstallCommand install => 1L + (install.Epoch == default ? 0 : CommandEncoding.SizeOf(install.Epoch)) + CommandEncoding.SizeOf(install.Incarnation) + Sizes.Varint(checked((ulong)install.Revision)) + CommandEncoding.InstallHashes,
+        InstallCommand install => 1L + (install.Epoch == default ? 0 : CommandEncoding.SizeOf(install.Epoch))
+            + CommandEncoding.SizeOf(install.Incarnation) + Sizes.Varint(checked((ulong)install.Revision)) + CommandEncoding.InstallHashes,
         _ => 1L,
     };
 
@@ -42,7 +43,8 @@ internal static class CommandSize
         {
             size += operation switch
             {
-                TxnOp.Put put => 1 + Put(put.Key, put.Value) + (put.NeedsKey || put.Lease != 0 ? Sizes.Signed(put.Lease) + Sizes.Varint((ulong)put.LeaseTtl) : 0),
+                TxnOp.Put put => 1 + Put(put.Key, put.Value)
+                    + (put.NeedsKey || put.Lease != 0 ? Sizes.Signed(put.Lease) + Sizes.Varint((ulong)put.LeaseTtl) : 0),
                 TxnOp.DeleteRange delete => 2 + KeyRangeEncoding.Size(delete.Keys),
                 TxnOp.Range range => 2 + Sizes.Signed(range.Limit) + KeyRangeEncoding.Size(range.Keys),
                 TxnOp.Select select => 1 + Selection(select.Selection),
@@ -54,6 +56,8 @@ internal static class CommandSize
         return size;
     }
 
-    private static long Selection(in Selection selection) => 3L + Sizes.Signed(selection.Limit) + Sizes.Signed(selection.Revision) + Sizes.Signed(selection.MinModRevision)
-        + Sizes.Signed(selection.MaxModRevision) + Sizes.Signed(selection.MinCreateRevision) + Sizes.Signed(selection.MaxCreateRevision) + KeyRangeEncoding.Size(selection.Keys);
+    private static long Selection(in Selection selection) =>
+        3L + Sizes.Signed(selection.Limit) + Sizes.Signed(selection.Revision) + Sizes.Signed(selection.MinModRevision)
+            + Sizes.Signed(selection.MaxModRevision) + Sizes.Signed(selection.MinCreateRevision) + Sizes.Signed(selection.MaxCreateRevision)
+            + KeyRangeEncoding.Size(selection.Keys);
 }

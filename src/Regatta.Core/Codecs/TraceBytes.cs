@@ -1,6 +1,6 @@
 using System.Diagnostics;
 
-namespace Regatta.Core;
+namespace Regatta.Core.Codecs;
 
 /// <summary>The bytes of a trace context in the log, and between sites: the ids of the trace and of the span. It is sampled.</summary>
 public static class TraceBytes
@@ -18,5 +18,6 @@ public static class TraceBytes
 
     /// <param name="bytes"><see cref="Length"/> bytes.</param>
     public static ActivityContext Read(ReadOnlySpan<byte> bytes) => new(
-        ActivityTraceId.CreateFromBytes(bytes[..TraceLength]), ActivitySpanId.CreateFromBytes(bytes[TraceLength..Length]), ActivityTraceFlags.Recorded, traceState: null, isRemote: true);
+        ActivityTraceId.CreateFromBytes(bytes[..TraceLength]), ActivitySpanId.CreateFromBytes(bytes[TraceLength..Length]),
+        ActivityTraceFlags.Recorded, traceState: null, isRemote: true);
 }

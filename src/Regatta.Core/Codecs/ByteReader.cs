@@ -1,6 +1,6 @@
 using System.Buffers.Binary;
 
-namespace Regatta.Core;
+namespace Regatta.Core.Codecs;
 
 /// <summary>
 /// Reads the output of <see cref="ByteWriter"/>. Byte strings are slices of the source, never copies. Throws

@@ -1,7 +1,7 @@
-namespace Regatta.Core;
+namespace Regatta.Core.Queries;
 
-/// <summary>A table's leases and their keys, as of the last command. What changes is written with the step. Not thread-safe.</summary>
-internal sealed class Leases
+/// <summary>A table's leases and their keys as of the last command. Writes its changes to the step's batch. Not thread-safe.</summary>
+internal sealed class LeaseIndex
 {
     private readonly Dictionary<long, Lease> _all = [];
 
@@ -45,7 +45,7 @@ internal sealed class Leases
     }
 
     /// <summary>A key that had one lease has another one now; 0: none.</summary>
-    /// <param name="dropsEmpty">A lease without keys is forgotten: only the site that leads knows whether its holder still renews it.</param>
+    /// <param name="dropsEmpty">Forget a lease without keys: only the leader site knows whether it is still renewed.</param>
     public void Move(ReadOnlyMemory<byte> key, long from, long to, ITableBatch batch, bool dropsEmpty)
     {
         if (from == to)
@@ -68,14 +68,6 @@ internal sealed class Leases
 
         public long Granted => granted;
 
-        public SortedSet<ReadOnlyMemory<byte>> Keys { get; } = new(KeyOrder.Instance);
+        public SortedSet<ReadOnlyMemory<byte>> Keys { get; } = new(KeyComparer.Instance);
     }
-}
-
-/// <summary>Bytewise.</summary>
-internal sealed class KeyOrder : IComparer<ReadOnlyMemory<byte>>
-{
-    public static readonly KeyOrder Instance = new();
-
-    public int Compare(ReadOnlyMemory<byte> x, ReadOnlyMemory<byte> y) => x.Span.SequenceCompareTo(y.Span);
 }

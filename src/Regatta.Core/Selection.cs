@@ -1,8 +1,8 @@
 namespace Regatta.Core;
 
 /// <summary>
-/// A read as etcd's API has it: sorted, and answered as a whole with the number of all keys in the range. Filters are unset if 0; filters and order are applied before the limit, and do not
-/// change the number.
+/// A read as etcd's API has it: sorted, and answered as a whole with the number of all keys in the range. Filters are unset if 0; filters
+/// and order are applied before the limit, and do not change the number.
 /// </summary>
 /// <param name="Limit">Maximum number of records; 0 or less: no limit.</param>
 /// <param name="Revision">The revision to read; 0: the newest.</param>
@@ -39,7 +39,7 @@ public enum SelectionOrder : byte
     Descending = 2,
 }
 
-/// <summary>What the records are sorted by; records with equal ones by their keys. The numbers are stored on disk, and equal those in the protobuf messages.</summary>
+/// <summary>The sort field; ties are sorted by key. The numbers are stored on disk, and equal those in the protobuf messages.</summary>
 public enum SelectionTarget : byte
 {
     Key = 0,

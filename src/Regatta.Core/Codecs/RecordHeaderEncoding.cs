@@ -1,7 +1,8 @@
-namespace Regatta.Core;
+namespace Regatta.Core.Codecs;
 
 /// <summary>
-/// The version in a record's encoding, with the lease if there is one: <c>[version]</c>, or <c>[0] [lease] [version]</c>, because no record has the version 0. Older versions know only the first.
+/// The version in a record's encoding, with the lease if there is one: <c>[version]</c>, or <c>[0] [lease] [version]</c>, because no record
+/// has the version 0. Older versions know only the first.
 /// </summary>
 internal static class RecordHeaderEncoding
 {

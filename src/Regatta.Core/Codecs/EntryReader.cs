@@ -1,6 +1,6 @@
 using System.Diagnostics.CodeAnalysis;
 
-namespace Regatta.Core;
+namespace Regatta.Core.Codecs;
 
 /// <summary>
 /// Reads the commands of one entry in order. Keys and values are slices of the payload, which must not change while they are used. An empty
@@ -39,7 +39,7 @@ public ref struct EntryReader
         return command is not null;
     }
 
-    /// <summary>Computes the table's revision after the remaining commands, without applying them: an upper bound, because commands that take no revision count, too.</summary>
+    /// <summary>An upper bound of the table's revision after the remaining commands: some of them may take no revision.</summary>
     /// <param name="incarnation">The table's.</param>
     /// <param name="revision">The table's revision before the next command.</param>
     public long RevisionAfter(Incarnation incarnation, long revision)
@@ -66,7 +66,9 @@ public ref struct EntryReader
             return null;
         EntryReader reader = new(payload);
         reader.TryRead(out TableCommand? command);
-        return reader.TryRead(out _) ? throw new InvalidDataException("Raft entry: an installation is not alone in it.") : command as InstallCommand;
+        return reader.TryRead(out _)
+            ? throw new InvalidDataException("Raft entry: an installation is not alone in it.")
+            : command as InstallCommand;
     }
 
     /// <summary>The next command's kind; the caller must then call one of the two members below.</summary>

@@ -1,4 +1,4 @@
-namespace Regatta.Core;
+namespace Regatta.Core.Apply;
 
 /// <summary>A committed Raft entry to apply to a table.</summary>
 /// <param name="Payload">Written by <c>EntryWriter</c>; empty for entries without commands (a new leader's no-op, configuration).</param>

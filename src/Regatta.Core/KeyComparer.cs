@@ -2,13 +2,17 @@ using System.IO.Hashing;
 
 namespace Regatta.Core;
 
-/// <summary>Compares keys in dictionaries; spans can be looked up without a copy.</summary>
-public sealed class KeyComparer : IEqualityComparer<ReadOnlyMemory<byte>>, IAlternateEqualityComparer<ReadOnlySpan<byte>, ReadOnlyMemory<byte>>
+/// <summary>Compares keys bytewise, for dictionaries and sorted sets; spans can be looked up without a copy.</summary>
+public sealed class KeyComparer
+    : IComparer<ReadOnlyMemory<byte>>, IEqualityComparer<ReadOnlyMemory<byte>>,
+        IAlternateEqualityComparer<ReadOnlySpan<byte>, ReadOnlyMemory<byte>>
 {
     public static readonly KeyComparer Instance = new();
 
     /// <summary>Random seed per process, so that clients cannot choose colliding keys. Nothing stored or returned depends on it.</summary>
     private readonly long _seed = HashCode.Combine(typeof(KeyComparer));
+
+    public int Compare(ReadOnlyMemory<byte> x, ReadOnlyMemory<byte> y) => x.Span.SequenceCompareTo(y.Span);
 
     public bool Equals(ReadOnlyMemory<byte> x, ReadOnlyMemory<byte> y) => x.Span.SequenceEqual(y.Span);
 

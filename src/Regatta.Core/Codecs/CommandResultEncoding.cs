@@ -1,7 +1,7 @@
 using System.Collections.Immutable;
 using System.Runtime.InteropServices;
 
-namespace Regatta.Core;
+namespace Regatta.Core.Codecs;
 
 /// <summary>
 /// The bytes of what a command did, on their way from the node that leads to the one that was asked. Numbers are varints, records

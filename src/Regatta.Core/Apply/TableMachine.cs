@@ -1,6 +1,7 @@
 using System.Diagnostics;
+using Regatta.Core.Codecs;
 
-namespace Regatta.Core;
+namespace Regatta.Core.Apply;
 
 /// <summary>
 /// The state machine of one table: applies committed entries to its store. The same entries lead to the same state, revisions and chain
@@ -25,8 +26,9 @@ public sealed class TableMachine(ITableStore store, int pageBytes, Guid site)
     public Action<Incarnation, long, ActivityContext>? Traced { init => _step.Traced = value; }
 
     /// <summary>
-    /// Applies entries in one atomic write of the store, or in several if they replace many old values. Skips entries at or below the applied index, which
-    /// were applied before a restart. After an exception its results are void, and the node must stop, else its state would differ from its peers'.
+    /// Applies entries in one atomic write of the store, or in several if they replace many old values. Skips entries at or below the
+    /// applied index, which were applied before a restart. After an exception its results are void, and the node must stop, else its state
+    /// would differ from its peers'.
     /// </summary>
     /// <exception cref="InvalidDataException">A payload is damaged or of an unknown format, or an entry is missing.</exception>
     public void Apply(ReadOnlySpan<CommittedEntry> entries)

@@ -1,6 +1,6 @@
 using System.Numerics;
 
-namespace Regatta.Core;
+namespace Regatta.Core.Codecs;
 
 /// <summary>Encoded sizes of the parts of a record.</summary>
 internal static class Sizes
