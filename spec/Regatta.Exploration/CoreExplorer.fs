@@ -5,7 +5,7 @@ module Regatta.Exploration.CoreExplorer
 open System
 open System.Collections.Generic
 open System.Text
-open Regatta.Raft
+open Regatta.Raft.Core
 
 /// What a test may do wrong around a core that is right.
 type Fault =

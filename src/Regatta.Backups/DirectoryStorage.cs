@@ -1,4 +1,4 @@
-using Regatta.Storage;
+using Regatta.Storage.Files;
 
 namespace Regatta.Backups;
 

@@ -1,5 +1,4 @@
 using System.Collections.Immutable;
-using Regatta.Core.Changes;
 
 namespace Regatta.Core;
 
@@ -16,8 +15,8 @@ public interface IChangeReader
     ChangelogRead Read(int maxBytes);
 }
 
-/// <summary>One record of the changelog, as <see cref="ChangeCodec"/> encoded it.</summary>
-/// <param name="Part">0: the effects of the revision; from 1 up: as <see cref="ChangeCodec"/> says.</param>
+/// <summary>One record of the changelog, as <see cref="Changes.ChangeCodec"/> encoded it.</summary>
+/// <param name="Part">0: the effects of the revision; from 1 up: as <see cref="Changes.ChangeCodec"/> says.</param>
 public readonly record struct StoredChange(long Revision, int Part, ReadOnlyMemory<byte> Record);
 
 /// <summary>The result of a read.</summary>

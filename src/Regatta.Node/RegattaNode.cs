@@ -7,7 +7,7 @@ using Regatta.Server.Catalogue;
 using Regatta.Server.Members;
 using Regatta.Server.Monitoring;
 using Regatta.Server.Options;
-using Regatta.Tables;
+using Regatta.Tables.Hosting;
 
 namespace Regatta.Node;
 

@@ -1,4 +1,4 @@
-using Regatta.RaftLog;
+using Regatta.RaftLog.Engines;
 using Regatta.Transport;
 
 namespace Regatta.Raft.DotNext;

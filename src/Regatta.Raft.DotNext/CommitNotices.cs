@@ -1,4 +1,6 @@
-using Regatta.RaftLog;
+using Regatta.Raft.Core;
+using Regatta.RaftLog.Engines;
+using Regatta.RaftLog.Log;
 using Regatta.Transport;
 
 namespace Regatta.Raft.DotNext;

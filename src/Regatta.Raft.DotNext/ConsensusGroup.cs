@@ -3,7 +3,9 @@ using System.Runtime.CompilerServices;
 using DotNext.Diagnostics;
 using DotNext.Net.Cluster.Consensus.Raft;
 using Microsoft.Extensions.Logging;
-using Regatta.RaftLog;
+using Regatta.Raft.Core;
+using Regatta.RaftLog.Engines;
+using Regatta.RaftLog.Log;
 
 namespace Regatta.Raft.DotNext;
 

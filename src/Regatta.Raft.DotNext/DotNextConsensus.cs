@@ -3,6 +3,8 @@ using System.Globalization;
 using DotNext.Net.Cluster.Consensus.Raft;
 using Microsoft.Extensions.Logging;
 using Regatta.RaftLog;
+using Regatta.RaftLog.Engines;
+using Regatta.RaftLog.Log;
 using Regatta.Transport;
 
 namespace Regatta.Raft.DotNext;

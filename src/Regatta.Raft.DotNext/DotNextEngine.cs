@@ -1,5 +1,5 @@
 using System.Collections.Concurrent;
-using Regatta.RaftLog;
+using Regatta.RaftLog.Engines;
 using Regatta.Transport;
 
 namespace Regatta.Raft.DotNext;

@@ -3,7 +3,10 @@ using System.Net;
 using DotNext.IO;
 using DotNext.Net.Cluster;
 using DotNext.Net.Cluster.Consensus.Raft;
+using Regatta.Raft.Core;
 using Regatta.RaftLog;
+using Regatta.RaftLog.Engines;
+using Regatta.RaftLog.Log;
 using Regatta.Transport;
 
 namespace Regatta.Raft.DotNext;

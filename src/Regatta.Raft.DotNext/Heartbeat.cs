@@ -1,5 +1,6 @@
 using DotNext.Net.Cluster.Consensus.Raft;
-using Regatta.RaftLog;
+using Regatta.Raft.Core;
+using Regatta.RaftLog.Engines;
 
 namespace Regatta.Raft.DotNext;
 

@@ -2,7 +2,7 @@ using System.Collections;
 using DotNext.IO;
 using DotNext.IO.Log;
 using DotNext.Net.Cluster.Consensus.Raft;
-using Regatta.RaftLog;
+using Regatta.RaftLog.Log;
 
 namespace Regatta.Raft.DotNext;
 

@@ -1,6 +1,8 @@
 using System.Buffers.Binary;
 using DotNext.Net.Cluster.Consensus.Raft;
-using Regatta.RaftLog;
+using Regatta.Raft.Core;
+using Regatta.RaftLog.Engines;
+using Regatta.RaftLog.Log;
 
 namespace Regatta.Raft.DotNext;
 

@@ -1,7 +1,7 @@
 using DotNext.IO;
 using DotNext.IO.Log;
 using DotNext.Net.Cluster.Consensus.Raft;
-using Regatta.RaftLog;
+using Regatta.RaftLog.Log;
 
 namespace Regatta.Raft.DotNext;
 

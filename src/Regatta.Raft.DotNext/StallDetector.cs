@@ -1,4 +1,4 @@
-using Regatta.RaftLog;
+using Regatta.RaftLog.Log;
 
 namespace Regatta.Raft.DotNext;
 

@@ -2,6 +2,7 @@ using System.Collections.Immutable;
 using Google.Protobuf;
 using Regatta.Core;
 using Regatta.Protocol.Mvcc;
+using Regatta.Replication.Feed;
 using SiteEpoch = Regatta.Core.SiteEpoch;
 using WireCompare = Regatta.Protocol.Mvcc.Compare;
 using WireEpoch = Regatta.Protocol.Mvcc.SiteEpoch;

@@ -1,5 +1,7 @@
 using Microsoft.Extensions.Logging;
-using Regatta.RaftLog;
+using Regatta.RaftLog.Engines;
+using Regatta.RaftLog.Log;
+using Regatta.Tables.Disks;
 
 namespace Regatta.Tables;
 

@@ -1,4 +1,5 @@
 using Regatta.Core;
+using Regatta.Tables.Disks;
 
 namespace Regatta.Tables;
 

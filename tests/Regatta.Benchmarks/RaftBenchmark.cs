@@ -4,8 +4,9 @@ using System.Globalization;
 using System.Text;
 using Microsoft.Extensions.Logging.Abstractions;
 using Regatta.Core;
-using Regatta.Storage;
+using Regatta.Storage.DataDirectory;
 using Regatta.Tables;
+using Regatta.Tables.Hosting;
 
 namespace Regatta.Benchmarks;
 

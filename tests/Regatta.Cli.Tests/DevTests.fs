@@ -15,7 +15,7 @@ open Regatta.Node
 open Regatta.Node.Options
 open Regatta.Node.Startup
 open Regatta.Server.Options
-open Regatta.Storage
+open Regatta.Storage.DataDirectory
 
 let private optionsOf nodes sites port = DevCommand.Options("/data", DevTopology(nodes, sites), port, "ERROR") |> List.ofArray
 let private options nodes port = optionsOf nodes 1 port

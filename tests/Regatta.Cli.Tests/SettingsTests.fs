@@ -5,12 +5,10 @@ open System.Collections.Generic
 open System.IO
 open System.Text.RegularExpressions
 open Expecto
-open Regatta.Cli
-open Regatta.Node.Options
 open Regatta.Cli.Running
 open Regatta.Cli.Settings
-open Regatta.Node
-open Regatta.Storage
+open Regatta.Node.Options
+open Regatta.Storage.DataDirectory
 
 let private environment (pairs: (string * string) list) =
     let variables = Dictionary<string, string>()

@@ -7,6 +7,7 @@ open System.Threading.Tasks
 open Regatta.Core
 open Regatta.RaftLog
 open Regatta.Tables
+open Regatta.Tables.Hosting
 open Regatta.Storage
 
 /// The behaviours of a fake group.

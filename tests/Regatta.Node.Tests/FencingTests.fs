@@ -12,7 +12,7 @@ open Regatta.Node.Tests.Followers
 open Regatta.Protocol.Mvcc
 open Regatta.Protocol.V1
 open Regatta.Protocol.V1Ext
-open Regatta.Replication
+open Regatta.Replication.Pull
 open Regatta.Testing
 
 let private t = Bytes.text "t"

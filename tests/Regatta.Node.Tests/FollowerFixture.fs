@@ -6,10 +6,9 @@ open System.Threading.Tasks
 open Expecto
 open Google.Protobuf
 open Grpc.Core
-open Regatta.Node
 open Regatta.Protocol.V1
 open Regatta.Protocol.V1Ext
-open Regatta.Storage
+open Regatta.Storage.DataDirectory
 open Regatta.Testing
 
 module Followers =

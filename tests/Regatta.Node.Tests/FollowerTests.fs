@@ -9,7 +9,7 @@ open Regatta.Node.Tests.Followers
 open Regatta.Protocol.Mvcc
 open Regatta.Protocol.V1
 open Regatta.Protocol.V1Ext
-open Regatta.Replication
+open Regatta.Replication.Pull
 open Regatta.Testing
 
 let private t = Bytes.text "t"
@@ -77,7 +77,7 @@ let private pulling =
                   let! dropped =
                       until (fun () ->
                           task {
-                              return if (follower.Host :> Regatta.Tables.IGroupHost).OnDisk |> Seq.contains first then None else Some()
+                              return if (follower.Host :> Regatta.Tables.Hosting.IGroupHost).OnDisk |> Seq.contains first then None else Some()
                           })
 
                   Expect.equal dropped () "the old one's data is deleted"

@@ -7,13 +7,13 @@ open System.Threading.Tasks
 open Expecto
 open FsCheck.FSharp
 open Regatta.Server
-open Regatta.Core
 open Regatta.Server.Calls
 open Regatta.Server.Catalogue
 open Regatta.Server.Staleness
+open Regatta.Core
 open Regatta.Protocol.Replication
 open Regatta.Tables
-open Regatta.Replication
+open Regatta.Replication.Freshness
 open Regatta.Testing
 
 /// A clock in microseconds that the test advances.

@@ -12,7 +12,7 @@ open Regatta.Node.Tests.Followers
 open Regatta.Node.Tests.GoSites
 open Regatta.Protocol.V1
 open Regatta.Protocol.V1Ext
-open Regatta.Replication
+open Regatta.Replication.Pull
 open Regatta.Testing
 
 type private State = Following.Types.State

@@ -14,7 +14,7 @@ open Regatta.Node.Options
 open Regatta.Node.Startup
 open Regatta.Protocol.V1
 open Regatta.RaftLog
-open Regatta.Tables
+open Regatta.Tables.Hosting
 
 let private startFails (directory: string) (settings: (string * string) list) =
     task {
@@ -134,7 +134,7 @@ let tests =
                   Expect.stringContains refusal "belongs to a site of one node" "why"
                   use together = new Scratch()
 
-                  using (Regatta.Storage.NodeDirectory.OpenInSite(together.Path, Regatta.Storage.NodeRole.Leader, 1L)) (fun directory ->
+                  using (Regatta.Storage.DataDirectory.NodeDirectory.OpenInSite(together.Path, Regatta.Storage.DataDirectory.NodeRole.Leader, 1L)) (fun directory ->
                       directory.Join(Guid.NewGuid(), Collections.Immutable.ImmutableArray.Create(directory.Identity.Store)))
 
                   let! refusal = startFails together.Path []

@@ -20,7 +20,7 @@ open Regatta.Server.Options
 open Regatta.Protocol.Compression
 open Regatta.Protocol.Replication
 open Regatta.Protocol.V1
-open Regatta.Storage
+open Regatta.Storage.DataDirectory
 
 /// What a node has logged.
 type Logged = { Level: LogLevel; Category: string; Message: string }
@@ -188,7 +188,7 @@ module Nodes =
                         let faulty = FaultyHost inner
                         prepare faulty
                         host <- Some faulty
-                        return faulty :> Regatta.Tables.IGroupHost
+                        return faulty :> Regatta.Tables.Hosting.IGroupHost
                     })
 
             let! node =

@@ -110,7 +110,7 @@ let tests =
                           ()
                       }
 
-                  let mark = 2L * Regatta.Storage.FreeSpace.BytesAvailable scratch.Path
+                  let mark = 2L * Regatta.Storage.Files.FreeSpace.BytesAvailable scratch.Path
                   use! node = Nodes.start scratch.Path [ "disk.low-water-bytes", string mark ]
 
                   let! deleted =

@@ -9,7 +9,7 @@ open Grpc.Core
 open Regatta.Node.Tests.Followers
 open Regatta.Protocol.V1
 open Regatta.Protocol.V1Ext
-open Regatta.Storage
+open Regatta.Storage.DataDirectory
 open Regatta.Testing
 
 let private promote (node: RunningNode) force = node.Clients.Site.PromoteAsync(PromoteRequest(Force = force)).ResponseAsync

@@ -5,7 +5,7 @@ open System.Collections.Generic
 open System.Threading
 open System.Threading.Tasks
 open Grpc.Core
-open Regatta.Tables
+open Regatta.Tables.Hosting
 open Regatta.Protocol.V1
 
 /// Nodes that several tests share, because they do not affect each other. Stopped at the end of the run.

@@ -9,7 +9,7 @@ open Regatta.Node.Startup
 open Regatta.Server.Calls
 open Regatta.Protocol.V1
 open Regatta.RaftLog
-open Regatta.Storage
+open Regatta.Storage.DataDirectory
 
 let private names (node: RunningNode) =
     task {
@@ -25,7 +25,7 @@ let private incarnation (node: RunningNode) (table: string) =
         return reply.Tables[table].Incarnation
     }
 
-let private onDisk (node: RunningNode) = List.sort (List.ofSeq (node.Host :> Regatta.Tables.IGroupHost).OnDisk)
+let private onDisk (node: RunningNode) = List.sort (List.ofSeq (node.Host :> Regatta.Tables.Hosting.IGroupHost).OnDisk)
 
 /// Why it does not start.
 let private notStarted (prepare: FaultyHost -> unit) path =
@@ -206,7 +206,7 @@ let tests =
                           // What the first table will be, as if the catalogue had been put back to before it.
                           use! node = Nodes.start scratch.Path []
                           let spec = Regatta.Tables.GroupSpec(10001L, "stray", Regatta.Core.Incarnation(history, 1L))
-                          let! group = (node.Host :> Regatta.Tables.IGroupHost).StartAsync(spec, Threading.CancellationToken.None)
+                          let! group = (node.Host :> Regatta.Tables.Hosting.IGroupHost).StartAsync(spec, Threading.CancellationToken.None)
                           let old = ReadOnlyMemory "old"B
                           let! outcome = group.ProposeAsync(Regatta.Core.PutCommand(old, old, false), Threading.CancellationToken.None)
                           Expect.isNotNull outcome.Result "written"
@@ -234,7 +234,7 @@ let tests =
                       task {
                           use! node = Nodes.start scratch.Path []
                           let spec = Regatta.Tables.GroupSpec(10001L, "stray", Regatta.Core.Incarnation(Guid.NewGuid(), 1L))
-                          let! _ = (node.Host :> Regatta.Tables.IGroupHost).StartAsync(spec, Threading.CancellationToken.None)
+                          let! _ = (node.Host :> Regatta.Tables.Hosting.IGroupHost).StartAsync(spec, Threading.CancellationToken.None)
                           ()
                       }
 

@@ -3,7 +3,7 @@ namespace Regatta.Raft.Tests
 open System
 open System.Collections.Generic
 open System.Collections.Immutable
-open Regatta.Raft
+open Regatta.Raft.Core
 
 /// Cores with a network that keeps the order and a disk each, driven by the commands of a scenario. Says what happens.
 type Cluster() =

@@ -2,7 +2,7 @@
 module Regatta.Raft.Tests.CommitTests
 
 open Expecto
-open Regatta.Raft
+open Regatta.Raft.Core
 
 let private options = CoreOptions(MaxEntriesPerMessage = 100, MaxEntriesInFlight = 100)
 

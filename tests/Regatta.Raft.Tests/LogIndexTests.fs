@@ -4,7 +4,7 @@ open System
 open Expecto
 open FsCheck
 open FsCheck.FSharp
-open Regatta.Raft
+open Regatta.Raft.Core
 open Regatta.Testing
 
 let private voters = Membership(NodeSet.Of [ 1; 2; 3 ])

@@ -3,7 +3,8 @@ module Regatta.Raft.Tests.LoopSite
 
 open System
 open System.Collections.Generic
-open Regatta.Raft
+open Regatta.Raft.Core
+open Regatta.Raft.Loop
 
 /// Milliseconds; every look at it takes one microsecond.
 type Clock() =

@@ -5,7 +5,8 @@ open System
 open System.Buffers
 open System.Collections.Immutable
 open Expecto
-open Regatta.Raft
+open Regatta.Raft.Core
+open Regatta.Raft.Loop
 open Regatta.Testing
 open Regatta.Raft.Tests.LoopSite
 

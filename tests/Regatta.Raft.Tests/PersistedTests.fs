@@ -4,7 +4,7 @@ module Regatta.Raft.Tests.PersistedTests
 open System.Collections.Generic
 open System.Collections.Immutable
 open Expecto
-open Regatta.Raft
+open Regatta.Raft.Core
 
 let private members = Membership(NodeSet.Of [ 1; 2; 3 ])
 let private options = CoreOptions(MaxEntriesPerMessage = 100, MaxEntriesInFlight = 100)

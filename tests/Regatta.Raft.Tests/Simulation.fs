@@ -5,7 +5,7 @@ module Regatta.Raft.Tests.Simulation
 open System
 open System.Collections.Generic
 open System.Collections.Immutable
-open Regatta.Raft
+open Regatta.Raft.Core
 
 exception Broken of rule: string * detail: string
 

@@ -3,7 +3,7 @@ module Regatta.Raft.Tests.VoteTests
 
 open System.Collections.Generic
 open Expecto
-open Regatta.Raft
+open Regatta.Raft.Core
 
 let private options = CoreOptions(MaxEntriesPerMessage = 100, MaxEntriesInFlight = 100)
 let private members = Membership(NodeSet.Of [ 1; 2; 3 ])

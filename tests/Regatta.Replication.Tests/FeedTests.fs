@@ -7,7 +7,7 @@ open System.Threading
 open Expecto
 open Regatta.Core
 open Regatta.Tables
-open Regatta.Replication
+open Regatta.Replication.Feed
 
 let private incarnation = Incarnation(Guid.Parse "6c1f7a52-39a5-4b7e-9d5c-0d2b8d3f9a11", 7L)
 

@@ -5,8 +5,8 @@ open System.Collections.Generic
 open System.IO
 open System.Threading
 open System.Threading.Tasks
-open Regatta.Core
-open Regatta.Replication
+open Regatta.Replication.Feed
+open Regatta.Replication.Pull
 
 /// What a leader site reports about its table's incarnation.
 type IncarnationReports =

@@ -4,7 +4,7 @@ open System
 open System.IO
 open System.Threading.Tasks
 open Regatta.Core
-open Regatta.Replication
+open Regatta.Replication.Pull
 
 /// Stages snapshots of the leader site's tables on a majority of the follower site. Unlike the real source it does not refuse unsuitable
 /// snapshots before they are proposed, because the log entry must be safe by itself. `answer`: the site that answers a request for a

@@ -4,7 +4,7 @@ open System
 open System.Collections.Generic
 open System.Text
 open Regatta.Protocol.Sessions
-open Regatta.Replication
+open Regatta.Replication.Freshness
 
 /// Tests each follower node's staleness bound with delayed and lost probes, against the times of the leader site's writes.
 [<Sealed>]

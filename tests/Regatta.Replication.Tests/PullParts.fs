@@ -9,7 +9,7 @@ open Regatta.Core.Apply
 open Regatta.Core.Codecs
 open Regatta.RaftLog
 open Regatta.Tables
-open Regatta.Replication
+open Regatta.Replication.Pull
 open Regatta.Testing.Tables
 
 /// A fake group that records proposals, and answers when the test requests it.

@@ -10,7 +10,8 @@ open Microsoft.Extensions.Logging.Abstractions
 open Regatta.Core
 open Regatta.Core.Codecs
 open Regatta.Tables
-open Regatta.Replication
+open Regatta.Replication.Feed
+open Regatta.Replication.Pull
 open Regatta.Storage
 
 let private history = Guid "0b35b0cd-d6cb-41fd-8eb0-1d1e4f7eb1d5"

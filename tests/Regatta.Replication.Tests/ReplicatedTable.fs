@@ -3,7 +3,7 @@ namespace Regatta.Replication.Tests
 open System
 open Regatta
 open Regatta.Core
-open Regatta.Replication
+open Regatta.Replication.Pull
 open Regatta.Testing.Tables
 
 /// One incarnation of a table: the leader site's, and the groups that follow it, which are compared with it after every entry. `former`:

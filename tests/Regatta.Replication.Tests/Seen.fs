@@ -2,7 +2,7 @@ namespace Regatta.Replication.Tests
 
 open System
 open Regatta
-open Regatta.Replication
+open Regatta.Replication.Watch
 
 /// An event of a watch, to be compared.
 type Seen = { Revision: int64; Key: string; Value: string option; Created: int64; Version: int64 }

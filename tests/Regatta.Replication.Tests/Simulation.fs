@@ -8,7 +8,7 @@ open System.Threading
 open System.Threading.Tasks
 open Microsoft.Extensions.Logging.Abstractions
 open Regatta.Core
-open Regatta.Replication
+open Regatta.Replication.Pull
 
 [<NoComparison>]
 type Outcome =

@@ -4,7 +4,7 @@ open System
 open System.Diagnostics
 open System.Threading
 open Expecto
-open Regatta.Replication
+open Regatta.Replication.Pull
 open Regatta.Testing
 open Regatta.Replication.Tests.Simulation
 

@@ -5,7 +5,7 @@ open System
 open Expecto
 open Regatta
 open Regatta.Tables
-open Regatta.Replication
+open Regatta.Replication.Watch
 open Regatta.Testing
 
 let private incarnation = Core.Incarnation(Guid(Array.init 16 byte), 1L)

@@ -5,7 +5,7 @@ module Regatta.Replication.Tests.WatchTests
 open System
 open Expecto
 open Regatta
-open Regatta.Replication
+open Regatta.Replication.Watch
 open Regatta.Testing
 
 /// What an event said of what was there before, when the changelog began at a revision.

@@ -2,7 +2,7 @@ namespace Regatta.Replication.Tests
 
 open System
 open Regatta.Core
-open Regatta.Replication
+open Regatta.Replication.Watch
 
 /// A client that watches a table at the nodes of the follower site. It reads at random times and continues at another node when it wants
 /// to, when its node crashes, or when the watch is ended. It must get the leader site's changes once and in order.

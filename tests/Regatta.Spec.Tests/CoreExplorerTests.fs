@@ -2,7 +2,7 @@
 module Regatta.Spec.Tests.CoreExplorerTests
 
 open Expecto
-open Regatta.Raft
+open Regatta.Raft.Core
 open Regatta.Spec
 open Regatta.Exploration
 open Regatta.Spec.Tests.Models

@@ -12,6 +12,7 @@ open Regatta.Core.Codecs
 open Regatta.Storage
 open Regatta.Storage.Formats
 open Regatta.Storage.Rocks
+open Regatta.Storage.Stores
 open Regatta.Storage.Tests
 open Regatta.Testing
 

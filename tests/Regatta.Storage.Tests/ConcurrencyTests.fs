@@ -8,6 +8,7 @@ open System.Threading.Tasks
 open Expecto
 open Regatta.Core
 open Regatta.Storage
+open Regatta.Storage.Stores
 open Regatta.Storage.Tests
 open Regatta.Testing
 

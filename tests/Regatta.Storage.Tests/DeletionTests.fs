@@ -8,6 +8,7 @@ open Regatta.Core
 open Regatta.Core.Apply
 open Regatta.Core.Codecs
 open Regatta.Storage
+open Regatta.Storage.Stores
 open Regatta.Storage.Tests
 open RocksDbSharp
 

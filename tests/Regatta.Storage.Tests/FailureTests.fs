@@ -7,6 +7,7 @@ open System.IO
 open Expecto
 open Regatta.Core
 open Regatta.Storage
+open Regatta.Storage.Stores
 open Regatta.Storage.Tests
 
 let private withStore body =

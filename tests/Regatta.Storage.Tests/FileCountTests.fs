@@ -7,6 +7,7 @@ open Expecto
 open Microsoft.Extensions.Time.Testing
 open Regatta.Storage
 open Regatta.Storage.Rocks
+open Regatta.Storage.Stores
 open Regatta.Storage.Tests
 open Regatta.Testing
 open RocksDbSharp

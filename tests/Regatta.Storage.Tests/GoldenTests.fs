@@ -9,6 +9,7 @@ open System.Text
 open Expecto
 open Regatta.Core
 open Regatta.Storage
+open Regatta.Storage.DataDirectory
 open Regatta.Storage.Formats
 open Regatta.Storage.Tests
 

@@ -10,6 +10,8 @@ open Regatta.Core.Apply
 open Regatta.Core.Changes
 open Regatta.Core.Codecs
 open Regatta.Storage
+open Regatta.Storage.Rocks
+open Regatta.Storage.Stores
 open Regatta.Storage.Tests
 open Regatta.Testing
 

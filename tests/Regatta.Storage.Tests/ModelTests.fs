@@ -6,6 +6,8 @@ open System.IO
 open Expecto
 open Regatta.Core
 open Regatta.Storage
+open Regatta.Storage.Rocks
+open Regatta.Storage.Stores
 open Regatta.Storage.Tests
 open Regatta.Testing
 open Regatta.Testing.Tables

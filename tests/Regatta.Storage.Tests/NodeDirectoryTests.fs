@@ -7,8 +7,9 @@ open System.Diagnostics
 open System.IO
 open System.Text
 open Expecto
-open Regatta.Core
 open Regatta.Storage
+open Regatta.Storage.DataDirectory
+open Regatta.Storage.Files
 open Regatta.Storage.Tests
 
 let private open' path = NodeDirectory.Open(path, NodeRole.Leader, 1L, Nullable())

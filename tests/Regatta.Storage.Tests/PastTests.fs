@@ -10,6 +10,7 @@ open Regatta.Core.Apply
 open Regatta.Core.Codecs
 open Regatta.Core.Queries
 open Regatta.Storage
+open Regatta.Storage.Stores
 open Regatta.Testing
 
 let private keys = [| for letter in 'a' .. 'l' -> Bytes.ofText (string letter) |]

@@ -8,6 +8,7 @@ open Regatta.Core
 open Regatta.Core.Changes
 open Regatta.Storage
 open Regatta.Storage.Rocks
+open Regatta.Storage.Stores
 open RocksDbSharp
 
 /// A directory of this test's own, gone with it.

@@ -6,6 +6,9 @@ open System.IO
 open Expecto
 open Regatta.Core
 open Regatta.Storage
+open Regatta.Storage.DataDirectory
+open Regatta.Storage.Files
+open Regatta.Storage.Stores
 open Regatta.Storage.Tests
 
 /// Hashes of staged snapshots.

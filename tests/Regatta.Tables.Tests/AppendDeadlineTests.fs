@@ -9,7 +9,7 @@ open DotNext.Net.Cluster.Consensus.Raft
 open Expecto
 open Microsoft.Extensions.Time.Testing
 open Regatta.Transport
-open Regatta.RaftLog
+open Regatta.RaftLog.Engines
 open Regatta.Raft.DotNext
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.FakePeers

@@ -8,8 +8,10 @@ open Expecto
 open Microsoft.Extensions.Logging.Abstractions
 open Microsoft.Extensions.Time.Testing
 open Regatta.Core
-open Regatta.Storage
+open Regatta.Storage.DataDirectory
+open Regatta.Storage.Stores
 open Regatta.Tables
+open Regatta.Tables.Hosting
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupCalls
 open Regatta.Tables.Tests.NodeGroups

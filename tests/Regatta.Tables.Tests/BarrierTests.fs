@@ -10,6 +10,7 @@ open Expecto
 open Regatta.RaftLog
 open Regatta.Raft.DotNext
 open Regatta.Tables
+open Regatta.Tables.Proposals
 open Regatta.Tables.Tests.Fixtures
 
 /// Leadership checks that the test completes manually, in the order of their start.

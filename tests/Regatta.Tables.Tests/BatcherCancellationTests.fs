@@ -9,7 +9,7 @@ open System.Threading.Tasks
 open Expecto
 open Regatta.Core
 open Regatta.RaftLog
-open Regatta.Tables
+open Regatta.RaftLog.Engines
 open Regatta.Testing
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.ProposalLog

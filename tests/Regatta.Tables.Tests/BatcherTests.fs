@@ -6,6 +6,7 @@ open System.Threading
 open System.Threading.Tasks
 open Expecto
 open Regatta.RaftLog
+open Regatta.RaftLog.Engines
 open Regatta.Tables
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.ProposalLog

@@ -2,7 +2,7 @@ module Regatta.Tables.Tests.ByteBudgetTests
 
 open System.Threading
 open Expecto
-open Regatta.RaftLog
+open Regatta.RaftLog.Log
 open Regatta.Tables.Tests.Fixtures
 
 let private budget =

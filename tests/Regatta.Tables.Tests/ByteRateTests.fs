@@ -4,7 +4,7 @@ open System
 open System.Threading
 open Expecto
 open Microsoft.Extensions.Time.Testing
-open Regatta.Tables
+open Regatta.Tables.Snapshots
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.SnapshotFixtures
 

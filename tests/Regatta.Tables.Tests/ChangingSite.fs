@@ -12,8 +12,11 @@ open System.Threading.Tasks
 open Microsoft.Extensions.Logging.Abstractions
 open Expecto
 open Regatta.RaftLog
+open Regatta.RaftLog.Engines
 open Regatta.Tables
-open Regatta.Storage
+open Regatta.Tables.Hosting
+open Regatta.Tables.Site
+open Regatta.Storage.DataDirectory
 open Regatta.Testing
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupCalls
@@ -74,7 +77,7 @@ type ChangingSite(root: string, first: int64 list, ?leaderTimeout: TimeSpan) =
             |> nonNull
 
         let group = (site.Host id).Membership |> hidden "Catalogue" |> hidden "Consensus" |> hidden "Group"
-        (group :?> Regatta.Raft.LoopGroup).RunAsync(fun _ -> Thread.Sleep time)
+        (group :?> Regatta.Raft.Loop.LoopGroup).RunAsync(fun _ -> Thread.Sleep time)
 
     /// With these nodes in its configuration.
     member site.StartNode(id: int64, known: int64 list, joins: bool) =

@@ -7,6 +7,8 @@ open System.Threading
 open System.Threading.Tasks
 open Expecto
 open Regatta.RaftLog
+open Regatta.RaftLog.Engines
+open Regatta.RaftLog.Log
 open Regatta.Raft.DotNext
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupLogEntries

@@ -7,6 +7,7 @@ open System.Threading.Tasks
 open Expecto
 open Regatta.Core
 open Regatta.Tables
+open Regatta.Tables.Groups
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupCalls
 open Regatta.Tables.Tests.GroupRuns

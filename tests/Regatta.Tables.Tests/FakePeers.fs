@@ -9,11 +9,15 @@ open System.Threading.Tasks
 open DotNext.Net.Cluster.Consensus.Raft
 open Microsoft.Extensions.Logging
 open Microsoft.Extensions.Logging.Abstractions
-open Regatta.Core
 open Regatta.Transport
 open Regatta.RaftLog
+open Regatta.RaftLog.Engines
+open Regatta.RaftLog.Log
 open Regatta.Raft.DotNext
 open Regatta.Tables
+open Regatta.Tables.Disks
+open Regatta.Tables.Groups
+open Regatta.Tables.Histories
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupRuns
 

@@ -8,7 +8,8 @@ open DotNext.IO.Log
 open DotNext.Net.Cluster
 open DotNext.Net.Cluster.Consensus.Raft
 open Regatta.Core
-open Regatta.RaftLog
+open Regatta.RaftLog.Engines
+open Regatta.RaftLog.Log
 open Regatta.Raft.DotNext
 
 /// Time limit for everything that should happen at once.
@@ -239,7 +240,7 @@ type GroupFixture(directory: string, gate: WriteGate option, options: RaftLogOpt
                 :> Task
             )
 
-type Regatta.Tables.GroupHost with
+type Regatta.Tables.Hosting.GroupHost with
     /// One pass of maintenance over all groups, without the timer.
     member host.MaintainAsync() : Task =
         task {

@@ -8,6 +8,7 @@ open Expecto
 open Regatta.Core
 open Regatta.Transport
 open Regatta.RaftLog
+open Regatta.RaftLog.Engines
 open Regatta.Raft.DotNext
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupCalls

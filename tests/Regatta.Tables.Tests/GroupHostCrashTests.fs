@@ -4,7 +4,9 @@ open System
 open System.Threading.Tasks
 open Expecto
 open Regatta.RaftLog
+open Regatta.RaftLog.Engines
 open Regatta.Tables
+open Regatta.Tables.Hosting
 open Regatta.Testing
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupCalls

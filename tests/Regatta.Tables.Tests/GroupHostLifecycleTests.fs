@@ -8,7 +8,10 @@ open System.Threading.Tasks
 open Expecto
 open Regatta.Core
 open Regatta.RaftLog
+open Regatta.RaftLog.Engines
+open Regatta.RaftLog.Log
 open Regatta.Tables
+open Regatta.Tables.Hosting
 open Regatta.Storage
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupCalls

@@ -5,7 +5,8 @@ open System.Threading
 open System.Threading.Tasks
 open Expecto
 open Regatta.RaftLog
-open Regatta.Tables
+open Regatta.RaftLog.Engines
+open Regatta.Tables.Hosting
 open Regatta.Testing
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupCalls

@@ -3,8 +3,7 @@ module Regatta.Tables.Tests.GroupLogCompactionTests
 
 open System
 open Expecto
-open Regatta.RaftLog
-open Regatta.Raft.DotNext
+open Regatta.RaftLog.Log
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupLogEntries
 

@@ -5,7 +5,7 @@ open System
 open System.Threading
 open DotNext.IO.Log
 open Expecto
-open Regatta.RaftLog
+open Regatta.RaftLog.Log
 open Regatta.Raft.DotNext
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupLogEntries

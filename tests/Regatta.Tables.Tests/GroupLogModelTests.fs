@@ -3,8 +3,7 @@ module Regatta.Tables.Tests.GroupLogModelTests
 open System
 open System.IO
 open Expecto
-open Regatta.RaftLog
-open Regatta.Raft.DotNext
+open Regatta.RaftLog.Log
 open Regatta.Testing
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupLogEntries

@@ -5,8 +5,7 @@ open System
 open System.IO
 open System.Threading
 open Expecto
-open Regatta.RaftLog
-open Regatta.Raft.DotNext
+open Regatta.RaftLog.Log
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupLogEntries
 

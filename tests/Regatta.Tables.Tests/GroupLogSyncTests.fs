@@ -4,8 +4,7 @@ module Regatta.Tables.Tests.GroupLogSyncTests
 open System.IO
 open System.Threading.Tasks
 open Expecto
-open Regatta.RaftLog
-open Regatta.Raft.DotNext
+open Regatta.RaftLog.Log
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupLogEntries
 

@@ -5,10 +5,12 @@ open System
 open System.Threading
 open System.Threading.Tasks
 open Expecto
-open Regatta.Core
 open Regatta.RaftLog
+open Regatta.RaftLog.Engines
 open Regatta.Raft.DotNext
 open Regatta.Tables
+open Regatta.Tables.Groups
+open Regatta.Tables.Hosting
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupCalls
 open Regatta.Tables.Tests.NodeGroups

@@ -6,8 +6,12 @@ open System.IO
 open System.Threading.Tasks
 open Microsoft.Extensions.Logging.Abstractions
 open Regatta.Core
-open Regatta.RaftLog
+open Regatta.RaftLog.Engines
+open Regatta.RaftLog.Log
 open Regatta.Tables
+open Regatta.Tables.Disks
+open Regatta.Tables.Groups
+open Regatta.Tables.State
 open Regatta.Testing.Tables
 open Regatta.Tables.Tests.Fixtures
 

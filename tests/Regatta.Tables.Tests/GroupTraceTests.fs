@@ -4,7 +4,7 @@ open System
 open System.IO
 open System.Text
 open Expecto
-open Regatta.RaftLog
+open Regatta.RaftLog.Log
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Spec
 open Regatta.Testing.Tables

@@ -8,9 +8,9 @@ open System.Threading
 open System.Threading.Tasks
 open Expecto
 open Regatta.Transport
-open Regatta.RaftLog
+open Regatta.RaftLog.Engines
 open Regatta.Raft.DotNext
-open Regatta.Tables
+open Regatta.Tables.Groups
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupCalls
 open Regatta.Tables.Tests.FakePeers

@@ -6,8 +6,7 @@ open System.IO
 open System.Threading
 open System.Threading.Tasks
 open Expecto
-open Regatta.RaftLog
-open Regatta.Tables
+open Regatta.Tables.Groups
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupCalls
 open Regatta.Tables.Tests.GroupRuns

@@ -9,12 +9,14 @@ open System.IO
 open System.Threading
 open System.Threading.Tasks
 open Microsoft.Extensions.Logging.Abstractions
-open Regatta.Core
-open Regatta.RaftLog
+open Regatta.RaftLog.Engines
 open Regatta.Tables
+open Regatta.Tables.Groups
+open Regatta.Tables.Hosting
+open Regatta.Tables.Site
 open Expecto
 open Regatta.Spec
-open Regatta.Storage
+open Regatta.Storage.DataDirectory
 open Regatta.Testing
 open Regatta.Testing.Tables
 open Regatta.Tables.Tests.Fixtures

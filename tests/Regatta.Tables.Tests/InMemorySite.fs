@@ -9,9 +9,12 @@ open System.Threading.Tasks
 open Microsoft.Extensions.Logging.Abstractions
 open Regatta.Core
 open Regatta.Transport
-open Regatta.RaftLog
+open Regatta.RaftLog.Engines
+open Regatta.RaftLog.Log
 open Regatta.Raft.DotNext
 open Regatta.Tables
+open Regatta.Tables.Disks
+open Regatta.Tables.Groups
 open Regatta.Testing
 open Regatta.Testing.Tables
 open Regatta.Tables.Tests.Fixtures

@@ -8,9 +8,11 @@ open System.Threading.Tasks
 open Expecto
 open Regatta.Core
 open Regatta.Transport
-open Regatta.RaftLog
-open Regatta.Tables
-open Regatta.Storage
+open Regatta.RaftLog.Log
+open Regatta.Tables.Hosting
+open Regatta.Tables.Snapshots
+open Regatta.Storage.DataDirectory
+open Regatta.Storage.Stores
 open Regatta.Testing
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupCalls

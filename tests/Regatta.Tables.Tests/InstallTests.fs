@@ -8,8 +8,9 @@ open System.Threading.Tasks
 open Expecto
 open Regatta.Core
 open Regatta.Transport
-open Regatta.Tables
+open Regatta.Tables.Snapshots
 open Regatta.Storage
+open Regatta.Storage.DataDirectory
 open Regatta.Testing
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupCalls

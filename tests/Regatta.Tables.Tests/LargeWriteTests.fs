@@ -4,7 +4,7 @@ module Regatta.Tables.Tests.LargeWriteTests
 open System
 open System.Threading
 open Expecto
-open Regatta.RaftLog
+open Regatta.RaftLog.Engines
 open Regatta.Raft.DotNext
 open Regatta.Testing
 open Regatta.Tables.Tests.Fixtures

@@ -3,7 +3,7 @@ module Regatta.Tables.Tests.LogContents
 
 open System
 open System.IO.Hashing
-open Regatta.RaftLog
+open Regatta.RaftLog.Log
 
 /// An entry without its index.
 [<Struct>]

@@ -3,7 +3,7 @@ module Regatta.Tables.Tests.LogFormatTests
 
 open System
 open Expecto
-open Regatta.RaftLog
+open Regatta.RaftLog.Log
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.StoredEntries
 

@@ -4,7 +4,7 @@ open System
 open System.Threading.Tasks
 open Expecto
 open Regatta.Core.Apply
-open Regatta.RaftLog
+open Regatta.RaftLog.Log
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Testing
 

@@ -8,7 +8,7 @@ open Expecto
 open Regatta.Core
 open Regatta.RaftLog
 open Regatta.Tables
-open Regatta.Storage
+open Regatta.Storage.Files
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupRuns
 open Regatta.Tables.Tests.GroupCalls

@@ -5,9 +5,9 @@ open System.IO
 open System.Threading
 open System.Threading.Tasks
 open Expecto
-open Regatta.Raft
-open Regatta.RaftLog
-open Regatta.Tables
+open Regatta.Raft.Core
+open Regatta.RaftLog.Log
+open Regatta.Tables.Site
 open Regatta.Testing
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupCalls
@@ -174,7 +174,7 @@ let private changes =
 
                   let store () =
                       using
-                          (Regatta.Storage.NodeDirectory.OpenInSite(site.PathOf 4L, Regatta.Storage.NodeRole.Leader, 4L))
+                          (Regatta.Storage.DataDirectory.NodeDirectory.OpenInSite(site.PathOf 4L, Regatta.Storage.DataDirectory.NodeRole.Leader, 4L))
                           _.Identity.Store
 
                   let before = store ()

@@ -7,9 +7,9 @@ open System.Threading.Tasks
 open Expecto
 open Microsoft.Extensions.Logging.Abstractions
 open Regatta.Core
-open Regatta.RaftLog
 open Regatta.Tables
-open Regatta.Storage
+open Regatta.Tables.Hosting
+open Regatta.Storage.DataDirectory
 open Regatta.Tables.Tests.Fixtures
 
 let history = Guid.Parse "6c1f7a52-39a5-4b7e-9d5c-0d2b8d3f9a11"

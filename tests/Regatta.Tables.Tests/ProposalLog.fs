@@ -8,8 +8,10 @@ open System.Threading.Tasks
 open Expecto
 open Regatta.Core
 open Regatta.Core.Codecs
-open Regatta.RaftLog
+open Regatta.RaftLog.Engines
+open Regatta.RaftLog.Log
 open Regatta.Tables
+open Regatta.Tables.Proposals
 open Regatta.Tables.Tests.Fixtures
 
 /// An entry as the log would get it.

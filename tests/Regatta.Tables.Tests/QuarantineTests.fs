@@ -6,7 +6,8 @@ open System.IO
 open System.Threading
 open Expecto
 open Regatta.RaftLog
-open Regatta.Tables
+open Regatta.RaftLog.Engines
+open Regatta.Tables.Hosting
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupCalls
 open Regatta.Tables.Tests.NodeGroups
@@ -31,7 +32,7 @@ let private crashed (directory: TemporaryDirectory) =
 
 /// Opens the quarantined data as the only group of a separate node.
 let private putBack (quarantined: string) (target: string) =
-    use empty = Regatta.Storage.NodeDirectory.Open(target, Regatta.Storage.NodeRole.Leader, 1L, Nullable history)
+    use empty = Regatta.Storage.DataDirectory.NodeDirectory.Open(target, Regatta.Storage.DataDirectory.NodeRole.Leader, 1L, Nullable history)
     Directory.Delete empty.LogPath
     Directory.Move(Path.Combine(quarantined, "log"), empty.LogPath)
     empty.States(10001L).Drop()

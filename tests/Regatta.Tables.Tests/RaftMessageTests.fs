@@ -6,6 +6,7 @@ open System.IO
 open DotNext.Net.Cluster.Consensus.Raft
 open Expecto
 open Regatta.RaftLog
+open Regatta.RaftLog.Engines
 open Regatta.Raft.DotNext
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Testing

@@ -5,9 +5,10 @@ open System
 open System.Threading
 open System.Threading.Tasks
 open Expecto
-open Regatta.RaftLog
+open Regatta.RaftLog.Engines
 open Regatta.Raft.DotNext
 open Regatta.Tables
+open Regatta.Tables.Groups
 open Regatta.Testing
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupCalls

@@ -8,9 +8,12 @@ open Expecto
 open Microsoft.Extensions.Logging.Abstractions
 open Regatta.Transport
 open Regatta.RaftLog
+open Regatta.RaftLog.Engines
+open Regatta.RaftLog.Log
 open Regatta.Tables
-open Regatta.Raft.DotNext
-open Regatta.Storage
+open Regatta.Tables.Site
+open Regatta.Tables.Snapshots
+open Regatta.Storage.DataDirectory
 open Regatta.Testing
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.SnapshotFixtures

@@ -13,7 +13,10 @@ open Regatta.Core
 open Regatta.Core.Changes
 open Regatta.Transport
 open Regatta.Tables
-open Regatta.Storage
+open Regatta.Tables.Hosting
+open Regatta.Tables.Snapshots
+open Regatta.Storage.DataDirectory
+open Regatta.Storage.Stores
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.SnapshotFixtures
 

@@ -5,9 +5,8 @@ open System
 open Expecto
 open Microsoft.Extensions.Time.Testing
 open Regatta.Transport
-open Regatta.RaftLog
-open Regatta.Tables
-open Regatta.Raft.DotNext
+open Regatta.RaftLog.Engines
+open Regatta.Tables.Disks
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.FakePeers
 

@@ -7,6 +7,7 @@ open System.Threading.Tasks
 open Expecto
 open Regatta.Core
 open Regatta.RaftLog
+open Regatta.RaftLog.Engines
 open Regatta.Raft.DotNext
 open Regatta.Tables
 open Regatta.Tables.Tests.Fixtures

@@ -9,8 +9,8 @@ open Microsoft.Extensions.Logging.Abstractions
 open Microsoft.Extensions.Time.Testing
 open Regatta.Core
 open Regatta.Transport
-open Regatta.Tables
-open Regatta.Storage
+open Regatta.Tables.Snapshots
+open Regatta.Storage.DataDirectory
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.NodeGroups
 open Regatta.Tables.Tests.SnapshotFixtures

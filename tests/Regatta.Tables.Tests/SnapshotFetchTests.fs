@@ -6,7 +6,7 @@ open System.IO
 open System.Threading
 open Expecto
 open Regatta.Transport
-open Regatta.Tables
+open Regatta.Tables.Snapshots
 open Regatta.Testing
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.SnapshotFixtures
@@ -15,7 +15,7 @@ let private expectWhole (serving: ServingNode) (fetched: FetchedSnapshot) =
     let wanted = serving.ContentAt fetched.Applied.Index
     Expect.equal fetched.Applied wanted.Applied "the state that it says"
     Expect.equal (contentOf fetched.Paths.State) wanted "the state that it holds"
-    Expect.equal (Regatta.Storage.TableStore.ReadFlushed fetched.Paths.State) wanted.Applied "all of its files are of that state"
+    Expect.equal (Regatta.Storage.Stores.TableStore.ReadFlushed fetched.Paths.State) wanted.Applied "all of its files are of that state"
     Expect.equal fetched.LeaderTerm 5L "the leader's term"
 
 let private size (directory: string) = Directory.GetFiles directory |> Array.sumBy (fun path -> FileInfo(path).Length)

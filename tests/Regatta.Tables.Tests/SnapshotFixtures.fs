@@ -13,8 +13,11 @@ open Regatta.Core
 open Regatta.Core.Apply
 open Regatta.Core.Codecs
 open Regatta.Transport
-open Regatta.Tables
+open Regatta.Tables.Snapshots
 open Regatta.Storage
+open Regatta.Storage.DataDirectory
+open Regatta.Storage.Rocks
+open Regatta.Storage.Stores
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.NodeGroups
 

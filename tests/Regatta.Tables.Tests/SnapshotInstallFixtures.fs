@@ -5,9 +5,12 @@ open System
 open System.IO
 open System.Threading.Tasks
 open Expecto
-open Regatta.RaftLog
+open Regatta.RaftLog.Log
 open Regatta.Tables
-open Regatta.Storage
+open Regatta.Tables.Snapshots
+open Regatta.Tables.State
+open Regatta.Storage.DataDirectory
+open Regatta.Storage.Stores
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.NodeGroups
 open Regatta.Tables.Tests.SnapshotFixtures

@@ -5,7 +5,7 @@ open System
 open System.IO
 open Expecto
 open Regatta.Core
-open Regatta.Tables
+open Regatta.Tables.Snapshots
 
 let private id = Guid.Parse "00112233-4455-6677-8899-aabbccddeeff"
 let private idHex = "00112233445566778899AABBCCDDEEFF"

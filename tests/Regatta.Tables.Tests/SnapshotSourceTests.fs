@@ -10,7 +10,7 @@ open Microsoft.Extensions.Logging.Abstractions
 open Microsoft.Extensions.Time.Testing
 open Regatta.Core
 open Regatta.Transport
-open Regatta.Tables
+open Regatta.Tables.Snapshots
 open Regatta.Storage
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.SnapshotFixtures

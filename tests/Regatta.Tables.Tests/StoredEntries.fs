@@ -2,7 +2,7 @@
 module Regatta.Tables.Tests.StoredEntries
 
 open System
-open Regatta.RaftLog
+open Regatta.RaftLog.Log
 open Regatta.Tables.Tests.Fixtures
 
 let payload (number: int) (size: int) =

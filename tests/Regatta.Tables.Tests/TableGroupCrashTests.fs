@@ -6,8 +6,8 @@ open System.IO
 open System.Threading
 open System.Threading.Tasks
 open Expecto
-open Regatta.RaftLog
-open Regatta.Tables
+open Regatta.RaftLog.Engines
+open Regatta.Tables.Groups
 open Regatta.Testing
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupCalls

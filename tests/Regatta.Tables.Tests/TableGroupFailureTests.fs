@@ -8,8 +8,9 @@ open System.Threading.Tasks
 open Expecto
 open Microsoft.Extensions.Time.Testing
 open Regatta.RaftLog
+open Regatta.RaftLog.Engines
+open Regatta.RaftLog.Log
 open Regatta.Raft.DotNext
-open Regatta.Tables
 open Regatta.Testing.Tables
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupCalls

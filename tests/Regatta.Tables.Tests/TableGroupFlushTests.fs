@@ -4,8 +4,7 @@ module Regatta.Tables.Tests.TableGroupFlushTests
 open System
 open Expecto
 open Microsoft.Extensions.Time.Testing
-open Regatta.RaftLog
-open Regatta.Tables
+open Regatta.RaftLog.Engines
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupCalls
 open Regatta.Tables.Tests.GroupRuns

@@ -9,7 +9,7 @@ open Expecto
 open Regatta.Transport
 open Regatta.RaftLog
 open Regatta.Raft.DotNext
-open Regatta.Tables
+open Regatta.Tables.Groups
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupCalls
 open Regatta.Tables.Tests.FakePeers

@@ -6,6 +6,7 @@ open Expecto
 open Microsoft.Extensions.Time.Testing
 open Regatta.Transport
 open Regatta.RaftLog
+open Regatta.RaftLog.Engines
 open Regatta.Raft.DotNext
 open Regatta.Tables.Tests.Fixtures
 

@@ -4,7 +4,7 @@ open System
 open System.Collections.Concurrent
 open System.IO
 open System.Text
-open Regatta.RaftLog
+open Regatta.RaftLog.Log
 open Regatta.Spec
 
 /// Takes a line with each write.

@@ -8,6 +8,7 @@ open System.Threading.Tasks
 open DotNext.Net.Cluster.Consensus.Raft
 open Expecto
 open Regatta.RaftLog
+open Regatta.RaftLog.Engines
 open Regatta.Raft.DotNext
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupCalls

@@ -4,9 +4,9 @@ module Regatta.Tables.Tests.Watching
 open System
 open DotNext.Net.Cluster.Consensus.Raft
 open Regatta.Transport
-open Regatta.RaftLog
+open Regatta.RaftLog.Log
 open Regatta.Raft.DotNext
-open Regatta.Tables
+open Regatta.Tables.Groups
 open Regatta.Tables.Tests.LogContents
 open Regatta.Tables.Tests.SafetyChecks
 

@@ -6,13 +6,12 @@ open System.Collections.Immutable
 open System.Threading
 open System.Threading.Tasks
 open Expecto
-open Regatta.Core
 open Regatta.Transport
-open Regatta.RaftLog
+open Regatta.RaftLog.Engines
 open Regatta.Raft.DotNext
 open Regatta.Tables
 open Regatta.Spec
-open Regatta.Storage
+open Regatta.Storage.DataDirectory
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.GroupCalls
 open Regatta.Tables.Tests.HostedSite

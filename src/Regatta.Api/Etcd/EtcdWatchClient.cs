@@ -5,7 +5,7 @@ using Regatta.Api.Messages;
 using Regatta.Api.Transport;
 using Regatta.Core;
 using Regatta.Protocol.Etcd;
-using Regatta.Replication;
+using Regatta.Replication.Watch;
 using Regatta.Server;
 using Regatta.Server.Admin;
 using Regatta.Server.Watches;

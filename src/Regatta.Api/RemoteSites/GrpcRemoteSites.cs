@@ -9,6 +9,8 @@ using Regatta.Protocol.Replication;
 using Regatta.Protocol.V1Ext;
 using Regatta.RaftLog;
 using Regatta.Replication;
+using Regatta.Replication.Feed;
+using Regatta.Replication.Pull;
 using Regatta.Security;
 using Regatta.Server;
 using Regatta.Server.Calls;

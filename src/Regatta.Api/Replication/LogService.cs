@@ -5,6 +5,8 @@ using Regatta.Core;
 using Regatta.Core.Codecs;
 using Regatta.Protocol.Replication;
 using Regatta.Replication;
+using Regatta.Replication.Feed;
+using Regatta.Replication.Pull;
 using Regatta.Server;
 using Regatta.Server.Calls;
 using Regatta.Server.LeaderSite;

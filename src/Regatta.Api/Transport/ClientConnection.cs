@@ -2,7 +2,7 @@ using System.Security.Cryptography.X509Certificates;
 using Grpc.Core;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Connections.Features;
-using Regatta.RaftLog;
+using Regatta.RaftLog.Log;
 using Regatta.Security;
 using Regatta.Server.Calls;
 

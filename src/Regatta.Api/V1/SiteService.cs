@@ -2,7 +2,7 @@ using Grpc.Core;
 using Regatta.Api.Messages;
 using Regatta.Api.Transport;
 using Regatta.Protocol.V1Ext;
-using Regatta.Replication;
+using Regatta.Replication.Watch;
 using Regatta.Server;
 using Regatta.Server.Admin;
 using Regatta.Server.Calls;

@@ -3,9 +3,10 @@ using Regatta.Api.Messages;
 using Regatta.Core;
 using Regatta.Protocol.V1;
 using Regatta.Replication;
+using Regatta.Replication.Watch;
 using Regatta.Server;
 using Regatta.Server.Watches;
-using WatchEvent = Regatta.Replication.WatchEvent;
+using WatchEvent = Regatta.Replication.Watch.WatchEvent;
 using WireEvent = Regatta.Protocol.V1.WatchEvent;
 
 namespace Regatta.Api.V1;

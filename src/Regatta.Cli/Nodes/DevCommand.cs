@@ -3,7 +3,7 @@ using System.Runtime.InteropServices;
 using Regatta.Cli.Input;
 using Regatta.Cli.Running;
 using Regatta.Node.Options;
-using Regatta.Storage;
+using Regatta.Storage.DataDirectory;
 
 namespace Regatta.Cli.Nodes;
 

@@ -1,6 +1,5 @@
 using System.Buffers.Binary;
 using System.IO.Hashing;
-using Regatta.Core.Apply;
 using Regatta.Core.Codecs;
 
 namespace Regatta.Core.Changes;
@@ -13,7 +12,9 @@ internal sealed class ChangeWriter
     /// <summary>Approximate size of the parts with removed keys, so that deleting a whole table does not create one huge record.</summary>
     public const int PartBytes = 64 << 10;
 
-    /// <summary>Limits what one step saves, all in memory. Only a single entry can reach it: see <see cref="TableStep.IsFull"/>.</summary>
+    /// <summary>
+    /// Limits what one step saves, all in memory. Only a single entry can reach it: see <see cref="Apply.TableStep.IsFull"/>.
+    /// </summary>
     public const int MaxSavedBytes = 64 << 20;
 
     // The chain hash covers [previous hash][revision][operations]; the record is [format][hash][operations]. Both are contiguous in one

@@ -1,5 +1,3 @@
-using Regatta.Core.Admission;
-
 namespace Regatta.Core.Queries;
 
 /// <summary>Reads that are answered in one call. Pure functions of the view.</summary>
@@ -47,8 +45,8 @@ public static class TableQueries
     }
 
     /// <summary>
-    /// A transaction's reads are measured before it is proposed, see <see cref="TxnLoad"/>, and then answered as a whole. Those at an
-    /// earlier revision are left empty: their answer does not change any more, and the caller reads it afterwards.
+    /// A transaction's reads are measured before it is proposed, see <see cref="Admission.TxnLoad"/>, and then answered as a whole. Those
+    /// at an earlier revision are left empty: their answer does not change any more, and the caller reads it afterwards.
     /// </summary>
     internal static TxnOpResult Select(ITableView view, TxnOp.Select read)
     {

@@ -14,7 +14,10 @@ using Regatta.Server.Monitoring;
 using Regatta.Server.Options;
 using Regatta.Server.Sites;
 using Regatta.Storage;
+using Regatta.Storage.DataDirectory;
+using Regatta.Storage.Files;
 using Regatta.Tables;
+using Regatta.Tables.Hosting;
 using Regatta.WebConsole;
 
 namespace Regatta.Node.Composition;

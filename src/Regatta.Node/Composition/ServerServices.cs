@@ -20,7 +20,7 @@ using Regatta.Server.Sites;
 using Regatta.Server.Staleness;
 using Regatta.Server.Watches;
 using Regatta.Server.Writes;
-using Regatta.Storage;
+using Regatta.Storage.DataDirectory;
 using Regatta.Tables;
 
 namespace Regatta.Node.Composition;

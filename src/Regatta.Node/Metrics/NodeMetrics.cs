@@ -11,6 +11,7 @@ using Regatta.Server.Reads;
 using Regatta.Server.Sites;
 using Regatta.Storage;
 using Regatta.Tables;
+using Regatta.Tables.Disks;
 
 namespace Regatta.Node.Metrics;
 

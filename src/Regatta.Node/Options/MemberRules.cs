@@ -1,5 +1,5 @@
 using System.Net;
-using Regatta.Raft;
+using Regatta.Raft.Core;
 using Regatta.Server.Options;
 
 namespace Regatta.Node.Options;

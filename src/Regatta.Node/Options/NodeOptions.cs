@@ -1,9 +1,11 @@
 using System.Collections.Immutable;
 using System.Net;
 using Microsoft.Extensions.Logging;
-using Regatta.RaftLog;
+using Regatta.RaftLog.Engines;
+using Regatta.RaftLog.Log;
 using Regatta.Server.Options;
 using Regatta.Storage;
+using Regatta.Storage.DataDirectory;
 
 namespace Regatta.Node.Options;
 

@@ -1,5 +1,5 @@
 using Regatta.Raft.DotNext;
-using Regatta.RaftLog;
+using Regatta.RaftLog.Engines;
 
 namespace Regatta.Node.Options;
 

@@ -1,5 +1,5 @@
 using Regatta.Server;
-using Regatta.Storage;
+using Regatta.Storage.DataDirectory;
 
 namespace Regatta.Node.Options;
 

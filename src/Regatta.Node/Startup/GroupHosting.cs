@@ -2,8 +2,11 @@ using Microsoft.Extensions.Logging;
 using Regatta.Api.RemoteSites;
 using Regatta.Node.Options;
 using Regatta.Protocol.Channels;
-using Regatta.Storage;
+using Regatta.Storage.DataDirectory;
+using Regatta.Storage.Stores;
 using Regatta.Tables;
+using Regatta.Tables.Hosting;
+using Regatta.Tables.Site;
 
 namespace Regatta.Node.Startup;
 

@@ -1,5 +1,5 @@
 using Microsoft.Extensions.Logging;
-using Regatta.Replication;
+using Regatta.Replication.Pull;
 using Regatta.Server;
 using Regatta.Tables;
 

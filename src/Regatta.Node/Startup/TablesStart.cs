@@ -4,8 +4,10 @@ using Regatta.Node.Options;
 using Regatta.RaftLog;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Sites;
-using Regatta.Storage;
+using Regatta.Storage.DataDirectory;
 using Regatta.Tables;
+using Regatta.Tables.Hosting;
+using Regatta.Tables.Site;
 
 namespace Regatta.Node.Startup;
 

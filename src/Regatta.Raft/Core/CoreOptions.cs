@@ -1,4 +1,4 @@
-namespace Regatta.Raft;
+namespace Regatta.Raft.Core;
 
 /// <param name="MaxEntriesPerMessage">Most entries of one <see cref="MessageKind.Append"/>.</param>
 /// <param name="MaxEntriesInFlight">Most entries that a follower has been sent and has not acknowledged.</param>

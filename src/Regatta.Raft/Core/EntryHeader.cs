@@ -1,4 +1,4 @@
-namespace Regatta.Raft;
+namespace Regatta.Raft.Core;
 
 /// <summary>All that consensus has to know of an entry. What it carries is none of its business.</summary>
 /// <param name="Term">Term of the leader that appended it.</param>

@@ -1,6 +1,6 @@
 using System.Collections.Immutable;
 
-namespace Regatta.Raft;
+namespace Regatta.Raft.Core;
 
 /// <summary>
 /// The headers of a group's log: from <see cref="Start"/> (the snapshot's last entry, 0: none) to <see cref="Last"/>. Terms are kept as

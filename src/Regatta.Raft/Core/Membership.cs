@@ -1,4 +1,4 @@
-namespace Regatta.Raft;
+namespace Regatta.Raft.Core;
 
 /// <summary>
 /// Who takes part in a group. Voters elect leaders and count for commits; learners receive the log. A node uses the newest membership of

@@ -1,6 +1,6 @@
 using System.Collections.Immutable;
 
-namespace Regatta.Raft;
+namespace Regatta.Raft.Core;
 
 public enum MessageKind
 {

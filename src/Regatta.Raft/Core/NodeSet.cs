@@ -1,6 +1,6 @@
 using System.Numerics;
 
-namespace Regatta.Raft;
+namespace Regatta.Raft.Core;
 
 /// <summary>A set of node ids, each from 1 to <see cref="MaxNodeId"/>.</summary>
 public readonly record struct NodeSet(ulong Bits)

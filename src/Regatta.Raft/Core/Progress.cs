@@ -1,4 +1,4 @@
-namespace Regatta.Raft;
+namespace Regatta.Raft.Core;
 
 public enum ProgressState
 {

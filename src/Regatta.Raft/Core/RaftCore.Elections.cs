@@ -1,4 +1,4 @@
-namespace Regatta.Raft;
+namespace Regatta.Raft.Core;
 
 /// <summary>Elections: Raft dissertation, sections 3.4, 3.6.1 and 9.6.</summary>
 public sealed partial class RaftCore

@@ -1,4 +1,4 @@
-namespace Regatta.Raft;
+namespace Regatta.Raft.Core;
 
 /// <summary>How a follower takes what its leader sends: Raft dissertation, section 3.5.</summary>
 public sealed partial class RaftCore

@@ -1,6 +1,6 @@
 using System.Collections.Immutable;
 
-namespace Regatta.Raft;
+namespace Regatta.Raft.Core;
 
 /// <summary>How a leader replicates and commits: Raft dissertation, sections 3.5, 3.6.2, 3.10 and 4.2.</summary>
 public sealed partial class RaftCore

@@ -1,4 +1,4 @@
-namespace Regatta.Raft;
+namespace Regatta.Raft.Core;
 
 /// <summary>What the caller of <see cref="RaftCore.Receive"/> has to do with the message's content.</summary>
 /// <param name="AppendFrom">

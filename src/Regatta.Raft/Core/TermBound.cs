@@ -1,4 +1,4 @@
-namespace Regatta.Raft;
+namespace Regatta.Raft.Core;
 
 /// <summary>
 /// Bounds what one message can do to a group's term. Terms grow by one with each election, so no group gets near the end of the numbers;

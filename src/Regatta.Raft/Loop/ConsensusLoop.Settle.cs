@@ -1,6 +1,8 @@
 using System.Runtime.InteropServices;
+using Regatta.Raft.Core;
+using Progress = Regatta.Raft.Core.Progress;
 
-namespace Regatta.Raft;
+namespace Regatta.Raft.Loop;
 
 /// <summary>What follows from the inputs of a step: writes, messages, commits, and answers to callers.</summary>
 public sealed partial class ConsensusLoop

@@ -1,4 +1,7 @@
-namespace Regatta.Raft;
+using Regatta.Raft.Core;
+using Progress = Regatta.Raft.Core.Progress;
+
+namespace Regatta.Raft.Loop;
 
 /// <summary>Time-outs: heartbeats between nodes, elections, and leaders without a majority.</summary>
 public sealed partial class ConsensusLoop

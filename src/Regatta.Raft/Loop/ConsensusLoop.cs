@@ -1,6 +1,7 @@
 using System.Runtime.InteropServices;
+using Regatta.Raft.Core;
 
-namespace Regatta.Raft;
+namespace Regatta.Raft.Loop;
 
 /// <summary>
 /// Steps the <see cref="RaftCore"/>s of all groups of a node. One thread, which also writes the log, calls <see cref="Step"/>, then writes

@@ -1,4 +1,6 @@
-namespace Regatta.Raft;
+using Regatta.Raft.Core;
+
+namespace Regatta.Raft.Loop;
 
 public sealed record ConsensusLoopOptions
 {

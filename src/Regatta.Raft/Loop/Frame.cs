@@ -1,8 +1,9 @@
 using System.Buffers;
 using System.Buffers.Binary;
 using System.Collections.Immutable;
+using Regatta.Raft.Core;
 
-namespace Regatta.Raft;
+namespace Regatta.Raft.Loop;
 
 [Flags]
 internal enum FrameFlags : byte

@@ -1,4 +1,6 @@
-namespace Regatta.Raft;
+using Regatta.Raft.Core;
+
+namespace Regatta.Raft.Loop;
 
 /// <summary>What other threads may know of a group on this node. Immutable.</summary>
 /// <param name="Leader">Node id; 0: none is known.</param>

@@ -1,4 +1,6 @@
-namespace Regatta.Raft;
+using Regatta.Raft.Core;
+
+namespace Regatta.Raft.Loop;
 
 /// <summary>
 /// One group's log and state machine on this node. Only the loop's thread calls it; the members must be fast and must not block.

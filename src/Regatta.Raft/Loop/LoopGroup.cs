@@ -1,4 +1,6 @@
-namespace Regatta.Raft;
+using Regatta.Raft.Core;
+
+namespace Regatta.Raft.Loop;
 
 /// <summary>One group in the loop. The public members are thread-safe; the others belong to the loop's thread.</summary>
 public sealed class LoopGroup

@@ -1,7 +1,8 @@
 using System.Buffers;
 using System.Security.Cryptography;
+using Regatta.Raft.Core;
 
-namespace Regatta.Raft;
+namespace Regatta.Raft.Loop;
 
 /// <summary>
 /// Another node as the loop sees it: what is to be sent to it, and when it was heard of. One frame in each direction tells for all groups

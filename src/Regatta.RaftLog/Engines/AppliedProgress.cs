@@ -1,4 +1,4 @@
-namespace Regatta.RaftLog;
+namespace Regatta.RaftLog.Engines;
 
 /// <summary>
 /// Applied index and revision of a table on this node, and the callers that wait for them to advance: by Raft index (DotNext, barriers) or

@@ -1,12 +1,13 @@
 using Microsoft.Extensions.Logging;
+using Regatta.RaftLog.Log;
 using Regatta.Transport;
 
-namespace Regatta.RaftLog;
+namespace Regatta.RaftLog.Engines;
 
 /// <summary>What replicates the logs of tables between the nodes of a site. All nodes of a site must have the same.</summary>
 public abstract class ConsensusEngine
 {
-    /// <summary>Regatta's own, see <see cref="Raft.RaftCore"/>.</summary>
+    /// <summary>Regatta's own, see <see cref="Raft.Core.RaftCore"/>.</summary>
     public static ConsensusEngine Raft { get; } = new LoopEngine();
 
     /// <summary>As in the option <c>raft.engine</c>.</summary>

@@ -1,7 +1,7 @@
-using Regatta.Raft;
+using Regatta.Raft.Loop;
 using Regatta.Transport;
 
-namespace Regatta.RaftLog;
+namespace Regatta.RaftLog.Engines;
 
 /// <summary>Sends the loop's frames to another node.</summary>
 internal sealed class FrameSender(IPeer peer) : IPeerSender

@@ -1,4 +1,4 @@
-namespace Regatta.RaftLog;
+namespace Regatta.RaftLog.Engines;
 
 /// <summary>Options of a table's group; the same for all groups of a node.</summary>
 public sealed record GroupOptions

@@ -1,6 +1,7 @@
+using Regatta.RaftLog.Log;
 using Regatta.Transport;
 
-namespace Regatta.RaftLog;
+namespace Regatta.RaftLog.Engines;
 
 /// <summary>
 /// The consensus of one table's group on this node: the interface between tables and the engines that replicate their logs. Thread-safe.

@@ -1,8 +1,10 @@
 using Microsoft.Extensions.Logging;
-using Regatta.Raft;
+using Regatta.Raft.Core;
+using Regatta.Raft.Loop;
+using Regatta.RaftLog.Log;
 using Regatta.Transport;
 
-namespace Regatta.RaftLog;
+namespace Regatta.RaftLog.Engines;
 
 /// <summary>A group in the node's <see cref="ConsensusLoop"/>. As <see cref="IReplica"/> it is called by the loop's thread.</summary>
 internal sealed partial class LoopConsensus : IConsensus, IReplica
@@ -166,7 +168,7 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
         }
     }
 
-    void IReplica.Write(Raft.HardState state) => _entries.WriteHardState(state.Term, state.Vote);
+    void IReplica.Write(Raft.Core.HardState state) => _entries.WriteHardState(state.Term, state.Vote);
 
     void IReplica.WriteEmpty(long term) => _entries.Propose(term, default, null);
 

@@ -1,7 +1,8 @@
-using Regatta.Raft;
+using Regatta.Raft.Loop;
+using Regatta.RaftLog.Log;
 using Regatta.Transport;
 
-namespace Regatta.RaftLog;
+namespace Regatta.RaftLog.Engines;
 
 /// <summary>Runs a node's <see cref="ConsensusLoop"/> on the thread that writes its log.</summary>
 internal sealed class LoopEngine : ConsensusEngine

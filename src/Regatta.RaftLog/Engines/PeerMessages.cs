@@ -1,7 +1,7 @@
 using System.Buffers.Binary;
 using System.Text;
 
-namespace Regatta.RaftLog;
+namespace Regatta.RaftLog.Engines;
 
 /// <summary>
 /// Small messages between nodes as bytes: <c>[format u8 = 1]</c>, then numbers as i64 LE; or the outcome of a call. Malformed bytes are an

@@ -1,8 +1,8 @@
 using System.Collections.Immutable;
-using Regatta.Raft;
+using Regatta.Raft.Core;
 using Regatta.Transport;
 
-namespace Regatta.RaftLog;
+namespace Regatta.RaftLog.Engines;
 
 /// <summary>The nodes of the site, this one included. Thread-safe.</summary>
 internal sealed class SiteMembers

@@ -1,4 +1,4 @@
-namespace Regatta.RaftLog;
+namespace Regatta.RaftLog.Log;
 
 /// <summary>
 /// A limit on bytes in use, granted in the order of requests. A request that is larger than the whole limit is granted when nothing else is

@@ -1,6 +1,6 @@
 using System.Runtime.InteropServices;
 
-namespace Regatta.RaftLog;
+namespace Regatta.RaftLog.Log;
 
 /// <summary>Appends entries: proposed here, sent by a leader, or replaced by a snapshot.</summary>
 internal sealed partial class EntryLog

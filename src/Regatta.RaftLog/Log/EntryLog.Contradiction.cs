@@ -1,4 +1,4 @@
-namespace Regatta.RaftLog;
+namespace Regatta.RaftLog.Log;
 
 /// <summary>
 /// Detects that this log's committed entries differ from the leader's. For DotNext; the other engine's core does it itself.

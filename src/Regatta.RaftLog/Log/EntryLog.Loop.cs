@@ -1,9 +1,10 @@
-using Regatta.Raft;
+using Regatta.Raft.Core;
 
-namespace Regatta.RaftLog;
+namespace Regatta.RaftLog.Log;
 
 /// <summary>
-/// The log as <see cref="LoopConsensus"/> uses it. The loop knows itself when a write is synced, because it runs on the thread that writes.
+/// The log as <see cref="Engines.LoopConsensus"/> uses it. The loop knows itself when a write is synced, because it
+/// runs on the thread that writes.
 /// </summary>
 internal sealed partial class EntryLog
 {
@@ -19,7 +20,7 @@ internal sealed partial class EntryLog
     {
         lock (_gate)
         {
-            Raft.HardState hard = new(_hard.Term, (int)_hard.Vote);
+            Raft.Core.HardState hard = new(_hard.Term, (int)_hard.Vote);
             Membership first = MembersAtCore(_hard.SnapshotIndex)?.Membership ?? founding;
             return new RaftCore(node, hard, new LogIndex(_hard.SnapshotIndex, _hard.SnapshotTerm, first, Headers()), _commit, options);
         }

@@ -1,4 +1,4 @@
-namespace Regatta.RaftLog;
+namespace Regatta.RaftLog.Log;
 
 /// <summary>Who the group's members are, as far as its log says it: the first change writes it down.</summary>
 internal sealed partial class EntryLog

@@ -1,4 +1,4 @@
-namespace Regatta.RaftLog;
+namespace Regatta.RaftLog.Log;
 
 /// <summary>
 /// Advances a follower's commit index by notices that the leader sends between its AppendEntries. An index is

@@ -1,6 +1,6 @@
 using Regatta.Core;
 
-namespace Regatta.RaftLog;
+namespace Regatta.RaftLog.Log;
 
 /// <summary>Reads entries: at start, for a follower, for the applier.</summary>
 internal sealed partial class EntryLog

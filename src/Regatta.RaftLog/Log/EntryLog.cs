@@ -1,6 +1,6 @@
 using System.Diagnostics;
 
-namespace Regatta.RaftLog;
+namespace Regatta.RaftLog.Log;
 
 /// <summary>
 /// One group's log on this node: its bounds, term, vote, and newest entries in memory. All else is in <see cref="RaftLogStore"/>. Changes

@@ -1,4 +1,4 @@
-namespace Regatta.RaftLog;
+namespace Regatta.RaftLog.Log;
 
 /// <summary>
 /// Stops the node after a failure that makes acknowledgements unsafe: a failed write or sync of the log, or a failed table database. The

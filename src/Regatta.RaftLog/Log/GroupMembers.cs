@@ -1,7 +1,7 @@
 using System.Buffers.Binary;
-using Regatta.Raft;
+using Regatta.Raft.Core;
 
-namespace Regatta.RaftLog;
+namespace Regatta.RaftLog.Log;
 
 /// <summary>Who takes part in a group, as an entry of its log says: <c>[format u8 = 1][voters u64 LE][learners u64 LE][note]</c>.</summary>
 /// <param name="Membership">Empty: this node has to learn it from a leader.</param>

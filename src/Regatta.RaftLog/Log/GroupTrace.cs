@@ -2,9 +2,9 @@ using System.Diagnostics;
 using System.Globalization;
 using System.Text;
 using Regatta.Core;
-using Regatta.Raft;
+using Regatta.Raft.Loop;
 
-namespace Regatta.RaftLog;
+namespace Regatta.RaftLog.Log;
 
 /// <summary>
 /// Writes the events of a node's groups to a trace, to check them against the specification (spec/Regatta.Spec/RaftTrace.fs explains the

@@ -1,6 +1,6 @@
 using System.Buffers.Binary;
 
-namespace Regatta.RaftLog;
+namespace Regatta.RaftLog.Log;
 
 /// <summary>
 /// Term, vote, snapshot index and state of a group: one record, so that all of it changes in one write. Stored under index 0 as
@@ -23,7 +23,7 @@ internal readonly record struct HardState(long Term, long Vote, long SnapshotInd
     private const int VoteAt = StateAt + 16;
     private const int Length = VoteAt + sizeof(long);
 
-    /// <summary>The name of the table's state, see <see cref="Storage.TableStates"/>.</summary>
+    /// <summary>The name of the table's state, see <see cref="Storage.DataDirectory.TableStates"/>.</summary>
     public UInt128 State { get; init; }
 
     /// <summary>

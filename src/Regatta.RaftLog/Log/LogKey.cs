@@ -1,6 +1,6 @@
 using System.Buffers.Binary;
 
-namespace Regatta.RaftLog;
+namespace Regatta.RaftLog.Log;
 
 /// <summary>
 /// Keys of the log database: <c>[group i64 BE][index i64 BE]</c>, so that a group's records lie together and in order.

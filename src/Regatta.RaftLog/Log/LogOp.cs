@@ -1,4 +1,4 @@
-namespace Regatta.RaftLog;
+namespace Regatta.RaftLog.Log;
 
 /// <summary>
 /// One operation of a group commit: puts a record, or deletes a range of a group's records. Operations take effect in order.

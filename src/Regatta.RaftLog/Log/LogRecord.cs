@@ -1,7 +1,7 @@
 using System.Buffers.Binary;
 using System.IO.Hashing;
 
-namespace Regatta.RaftLog;
+namespace Regatta.RaftLog.Log;
 
 /// <summary>
 /// One entry as stored: <c>[checksum u64 LE][format u8 = 1][flags u8][term i64 LE][payload]</c>. The checksum (XXH3) covers all following

@@ -1,4 +1,4 @@
-namespace Regatta.RaftLog;
+namespace Regatta.RaftLog.Log;
 
 /// <summary>
 /// How many bytes of records a log had appended up to an index, kept in marks of 64 KiB: answers "how much is unflushed" and "how much

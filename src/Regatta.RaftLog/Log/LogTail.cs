@@ -1,4 +1,4 @@
-namespace Regatta.RaftLog;
+namespace Regatta.RaftLog.Log;
 
 /// <summary>
 /// The newest entries of a log, in memory: indices <see cref="First"/> up to <see cref="Last"/> without holes. Not thread-safe.

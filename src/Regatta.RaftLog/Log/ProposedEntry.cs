@@ -1,6 +1,6 @@
 using Regatta.Core.Apply;
 
-namespace Regatta.RaftLog;
+namespace Regatta.RaftLog.Log;
 
 /// <summary>
 /// The callers of an entry that was proposed on this node. The log keeps the object with the entry, so the applier finds the callers there.

@@ -1,4 +1,4 @@
-namespace Regatta.RaftLog;
+namespace Regatta.RaftLog.Log;
 
 /// <summary>Options of the node's log database. The defaults suit production nodes.</summary>
 public sealed record RaftLogOptions

@@ -1,9 +1,9 @@
 using System.Buffers.Binary;
-using Regatta.Raft;
-using Regatta.Storage;
+using Regatta.Raft.Loop;
+using Regatta.Storage.Rocks;
 using RocksDbSharp;
 
-namespace Regatta.RaftLog;
+namespace Regatta.RaftLog.Log;
 
 /// <summary>
 /// The log of all groups of this node in one RocksDB, so that one sync serves all tables. Reads from any thread; writes go through one

@@ -1,10 +1,10 @@
 using System.Buffers.Binary;
 using System.Diagnostics;
 using System.Runtime.InteropServices;
-using Regatta.Raft;
+using Regatta.Raft.Loop;
 using RocksDbSharp;
 
-namespace Regatta.RaftLog;
+namespace Regatta.RaftLog.Log;
 
 /// <summary>
 /// The only thread that writes the log. It takes the queued operations of all groups, writes them as one batch with one sync (group

@@ -1,7 +1,7 @@
-namespace Regatta.RaftLog;
+namespace Regatta.RaftLog.Log;
 
 /// <summary>A snapshot becomes a table's state, and the log continues after it.</summary>
-/// <param name="State">The new state's name, see <see cref="Storage.TableStates"/>; null: the same as before.</param>
+/// <param name="State">The new state's name, see <see cref="Storage.DataDirectory.TableStates"/>; null: the same as before.</param>
 /// <param name="Index">The last entry that the snapshot contains.</param>
 /// <param name="Term">The term of that entry.</param>
 internal readonly record struct StateSwitch(UInt128? State, long Index, long Term)

@@ -1,4 +1,4 @@
-namespace Regatta.RaftLog;
+namespace Regatta.RaftLog.Log;
 
 /// <summary>An entry of the log: its sealed record, its sync, and its proposal if it was proposed on this node.</summary>
 /// <param name="record">See <see cref="LogRecord"/>.</param>

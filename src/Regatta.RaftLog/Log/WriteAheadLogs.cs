@@ -1,4 +1,4 @@
-namespace Regatta.RaftLog;
+namespace Regatta.RaftLog.Log;
 
 /// <summary>
 /// Finds the damaged write-ahead log. RocksDB names the file of a damaged table, but not that of a damaged write-ahead log.

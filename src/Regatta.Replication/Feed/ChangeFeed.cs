@@ -5,7 +5,7 @@ using Regatta.Core.Changes;
 using Regatta.RaftLog;
 using Regatta.Tables;
 
-namespace Regatta.Replication;
+namespace Regatta.Replication.Feed;
 
 /// <summary>
 /// Streams a table's changes from a revision on to a follower. Holds only a position and one batch, so a slow follower delays no one; if

@@ -2,7 +2,7 @@ using System.Collections.Immutable;
 using System.Diagnostics;
 using Regatta.Core;
 
-namespace Regatta.Replication;
+namespace Regatta.Replication.Feed;
 
 /// <summary>
 /// The next item of a change feed. The feed ends after every item except <see cref="Commands"/> and, if it follows, <see cref="End"/>.

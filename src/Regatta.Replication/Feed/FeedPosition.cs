@@ -1,6 +1,6 @@
 using Regatta.Core;
 
-namespace Regatta.Replication;
+namespace Regatta.Replication.Feed;
 
 /// <summary>A follower's position in a table's history, and the identity of that history.</summary>
 /// <param name="Next">The first requested revision, 1 or more.</param>

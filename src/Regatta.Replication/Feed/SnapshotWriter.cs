@@ -5,7 +5,7 @@ using Regatta.Core;
 using Regatta.Protocol.Mvcc;
 using Snappier;
 
-namespace Regatta.Replication;
+namespace Regatta.Replication.Feed;
 
 /// <summary>
 /// Writes a view of a table in the format of Snapshot.Stream: a framed snappy stream of records, each a length and a command. First a PUT

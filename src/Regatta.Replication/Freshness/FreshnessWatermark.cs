@@ -1,6 +1,6 @@
 using Regatta.Core;
 
-namespace Regatta.Replication;
+namespace Regatta.Replication.Freshness;
 
 /// <summary>
 /// A freshness watermark of a table: everything committed at the leader site before a time is contained in its history up to a revision.

@@ -1,7 +1,7 @@
 using Regatta.Core;
 using Regatta.Tables;
 
-namespace Regatta.Replication;
+namespace Regatta.Replication.Freshness;
 
 /// <summary>
 /// Tracks how recent a table is on this node (G5): the latest time before which all commits of the leader site are certainly here. It

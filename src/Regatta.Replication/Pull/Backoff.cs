@@ -1,4 +1,4 @@
-namespace Regatta.Replication;
+namespace Regatta.Replication.Pull;
 
 /// <summary>
 /// Exponential backoff with a maximum, and up to half of each delay removed at random, so that followers do not retry at the same time. Not

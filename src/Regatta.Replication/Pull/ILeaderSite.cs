@@ -1,6 +1,7 @@
 using Regatta.Core;
+using Regatta.Replication.Feed;
 
-namespace Regatta.Replication;
+namespace Regatta.Replication.Pull;
 
 /// <summary>
 /// The leader site as seen from a follower site: the interface between the network and replication. Tests simulate it. Thread-safe.

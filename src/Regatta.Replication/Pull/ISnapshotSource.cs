@@ -1,7 +1,7 @@
 using Regatta.Core;
 using Regatta.Tables;
 
-namespace Regatta.Replication;
+namespace Regatta.Replication.Pull;
 
 /// <summary>Fetches snapshots for tables whose next revision was compacted at the leader site. Thread-safe.</summary>
 public interface ISnapshotSource

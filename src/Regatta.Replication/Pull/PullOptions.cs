@@ -1,4 +1,4 @@
-namespace Regatta.Replication;
+namespace Regatta.Replication.Pull;
 
 /// <summary>Options of pullers.</summary>
 public sealed record PullOptions

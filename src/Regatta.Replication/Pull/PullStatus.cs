@@ -1,4 +1,4 @@
-namespace Regatta.Replication;
+namespace Regatta.Replication.Pull;
 
 /// <summary>State of a table's replication at a follower site.</summary>
 public enum PullState

@@ -3,7 +3,7 @@ using Regatta.Core;
 using Regatta.Core.Codecs;
 using Regatta.Tables;
 
-namespace Regatta.Replication;
+namespace Regatta.Replication.Pull;
 
 /// <summary>
 /// Proposes pulled batches one at a time. Changes that arrive meanwhile form the next batch, which is proposed when the previous one is

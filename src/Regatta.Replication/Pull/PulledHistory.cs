@@ -1,8 +1,9 @@
 using System.Collections.Immutable;
 using Regatta.Core;
+using Regatta.Replication.Feed;
 using Regatta.Tables;
 
-namespace Regatta.Replication;
+namespace Regatta.Replication.Pull;
 
 /// <summary>
 /// Turns the changes of a leader site into consecutive batches. A Regatta leader site sends every revision; Go Regatta may skip some, which

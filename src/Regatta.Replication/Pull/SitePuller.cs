@@ -3,7 +3,7 @@ using Microsoft.Extensions.Logging;
 using Regatta.Core;
 using Regatta.Tables;
 
-namespace Regatta.Replication;
+namespace Regatta.Replication.Pull;
 
 /// <summary>A table to pull.</summary>
 /// <param name="Name">As the leader site knows it.</param>

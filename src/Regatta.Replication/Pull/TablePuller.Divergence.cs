@@ -1,6 +1,7 @@
 using Regatta.Core;
+using Regatta.Replication.Feed;
 
-namespace Regatta.Replication;
+namespace Regatta.Replication.Pull;
 
 /// <summary>Detects why a table cannot follow the leader site, and implements adoption.</summary>
 public sealed partial class TablePuller

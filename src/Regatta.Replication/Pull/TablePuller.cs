@@ -1,9 +1,10 @@
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
+using Regatta.Replication.Feed;
 using Regatta.Storage;
 using Regatta.Tables;
 
-namespace Regatta.Replication;
+namespace Regatta.Replication.Pull;
 
 /// <summary>
 /// Replicates one table from the leader site: requests the changes after the applied revision and proposes them to the table's group.

@@ -3,7 +3,7 @@ using Regatta.Core;
 using Regatta.Core.Changes;
 using Regatta.Core.Queries;
 
-namespace Regatta.Replication;
+namespace Regatta.Replication.Watch;
 
 /// <summary>
 /// Looks up previous values: a change has the revision that wrote the previous value, and the changelog has the value, see

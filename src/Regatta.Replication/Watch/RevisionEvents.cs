@@ -2,7 +2,7 @@ using System.Collections.Immutable;
 using Regatta.Core;
 using Regatta.Core.Changes;
 
-namespace Regatta.Replication;
+namespace Regatta.Replication.Watch;
 
 /// <summary>
 /// Converts changelog records to events, in the order of the changes. The keys removed by a range delete follow in separate parts, and

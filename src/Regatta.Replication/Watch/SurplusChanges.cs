@@ -1,6 +1,6 @@
 using Regatta.Core;
 
-namespace Regatta.Replication;
+namespace Regatta.Replication.Watch;
 
 /// <summary>Reads the changes of a state that nobody writes to any more.</summary>
 public static class SurplusChanges

@@ -4,7 +4,7 @@ using Regatta.Core;
 using Regatta.RaftLog;
 using Regatta.Tables;
 
-namespace Regatta.Replication;
+namespace Regatta.Replication.Watch;
 
 /// <summary>
 /// The watches of one table on this node (G8). Watches that have reached the newest revision share one reader, which decodes each new

@@ -2,7 +2,7 @@ using System.Collections.Immutable;
 using Regatta.Core;
 using Regatta.Storage;
 
-namespace Regatta.Replication;
+namespace Regatta.Replication.Watch;
 
 /// <summary>
 /// One watch of a table's keys. It reads the changelog itself, one page per <see cref="Next"/>, until it has reached the newest revision.

@@ -1,6 +1,6 @@
 using Regatta.Core;
 
-namespace Regatta.Replication;
+namespace Regatta.Replication.Watch;
 
 /// <summary>A change of a key at a revision.</summary>
 /// <param name="In">The revision.</param>

@@ -1,7 +1,7 @@
 using System.Collections.Immutable;
 using Regatta.Core;
 
-namespace Regatta.Replication;
+namespace Regatta.Replication.Watch;
 
 /// <summary>An item of a watch.</summary>
 public abstract record WatchItem

@@ -1,6 +1,6 @@
 using Regatta.Core;
 
-namespace Regatta.Replication;
+namespace Regatta.Replication.Watch;
 
 /// <summary>Position of a watch.</summary>
 /// <param name="Next">The next revision.</param>

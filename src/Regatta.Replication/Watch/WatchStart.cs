@@ -1,6 +1,6 @@
 using Regatta.Core;
 
-namespace Regatta.Replication;
+namespace Regatta.Replication.Watch;
 
 /// <summary>The start of a watch.</summary>
 /// <param name="Revision">The first revision, 1 or more; it may be ahead of the table.</param>

@@ -1,6 +1,6 @@
 using Regatta.Core;
 
-namespace Regatta.Replication;
+namespace Regatta.Replication.Watch;
 
 /// <summary>The keys of a watch.</summary>
 /// <param name="WithPrevious">Events include the previous record.</param>

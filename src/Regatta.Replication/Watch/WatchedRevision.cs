@@ -1,6 +1,6 @@
 using Regatta.Core;
 
-namespace Regatta.Replication;
+namespace Regatta.Replication.Watch;
 
 /// <summary>A revision with its position in the history.</summary>
 /// <param name="Before">The chain hash at the revision before; null: it is not known.</param>

@@ -1,11 +1,11 @@
 using Regatta.Protocol.V1Ext;
-using Regatta.Raft;
+using Regatta.Raft.Core;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Members;
 using Regatta.Server.Options;
-using Regatta.Tables;
+using Regatta.Tables.Site;
 
 namespace Regatta.Server.Admin;
 

@@ -5,6 +5,7 @@ using Regatta.Protocol.Replication;
 using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
 using Regatta.Replication;
+using Regatta.Replication.Pull;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;

@@ -1,14 +1,16 @@
 using Google.Protobuf;
 using Regatta.Core;
-using Regatta.Replication;
+using Regatta.Replication.Watch;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.FollowerSite;
 using Regatta.Server.Members;
 using Regatta.Server.Sites;
-using Regatta.Storage;
+using Regatta.Storage.Stores;
 using Regatta.Tables;
+using Regatta.Tables.Hosting;
+using Regatta.Tables.State;
 using FollowingResponse = Regatta.Protocol.V1Ext.FollowingResponse;
 
 namespace Regatta.Server.Admin;

@@ -3,7 +3,7 @@ using Google.Protobuf;
 using Regatta.Core;
 using Regatta.Protocol.V1Ext;
 using Regatta.Replication;
-using Regatta.Tables;
+using Regatta.Tables.Snapshots;
 
 namespace Regatta.Server.Backups;
 

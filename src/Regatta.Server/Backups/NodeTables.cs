@@ -4,6 +4,8 @@ using Regatta.Protocol.V1Ext;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
 using Regatta.Tables;
+using Regatta.Tables.Hosting;
+using Regatta.Tables.Snapshots;
 
 namespace Regatta.Server.Backups;
 

@@ -7,7 +7,8 @@ using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
-using Regatta.Tables;
+using Regatta.Tables.Hosting;
+using Regatta.Tables.Snapshots;
 
 namespace Regatta.Server.Backups;
 

@@ -11,6 +11,8 @@ using Regatta.Server.Members;
 using Regatta.Server.Options;
 using Regatta.Server.Sites;
 using Regatta.Tables;
+using Regatta.Tables.Hosting;
+using Regatta.Tables.Snapshots;
 
 namespace Regatta.Server.Backups;
 

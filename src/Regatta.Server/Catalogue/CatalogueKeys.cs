@@ -1,7 +1,7 @@
 using System.Buffers.Text;
 using System.Globalization;
 using System.Text;
-using Regatta.Tables;
+using Regatta.Tables.Site;
 
 namespace Regatta.Server.Catalogue;
 

@@ -1,5 +1,5 @@
 using Regatta.Core;
-using Regatta.Replication;
+using Regatta.Replication.Freshness;
 using Regatta.Server.Calls;
 using Regatta.Tables;
 

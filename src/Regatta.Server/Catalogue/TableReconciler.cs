@@ -6,6 +6,7 @@ using Regatta.Core;
 using Regatta.Server.Options;
 using Regatta.Storage;
 using Regatta.Tables;
+using Regatta.Tables.Hosting;
 
 namespace Regatta.Server.Catalogue;
 

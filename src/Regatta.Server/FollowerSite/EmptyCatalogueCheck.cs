@@ -1,4 +1,4 @@
-using Regatta.Replication;
+using Regatta.Replication.Pull;
 
 namespace Regatta.Server.FollowerSite;
 

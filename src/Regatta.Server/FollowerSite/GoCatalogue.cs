@@ -2,7 +2,7 @@ using System.Collections.Immutable;
 using System.Text.Json;
 using Microsoft.Extensions.Logging;
 using Regatta.RaftLog;
-using Regatta.Replication;
+using Regatta.Replication.Pull;
 using Regatta.Server.Catalogue;
 using Regatta.Tables;
 

@@ -2,9 +2,12 @@ using Google.Protobuf;
 using Regatta.Core;
 using Regatta.Protocol.Replication;
 using Regatta.Replication;
+using Regatta.Replication.Pull;
 using Regatta.Server.Options;
 using Regatta.Server.Sites;
 using Regatta.Tables;
+using Regatta.Tables.Hosting;
+using Regatta.Tables.Snapshots;
 
 namespace Regatta.Server.FollowerSite;
 

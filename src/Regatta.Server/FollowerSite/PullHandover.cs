@@ -2,7 +2,7 @@ using Google.Protobuf;
 using Microsoft.Extensions.Logging;
 using Regatta.Protocol.Peer;
 using Regatta.RaftLog;
-using Regatta.Replication;
+using Regatta.Replication.Pull;
 using Regatta.Server.Members;
 
 namespace Regatta.Server.FollowerSite;

@@ -3,13 +3,14 @@ using System.Runtime.CompilerServices;
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
 using Regatta.RaftLog;
-using Regatta.Replication;
+using Regatta.Replication.Feed;
+using Regatta.Replication.Pull;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Members;
 using Regatta.Server.Options;
 using Regatta.Server.Sites;
-using Regatta.Storage;
-using Regatta.Tables;
+using Regatta.Storage.DataDirectory;
+using Regatta.Tables.Hosting;
 
 namespace Regatta.Server.FollowerSite;
 

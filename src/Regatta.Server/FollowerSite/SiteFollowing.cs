@@ -2,7 +2,7 @@ using Google.Protobuf;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
-using Regatta.Replication;
+using Regatta.Replication.Pull;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Members;
 using Regatta.Server.Options;

@@ -2,6 +2,7 @@ using Google.Protobuf;
 using Regatta.Protocol.Replication;
 using Regatta.Protocol.V1Ext;
 using Regatta.Replication;
+using Regatta.Replication.Freshness;
 using Regatta.Server.Access;
 using Regatta.Server.Admin;
 using Regatta.Server.Calls;

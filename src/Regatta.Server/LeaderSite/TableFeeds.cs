@@ -1,13 +1,15 @@
 using System.Runtime.CompilerServices;
 using Google.Protobuf;
 using Regatta.Core;
-using Regatta.Replication;
+using Regatta.Replication.Feed;
+using Regatta.Replication.Pull;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
 using Regatta.Server.Sites;
 using Regatta.Tables;
+using Regatta.Tables.Hosting;
 
 namespace Regatta.Server.LeaderSite;
 

@@ -11,8 +11,11 @@ using Regatta.Server.FollowerSite;
 using Regatta.Server.Members;
 using Regatta.Server.Options;
 using Regatta.Server.Sites;
-using Regatta.Storage;
+using Regatta.Storage.DataDirectory;
+using Regatta.Storage.Files;
 using Regatta.Tables;
+using Regatta.Tables.Hosting;
+using Regatta.Tables.State;
 using HotKeysRequest = Regatta.Protocol.V1Ext.HotKeysRequest;
 using HotKeysResponse = Regatta.Protocol.V1Ext.HotKeysResponse;
 

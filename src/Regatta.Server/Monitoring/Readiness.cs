@@ -1,6 +1,8 @@
 using Regatta.Server.Catalogue;
 using Regatta.Server.FollowerSite;
 using Regatta.Tables;
+using Regatta.Tables.Disks;
+using Regatta.Tables.Hosting;
 
 namespace Regatta.Server.Monitoring;
 

@@ -6,6 +6,7 @@ using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
 using Regatta.RaftLog;
 using Regatta.Replication;
+using Regatta.Replication.Pull;
 using Regatta.Server.Catalogue;
 using Regatta.Server.FollowerSite;
 using Regatta.Server.Members;

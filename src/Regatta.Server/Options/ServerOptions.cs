@@ -2,6 +2,7 @@ using System.Collections.Immutable;
 using System.Net;
 using Regatta.Core.Admission;
 using Regatta.Storage;
+using Regatta.Storage.DataDirectory;
 
 namespace Regatta.Server.Options;
 

@@ -1,5 +1,5 @@
 using Google.Protobuf;
-using Regatta.Replication;
+using Regatta.Replication.Freshness;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;

@@ -4,6 +4,7 @@ using Regatta.Core;
 using Regatta.Protocol.Replication;
 using Regatta.RaftLog;
 using Regatta.Replication;
+using Regatta.Replication.Pull;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Members;
 using Regatta.Server.Options;

@@ -1,7 +1,7 @@
 using System.Collections.Immutable;
 using Regatta.Protocol.Replication;
 using Regatta.Protocol.V1Ext;
-using Regatta.Replication;
+using Regatta.Replication.Pull;
 using Regatta.Server.Calls;
 
 namespace Regatta.Server.Sites;

@@ -1,4 +1,4 @@
-using Regatta.Replication;
+using Regatta.Replication.Freshness;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Tables;

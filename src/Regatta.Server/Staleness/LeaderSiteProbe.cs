@@ -1,6 +1,6 @@
 using Google.Protobuf;
 using Regatta.Protocol.Replication;
-using Regatta.Replication;
+using Regatta.Replication.Pull;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Sites;
 

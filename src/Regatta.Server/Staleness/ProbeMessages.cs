@@ -2,6 +2,7 @@ using Google.Protobuf;
 using Regatta.Core;
 using Regatta.Protocol.Replication;
 using Regatta.Replication;
+using Regatta.Replication.Freshness;
 using Regatta.Server.Catalogue;
 
 namespace Regatta.Server.Staleness;

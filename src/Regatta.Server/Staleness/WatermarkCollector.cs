@@ -1,6 +1,6 @@
 using System.Diagnostics;
 using Regatta.RaftLog;
-using Regatta.Replication;
+using Regatta.Replication.Freshness;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Sites;
 

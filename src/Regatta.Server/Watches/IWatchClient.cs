@@ -1,7 +1,7 @@
 using System.Collections.Immutable;
 using Google.Protobuf;
 using Regatta.Core;
-using Regatta.Replication;
+using Regatta.Replication.Watch;
 using Regatta.Server.Calls;
 
 namespace Regatta.Server.Watches;

@@ -1,4 +1,4 @@
-using Regatta.Replication;
+using Regatta.Replication.Watch;
 using Regatta.Server.Catalogue;
 
 namespace Regatta.Server.Watches;

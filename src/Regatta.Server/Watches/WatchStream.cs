@@ -1,5 +1,5 @@
 using System.Threading.Channels;
-using Regatta.Replication;
+using Regatta.Replication.Watch;
 using Regatta.Server.Calls;
 
 namespace Regatta.Server.Watches;

@@ -1,8 +1,9 @@
 using System.Buffers.Binary;
 using System.Globalization;
 using System.Text;
+using Regatta.Storage.Files;
 
-namespace Regatta.Storage;
+namespace Regatta.Storage.DataDirectory;
 
 /// <summary>
 /// Detects that a data directory is a copy: the file <c>place</c> contains its own inode and creation time, which differ in a copy. A

@@ -2,8 +2,9 @@ using System.Globalization;
 using System.Runtime.InteropServices;
 using System.Text;
 using Microsoft.Win32.SafeHandles;
+using Regatta.Storage.Files;
 
-namespace Regatta.Storage;
+namespace Regatta.Storage.DataDirectory;
 
 /// <summary>
 /// Locks a data directory against other processes, and against a second node in this process. The kernel releases the lock when the process

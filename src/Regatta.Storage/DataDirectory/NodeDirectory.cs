@@ -1,7 +1,9 @@
 using System.Collections.Immutable;
 using System.Globalization;
+using Regatta.Storage.Files;
+using Regatta.Storage.Stores;
 
-namespace Regatta.Storage;
+namespace Regatta.Storage.DataDirectory;
 
 /// <summary>
 /// A node's data directory, locked while this object lives.

@@ -1,6 +1,6 @@
 using System.Collections.Immutable;
 
-namespace Regatta.Storage;
+namespace Regatta.Storage.DataDirectory;
 
 /// <summary>The kind of site that a node belongs to; fixed at the first start of its data directory.</summary>
 public enum NodeRole

@@ -6,7 +6,7 @@ using System.IO.Hashing;
 using System.Text;
 using System.Text.Json;
 
-namespace Regatta.Storage;
+namespace Regatta.Storage.DataDirectory;
 
 /// <summary>
 /// <c>node.json</c>: readable text with a checksum over its fields, because an id with a flipped bit would still be valid.

@@ -1,7 +1,9 @@
 using System.Globalization;
 using Regatta.Core;
+using Regatta.Storage.Files;
+using Regatta.Storage.Stores;
 
-namespace Regatta.Storage;
+namespace Regatta.Storage.DataDirectory;
 
 /// <summary>
 /// The states of one table on disk, each in a directory of its own: <c>tables/GROUP/NAME</c>. One of them is the table's; the Raft log's

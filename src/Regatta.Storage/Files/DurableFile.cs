@@ -1,7 +1,7 @@
 using System.Runtime.InteropServices;
 using Microsoft.Win32.SafeHandles;
 
-namespace Regatta.Storage;
+namespace Regatta.Storage.Files;
 
 /// <summary>
 /// Writes files so that they survive a power loss. .NET's flush calls ignore fsync errors (docs/design/track-record.md); these methods

@@ -1,4 +1,4 @@
-namespace Regatta.Storage;
+namespace Regatta.Storage.Files;
 
 /// <summary>Free space on the disk of a path.</summary>
 public static class FreeSpace

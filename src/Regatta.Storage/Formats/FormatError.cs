@@ -1,6 +1,6 @@
 using Regatta.Storage.Rocks;
 
-namespace Regatta.Storage;
+namespace Regatta.Storage.Formats;
 
 internal static class FormatError
 {

@@ -1,7 +1,6 @@
-using Regatta.Storage.Rocks;
 using RocksDbSharp;
 
-namespace Regatta.Storage;
+namespace Regatta.Storage.Rocks;
 
 /// <summary>Frees the disk space of deleted keys. By itself RocksDB does so only after enough further writes.</summary>
 public static unsafe class DeletedKeys

@@ -1,4 +1,4 @@
-namespace Regatta.Storage;
+namespace Regatta.Storage.Rocks;
 
 /// <summary>The range from the smallest to the greatest key deleted since the last call of TryTake. Thread-safe.</summary>
 internal sealed class DeletedSpan

@@ -1,6 +1,6 @@
 using System.Buffers.Binary;
 
-namespace Regatta.Storage;
+namespace Regatta.Storage.Rocks;
 
 /// <summary>
 /// Checks the record headers of a database's MANIFEST and write-ahead logs before RocksDB reads them. RocksDB 11.12 looks at a record's

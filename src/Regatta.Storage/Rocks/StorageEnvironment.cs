@@ -1,6 +1,4 @@
-using Regatta.Storage.Rocks;
-
-namespace Regatta.Storage;
+namespace Regatta.Storage.Rocks;
 
 /// <summary>
 /// Resources that all tables of one node share: block cache, limit on write buffers, background threads, clock. Thread-safe. Dispose it

@@ -2,7 +2,7 @@ using Regatta.Core;
 using Regatta.Storage.Formats;
 using Regatta.Storage.Rocks;
 
-namespace Regatta.Storage;
+namespace Regatta.Storage.Stores;
 
 /// <summary>
 /// The start of the changelog (floor), and its compaction. Writers hold the store's gate; <see cref="Floor"/> may be read from any thread.

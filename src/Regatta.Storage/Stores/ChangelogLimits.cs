@@ -1,4 +1,4 @@
-namespace Regatta.Storage;
+namespace Regatta.Storage.Stores;
 
 /// <summary>
 /// How much changelog to keep. Revisions that exceed any limit are compacted; null: no limit. Each node compacts for itself: follower sites

@@ -2,7 +2,7 @@ using Regatta.Core;
 using Regatta.Storage.Formats;
 using Regatta.Storage.Rocks;
 
-namespace Regatta.Storage;
+namespace Regatta.Storage.Stores;
 
 /// <summary>
 /// Positions in the changelog with the time and the bytes written so far, in revision order. Kept in memory and in meta. For the writer

@@ -4,7 +4,7 @@ using Regatta.Core.Changes;
 using Regatta.Storage.Formats;
 using Regatta.Storage.Rocks;
 
-namespace Regatta.Storage;
+namespace Regatta.Storage.Stores;
 
 /// <summary>
 /// Reads a table's changelog in revision order, in limited pieces. Holds no resources between reads. Not thread-safe; any number of readers

@@ -1,7 +1,8 @@
 using Regatta.Core;
+using Regatta.Storage.Files;
 using Regatta.Storage.Rocks;
 
-namespace Regatta.Storage;
+namespace Regatta.Storage.Stores;
 
 /// <summary>
 /// Tracks which state of a table is on disk. After the first failed write or flush all further ones are refused: the data in memory can

@@ -1,8 +1,9 @@
 using Regatta.Core;
+using Regatta.Storage.Files;
 using Regatta.Storage.Formats;
 using Regatta.Storage.Rocks;
 
-namespace Regatta.Storage;
+namespace Regatta.Storage.Stores;
 
 /// <summary>
 /// <c>FLUSHED</c>, beside a table's RocksDB files: the least state that is on disk. If the end of a manifest is damaged, RocksDB may take

@@ -1,7 +1,7 @@
 using Regatta.Storage.Formats;
 using Regatta.Storage.Rocks;
 
-namespace Regatta.Storage;
+namespace Regatta.Storage.Stores;
 
 /// <summary>
 /// The history of a table's keys: says which record a change has replaced, so that earlier revisions can be read. The values are in the

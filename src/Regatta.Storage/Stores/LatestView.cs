@@ -1,6 +1,6 @@
 using Regatta.Storage.Rocks;
 
-namespace Regatta.Storage;
+namespace Regatta.Storage.Stores;
 
 /// <summary>
 /// The newest state, for the writer. Each read takes its own reference on the database, so the store can be closed safely.

@@ -1,6 +1,6 @@
 using Regatta.Core;
 
-namespace Regatta.Storage;
+namespace Regatta.Storage.Stores;
 
 /// <summary>A range of one key or none: looked up as a point, which the filters make cheaper than a seek.</summary>
 internal sealed class PointCursor : ITableCursor

@@ -2,7 +2,7 @@ using Regatta.Core;
 using Regatta.Storage.Formats;
 using Regatta.Storage.Rocks;
 
-namespace Regatta.Storage;
+namespace Regatta.Storage.Stores;
 
 /// <summary>Reads a range of user keys. Keys and values are not copied from RocksDB's memory.</summary>
 internal sealed unsafe class RangeCursor : ITableCursor

@@ -3,7 +3,7 @@ using Regatta.Core.Queries;
 using Regatta.Storage.Formats;
 using Regatta.Storage.Rocks;
 
-namespace Regatta.Storage;
+namespace Regatta.Storage.Stores;
 
 /// <summary>For each key of a range the record that its first change after a revision has replaced, see <see cref="PastView"/>.</summary>
 internal sealed class ReplacedCursor : ITableCursor

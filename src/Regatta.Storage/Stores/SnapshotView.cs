@@ -1,7 +1,7 @@
 using Regatta.Storage.Rocks;
 using RocksDbSharp;
 
-namespace Regatta.Storage;
+namespace Regatta.Storage.Stores;
 
 /// <summary>
 /// The state of a table at one revision. Keeps the database open until it is disposed, even if the store is closed meanwhile.

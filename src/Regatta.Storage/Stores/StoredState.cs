@@ -2,7 +2,7 @@ using Regatta.Core;
 using Regatta.Storage.Formats;
 using Regatta.Storage.Rocks;
 
-namespace Regatta.Storage;
+namespace Regatta.Storage.Stores;
 
 /// <summary>The applied state in a table's meta family. Written when the table is created and with every batch.</summary>
 internal static class StoredState

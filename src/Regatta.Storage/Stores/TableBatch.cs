@@ -3,7 +3,7 @@ using Regatta.Storage.Formats;
 using Regatta.Storage.Rocks;
 using RocksDbSharp;
 
-namespace Regatta.Storage;
+namespace Regatta.Storage.Stores;
 
 /// <summary>The writes of one atomic batch, collected in a native batch. Returned to the store for reuse when it is disposed.</summary>
 internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatch> giveBack) : ITableBatch

@@ -1,7 +1,8 @@
 using Regatta.Core;
+using Regatta.Storage.Files;
 using Regatta.Storage.Rocks;
 
-namespace Regatta.Storage;
+namespace Regatta.Storage.Stores;
 
 /// <summary>
 /// Creates and deletes a table's directory atomically: it is created as <c>NAME.creating</c> and renamed, and renamed to

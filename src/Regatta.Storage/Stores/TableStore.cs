@@ -1,10 +1,11 @@
 using Regatta.Core;
 using Regatta.Core.Changes;
 using Regatta.Core.Queries;
+using Regatta.Storage.Files;
 using Regatta.Storage.Formats;
 using Regatta.Storage.Rocks;
 
-namespace Regatta.Storage;
+namespace Regatta.Storage.Stores;
 
 /// <summary>
 /// One table's state: a RocksDB database with the column families data, changelog and meta. It has no WAL, because the Raft log is one:

@@ -2,7 +2,7 @@ using Regatta.Core;
 using Regatta.Storage.Formats;
 using Regatta.Storage.Rocks;
 
-namespace Regatta.Storage;
+namespace Regatta.Storage.Stores;
 
 /// <summary>Reads of one open database, through a snapshot or without one.</summary>
 internal abstract class TableView(TableDatabase database) : ITableView

@@ -3,8 +3,11 @@ using Regatta.Core;
 using Regatta.Core.Apply;
 using Regatta.Core.Codecs;
 using Regatta.RaftLog;
+using Regatta.RaftLog.Engines;
+using Regatta.RaftLog.Log;
+using Regatta.Tables.State;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Apply;
 
 /// <summary>
 /// Applies committed entries to the table: as many as fit into one atomic write. Then readers see them, then the proposers get their

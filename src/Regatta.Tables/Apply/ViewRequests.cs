@@ -1,8 +1,8 @@
 using Regatta.Core;
 using Regatta.Core.Codecs;
-using Regatta.RaftLog;
+using Regatta.RaftLog.Log;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Apply;
 
 /// <summary>
 /// Requests for a view of the table at the end of the first log entry whose revision is at or after a given one. The applier ends a batch

@@ -1,6 +1,6 @@
-using Regatta.RaftLog;
+using Regatta.RaftLog.Engines;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Disks;
 
 /// <summary>
 /// Delays the elections of a node whose disk is low, so that nodes with more space can win first. Only a delay: if no other node wins, this

@@ -1,6 +1,6 @@
 using Regatta.Core;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Disks;
 
 /// <summary>Decides which commands are accepted while only the disk's reserve is left.</summary>
 internal static class DiskReserve

@@ -1,4 +1,4 @@
-namespace Regatta.Tables;
+namespace Regatta.Tables.Disks;
 
 /// <summary>
 /// Measures the free space on this node's disk. Called by a timer, not by every write: the distance between the marks must be larger than

@@ -1,4 +1,4 @@
-namespace Regatta.Tables;
+namespace Regatta.Tables.Disks;
 
 /// <summary>Which writes a node accepts, by the free space on its disk.</summary>
 public enum DiskLevel : byte

@@ -1,9 +1,9 @@
 using System.Collections.Concurrent;
 using Regatta.Core;
-using Regatta.RaftLog;
+using Regatta.RaftLog.Engines;
 using Regatta.Transport;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Disks;
 
 /// <summary>
 /// Free space on the disks of all nodes of the site. Each node measures its own disk and reports it to the others. An entry needs space on

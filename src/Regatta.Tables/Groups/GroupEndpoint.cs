@@ -1,9 +1,12 @@
 using Regatta.Core;
 using Regatta.Core.Codecs;
 using Regatta.RaftLog;
+using Regatta.RaftLog.Engines;
+using Regatta.RaftLog.Log;
+using Regatta.Tables.Histories;
 using Regatta.Transport;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Groups;
 
 /// <summary>Serves the calls of other nodes to a group on this node. Thread-safe.</summary>
 /// <param name="propose">Hands a command to the batcher if this node leads.</param>

@@ -1,7 +1,7 @@
 using System.Collections.Concurrent;
 using System.Diagnostics.CodeAnalysis;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Groups;
 
 /// <summary>Finds the groups of this node by their ids. Thread-safe.</summary>
 internal sealed class GroupSet

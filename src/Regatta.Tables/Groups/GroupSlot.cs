@@ -1,4 +1,6 @@
-namespace Regatta.Tables;
+using Regatta.Tables.State;
+
+namespace Regatta.Tables.Groups;
 
 /// <summary>The state of one group id. Its lock serializes starts, drops, restarts and stops of the group.</summary>
 internal sealed class GroupSlot

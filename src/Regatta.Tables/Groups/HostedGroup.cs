@@ -1,7 +1,7 @@
 using Regatta.Core;
 using Regatta.RaftLog;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Groups;
 
 /// <summary>
 /// A stable reference to a table's group. The group behind it is replaced when its state is replaced by a snapshot or its consensus has

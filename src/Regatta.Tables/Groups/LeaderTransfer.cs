@@ -1,7 +1,8 @@
-using Regatta.RaftLog;
+using Regatta.RaftLog.Engines;
+using Regatta.Tables.Proposals;
 using Regatta.Transport;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Groups;
 
 /// <summary>
 /// Transfers a group's leadership: the leader stops proposing, waits for its pending entries, and asks the target to start an election at

@@ -1,7 +1,7 @@
 using Regatta.Core;
 using Regatta.RaftLog;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Groups;
 
 /// <summary>Serves writes, linearizable reads and exact views. The first two are forwarded if another node leads.</summary>
 internal sealed partial class TableGroup

@@ -2,7 +2,7 @@ using Microsoft.Extensions.Logging;
 using Regatta.RaftLog;
 using Regatta.Storage;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Groups;
 
 /// <summary>Stops a group.</summary>
 internal sealed partial class TableGroup

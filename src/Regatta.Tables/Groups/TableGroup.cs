@@ -1,8 +1,15 @@
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
 using Regatta.RaftLog;
+using Regatta.RaftLog.Engines;
+using Regatta.RaftLog.Log;
+using Regatta.Tables.Apply;
+using Regatta.Tables.Disks;
+using Regatta.Tables.Histories;
+using Regatta.Tables.Proposals;
+using Regatta.Tables.State;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Groups;
 
 /// <summary>
 /// One table's group on this node: batcher, consensus, log, applier and state, and how they start, stop and fail together.

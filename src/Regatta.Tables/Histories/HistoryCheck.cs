@@ -1,9 +1,11 @@
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
 using Regatta.RaftLog;
+using Regatta.RaftLog.Engines;
+using Regatta.RaftLog.Log;
 using Regatta.Transport;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Histories;
 
 /// <summary>
 /// The follower's part of comparing histories. Raft keeps the nodes of a group equal as long as disks keep synced data. After an older copy

@@ -1,7 +1,7 @@
 using Regatta.Core;
 using Regatta.Transport;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Histories;
 
 /// <summary>
 /// Finds the first revision at which two nodes' histories of a table differ, using the chain hashes that both changelogs still have.

@@ -1,8 +1,8 @@
 using System.Buffers.Binary;
 using Regatta.Core;
-using Regatta.RaftLog;
+using Regatta.RaftLog.Engines;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Histories;
 
 /// <summary>A node's applied index of a group and its chain hash. Nodes compare these.</summary>
 /// <param name="Term">Term of the asking node; 0: compare only the hash, the answering node need not lead.</param>

@@ -1,6 +1,7 @@
 using Regatta.Core;
+using Regatta.Tables.Proposals;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Histories;
 
 /// <summary>
 /// The leader's part of comparing histories: checks whether another node's applied state is part of this node's history. Thread-safe.

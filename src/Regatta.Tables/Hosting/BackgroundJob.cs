@@ -1,6 +1,6 @@
 using Microsoft.Extensions.Logging;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Hosting;
 
 /// <summary>
 /// Work that runs one delay after it was scheduled, and again as long as it asks for that. Runs never overlap. While it is not scheduled

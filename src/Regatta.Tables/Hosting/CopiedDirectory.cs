@@ -1,7 +1,8 @@
 using Microsoft.Extensions.Logging;
-using Regatta.Storage;
+using Regatta.Storage.DataDirectory;
+using Regatta.Tables.Site;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Hosting;
 
 /// <summary>
 /// Decides what becomes of a data directory that is a copy. It may be older than what its node has acknowledged, and the other nodes may

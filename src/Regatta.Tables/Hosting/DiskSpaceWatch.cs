@@ -1,6 +1,9 @@
 using Microsoft.Extensions.Logging;
+using Regatta.Tables.Disks;
+using Regatta.Tables.Groups;
+using Regatta.Tables.State;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Hosting;
 
 /// <summary>
 /// Measures free disk space and reports it to the other nodes. While it is low, moves leaderships away and releases the log's space.

@@ -1,10 +1,19 @@
 using System.Diagnostics.CodeAnalysis;
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
-using Regatta.RaftLog;
-using Regatta.Storage;
+using Regatta.RaftLog.Engines;
+using Regatta.RaftLog.Log;
+using Regatta.Storage.DataDirectory;
+using Regatta.Storage.Files;
+using Regatta.Storage.Rocks;
+using Regatta.Storage.Stores;
+using Regatta.Tables.Disks;
+using Regatta.Tables.Groups;
+using Regatta.Tables.Site;
+using Regatta.Tables.Snapshots;
+using Regatta.Tables.State;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Hosting;
 
 /// <summary>All groups of one node, over one log and one storage environment. Owns the parts that do the work, and connects them.</summary>
 public sealed class GroupHost : IGroupHost

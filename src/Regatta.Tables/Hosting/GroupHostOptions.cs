@@ -1,7 +1,10 @@
-using Regatta.RaftLog;
+using Regatta.RaftLog.Engines;
+using Regatta.RaftLog.Log;
 using Regatta.Storage;
+using Regatta.Storage.Stores;
+using Regatta.Tables.Site;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Hosting;
 
 /// <summary>How a node keeps its groups.</summary>
 public sealed record GroupHostOptions

@@ -2,10 +2,17 @@ using System.Collections.Concurrent;
 using System.Globalization;
 using System.Runtime.ExceptionServices;
 using Microsoft.Extensions.Logging;
-using Regatta.RaftLog;
+using Regatta.RaftLog.Log;
 using Regatta.Storage;
+using Regatta.Storage.DataDirectory;
+using Regatta.Storage.Rocks;
+using Regatta.Tables.Disks;
+using Regatta.Tables.Groups;
+using Regatta.Tables.Site;
+using Regatta.Tables.Snapshots;
+using Regatta.Tables.State;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Hosting;
 
 /// <summary>Starts, restarts, stops, drops and quarantines groups. Thread-safe.</summary>
 /// <param name="network">Null: a site of one node.</param>

@@ -1,8 +1,10 @@
 using System.Collections.Concurrent;
 using Microsoft.Extensions.Logging;
-using Regatta.Storage;
+using Regatta.Storage.Rocks;
+using Regatta.Tables.Disks;
+using Regatta.Tables.Groups;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Hosting;
 
 /// <summary>
 /// Flushes, compacts and checks the groups in a dirty set. A group is dirty for a while after a commit or a change of its leader. Idle

@@ -1,6 +1,9 @@
-using Regatta.RaftLog;
+using Regatta.RaftLog.Engines;
+using Regatta.Tables.Disks;
+using Regatta.Tables.Groups;
+using Regatta.Tables.Site;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Hosting;
 
 /// <summary>Routes what other nodes ask of this node's groups.</summary>
 internal sealed class GroupRequests(GroupContext context, GroupSet groups, SiteMembership membership, SnapshotStaging staging) : ISiteGroups

@@ -1,8 +1,13 @@
 using System.Diagnostics.CodeAnalysis;
 using Regatta.Core;
 using Regatta.Storage;
+using Regatta.Storage.Stores;
+using Regatta.Tables.Disks;
+using Regatta.Tables.Site;
+using Regatta.Tables.Snapshots;
+using Regatta.Tables.State;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Hosting;
 
 /// <summary>All groups of one node: starts, stops and drops them, and reports when the node must stop.</summary>
 public interface IGroupHost : IAsyncDisposable

@@ -1,4 +1,7 @@
-namespace Regatta.Tables;
+using Regatta.Tables.Disks;
+using Regatta.Tables.Groups;
+
+namespace Regatta.Tables.Hosting;
 
 /// <summary>Transfers the leaderships of a node whose disk is low to nodes with more space. One run at a time.</summary>
 internal sealed class LeadershipMover(SiteDisks disks, GroupSet groups, TimeProvider time)

@@ -1,6 +1,7 @@
-using Regatta.Storage;
+using Regatta.Storage.Rocks;
+using Regatta.Tables.Groups;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Hosting;
 
 /// <summary>
 /// Keeps the memtables of all tables within their limit: flushes the tables with the largest product of bytes and age first, so that idle

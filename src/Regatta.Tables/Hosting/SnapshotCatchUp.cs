@@ -1,10 +1,15 @@
 using System.Collections.Concurrent;
 using Microsoft.Extensions.Logging;
 using Regatta.RaftLog;
-using Regatta.Storage;
+using Regatta.Storage.DataDirectory;
+using Regatta.Tables.Groups;
+using Regatta.Tables.Histories;
+using Regatta.Tables.Site;
+using Regatta.Tables.Snapshots;
+using Regatta.Tables.State;
 using Regatta.Transport;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Hosting;
 
 /// <summary>
 /// Replaces a group's state by a snapshot of another node of the site: because the log entries that it needs are gone, or because its

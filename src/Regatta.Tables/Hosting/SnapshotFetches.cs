@@ -1,6 +1,7 @@
 using Regatta.Storage;
+using Regatta.Tables.Snapshots;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Hosting;
 
 /// <summary>Limits the snapshots that this node fetches at a time, for catch-up and for staging together. Thread-safe.</summary>
 internal sealed class SnapshotFetches(GroupContext context, int limit) : IDisposable

@@ -1,9 +1,12 @@
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
-using Regatta.Storage;
+using Regatta.Storage.Files;
+using Regatta.Storage.Stores;
+using Regatta.Tables.Groups;
+using Regatta.Tables.Snapshots;
 using Regatta.Transport;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Hosting;
 
 /// <summary>Serves the files of this node's tables: to other nodes, to other sites, and to backups. Thread-safe.</summary>
 internal sealed class SnapshotServer : IAsyncDisposable

@@ -3,10 +3,17 @@ using System.Collections.Concurrent;
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
 using Regatta.RaftLog;
+using Regatta.RaftLog.Engines;
 using Regatta.Storage;
+using Regatta.Storage.DataDirectory;
+using Regatta.Storage.Files;
+using Regatta.Storage.Rocks;
+using Regatta.Storage.Stores;
+using Regatta.Tables.Groups;
+using Regatta.Tables.Snapshots;
 using Regatta.Transport;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Hosting;
 
 /// <summary>
 /// Stages snapshots of another site: fetches one to this node, then copies it to a majority of the site. Only then may its installation be

@@ -1,8 +1,9 @@
 using Regatta.Core;
 using Regatta.Core.Codecs;
 using Regatta.RaftLog;
+using Regatta.RaftLog.Engines;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Proposals;
 
 /// <summary>
 /// Collects writes into log entries. While one entry is being committed, all new writes wait and form the next one: a sync costs the same

@@ -1,9 +1,10 @@
 using Regatta.Core;
 using Regatta.Core.Codecs;
 using Regatta.RaftLog;
+using Regatta.RaftLog.Engines;
 using Regatta.Transport;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Proposals;
 
 /// <summary>
 /// Forwards requests from a follower to the group's leader. Waits for a leader for a limited time. A request that may have had an effect is

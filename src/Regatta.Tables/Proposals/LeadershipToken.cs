@@ -1,6 +1,6 @@
 using System.Diagnostics.CodeAnalysis;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Proposals;
 
 /// <summary>
 /// Cancels calls to a leader when another node becomes the leader. An unresponsive leader may keep its connection open and never answer.

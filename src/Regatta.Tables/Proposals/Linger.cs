@@ -1,4 +1,4 @@
-namespace Regatta.Tables;
+namespace Regatta.Tables.Proposals;
 
 /// <summary>
 /// Decides whether the next entry waits briefly for more writes. With a few clients that write again as soon as they get an answer, each

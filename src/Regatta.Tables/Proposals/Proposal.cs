@@ -1,7 +1,7 @@
 using System.Threading.Tasks.Sources;
 using Regatta.Core;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Proposals;
 
 /// <summary>Where a caller's command is.</summary>
 internal enum ProposalStage : byte

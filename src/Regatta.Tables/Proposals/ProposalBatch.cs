@@ -1,7 +1,8 @@
 using Regatta.Core;
 using Regatta.RaftLog;
+using Regatta.RaftLog.Log;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Proposals;
 
 /// <summary>The callers of one entry, in the order of its commands.</summary>
 internal sealed class ProposalBatch(Batcher owner, Proposal[] callers) : IProposalWaiters

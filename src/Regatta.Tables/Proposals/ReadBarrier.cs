@@ -1,6 +1,6 @@
 using Regatta.RaftLog;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Proposals;
 
 /// <summary>
 /// Shares leadership checks among linearizable reads (ReadIndex). A check is valid only for reads that arrived before it began: reads that

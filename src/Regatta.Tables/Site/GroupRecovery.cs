@@ -1,10 +1,14 @@
 using Microsoft.Extensions.Logging;
-using Regatta.Raft;
+using Regatta.Raft.Core;
 using Regatta.RaftLog;
+using Regatta.RaftLog.Engines;
+using Regatta.RaftLog.Log;
 using Regatta.Storage;
+using Regatta.Storage.DataDirectory;
+using Regatta.Tables.Snapshots;
 using Regatta.Transport;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Site;
 
 /// <summary>
 /// Brings a group to a node whose disk was lost. The disk may have promised things: it may have voted in a term, and its acknowledgement

@@ -1,4 +1,4 @@
-namespace Regatta.Tables;
+namespace Regatta.Tables.Site;
 
 /// <summary>Whether a node takes part in the site.</summary>
 public enum MemberState

@@ -1,7 +1,8 @@
-using Regatta.RaftLog;
+using Regatta.RaftLog.Engines;
+using Regatta.RaftLog.Log;
 using Regatta.Transport;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Site;
 
 /// <summary>
 /// Asks another node who the members of a group are, as its committed entries say: <see cref="PeerMethod.Site"/> with an index. A node that

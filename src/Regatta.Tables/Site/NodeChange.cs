@@ -1,6 +1,6 @@
 using System.Text;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Site;
 
 /// <summary>A change of the site's nodes, as one node asks another for it: <c>[format u8 = 1][id u8][address]</c>.</summary>
 /// <param name="Address">Empty: the node is to be removed.</param>

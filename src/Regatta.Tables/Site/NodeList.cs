@@ -1,10 +1,11 @@
 using System.Collections.Immutable;
 using System.Text;
-using Regatta.Raft;
+using Regatta.Raft.Core;
 using Regatta.RaftLog;
+using Regatta.RaftLog.Log;
 using Regatta.Transport;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Site;
 
 /// <summary>
 /// The site's nodes, since an operator has changed them for the first time. The catalogue's group has the list in its log: a note of the

@@ -1,10 +1,11 @@
 using System.Collections.Immutable;
 using Microsoft.Extensions.Logging;
 using Regatta.RaftLog;
-using Regatta.Storage;
+using Regatta.RaftLog.Engines;
+using Regatta.Storage.DataDirectory;
 using Regatta.Transport;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Site;
 
 /// <summary>
 /// How a node gets to know its site. A site is founded once, by the node with the lowest id, when a majority of the others say that they

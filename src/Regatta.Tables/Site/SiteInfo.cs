@@ -1,6 +1,6 @@
 using System.Collections.Immutable;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Site;
 
 /// <summary>
 /// What a node knows of its site, as nodes tell each other: <c>[format u8 = 2][is whole u8][history][own

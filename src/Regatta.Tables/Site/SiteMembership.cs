@@ -1,9 +1,12 @@
 using System.Collections.Immutable;
-using Regatta.Raft;
+using Regatta.Raft.Core;
 using Regatta.RaftLog;
+using Regatta.RaftLog.Engines;
+using Regatta.RaftLog.Log;
+using Regatta.Tables.Groups;
 using Regatta.Transport;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Site;
 
 /// <summary>
 /// Which nodes the site has, and how that changes while it runs. An operator changes a list in the log of the catalogue's group; then the

@@ -1,12 +1,17 @@
 using System.Buffers.Binary;
 using System.Collections.Immutable;
 using Microsoft.Extensions.Logging;
-using Regatta.Raft;
+using Regatta.Raft.Core;
 using Regatta.RaftLog;
-using Regatta.Storage;
+using Regatta.RaftLog.Engines;
+using Regatta.RaftLog.Log;
+using Regatta.Storage.DataDirectory;
+using Regatta.Tables.Disks;
+using Regatta.Tables.Groups;
+using Regatta.Tables.Snapshots;
 using Regatta.Transport;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Site;
 
 /// <summary>
 /// What a node has to do with the others of its site: connections, the founding, recovery, snapshots. Hands their calls

@@ -1,7 +1,7 @@
 using Regatta.Security;
 using Regatta.Transport;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Site;
 
 /// <summary>The other nodes of the site, and how this one talks with them.</summary>
 public sealed record SiteOptions

@@ -1,4 +1,4 @@
-namespace Regatta.Tables;
+namespace Regatta.Tables.Snapshots;
 
 /// <summary>
 /// A rate limit (token bucket). A request that exceeds the remaining tokens waits until the debt is paid off, so requests are served in

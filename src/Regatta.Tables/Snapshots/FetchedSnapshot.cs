@@ -1,7 +1,7 @@
 using Regatta.Core;
-using Regatta.RaftLog;
+using Regatta.RaftLog.Log;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Snapshots;
 
 /// <summary>A snapshot that is complete on this node's disk, synced and checked, but not in use.</summary>
 /// <param name="Paths">Its directory <see cref="SnapshotPaths.State"/> can be opened as a table.</param>

@@ -1,8 +1,10 @@
 using Regatta.Transport;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Snapshots;
 
-/// <summary>Files that are not on a node, such as those of a backup, as <see cref="IGroupHost.StageAsync"/> can fetch them.</summary>
+/// <summary>
+/// Files that are not on a node, such as those of a backup, as <see cref="Hosting.IGroupHost.StageAsync"/> can fetch them.
+/// </summary>
 /// <param name="manifest">Describes them.</param>
 /// <param name="read">Reads a part: file, offset, count. Called by several at a time.</param>
 public sealed class OfferedFiles(SnapshotManifest manifest, Func<int, long, int, CancellationToken, Task<ReadOnlyMemory<byte>>> read)

@@ -1,6 +1,6 @@
 using Regatta.Transport;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Snapshots;
 
 /// <summary>Sends a snapshot call to a node of another site: the calls of <see cref="SnapshotCalls"/>.</summary>
 /// <param name="call">The call, a number of <see cref="PeerMethod"/>.</param>

@@ -1,7 +1,7 @@
 using Microsoft.Win32.SafeHandles;
 using Regatta.Storage;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Snapshots;
 
 /// <summary>
 /// A snapshot that this node serves. Its users and times belong to <see cref="SnapshotSource"/> and are guarded by its lock.

@@ -1,7 +1,7 @@
 using System.Runtime.CompilerServices;
 using Regatta.Transport;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Snapshots;
 
 /// <summary>One group's snapshots on another node: the calls, with their deadlines. Thread-safe.</summary>
 internal sealed class SnapshotCalls(IPeer peer, long group, SnapshotFetchOptions options, TimeProvider time)

@@ -1,4 +1,4 @@
-namespace Regatta.Tables;
+namespace Regatta.Tables.Snapshots;
 
 /// <summary>
 /// The requesting node no longer needs the snapshot: <c>[format u8 = 1][id, 16 bytes]</c>. The reply is <c>[format u8 = 1]</c>.

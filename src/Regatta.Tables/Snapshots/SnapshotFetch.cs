@@ -2,10 +2,10 @@ using System.Runtime.CompilerServices;
 using Microsoft.Extensions.Logging;
 using Microsoft.Win32.SafeHandles;
 using Regatta.Core;
-using Regatta.Storage;
+using Regatta.Storage.Files;
 using Regatta.Transport;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Snapshots;
 
 /// <summary>
 /// Fetches a group's snapshot from another node. After an interruption of any kind the next run continues

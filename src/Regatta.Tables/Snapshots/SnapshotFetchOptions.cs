@@ -1,4 +1,4 @@
-namespace Regatta.Tables;
+namespace Regatta.Tables.Snapshots;
 
 /// <summary>Options for fetching snapshots.</summary>
 internal sealed record SnapshotFetchOptions

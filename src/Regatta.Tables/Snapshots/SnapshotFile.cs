@@ -2,7 +2,7 @@ using System.Buffers;
 using System.IO.Hashing;
 using Microsoft.Win32.SafeHandles;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Snapshots;
 
 /// <summary>One file of a snapshot.</summary>
 /// <param name="Name">Plain: see <see cref="IsPlain"/>.</param>

@@ -1,7 +1,7 @@
 using Microsoft.Win32.SafeHandles;
-using Regatta.Storage;
+using Regatta.Storage.Files;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Snapshots;
 
 /// <summary>
 /// The files of a snapshot that is being fetched. Files under <c>state/</c> are complete, checked against the manifest on disk, and synced.

@@ -1,7 +1,9 @@
-using Regatta.RaftLog;
+using Regatta.RaftLog.Log;
 using Regatta.Storage;
+using Regatta.Storage.DataDirectory;
+using Regatta.Tables.State;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Snapshots;
 
 /// <summary>Makes a fetched snapshot the state of a table whose group does not run.</summary>
 /// <remarks>

@@ -1,7 +1,7 @@
 using Regatta.Core;
-using Regatta.Storage;
+using Regatta.Storage.Stores;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Snapshots;
 
 /// <summary>Describes a snapshot and its files.</summary>
 /// <param name="Id">A random id of these files on the serving node.</param>

@@ -1,7 +1,7 @@
 using System.Buffers.Binary;
 using System.Text;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Snapshots;
 
 /// <summary>Parses a message, little-endian. Throws <see cref="InvalidDataException"/> with the message's name and the position.</summary>
 internal ref struct SnapshotMessageReader

@@ -2,7 +2,7 @@ using System.Buffers.Binary;
 using System.IO.Hashing;
 using Regatta.Core;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Snapshots;
 
 /// <summary>
 /// Requests a snapshot of the group: <c>[format u8][least index i64][least revision i64]</c>, and in format 2 <c>[staged u128]</c>. Other

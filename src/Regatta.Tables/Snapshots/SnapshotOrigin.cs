@@ -1,6 +1,6 @@
 using Regatta.Core;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Snapshots;
 
 /// <summary>Creates the snapshots of a group on this node.</summary>
 /// <param name="Checkpoint">

@@ -1,6 +1,6 @@
-using Regatta.Storage;
+using Regatta.Storage.DataDirectory;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Snapshots;
 
 /// <summary>
 /// Where a snapshot is assembled while it is fetched. A group may fetch two at a time: one from its leader, and one that is to be staged.

@@ -1,7 +1,7 @@
 using System.Buffers.Binary;
 using System.IO.Hashing;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Snapshots;
 
 /// <summary>Requests a piece of a file: <c>[format u8 = 1][id, 16 bytes][file i32][offset i64][count i32]</c>.</summary>
 /// <param name="File">Index in the manifest, from 0.</param>

@@ -1,4 +1,4 @@
-namespace Regatta.Tables;
+namespace Regatta.Tables.Snapshots;
 
 /// <summary>Selects or creates the snapshot for a request.</summary>
 internal sealed partial class SnapshotSource

@@ -1,7 +1,7 @@
 using Microsoft.Extensions.Logging;
 using Regatta.Transport;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Snapshots;
 
 /// <summary>
 /// Serves snapshots of this node's tables to other nodes. A snapshot is a checkpoint of hard links in the scratch directory: it costs only

@@ -1,4 +1,4 @@
-namespace Regatta.Tables;
+namespace Regatta.Tables.Snapshots;
 
 /// <summary>How a node serves snapshots.</summary>
 internal sealed record SnapshotSourceOptions

@@ -1,4 +1,4 @@
-namespace Regatta.Tables;
+namespace Regatta.Tables.Snapshots;
 
 /// <summary>The reason why a node has no snapshot now.</summary>
 internal enum SnapshotRefusal

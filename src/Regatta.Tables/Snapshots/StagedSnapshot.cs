@@ -1,6 +1,6 @@
 using System.IO.Hashing;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.Snapshots;
 
 /// <summary>
 /// A snapshot of the leader site that is complete on this node's disk and may become the table's state. Named after the

@@ -1,4 +1,4 @@
-namespace Regatta.Tables;
+namespace Regatta.Tables.Snapshots;
 
 /// <summary>The files of a table at one revision, which stay as they are until this is disposed. Thread-safe.</summary>
 public sealed class TableCopy : IAsyncDisposable

@@ -1,6 +1,8 @@
 using Regatta.RaftLog;
+using Regatta.RaftLog.Engines;
+using Regatta.RaftLog.Log;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.State;
 
 /// <summary>
 /// Decides when to flush a table, and compacts its log up to the flushed index. Used by one thread at a time, except <see cref="Flushed"/>.

@@ -1,8 +1,9 @@
 using System.Globalization;
-using Regatta.RaftLog;
-using Regatta.Storage;
+using Regatta.RaftLog.Log;
+using Regatta.Storage.DataDirectory;
+using Regatta.Storage.Files;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.State;
 
 /// <summary>
 /// Moves a group to quarantine: <c>tables/GROUP</c> to <c>quarantine/GROUP/states</c>, its log to <c>quarantine/GROUP/log</c>, a log store

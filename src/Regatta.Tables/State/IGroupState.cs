@@ -1,7 +1,7 @@
 using Regatta.Core;
-using Regatta.Storage;
+using Regatta.Storage.Stores;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.State;
 
 /// <summary>The state of a table as its Raft group sees it. Tests use one in memory, to simulate crashes.</summary>
 /// <remarks>Disposal cancels its readers.</remarks>

@@ -1,7 +1,7 @@
 using Regatta.Core;
-using Regatta.Storage;
+using Regatta.Storage.Stores;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.State;
 
 /// <summary>
 /// A table store that can be replaced while it is being read. Calls that hit the closed store are repeated on the new one; open views keep

@@ -1,8 +1,9 @@
 using System.Text.Json;
 using Regatta.Core;
-using Regatta.Storage;
+using Regatta.Storage.DataDirectory;
+using Regatta.Storage.Files;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.State;
 
 /// <summary>
 /// Describes a state of a table that was replaced by one of another history: that of the group's leader or, after a change of the leader

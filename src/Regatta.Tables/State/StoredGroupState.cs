@@ -1,8 +1,11 @@
 using System.Diagnostics.CodeAnalysis;
 using Regatta.Core;
 using Regatta.Storage;
+using Regatta.Storage.DataDirectory;
+using Regatta.Storage.Rocks;
+using Regatta.Storage.Stores;
 
-namespace Regatta.Tables;
+namespace Regatta.Tables.State;
 
 /// <summary>A table in RocksDB. Its state can be replaced by another one while it is being read.</summary>
 internal sealed class StoredGroupState : IGroupState
