@@ -77,7 +77,11 @@ let private pulling =
                   let! dropped =
                       until (fun () ->
                           task {
-                              return if (follower.Host :> Regatta.Tables.Hosting.IGroupHost).OnDisk |> Seq.contains first then None else Some()
+                              return
+                                  if (follower.Host :> Regatta.Tables.Hosting.IGroupHost).OnDisk |> Seq.contains first then
+                                      None
+                                  else
+                                      Some()
                           })
 
                   Expect.equal dropped () "the old one's data is deleted"

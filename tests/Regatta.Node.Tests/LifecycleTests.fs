@@ -134,8 +134,14 @@ let tests =
                   Expect.stringContains refusal "belongs to a site of one node" "why"
                   use together = new Scratch()
 
-                  using (Regatta.Storage.DataDirectory.NodeDirectory.OpenInSite(together.Path, Regatta.Storage.DataDirectory.NodeRole.Leader, 1L)) (fun directory ->
-                      directory.Join(Guid.NewGuid(), Collections.Immutable.ImmutableArray.Create(directory.Identity.Store)))
+                  using
+                      (Regatta.Storage.DataDirectory.NodeDirectory.OpenInSite(
+                          together.Path,
+                          Regatta.Storage.DataDirectory.NodeRole.Leader,
+                          1L
+                      ))
+                      (fun directory ->
+                          directory.Join(Guid.NewGuid(), Collections.Immutable.ImmutableArray.Create(directory.Identity.Store)))
 
                   let! refusal = startFails together.Path []
                   Expect.stringContains refusal "belongs to a site of several nodes" "why"

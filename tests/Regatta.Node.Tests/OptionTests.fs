@@ -231,7 +231,8 @@ let tests =
           yield
               test "a node of a follower site requires the leader site's addresses, and must not create tables" {
                   let problems settings =
-                      (Nodes.outcomeAs Regatta.Storage.DataDirectory.NodeRole.Follower ([ "data-dir", "/data" ] @ settings)).Errors |> List.ofSeq
+                      (Nodes.outcomeAs Regatta.Storage.DataDirectory.NodeRole.Follower ([ "data-dir", "/data" ] @ settings)).Errors
+                      |> List.ofSeq
 
                   Expect.equal
                       (problems [])

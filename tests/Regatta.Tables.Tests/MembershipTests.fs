@@ -174,7 +174,11 @@ let private changes =
 
                   let store () =
                       using
-                          (Regatta.Storage.DataDirectory.NodeDirectory.OpenInSite(site.PathOf 4L, Regatta.Storage.DataDirectory.NodeRole.Leader, 4L))
+                          (Regatta.Storage.DataDirectory.NodeDirectory.OpenInSite(
+                              site.PathOf 4L,
+                              Regatta.Storage.DataDirectory.NodeRole.Leader,
+                              4L
+                          ))
                           _.Identity.Store
 
                   let before = store ()

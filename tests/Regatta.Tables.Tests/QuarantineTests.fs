@@ -32,7 +32,9 @@ let private crashed (directory: TemporaryDirectory) =
 
 /// Opens the quarantined data as the only group of a separate node.
 let private putBack (quarantined: string) (target: string) =
-    use empty = Regatta.Storage.DataDirectory.NodeDirectory.Open(target, Regatta.Storage.DataDirectory.NodeRole.Leader, 1L, Nullable history)
+    use empty =
+        Regatta.Storage.DataDirectory.NodeDirectory.Open(target, Regatta.Storage.DataDirectory.NodeRole.Leader, 1L, Nullable history)
+
     Directory.Delete empty.LogPath
     Directory.Move(Path.Combine(quarantined, "log"), empty.LogPath)
     empty.States(10001L).Drop()

@@ -1,0 +1,78 @@
+/// The rules of docs/design/architecture.md that the compiler does not check. There is no list of exceptions.
+module ArchitectureTests
+
+open System
+open System.IO
+open Expecto
+open Sources
+open Dependencies
+
+let private expectNone (violations: string list) =
+    if not violations.IsEmpty then
+        failtest (String.concat "\n" ($"{violations.Length} violations:" :: List.truncate 100 violations))
+
+let private named name =
+    projects
+    |> List.tryFind (fun project -> project.Name = name)
+    |> Option.defaultWith (fun () -> failtest $"there is no project {name}")
+
+/// Whether a namespace is `outer`, or inside it.
+let private within (outer: string) (inner: string) = (inner + ".").StartsWith(outer + ".", StringComparison.Ordinal)
+
+let private forbid name (isForbidden: Dependency -> bool) =
+    ofProject (named name) |> List.filter isForbidden |> List.map describe |> expectNone
+
+let private cycles =
+    [ for project in projects ->
+          testCase $"the namespaces of {project.Name} have no cycle" (fun () ->
+              // For each pair of namespaces a few uses: the pair with the fewest is usually the wrong one.
+              [ for (from, target), uses in onCycles (ofProject project) |> List.groupBy (fun one -> one.From, one.To) do
+                    let some = uses |> List.truncate 3 |> List.map describe |> String.concat "; "
+                    $"{from} -> {target} ({uses.Length}): {some}" ]
+              |> expectNone) ]
+
+let private folders =
+    testCase "the namespace of every C# file follows its folder" (fun () ->
+        expectNone
+            [ for file in List.collect _.Files projects do
+                  match captures @"^namespace ([\w.]+)" file.Text with
+                  | [] when Path.GetFileName file.Path = "Program.cs" -> ()
+                  | declared when declared = [ file.FolderNamespace ] -> ()
+                  | _ -> $"{file.Path} must be in the namespace {file.FolderNamespace}" ])
+
+let private lineLength =
+    testCase "no line of C# is longer than .editorconfig allows" (fun () ->
+        let limit = maxLineLength ()
+        Expect.isNonEmpty csharpFiles "C# files"
+
+        expectNone
+            [ for file in csharpFiles do
+                  for number, line in Seq.indexed (File.ReadLines file) do
+                      if line.Length > limit then $"{relative file}:{number + 1} has {line.Length} columns, more than {limit}" ])
+
+let private server =
+    testCase "Regatta.Server uses neither gRPC, nor ASP.NET Core, nor generated service stubs" (fun () ->
+        let stubs = serviceStubs (named "Regatta.Protocol")
+        Expect.contains stubs "Regatta.Protocol.V1.KV" "the stubs are recognized"
+        forbid "Regatta.Server" (fun one -> within "Grpc" one.To || within "Microsoft.AspNetCore" one.To || stubs.Contains one.Used))
+
+let private api =
+    testCase "Regatta.Api uses neither Regatta.Storage nor Regatta.Tables" (fun () ->
+        forbid "Regatta.Api" (fun one -> within "Regatta.Storage" one.To || within "Regatta.Tables" one.To))
+
+let private protocols =
+    testCase "no protocol folder of Regatta.Api uses another one" (fun () ->
+        let all = [ for folder in [ "V1"; "Etcd"; "Replication"; "Http" ] -> $"Regatta.Api.{folder}" ]
+        Expect.containsAll (List.map _.FolderNamespace (named "Regatta.Api").Files) all "the protocol folders"
+
+        forbid "Regatta.Api" (fun one ->
+            List.allPairs all all |> List.exists (fun (from, other) -> from <> other && within from one.From && within other one.To)))
+
+let private cycleFinder =
+    testCase "the search for cycles finds a cycle of three namespaces, and nothing beside it" (fun () ->
+        let uses (from, target) = { From = from; User = from; To = target; Used = target }
+        let cycle = List.map uses [ "a", "b"; "b", "c"; "c", "a" ]
+        let beside = List.map uses [ "top", "a"; "a", "a"; "c", "bottom"; "top", "bottom" ]
+        Expect.equal (onCycles (beside @ cycle)) cycle "on the cycle")
+
+let all = testList "architecture" (cycles @ [ cycleFinder; folders; lineLength; server; api; protocols ])

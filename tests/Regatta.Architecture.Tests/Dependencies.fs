@@ -1,0 +1,107 @@
+/// What uses what. The compiled code has every use but those of constants, which the `using` lines add: the build refuses unused ones.
+module Dependencies
+
+open Mono.Cecil
+open Sources
+
+/// A type or a file (`User`) of the namespace `From` uses a type of the namespace `To`, or imports it (`Used`).
+type Dependency = { From: string; User: string; To: string; Used: string }
+
+let describe dependency = $"{dependency.User} uses {dependency.Used}"
+
+/// Nested types, and those that the compiler makes for lambdas and async methods, count as the type around them.
+let rec private outermost (named: TypeReference) = if named.IsNested then outermost named.DeclaringType else named
+
+/// The types that a type is made of: `List<Key[]>` has List and Key.
+let rec private parts (named: TypeReference) : TypeReference seq =
+    match named with
+    | :? GenericInstanceType as generic -> Seq.collect parts (Seq.append [ generic.ElementType ] generic.GenericArguments)
+    | :? FunctionPointerType
+    | :? GenericParameter -> []
+    | :? TypeSpecification as built -> parts built.ElementType
+    | _ -> [ outermost named ]
+
+let private signature (called: MethodReference) : TypeReference seq =
+    seq {
+        yield called.DeclaringType
+        yield called.ReturnType
+        yield! called.Parameters |> Seq.map _.ParameterType
+
+        match called with
+        | :? GenericInstanceMethod as generic -> yield! generic.GenericArguments
+        | _ -> ()
+    }
+
+let private attributes (owner: ICustomAttributeProvider) = owner.CustomAttributes |> Seq.map _.AttributeType
+
+let private inBody (body: Cil.MethodBody) : TypeReference seq =
+    seq {
+        yield! body.Variables |> Seq.map _.VariableType
+
+        for handler in body.ExceptionHandlers do
+            if handler.HandlerType = Cil.ExceptionHandlerType.Catch then yield handler.CatchType
+
+        for instruction in body.Instructions do
+            match instruction.Operand with
+            | :? TypeReference as named -> yield named
+            | :? MethodReference as called -> yield! signature called
+            | :? FieldReference as field -> yield! [ field.DeclaringType; field.FieldType ]
+            | _ -> ()
+    }
+
+let private usedBy (defined: TypeDefinition) : TypeReference seq =
+    seq {
+        if not defined.IsInterface then yield defined.BaseType
+        yield! attributes defined
+        yield! defined.Interfaces |> Seq.map _.InterfaceType
+        yield! defined.Fields |> Seq.map _.FieldType
+
+        for method in defined.Methods do
+            yield! signature method
+            yield! attributes method
+            if method.HasBody then yield! inBody method.Body
+    }
+
+/// Such as the class behind a collection expression, which the compiler puts into no namespace.
+let private isSynthesized (named: TypeReference) = named.Name.StartsWith '<'
+
+let ofProject (project: Project) =
+    use assembly = ModuleDefinition.ReadModule project.Assembly
+    // Top-level statements are in no namespace; their file is in the project's root.
+    let namespaceOf (named: TypeReference) = if named.Namespace = "" then project.RootNamespace else named.Namespace
+
+    List.distinct
+        [ for defined in assembly.GetTypes() do
+              let user = outermost defined
+
+              if not (isSynthesized user) then
+                  for used in Seq.collect parts (usedBy defined) do
+                      if not (isSynthesized used) then
+                          { From = namespaceOf user
+                            User = user.FullName
+                            To = namespaceOf used
+                            Used = used.FullName }
+
+          for file in project.Files do
+              for imported in captures @"^using ([\w.]+);" file.Text do
+                  { From = file.FolderNamespace; User = file.Path; To = imported; Used = imported } ]
+
+/// The classes that protoc generates for services, with their clients and base classes inside.
+let serviceStubs (protocol: Project) =
+    use assembly = ModuleDefinition.ReadModule protocol.Assembly
+
+    set
+        [ for defined in assembly.Types do
+              if defined.Fields |> Seq.exists (fun field -> field.Name = "__ServiceName") then defined.FullName ]
+
+/// The dependencies that lie on a cycle of namespaces.
+let onCycles (dependencies: Dependency list) =
+    let between = dependencies |> List.filter (fun one -> one.From <> one.To)
+    let next = between |> List.groupBy _.From |> Map |> Map.map (fun _ all -> set (List.map _.To all))
+
+    let rec visit seen from =
+        Set.difference (next.TryFind from |> Option.defaultValue Set.empty) seen
+        |> Set.fold (fun seen found -> visit (Set.add found seen) found) seen
+
+    let reachable = next |> Map.map (fun from _ -> visit Set.empty from)
+    between |> List.filter (fun one -> reachable.TryFind one.To |> Option.exists (Set.contains one.From))

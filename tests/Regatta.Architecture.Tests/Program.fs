@@ -1,0 +1,6 @@
+module Program
+
+open Regatta.Testing
+
+[<EntryPoint>]
+let main argv = TestEntry.run ArchitectureTests.all argv
