@@ -15,7 +15,6 @@ using Regatta.Server.Options;
 using Regatta.Server.Sites;
 using Regatta.Storage;
 using Regatta.Storage.DataDirectory;
-using Regatta.Storage.Files;
 using Regatta.Tables;
 using Regatta.Tables.Hosting;
 using Regatta.WebConsole;

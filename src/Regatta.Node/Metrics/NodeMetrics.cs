@@ -9,7 +9,7 @@ using Regatta.Server.Catalogue;
 using Regatta.Server.Monitoring;
 using Regatta.Server.Reads;
 using Regatta.Server.Sites;
-using Regatta.Storage;
+using Regatta.Storage.Files;
 using Regatta.Tables;
 using Regatta.Tables.Disks;
 

@@ -2,6 +2,7 @@ using System.Diagnostics.CodeAnalysis;
 using Regatta.Core;
 using Regatta.Storage;
 using Regatta.Storage.DataDirectory;
+using Regatta.Storage.Files;
 using Regatta.Storage.Rocks;
 using Regatta.Storage.Stores;
 
