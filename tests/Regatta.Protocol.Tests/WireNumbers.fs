@@ -457,7 +457,7 @@ let private messages =
         "10 lease_time_to_live oneof reply etcdserverpb.LeaseTimeToLiveResponse"
         "11 lease_leases oneof reply etcdserverpb.LeaseLeasesResponse"
         "12 error oneof reply regatta.v1ext.EtcdError" ]
-      "regatta.v1ext.EtcdError", [ "1 code int32"; "2 message string" ] ]
+      "regatta.v1ext.EtcdError", [ "1 code int32"; "2 message string"; "3 kind int32"; "4 reason string" ] ]
 
 let private enums =
     [ "regatta.v1.WatchEvent.Type", [ "0 PUT"; "1 DELETE" ]
