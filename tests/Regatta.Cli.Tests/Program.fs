@@ -12,7 +12,7 @@ let main argv =
               RecordTests.all
               TxnTextTests.all
               SettingsTests.all
-              ClientFailoverTests.all
+              Tier.medium ClientFailoverTests.all
               ClientStreamTests.all
               ClientOutcomeTests.all
               testSequenced ClientTelemetryTests.all
@@ -23,21 +23,21 @@ let main argv =
               KvWriteTests.all
               TableAndClusterTests.all
               ExitCodeTests.all
-              BulkTests.all
+              Tier.medium BulkTests.all
               SiteStatusTests.all
               SiteNodeTests.all
-              DevTests.all
+              Tier.medium DevTests.all
               DevRunTests.tests
               MistakeTests.all
-              NodeTests.all
+              Tier.medium NodeTests.all
               WriteOutcomeTests.all
               WatchTests.all
               SecurityCommandTests.all
               BackupTests.all
-              BackupSetTests.all
+              Tier.medium BackupSetTests.all
               HistoryTests.all
               LeaseTests.all
-              TopTests.all
+              Tier.medium TopTests.all
               EveryCommandTests.all
               Tier.medium ConsoleTests.all
               Tier.medium TelemetryTests.all ])

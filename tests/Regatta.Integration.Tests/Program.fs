@@ -10,7 +10,7 @@ let main argv =
         (testList
             "integration"
             [ HistoryTests.tests
-              StopTests.tests
+              Tier.medium StopTests.tests
               Tier.medium FileLimitTests.tests
               KillTests.tests
               Tier.medium SyncFailureTests.tests
@@ -30,7 +30,7 @@ let main argv =
               FollowerScaleTests.tests
               Tier.medium DrillTests.tests
               UpgradeTests.tests
-              ReleaseDataTests.tests
+              Tier.medium ReleaseDataTests.tests
               RoamingClientTests.tests
               DocumentTests.tests
               Tier.medium WebsiteTests.tests

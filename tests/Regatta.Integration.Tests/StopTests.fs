@@ -161,4 +161,4 @@ let private tellsSystemd =
         })
 
 let tests =
-    testList "start and stop" [ stopsCleanly; refusesASecondProcess; Tier.medium tellsSystemd; Tier.long rollingRestart ]
+    testList "start and stop" [ stopsCleanly; refusesASecondProcess; tellsSystemd; Tier.long rollingRestart ]

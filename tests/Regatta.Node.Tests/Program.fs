@@ -17,10 +17,10 @@ let main argv =
               KvTests.tests
               TablesTests.tests
               testSequenced MetricsTests.tests
-              LifecycleTests.tests
-              OverloadTests.tests
+              Tier.medium LifecycleTests.tests
+              Tier.medium OverloadTests.tests
               ReadSchedulerTests.tests
-              ConnectionTests.tests
+              Tier.medium ConnectionTests.tests
               HostileInputTests.tests
               HealthTests.tests
               EncodingTests.tests
@@ -30,24 +30,24 @@ let main argv =
               OneServerTests.tests
               WebTokenTests.tests
               TlsTests.tests
-              SiteTests.tests
-              NodeChangeTests.tests
-              TableHashTests.tests
-              ReplicationTests.tests
-              ReplicationHistoryTests.tests
+              Tier.medium SiteTests.tests
+              Tier.medium NodeChangeTests.tests
+              Tier.medium TableHashTests.tests
+              Tier.medium ReplicationTests.tests
+              Tier.medium ReplicationHistoryTests.tests
               FollowerTests.tests
               Tier.medium PromotionTests.tests
               Tier.medium FollowerStateTests.tests
               Tier.medium WriteOutcomeTests.tests
-              SessionTests.tests
+              Tier.medium SessionTests.tests
               WatchTests.tests
-              WatchEndTests.tests
+              Tier.medium WatchEndTests.tests
               FreshnessTests.tests
-              StalenessTests.tests
+              Tier.medium StalenessTests.tests
               JsonApiTests.tests
               HotKeysTests.tests
               Tier.medium (testSequenced FencingTests.tests)
-              GoLeaderTests.tests
+              Tier.medium GoLeaderTests.tests
               Tier.medium GoFencingTests.tests ]
 
     let code = TestEntry.run all argv

@@ -19,7 +19,7 @@ let main argv =
         (testList
             "spec"
             [ yield! examples
-              GenerateTests.tests
+              Tier.medium GenerateTests.tests
               Laws.tests
               TableRaftTests.tests
               CoreExplorerTests.tests

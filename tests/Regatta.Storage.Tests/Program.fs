@@ -15,10 +15,10 @@ let private all =
           ChangelogTests.tests
           PastTests.tests
           KeyHistoryTests.tests
-          EtcdModelTests.tests
+          Tier.medium EtcdModelTests.tests
           ConcurrencyTests.tests
-          CorruptionTests.tests
-          FailureTests.tests
+          Tier.medium CorruptionTests.tests
+          Tier.medium FailureTests.tests
           testSequenced NodeDirectoryTests.tests
           TableStatesTests.tests
           ModelTests.tests ]

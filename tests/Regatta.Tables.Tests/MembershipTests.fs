@@ -502,4 +502,4 @@ let private encodings =
           for length in 1 .. list.Encode().Length - 1 do
               Expect.throwsT<InvalidDataException> (fun () -> decode (list.Encode()[.. length - 1]) |> ignore) $"cut after {length} bytes" ]
 
-let tests = testList "Nodes of a site" (changes @ List.map Tier.medium drills @ refusals @ encodings)
+let tests = testList "Nodes of a site" (changes @ drills @ refusals @ encodings)

@@ -11,7 +11,7 @@ let main argv =
             "Raft"
             [ LogFormatTests.tests
               LogStoreTests.tests
-              LogDamageTests.tests
+              Tier.medium LogDamageTests.tests
               ByteBudgetTests.tests
               GroupLogSyncTests.tests
               GroupLogConflictTests.tests
@@ -33,14 +33,14 @@ let main argv =
               TableGroupFailureTests.tests
               TableGroupFlushTests.tests
               TableGroupReadTests.tests
-              TableGroupCrashTests.tests
+              Tier.medium TableGroupCrashTests.tests
               GroupHostTests.tests
               BackgroundJobTests.tests
               GroupHostLifecycleTests.tests
-              GroupHostCrashTests.tests
-              QuarantineTests.tests
+              Tier.medium GroupHostCrashTests.tests
+              Tier.medium QuarantineTests.tests
               SiteTests.tests
-              MembershipTests.tests
+              Tier.medium MembershipTests.tests
               ExactViewTests.tests
               GroupLogTornTests.tests
               ForwardedWriteTests.tests
@@ -52,22 +52,22 @@ let main argv =
               GroupTraceTests.tests
               TlcTraceTests.tests
               RecoveryTests.tests
-              WipedVoterTests.tests
+              Tier.medium WipedVoterTests.tests
               GroupRestartTests.tests
               CommitGuardTests.tests
               UnresponsiveMemberTests.tests
               StepDownTests.tests
-              TermTests.tests
+              Tier.medium TermTests.tests
               TimeLimitTests.tests
               AppendDeadlineTests.tests
               ElectionTests.tests
               SiteDisksTests.tests
               CatchUpTests.tests
-              RandomSiteTests.tests
+              Tier.medium RandomSiteTests.tests
               PeerNetworkTests.tests
               PeerSendingTests.tests
               SnapshotMessageTests.tests
-              SnapshotFetchTests.tests
+              Tier.medium SnapshotFetchTests.tests
               PeerListeningTests.tests
               PeerHandshakeTests.tests
               PeerTlsTests.tests
@@ -76,9 +76,9 @@ let main argv =
               SnapshotEndTests.tests
               SnapshotSourceTests.tests
               ByteRateTests.tests
-              SnapshotInstallTests.tests
-              RestoredCopyTests.tests
-              InstallTests.tests
-              InstallCrashTests.tests
+              Tier.medium SnapshotInstallTests.tests
+              Tier.medium RestoredCopyTests.tests
+              Tier.medium InstallTests.tests
+              Tier.medium InstallCrashTests.tests
               LargeWriteTests.tests ])
         argv

@@ -161,5 +161,4 @@ let tests =
               let engine = if number % 4 < 2 then ConsensusEngine.Raft else DotNextEngine.Instance
 
               taskCase $"run {number}, {nodes} nodes, {engine}: nothing acknowledged is lost, no two nodes disagree"
-              <| fun () -> run engine nodes (Scale.pick 30 120) (Seed.current + number)
-              |> (if nodes = 3 then id else Tier.medium) ]
+              <| fun () -> run engine nodes (Scale.pick 30 120) (Seed.current + number) ]
