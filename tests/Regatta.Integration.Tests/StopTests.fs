@@ -160,5 +160,4 @@ let private tellsSystemd =
             do! node.Ready()
         })
 
-let tests =
-    testList "start and stop" [ stopsCleanly; refusesASecondProcess; tellsSystemd; Tier.long rollingRestart ]
+let tests = testList "start and stop" [ stopsCleanly; refusesASecondProcess; tellsSystemd; Tier.long rollingRestart ]

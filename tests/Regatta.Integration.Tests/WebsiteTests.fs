@@ -42,7 +42,8 @@ let private refused =
 
         Expect.equal
             (result.ExitCode, result.Error)
-            (1, "docs/how-to/undo.md: the link (nothing.md) leads nowhere\ndocs/undo.md: the link (backup.md#nothing) leads nowhere\n")
+            (1,
+             "docs/how-to/undo.md: the link (nothing.md) leads nowhere\ndocs/how-to/undo.md: the link (backup.md#nothing) leads nowhere\n")
             "both are named")
 
 let tests = testList "website" [ Tier.long built; refused ]
