@@ -3,7 +3,7 @@ using Microsoft.Extensions.DependencyInjection;
 
 namespace Aspire.Hosting;
 
-/// <summary>Runs sites of Regatta.</summary>
+/// <summary>Adds Regatta leader and follower sites to an Aspire application.</summary>
 public static class RegattaHostingExtensions
 {
     private const string DataDirectory = "REGATTA_DATA_DIR";

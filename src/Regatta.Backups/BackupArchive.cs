@@ -61,7 +61,7 @@ public sealed class BackupArchive : IAsyncDisposable
 
     private static long InBlocks(long bytes) => (bytes + Block - 1) / Block * Block;
 
-    /// <summary>A file of the copy, read once from its beginning and compared with its hash.</summary>
+    /// <summary>Streams one file of the table's snapshot, once and from its beginning, and verifies its hash.</summary>
     private sealed class CopiedFile(ICopiedTable copy, int index, BackedUpFile file) : Stream
     {
         private const int PartBytes = 1 << 20;

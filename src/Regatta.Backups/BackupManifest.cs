@@ -35,8 +35,9 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
     }
 }
 
-/// <param name="HistoryId">Hexadecimal, as the hashes.</param>
-/// <param name="Incarnation">The table's incarnation when it was copied.</param>
+/// <summary>A table's entry in a backup manifest: its identity, its revision and its files.</summary>
+/// <param name="HistoryId">Random id of the leader site, chosen when it was founded. Hexadecimal, like the hashes.</param>
+/// <param name="Incarnation">The table's creation number: it changes when a table is deleted and created again.</param>
 /// <param name="LogIndex">Position in the Raft log of the site that it was copied from.</param>
 public sealed record BackedUpTable(
     string Name, string HistoryId, ulong Incarnation, ulong Revision, string ChainHash, ulong LogIndex, ulong LogTerm,
@@ -71,11 +72,13 @@ public sealed record BackedUpTable(
     private static ByteString Parse(string hex) => UnsafeByteOperations.UnsafeWrap(Convert.FromHexString(hex));
 }
 
+/// <summary>A file's entry in a backup manifest: its size, its hash and where it is stored.</summary>
 /// <param name="Name">In the table's directory.</param>
 /// <param name="Hash">XXH3 with 128 bits.</param>
 /// <param name="Stored">The name in the storage.</param>
 public sealed record BackedUpFile(string Name, long Bytes, string Hash, string Stored);
 
+/// <summary>Source-generated JSON serialization for backup manifests.</summary>
 [JsonSourceGenerationOptions(
     PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, RespectRequiredConstructorParameters = true, WriteIndented = true)]
 [JsonSerializable(typeof(BackupManifest))]

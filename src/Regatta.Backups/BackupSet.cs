@@ -5,21 +5,24 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Backups;
 
+/// <summary>A completed backup in the storage: its id and its manifest.</summary>
 /// <param name="Id">Names a backup: the time when it was begun.</param>
 public sealed record StoredBackup(string Id, BackupManifest Manifest);
 
+/// <summary>The result of creating a backup: the backup, and how many bytes were uploaded.</summary>
 /// <param name="Sent">Bytes of the files that the storage did not have before.</param>
 public sealed record CreatedBackup(StoredBackup Backup, long Sent);
 
+/// <summary>The result of pruning: how many backups were deleted, and how many bytes that freed.</summary>
 /// <param name="Backups">Number of backups.</param>
 /// <param name="Bytes">Size of the deleted files.</param>
 public sealed record DeletedBackups(int Backups, long Bytes);
 
 /// <summary>
-/// The backups in one storage. <c>files/HASH-ID</c> are files of tables, which several backups may have; ID is the backup that sent it.
-/// <c>backups/ID-HASH.json</c> describes a backup and is written last, so an interrupted backup does not count. Until
-/// then its manifest is in <c>pending/</c>: pruning keeps its files, but other backups do not rely on it yet. Several
-/// processes may use a storage, but only one site.
+/// Creates, lists, verifies, restores and prunes the incremental backups in one storage (a directory or an S3 bucket). <c>files/HASH-ID</c>
+/// are table files, which several backups may share; ID is the backup that uploaded the file. <c>backups/ID-HASH.json</c> is a backup's
+/// manifest and is written last, so an interrupted backup does not count. Until then the manifest is in <c>pending/</c>: pruning keeps its
+/// files, but other backups do not rely on it yet. Several processes may use a storage, but only one site.
 /// </summary>
 public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
 {
@@ -401,7 +404,7 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
             throw new BackupException($"file {file.Name} was damaged on the way; start the backup again");
     }
 
-    /// <summary>A backup that is being made.</summary>
+    /// <summary>The state of a backup in progress: which files the storage already has, and how many bytes were uploaded.</summary>
     private sealed class Sending(string id, IProgress<BackupProgress> progress)
     {
         public string Id => id;

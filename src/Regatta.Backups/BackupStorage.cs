@@ -1,6 +1,6 @@
 namespace Regatta.Backups;
 
-/// <summary>Opens a directory or an S3 bucket by its name.</summary>
+/// <summary>Opens the backup storage at a location: a directory or <c>s3://BUCKET/PREFIX</c>.</summary>
 public static class BackupStorage
 {
     private const string Scheme = "s3://";

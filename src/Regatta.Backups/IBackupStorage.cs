@@ -22,6 +22,7 @@ public interface IBackupStorage : IDisposable
     Task DeleteAsync(string name, CancellationToken cancellationToken);
 }
 
+/// <summary>An entry in a listing of the backup storage: a file's name, size and time of writing.</summary>
 /// <param name="Name">Without the folder.</param>
 /// <param name="Written">By the storage's clock.</param>
 public readonly record struct StoredFile(string Name, long Bytes, DateTimeOffset Written);

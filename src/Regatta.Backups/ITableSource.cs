@@ -2,7 +2,7 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Backups;
 
-/// <summary>The running tables that are backed up.</summary>
+/// <summary>The source of a backup: lists the tables of a running site and takes snapshots of them.</summary>
 public interface ITableSource
 {
     /// <summary>Name of the node that the files come from; null: any.</summary>
@@ -16,7 +16,9 @@ public interface ITableSource
     Task<ICopiedTable?> CopyAsync(string table, CancellationToken cancellationToken);
 }
 
-/// <summary>The files of a table at one revision. Disposing deletes them. For one caller at a time.</summary>
+/// <summary>
+/// A temporary snapshot of a table (its files at one revision) that a backup reads. Disposing deletes it. For one caller at a time.
+/// </summary>
 public interface ICopiedTable : IAsyncDisposable
 {
     TableFiles Files { get; }

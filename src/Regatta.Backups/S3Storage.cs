@@ -5,9 +5,9 @@ using Amazon.S3.Model;
 namespace Regatta.Backups;
 
 /// <summary>
-/// Backups in a bucket of S3, or of a store that speaks its protocol. Address and credentials are found as in all tools of AWS: in
-/// <c>AWS_ENDPOINT_URL</c>, <c>AWS_REGION</c>, <c>AWS_ACCESS_KEY_ID</c>, <c>AWS_SECRET_ACCESS_KEY</c>, the files in
-/// <c>~/.aws</c>, or from the machine's role.
+/// Stores backups in a bucket of S3 or an S3-compatible store. Address and credentials are found as in all AWS tools: in
+/// <c>AWS_ENDPOINT_URL</c>, <c>AWS_REGION</c>, <c>AWS_ACCESS_KEY_ID</c>, <c>AWS_SECRET_ACCESS_KEY</c>, the files in <c>~/.aws</c>, or from
+/// the machine's role.
 /// </summary>
 /// <param name="prefix">Before all names; may be empty.</param>
 internal sealed class S3Storage(string bucket, string prefix) : IBackupStorage

@@ -3,7 +3,9 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Backups;
 
-/// <summary>Reads parts of a table's files, after it has checked each file against its hash. Not thread-safe.</summary>
+/// <summary>
+/// Reads parts of a backed-up table's files from the storage, after checking each file against its hash. Not thread-safe.
+/// </summary>
 internal sealed class VerifiedFileReader(IBackupStorage storage, BackedUpTable table) : IAsyncDisposable
 {
     // The parts come in about the order of the files.

@@ -2,7 +2,10 @@ using System.Text.Json;
 
 namespace Regatta.Client.Configuration;
 
-/// <summary>The values of a table in a file, as JSON. Without the serializer, whose first use would add 60 ms to a start.</summary>
+/// <summary>
+/// The configuration from a table, cached in a local JSON file so that the application can start when no site is reachable. Avoids
+/// <c>JsonSerializer</c>, whose first use would add 60 ms to startup.
+/// </summary>
 /// <param name="Values">By the names of the settings.</param>
 internal sealed record ConfigurationCopy(
     string Table, string Prefix, long Revision, DateTimeOffset? CurrentAt, Dictionary<string, string?> Values)

@@ -2,6 +2,7 @@ using Microsoft.Extensions.Configuration;
 
 namespace Regatta.Client.Configuration;
 
+/// <summary>Adds a Regatta table as a source of .NET configuration, and reports how fresh its values are.</summary>
 public static class RegattaConfigurationExtensions
 {
     /// <summary>
@@ -31,8 +32,8 @@ public static class RegattaConfigurationExtensions
     }
 }
 
-/// <summary>Whether the configuration from one table is current.</summary>
-/// <param name="Revision">The table's revision that they show; 0: there are none yet.</param>
+/// <summary>How fresh the configuration values loaded from one table are, and the current error, if any.</summary>
+/// <param name="Revision">The table's revision that the values reflect; 0: there are none yet.</param>
 /// <param name="CurrentAt">
 /// They have all writes that any site has acknowledged before this time. It advances every ten seconds, while the node can be reached and
 /// its site is up to date. Null: not known.

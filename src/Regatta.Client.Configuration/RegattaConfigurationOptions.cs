@@ -1,6 +1,8 @@
 namespace Regatta.Client.Configuration;
 
-/// <summary>Names the table with the configuration. Set it inside <see cref="RegattaConfigurationExtensions.AddRegatta"/>.</summary>
+/// <summary>
+/// Options for loading .NET configuration from a table. Set them in <see cref="RegattaConfigurationExtensions.AddRegatta"/>.
+/// </summary>
 public sealed class RegattaConfigurationOptions
 {
     /// <summary>The nodes, best of the nearest site.</summary>

@@ -6,7 +6,10 @@ using Regatta.Security;
 
 namespace Regatta.Client.Configuration;
 
-/// <summary>Reads a table, then follows its changes. The copy of an earlier run is used until the table was read.</summary>
+/// <summary>
+/// A .NET configuration provider that reads a table and then watches it for changes. Until the first read completes, it serves the values
+/// that an earlier run cached on disk.
+/// </summary>
 internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions options) : ConfigurationProvider, IDisposable
 {
     private static readonly TimeSpan TryAgain = TimeSpan.FromSeconds(1);

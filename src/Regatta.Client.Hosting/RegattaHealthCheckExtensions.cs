@@ -13,6 +13,7 @@ public static class RegattaHealthCheckExtensions
         return builder.AddCheck<SiteCheck>(name);
     }
 
+    /// <summary>Reports healthy if any of the client's endpoints answers a request for the member list.</summary>
     private sealed class SiteCheck(RegattaClient client) : IHealthCheck
     {
         public async Task<HealthCheckResult> CheckHealthAsync(HealthCheckContext context, CancellationToken cancellationToken = default)

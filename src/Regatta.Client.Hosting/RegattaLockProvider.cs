@@ -4,12 +4,16 @@ using Medallion.Threading;
 
 namespace Regatta.Client.Hosting;
 
-/// <summary>Locks for DistributedLock: the same ones as those of <c>regatta lock</c> and of etcd's API. Thread-safe.</summary>
+/// <summary>
+/// Implements the DistributedLock library's provider on one table. Its locks are shared with <c>regatta lock</c> and etcd's API.
+/// Thread-safe.
+/// </summary>
 /// <param name="ttl">If a holder fails, others get its locks after this time, in seconds. At least 2.</param>
 public sealed class RegattaLockProvider(RegattaClient client, string table, long ttl = 30) : IDistributedLockProvider
 {
     public IDistributedLock CreateLock(string name) => new TableLock(client, table, name, ttl);
 
+    /// <summary>A named distributed lock in a table; creating this object does not acquire it.</summary>
     private sealed class TableLock(RegattaClient client, string table, string name, long ttl) : IDistributedLock
     {
         public string Name => name;
@@ -42,6 +46,7 @@ public sealed class RegattaLockProvider(RegattaClient client, string table, long
     [SuppressMessage("ApiDesign", "RS0030", Justification = "As above.")]
     private static T Wait<T>(Func<Task<T>> call) => Task.Run(call).GetAwaiter().GetResult();
 
+    /// <summary>An acquired lock. Disposing releases it.</summary>
     private sealed class Handle(HeldLock held) : IDistributedSynchronizationHandle
     {
         public CancellationToken HandleLostToken => held.Lost;

@@ -3,6 +3,7 @@ using Microsoft.Extensions.DependencyInjection;
 
 namespace Regatta.Client.Hosting;
 
+/// <summary>Registers a Regatta client, its tables and a lock provider for dependency injection.</summary>
 public static class RegattaServiceExtensions
 {
     /// <summary>

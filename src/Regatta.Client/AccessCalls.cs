@@ -2,7 +2,9 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Client;
 
-/// <summary>The Access service: who may do what. Errors as in <see cref="KeyValueCalls"/>.</summary>
+/// <summary>
+/// Client for the Access service: manages access rules and tokens. Throws the same exceptions as <see cref="KeyValueCalls"/>.
+/// </summary>
 public sealed class AccessCalls
 {
     private readonly CallRunner _runner;

@@ -2,7 +2,10 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Client;
 
-/// <summary>The Backup service. Errors as in <see cref="KeyValueCalls"/>. There is no timeout: large tables take time.</summary>
+/// <summary>
+/// Client for the Backup service: downloads and restores the files of tables. Throws the same exceptions as <see cref="KeyValueCalls"/>.
+/// There is no timeout: large tables take time.
+/// </summary>
 public sealed class BackupCalls
 {
     private readonly CallRunner _runner;
@@ -43,7 +46,10 @@ public sealed class BackupCalls
     }
 }
 
-/// <summary>A copy of a table on a node, which deletes it when this is disposed. For one caller at a time.</summary>
+/// <summary>
+/// A handle for downloading a snapshot of a table from a node. The node deletes the snapshot when this is disposed. For one caller at a
+/// time.
+/// </summary>
 public sealed class CopiedTable : IDisposable
 {
     private readonly DuplexCall<CopyRequest, CopyResponse> _call;

@@ -3,7 +3,7 @@ using Grpc.Core;
 
 namespace Regatta.Client;
 
-/// <summary>Streams of replies.</summary>
+// The part of CallRunner that runs server-streaming calls.
 internal sealed partial class CallRunner
 {
     public IAsyncEnumerable<TReply> StreamAsync<TReply>(StreamingCall<TReply> call, CancellationToken token) =>
@@ -41,6 +41,7 @@ internal sealed partial class CallRunner
         }
     }
 
+    /// <summary>The result of waiting for a stream's next message: a message, the end of the stream, or another attempt.</summary>
     private enum Step
     {
         Message,

@@ -192,7 +192,7 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
     private RegattaException FailureOf(in Attempt attempt, RpcException e, bool isWrite) =>
         Failure.Of(e, options.Endpoints[attempt.Node.Index], isWrite);
 
-    /// <summary>A call at one node.</summary>
+    /// <summary>One attempt of a call, sent to one node.</summary>
     /// <param name="Sent">The session's token.</param>
     /// <param name="Observed">Null without a telemetry listener.</param>
     private readonly record struct Attempt(ChannelRoute Node, Session? Session, string? Sent, CallTelemetry? Observed)

@@ -7,7 +7,8 @@ using Regatta.Protocol.Channels;
 namespace Regatta.Client;
 
 /// <summary>
-/// A call as one span and one measurement, over all nodes that it is sent to. Exists only with a listener.
+/// Records one client call, including its retries at other nodes, as one trace span and one duration measurement. Created only if a
+/// telemetry listener is attached.
 /// </summary>
 internal sealed class CallTelemetry : Interceptor, IDisposable
 {

@@ -2,7 +2,7 @@ using Regatta.Security;
 
 namespace Regatta.Client;
 
-/// <summary>How a <see cref="RegattaClient"/> reaches its site. Immutable.</summary>
+/// <summary>The connection settings of a <see cref="RegattaClient"/>. Immutable.</summary>
 public sealed record ClientOptions
 {
     /// <summary>Nodes of one site, at least one. The first is used as long as it answers, then the next.</summary>

@@ -7,8 +7,8 @@ using Regatta.Protocol.Channels;
 namespace Regatta.Client;
 
 /// <summary>
-/// The traces and metrics <c>Regatta.Client</c>. Names and units follow OpenTelemetry's conventions for database clients;
-/// docs/how-to/dotnet.md lists them.
+/// Defines the client's activity source and metrics, both named <c>Regatta.Client</c>. Names and units follow OpenTelemetry's conventions
+/// for database clients; docs/how-to/dotnet.md lists them.
 /// </summary>
 internal static class ClientTelemetry
 {

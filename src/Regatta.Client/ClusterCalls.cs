@@ -2,7 +2,10 @@ using Regatta.Protocol.V1;
 
 namespace Regatta.Client;
 
-/// <summary>The Cluster service: the answering node's view of itself and its site. Errors as in <see cref="KeyValueCalls"/>.</summary>
+/// <summary>
+/// Client for the Cluster service: the answering node's status and its site's members. Throws the same exceptions as
+/// <see cref="KeyValueCalls"/>.
+/// </summary>
 public sealed class ClusterCalls
 {
     private readonly CallRunner _runner;

@@ -2,7 +2,7 @@ using Grpc.Core;
 
 namespace Regatta.Client;
 
-/// <summary>A stream of requests that are answered one by one. For one caller at a time.</summary>
+/// <summary>A bidirectional gRPC stream used for request and reply, one request at a time. For one caller at a time.</summary>
 /// <param name="failed">Converts an error, and chooses another endpoint for the next call if this one is at fault.</param>
 internal sealed class DuplexCall<TRequest, TReply>(
     AsyncDuplexStreamingCall<TRequest, TReply> call, Func<RpcException, CancellationToken, Exception> failed) : IDisposable

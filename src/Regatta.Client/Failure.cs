@@ -3,7 +3,9 @@ using Regatta.Protocol.Channels;
 
 namespace Regatta.Client;
 
-/// <summary>Converts gRPC errors: decides whether the call may have had an effect, and describes the failure.</summary>
+/// <summary>
+/// Converts gRPC errors to <c>RegattaException</c>: decides whether the call may have had an effect, and describes the failure.
+/// </summary>
 internal static class Failure
 {
     /// <summary>

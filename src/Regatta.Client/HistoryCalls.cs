@@ -2,7 +2,10 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Client;
 
-/// <summary>The History service: earlier states of tables. Errors as in <see cref="KeyValueCalls"/>.</summary>
+/// <summary>
+/// Client for the History service: lists a key's changes, and compares a table with an earlier state or reverts it. Throws the same
+/// exceptions as <see cref="KeyValueCalls"/>.
+/// </summary>
 public sealed class HistoryCalls
 {
     private readonly CallRunner _runner;

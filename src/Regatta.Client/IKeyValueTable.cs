@@ -1,6 +1,8 @@
 namespace Regatta.Client;
 
-/// <summary>A table with keys and values as text, JSON or bytes. Applications can fake it in their tests. Thread-safe.</summary>
+/// <summary>
+/// A simple API for one table: string keys, and values as text, JSON or bytes. Applications can fake it in their tests. Thread-safe.
+/// </summary>
 /// <remarks>
 /// All calls throw <see cref="RegattaException"/>, or <see cref="OperationCanceledException"/> when the caller cancels. A write is never
 /// repeated if it may have been done.

@@ -100,7 +100,7 @@ public sealed class KeptLease : IAsyncDisposable
     private static TimeSpan NotNegative(TimeSpan time) => time < TimeSpan.Zero ? TimeSpan.Zero : time;
 }
 
-/// <summary>A lock that this process has until it is disposed.</summary>
+/// <summary>A distributed lock that this process has acquired. Disposing releases it.</summary>
 public sealed class HeldLock : IAsyncDisposable
 {
     private readonly KeptLease _lease;

@@ -2,7 +2,7 @@ using Google.Protobuf;
 
 namespace Regatta.Client;
 
-/// <summary>Ranges of keys, as requests have them.</summary>
+/// <summary>Converts a key prefix to the <c>key</c> and <c>range_end</c> fields of a request.</summary>
 public static class KeyRanges
 {
     /// <param name="prefix">Text. Empty: all keys.</param>

@@ -4,7 +4,8 @@ using Regatta.Protocol.V1;
 namespace Regatta.Client;
 
 /// <summary>
-/// The KV service. All calls throw <see cref="RegattaException"/>, or <see cref="OperationCanceledException"/> when the caller cancels.
+/// Client for the KV service: ranges, puts, deletes, transactions and watches. All calls throw <see cref="RegattaException"/>, or
+/// <see cref="OperationCanceledException"/> when the caller cancels.
 /// </summary>
 public sealed class KeyValueCalls
 {

@@ -5,6 +5,7 @@ using Regatta.Protocol.V1;
 
 namespace Regatta.Client;
 
+/// <summary>Implements <c>IKeyValueTable</c> with the KV calls of a <c>RegattaClient</c>.</summary>
 internal sealed class KeyValueTable(RegattaClient client, string name) : IKeyValueTable
 {
     private readonly ByteString _table = ByteString.CopyFromUtf8(name);

@@ -5,8 +5,8 @@ using Regatta.Protocol.V1Ext;
 namespace Regatta.Client;
 
 /// <summary>
-/// The Leases service. Errors as in <see cref="KeyValueCalls"/>; a lease that has ended is <see cref="Grpc.Core.StatusCode.NotFound"/>.
-/// Times are in seconds.
+/// Client for the Leases service: leases and distributed locks. Throws the same exceptions as <see cref="KeyValueCalls"/>; an expired or
+/// revoked lease is <see cref="Grpc.Core.StatusCode.NotFound"/>. Times are in seconds.
 /// </summary>
 public sealed class LeaseCalls
 {

@@ -116,15 +116,18 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
     }
 }
 
+/// <summary>A key and value for a <c>PutPipeline</c> to write.</summary>
 /// <param name="Position">Position of the record in its source, such as a line number.</param>
 /// <param name="Key">The key.</param>
 /// <param name="Value">The value.</param>
 public readonly record struct PutRecord(long Position, ByteString Key, ByteString Value);
 
+/// <summary>A record whose put failed in a <c>PutPipeline</c>, and the error.</summary>
 /// <param name="Position">Position of the record that was not written, or whose outcome is unknown.</param>
 /// <param name="Error">A <see cref="RegattaException"/>, unless something is broken.</param>
 public sealed record PutFailure(long Position, Exception Error);
 
+/// <summary>The outcome of a <c>PutPipeline</c> run: how many records were written, and which failed.</summary>
 /// <param name="Written">Records that were acknowledged.</param>
 /// <param name="Failed">Records that were not acknowledged.</param>
 /// <param name="Failures">Sorted by position; the first 100 of skipped records, and all that ended the run.</param>

@@ -4,8 +4,8 @@ using Regatta.Protocol.V1Ext;
 namespace Regatta.Client;
 
 /// <summary>
-/// The Site service: calls that involve all nodes of a site; any node answers. All are idempotent, so they are retried at the next endpoint
-/// if a node is unavailable. Errors as in <see cref="KeyValueCalls"/>.
+/// Client for the Site service: administrative calls that involve all nodes of a site; any node answers. All are idempotent, so they are
+/// retried at the next endpoint if a node is unavailable. Throws the same exceptions as <see cref="KeyValueCalls"/>.
 /// </summary>
 public sealed class SiteCalls
 {

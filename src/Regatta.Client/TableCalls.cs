@@ -2,7 +2,9 @@ using Regatta.Protocol.V1;
 
 namespace Regatta.Client;
 
-/// <summary>The Tables service. Errors as in <see cref="KeyValueCalls"/>.</summary>
+/// <summary>
+/// Client for the Tables service: creates, deletes and lists tables. Throws the same exceptions as <see cref="KeyValueCalls"/>.
+/// </summary>
 public sealed class TableCalls
 {
     private readonly CallRunner _runner;

@@ -17,11 +17,11 @@ public sealed record TableEntry(string Key, ReadOnlyMemory<byte> Value, long Rev
         JsonSerializer.Deserialize(Value.Span, type ?? KeyValueTableExtensions.ByReflection<T>());
 }
 
-/// <summary>A change of a key.</summary>
+/// <summary>A watch event of an <c>IKeyValueTable</c>: one key was written or deleted.</summary>
 /// <param name="Entry">What it is now; null: it was deleted.</param>
 public sealed record TableChange(string Key, TableEntry? Entry, long Revision);
 
-/// <summary>Writes text and JSON.</summary>
+/// <summary>Extension methods that write text and JSON values to an <c>IKeyValueTable</c>.</summary>
 public static class KeyValueTableExtensions
 {
     /// <inheritdoc cref="IKeyValueTable.PutAsync"/>

@@ -6,7 +6,10 @@ using Regatta.Protocol.V1;
 
 namespace Regatta.Client;
 
-/// <summary>A watch. If it breaks, it continues at the next endpoint after the last received event. For one caller at a time.</summary>
+/// <summary>
+/// Runs one watch with failover: if its stream breaks, it resumes at the next endpoint after the last received event. For one caller at a
+/// time.
+/// </summary>
 internal sealed class WatchRunner(ChannelSet endpoints, ClientOptions options, Session? session, Metadata? headers, CreateWatch request)
 {
     private static readonly TimeSpan FirstPause = TimeSpan.FromMilliseconds(50);

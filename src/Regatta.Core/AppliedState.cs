@@ -1,8 +1,8 @@
 namespace Regatta.Core;
 
 /// <summary>
-/// The position of a table's state in its log. Stored atomically with the data that it describes, so a crash can lose the last entries but
-/// never leaves the two inconsistent.
+/// How far a table has applied its Raft log: index, term, revision and hash of its history. Stored atomically with the data that it
+/// describes, so a crash can lose the last entries but never leaves the two inconsistent.
 /// </summary>
 /// <param name="Index">Raft index of the last entry applied; 0 before the first.</param>
 /// <param name="Term">Raft term of that entry.</param>

@@ -4,8 +4,8 @@ using System.IO.Hashing;
 namespace Regatta.Core;
 
 /// <summary>
-/// Hash over all effects of a table's history up to a revision (128 bit, not cryptographic). Two nodes of any sites with equal hashes at
-/// the same revision of the same incarnation have the same history.
+/// Running hash over all changes of a table up to a revision (128 bit, not cryptographic), used to detect diverged replicas. Equal hashes
+/// at the same revision mean equal histories, on any nodes of any sites. A table that is deleted and created again starts a new chain.
 /// </summary>
 public readonly record struct ChainHash(UInt128 Value)
 {

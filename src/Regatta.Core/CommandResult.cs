@@ -14,21 +14,31 @@ public sealed record DeleteRangeResult(long Revision, long Deleted, ImmutableArr
 
 public sealed record TxnResult(long Revision, bool Succeeded, ImmutableArray<TxnOpResult> Responses) : CommandResult(Revision);
 
-/// <summary>The result of a <see cref="CompactCommand"/>, <see cref="GrantLeaseCommand"/> or <see cref="RevokeLeaseCommand"/>.</summary>
+/// <summary>
+/// The result of a successful <see cref="CompactCommand"/>, <see cref="GrantLeaseCommand"/> or <see cref="RevokeLeaseCommand"/>.
+/// </summary>
 /// <param name="Revision">The table's revision after it.</param>
 public sealed record AcceptedResult(long Revision) : CommandResult(Revision);
 
-/// <summary>A transaction or compaction of etcd's API had no effect and no revision.</summary>
+/// <summary>
+/// The result of a transaction, compaction or lease command of etcd's API that was refused: it had no effect and took no revision.
+/// </summary>
 /// <param name="Revision">The table's revision.</param>
 public sealed record TxnRefusedResult(long Revision, TxnRefusal Reason) : CommandResult(Revision);
 
+/// <summary>The result of a no-op (<c>DummyCommand</c>): only the revision that it took.</summary>
 public sealed record DummyResult(long Revision) : CommandResult(Revision);
 
-/// <summary>The command had no effect and no revision, because another site leads the table.</summary>
+/// <summary>
+/// The result of a write that was rejected because this is not the table's leader site: it had no effect and took no revision.
+/// </summary>
 /// <param name="Revision">The table's revision.</param>
 public sealed record NotLeadingResult(long Revision) : CommandResult(Revision);
 
-/// <summary>The result of a <see cref="ReplicatedBatch"/>, an <see cref="InstallCommand"/> or an <see cref="EpochCommand"/>.</summary>
+/// <summary>
+/// Tells whether a replication command (<see cref="ReplicatedBatch"/>, <see cref="InstallCommand"/> or <see cref="EpochCommand"/>) was
+/// applied or skipped.
+/// </summary>
 /// <param name="Revision">The table's revision after the command.</param>
 /// <param name="IsApplied">False: the table has another revision, incarnation or site epoch, so the command was skipped.</param>
 public sealed record ReplicatedResult(long Revision, bool IsApplied) : CommandResult(Revision);
@@ -38,7 +48,7 @@ public abstract record TxnOpResult
 {
     private TxnOpResult() { }
 
-    /// <summary>Of <see cref="TxnOp.Range"/> and <see cref="TxnOp.Select"/>.</summary>
+    /// <summary>The result of a read: <see cref="TxnOp.Range"/> or <see cref="TxnOp.Select"/>.</summary>
     public sealed record Range(ImmutableArray<KeyRecord> Records, bool More, long Count) : TxnOpResult;
 
     public sealed record Put(KeyRecord? Previous) : TxnOpResult;

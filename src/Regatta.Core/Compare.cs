@@ -13,7 +13,7 @@ namespace Regatta.Core;
 public readonly record struct Compare(
     KeyRange Keys, CompareOperator Operator, CompareTarget Target, ReadOnlyMemory<byte> Value, long Number);
 
-/// <summary>The numbers equal those in the protobuf messages.</summary>
+/// <summary>The operator of a transaction's condition. The numbers equal those in the protobuf messages.</summary>
 public enum CompareOperator : byte
 {
     Equal = 0,
@@ -22,6 +22,7 @@ public enum CompareOperator : byte
     NotEqual = 3,
 }
 
+/// <summary>The property of a key that a transaction's condition tests.</summary>
 public enum CompareTarget : byte
 {
     /// <summary>No operand: true if the key exists (for a non-empty range it always does).</summary>

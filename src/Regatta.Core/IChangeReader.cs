@@ -3,7 +3,8 @@ using System.Collections.Immutable;
 namespace Regatta.Core;
 
 /// <summary>
-/// Reads a table's changelog in revision order, in limited pieces. Holds no resources between two reads. Not thread-safe.
+/// Reads a table's changelog (its recent changes) in revision order, in batches of limited size. Holds no resources between reads. Not
+/// thread-safe.
 /// </summary>
 public interface IChangeReader
 {
@@ -19,15 +20,15 @@ public interface IChangeReader
 /// <param name="Part">0: the effects of the revision; from 1 up: as <see cref="Changes.ChangeCodec"/> says.</param>
 public readonly record struct StoredChange(long Revision, int Part, ReadOnlyMemory<byte> Record);
 
-/// <summary>The result of a read.</summary>
+/// <summary>The result of one read of the changelog: records, caught up, or compacted.</summary>
 public abstract record ChangelogRead
 {
     private ChangelogRead() { }
 
-    /// <summary>At least one record. They follow the last one read without a gap.</summary>
+    /// <summary>The next records of the changelog: at least one, and without a gap after the last one read.</summary>
     public sealed record Records(ImmutableArray<StoredChange> Items) : ChangelogRead;
 
-    /// <summary>The store's revision was reached; there will be more when it grows.</summary>
+    /// <summary>The reader has reached the table's newest revision; more records follow after further writes.</summary>
     public sealed record CaughtUp : ChangelogRead;
 
     /// <summary>The next revision was compacted: use a snapshot, or start at <paramref name="Oldest"/> or later.</summary>

@@ -25,7 +25,7 @@ public interface ITableStore : ITableReader
     void Write(ITableBatch batch, in AppliedState next);
 }
 
-/// <summary>Reads from any thread.</summary>
+/// <summary>Read-only access to a table's store: its keys, leases and changelog. Thread-safe.</summary>
 public interface ITableReader
 {
     /// <summary>The newest revision that readers see. Decreases only if a later site epoch or an operator replaces the state.</summary>
@@ -66,23 +66,27 @@ public interface ITableReader
     IReadOnlyList<RevisionTime> Times { get; }
 }
 
+/// <summary>The result of reading a single key without opening a view of the table.</summary>
 /// <param name="Revision">A revision at which the key had this value.</param>
 /// <param name="Found">False: the key did not exist, and the other fields are default.</param>
 public readonly record struct PointRead(long Revision, bool Found, RecordHeader Header, ReadOnlyMemory<byte> Value);
 
+/// <summary>A stored lease, as in etcd, with the keys that are attached to it.</summary>
 /// <param name="Ttl">See <see cref="GrantLeaseCommand"/>.</param>
 /// <param name="Granted">Index of the entry that has granted it: an id may be used again.</param>
 public sealed record TableLease(long Id, long Ttl, long Granted, IReadOnlyList<ReadOnlyMemory<byte>> Keys);
 
+/// <summary>A revision and its wall-clock time, used to map times to revisions.</summary>
 /// <param name="Time">By this node's clock.</param>
 public readonly record struct RevisionTime(long Revision, DateTimeOffset Time);
 
+/// <summary>The result of looking up the chain hash (running hash of a table's history) at a revision.</summary>
 /// <param name="Found">False: the revision was compacted, and the hash is default.</param>
 /// <param name="Chain">Also default at revision 0, because there is no history before the first command.</param>
 /// <param name="Oldest">The oldest revision, at least 1, that has a hash; 0 while the table is at revision 0.</param>
 public readonly record struct ChainRead(bool Found, ChainHash Chain, long Oldest);
 
-/// <summary>The writes of one atomic step, in order. Not thread-safe.</summary>
+/// <summary>A write batch: ordered writes that the table's store applies atomically. Not thread-safe.</summary>
 public interface ITableBatch : IDisposable
 {
     void Put(ReadOnlySpan<byte> key, in RecordHeader header, ReadOnlySpan<byte> value);

@@ -1,8 +1,8 @@
 namespace Regatta.Core;
 
 /// <summary>
-/// A table's records at one revision, in key order. Implementations: RocksDB (Storage), memory (tests), and the overlay with the pending
-/// writes of a step. Not thread-safe.
+/// A read-only view of a table's records at one revision, in key order. Implementations: RocksDB (Storage), memory (tests), and an overlay
+/// with the pending writes of the commands being applied. Not thread-safe.
 /// </summary>
 public interface ITableView : IDisposable
 {
@@ -28,7 +28,10 @@ public interface ITableView : IDisposable
     ITableCursor Scan(KeyRange range);
 }
 
-/// <summary>Walks a range. Spans are valid until the next call of <see cref="MoveNext"/> or the end of the cursor.</summary>
+/// <summary>
+/// Iterates over the records of a key range, in key order. Spans are valid until the next call of <see cref="MoveNext"/> or the end of the
+/// cursor.
+/// </summary>
 public interface ITableCursor : IDisposable
 {
     /// <summary>Moves to the next record, initially to the first one; false after the last. Do not call it again after that.</summary>

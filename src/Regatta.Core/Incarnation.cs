@@ -1,8 +1,8 @@
 namespace Regatta.Core;
 
 /// <summary>
-/// Identifies an incarnation of a table. Revisions are only comparable within one incarnation: a table that is deleted and created again
-/// starts a new one.
+/// Distinguishes tables that had the same name: a table that is deleted and created again is a new incarnation. Revisions are only
+/// comparable within one incarnation.
 /// </summary>
 /// <param name="History">Random id of the site's history, generated when the leader site is created.</param>
 /// <param name="Number">Catalogue revision that created this table; increases with every recreation. 0 for the catalogue itself.</param>

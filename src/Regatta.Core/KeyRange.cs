@@ -62,6 +62,7 @@ public readonly struct KeyRange
     internal KeyRange StartingAt(ReadOnlyMemory<byte> start) => Kind == KeyRangeKind.From ? From(start) : Interval(start, End);
 }
 
+/// <summary>The form of a key range: one key, all keys from a start key on, or a half-open interval.</summary>
 public enum KeyRangeKind : byte
 {
     Single = 0,

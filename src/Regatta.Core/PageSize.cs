@@ -1,6 +1,6 @@
 namespace Regatta.Core;
 
-/// <summary>The maximum size of a reply and the sizes of its records. Estimates are upper bounds of the protobuf encoding.</summary>
+/// <summary>Size constants for splitting a range response into pages. The overheads are upper bounds of the protobuf encoding.</summary>
 public static class PageSize
 {
     /// <summary>Default size of a page: 4 MiB, gRPC's usual limit for a message, minus space for the reply's header.</summary>

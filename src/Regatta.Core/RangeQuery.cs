@@ -14,7 +14,7 @@ public readonly record struct RangeQuery(
     long MinCreateRevision = 0,
     long MaxCreateRevision = 0);
 
-/// <summary>One page of an answer.</summary>
+/// <summary>One page of the result of a range query.</summary>
 /// <param name="More">At least one more matching record exists after this page.</param>
 /// <param name="Count">Records in this page; with CountOnly all that match, capped by the limit.</param>
 public sealed record RangePage(ImmutableArray<KeyRecord> Records, bool More, long Count);

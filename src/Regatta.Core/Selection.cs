@@ -1,8 +1,8 @@
 namespace Regatta.Core;
 
 /// <summary>
-/// A read as etcd's API has it: sorted, and answered as a whole with the number of all keys in the range. Filters are unset if 0; filters
-/// and order are applied before the limit, and do not change the number.
+/// A range request of etcd's API. Unlike a <c>RangeQuery</c> it can sort, is not paged, and reports the count of all keys in the range.
+/// Filters are unset if 0; filters and order are applied before the limit, and do not change the count.
 /// </summary>
 /// <param name="Limit">Maximum number of records; 0 or less: no limit.</param>
 /// <param name="Revision">The revision to read; 0: the newest.</param>
@@ -30,7 +30,7 @@ public readonly record struct Selection(KeyRange Keys, long Limit = 0, long Revi
         && (MaxCreateRevision == 0 || header.CreateRevision <= MaxCreateRevision);
 }
 
-/// <summary>The numbers are stored on disk, and equal those in the protobuf messages.</summary>
+/// <summary>The sort order of an etcd range request. The numbers are stored on disk, and equal those in the protobuf messages.</summary>
 public enum SelectionOrder : byte
 {
     /// <summary>Ascending.</summary>
@@ -39,7 +39,10 @@ public enum SelectionOrder : byte
     Descending = 2,
 }
 
-/// <summary>The sort field; ties are sorted by key. The numbers are stored on disk, and equal those in the protobuf messages.</summary>
+/// <summary>
+/// The sort field of an etcd range request; ties are sorted by key. The numbers are stored on disk, and equal those in the protobuf
+/// messages.
+/// </summary>
 public enum SelectionTarget : byte
 {
     Key = 0,

@@ -1,8 +1,8 @@
 namespace Regatta.Core;
 
 /// <summary>
-/// The time in which one site leads a history: only that site accepts writes. Its beginning is a revision of each table, so a table's
-/// content after it comes from that site. Later epochs are greater.
+/// The period in which one site is the leader site and alone accepts writes; like a Raft term, but for sites. It begins at a revision of
+/// each table, and the table's writes from there on come from that site. Later epochs compare as greater.
 /// </summary>
 /// <param name="Number">0: the first epoch, of the site that has founded the history. Grows with each change.</param>
 /// <param name="Site">Id of the site that leads; empty for the first epoch.</param>

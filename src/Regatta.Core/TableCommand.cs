@@ -60,12 +60,14 @@ public sealed record TxnCommand(ImmutableArray<Compare> Compares, ImmutableArray
     private static bool IsRead(TxnOp op) => op is TxnOp.Range or TxnOp.Select;
 }
 
-/// <summary>Changes nothing but takes a revision. In replication it represents a command without effects.</summary>
+/// <summary>
+/// A no-op that takes a revision. Follower sites receive it for a command that changed nothing, so that their revisions match.
+/// </summary>
 public sealed record DummyCommand : TableCommand;
 
 /// <summary>
-/// Forgets the history before a revision: reads at earlier ones are refused from now on, at all sites. Takes no revision. What is on disk
-/// is compacted by each node for itself.
+/// Compaction as in etcd: from now on all sites refuse reads before this revision. Takes no revision. Each node frees the disk space on its
+/// own.
 /// </summary>
 public sealed record CompactCommand(long Revision) : TableCommand;
 
@@ -80,16 +82,16 @@ public sealed record GrantLeaseCommand(long Id, long Ttl) : TableCommand;
 public sealed record RevokeLeaseCommand(long Id, long Term, long Granted) : TableCommand;
 
 /// <summary>
-/// Begins a site epoch in this table: from its revision on, the table accepts writes at that site only. Skipped if the table is in that
-/// epoch or a later one.
+/// Changes the table's leader site by starting a new site epoch (the period in which one site leads): from this command's revision on, only
+/// that site accepts writes. Skipped if the table is already in that epoch or a later one.
 /// </summary>
 /// <param name="Incarnation">The table's. A table that was made from a copy ignores the epochs of the copied one.</param>
 public sealed record EpochCommand(SiteEpoch Epoch, Incarnation Incarnation) : TableCommand;
 
 /// <summary>
-/// Commands of the leader site, with the same revisions as there. The batch is applied if the table is at revision
-/// <paramref name="Before"/> of the same incarnation, otherwise it is skipped completely. So each revision is applied exactly once and in
-/// order, however often and by whichever node a batch is proposed.
+/// Consecutive commands from the leader site, which a follower site applies with the same revisions. Applied only if the table is at
+/// revision <paramref name="Before"/> and is the same incarnation (was not recreated); otherwise skipped completely. So each revision is
+/// applied exactly once and in order, however often and by whichever node a batch is proposed.
 /// </summary>
 /// <param name="Incarnation">The incarnation that the revisions belong to.</param>
 /// <param name="Before">The revision before the first command, 0 or more. The commands have the next revisions, without a gap.</param>
@@ -101,9 +103,9 @@ public sealed record ReplicatedBatch(Incarnation Incarnation, long Before, Immut
 }
 
 /// <summary>
-/// Replaces the table's state with a newer one of the same incarnation, from a snapshot that the nodes have staged before. It is the only
-/// command of its entry. It replaces the store instead of writing to it, and is skipped if the table already has that revision. A state of
-/// a later site epoch is newer, whatever its revision is.
+/// Replaces a table's whole store with a newer snapshot from the leader site, which the nodes have staged (downloaded) before. It is the
+/// only command of its Raft entry. Skipped if the table is another incarnation (was recreated) or already has that revision. A snapshot of
+/// a later site epoch (after a change of the leader site) counts as newer, whatever its revision is.
 /// </summary>
 /// <param name="Revision">Of the state, 1 or more.</param>
 /// <param name="Chain">The chain hash at that revision.</param>
@@ -145,8 +147,10 @@ public abstract record TxnOp
 
     public sealed record DeleteRange(KeyRange Keys, bool WantPrevious, bool WantCount) : TxnOp;
 
+    /// <summary>A range read with the semantics of etcd's API.</summary>
     public sealed record Select(Selection Selection) : TxnOp;
 
+    /// <summary>A nested transaction; only in etcd's API.</summary>
     /// <param name="Command">With the rules of etcd's API.</param>
     public sealed record Txn(TxnCommand Command) : TxnOp;
 }

@@ -12,8 +12,8 @@ using Regatta.Tables.Hosting;
 namespace Regatta.Node;
 
 /// <summary>
-/// A node: its data directory, its groups, its ports. Several may run in one process, each with its own directory and ports; they share no
-/// state. All members are thread-safe.
+/// A running Regatta node, with its data directory, Raft groups and ports. Several may run in one process, each with its own directory and
+/// ports; they share no state. All members are thread-safe.
 /// </summary>
 public sealed partial class RegattaNode : IAsyncDisposable
 {

@@ -1,6 +1,6 @@
 namespace Regatta.Protocol;
 
-/// <summary>A stream without a position. It neither reads nor writes, except where a subclass overrides that.</summary>
+/// <summary>Base class for streams that cannot seek. Reading and writing are unsupported unless a subclass overrides them.</summary>
 internal abstract class SequentialStream : Stream
 {
     public override bool CanRead => false;

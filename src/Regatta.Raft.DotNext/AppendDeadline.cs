@@ -4,10 +4,9 @@ using Regatta.Transport;
 namespace Regatta.Raft.DotNext;
 
 /// <summary>
-/// How long a leader waits for one member's answer to one message: for a member that is at work, on a slow disk say, up to
-/// <see cref="GroupOptions.AppendTimeout"/>; for one of which nothing at all is heard, no longer than the others would wait for a leader.
-/// One for each member, used for message after message, without a source and a timer for each of them. <see cref="Begin"/> and
-/// <see cref="TryEnd"/> are called in turn, from one thread at a time.
+/// A reusable timeout for a leader's requests to one follower. A follower that is alive but slow gets up to
+/// <see cref="GroupOptions.AppendTimeout"/>; a completely silent one gets only the maximum election timeout. Reuse avoids a token source
+/// and a timer per request. <see cref="Begin"/> and <see cref="TryEnd"/> are called alternately, from one thread at a time.
 /// </summary>
 internal sealed class AppendDeadline : IDisposable
 {

@@ -6,9 +6,9 @@ using Regatta.Transport;
 namespace Regatta.Raft.DotNext;
 
 /// <summary>
-/// Tells the other nodes what is committed in the groups that this node leads, so that they apply it at once and not with the next entry or
-/// heartbeat. One small message for all groups that have news, one at a time to each node: the busier the site, the more it says. A notice
-/// that is lost is made good by the next heartbeat. Thread-safe.
+/// Sends followers the new commit indexes of the groups that this node leads, so that they apply entries without waiting for the next
+/// AppendEntries or heartbeat. Notices of all groups are batched, with one message in flight per node. The next heartbeat makes up for a
+/// lost notice. Thread-safe.
 /// </summary>
 internal sealed class CommitNotices
 {
@@ -55,7 +55,7 @@ internal sealed class CommitNotices
     private static CommitNotice[] Decode(ReadOnlyMemory<byte> message) =>
         [.. PeerMessages.DecodeRows(message, 3).Select(static row => new CommitNotice(row[0], TermBound.Checked(row[1]), row[2]))];
 
-    /// <summary>What one node has not been told yet.</summary>
+    /// <summary>Collects the latest unsent commit notice of each group for one node, and sends them in batches.</summary>
     private sealed class PeerSender(IPeer peer, TimeSpan timeout, TimeProvider time) : IThreadPoolWorkItem
     {
         private readonly Lock _gate = new();
@@ -109,5 +109,6 @@ internal sealed class CommitNotices
     }
 }
 
+/// <summary>A leader's notice to its followers that a group's log is committed up to <c>Index</c>.</summary>
 /// <param name="Term">In which the sender leads.</param>
 internal readonly record struct CommitNotice(long Group, long Term, long Index);

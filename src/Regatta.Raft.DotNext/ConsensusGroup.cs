@@ -9,7 +9,10 @@ using Regatta.RaftLog.Log;
 
 namespace Regatta.Raft.DotNext;
 
-/// <summary>DotNext's Raft for one group: elections, replication rounds and commit; our log and our members.</summary>
+/// <summary>
+/// One Raft group as a cluster of the DotNext library. DotNext runs elections, replication and commit; Regatta supplies the log and the
+/// transport.
+/// </summary>
 internal sealed class ConsensusGroup : RaftCluster<GroupMember>
 {
     private static readonly TimeSpan CampaignStart = TimeSpan.FromMilliseconds(10);
@@ -359,6 +362,7 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "lastUpdated")]
     private static extern ref Timestamp LastHeardOfLeader(RaftCluster<GroupMember> cluster);
 
+    /// <summary>DotNext's timeouts and settings for one group, derived from <c>GroupOptions</c>.</summary>
     private sealed class Configuration(GroupOptions options, bool isPreferredLeader) : IClusterMemberConfiguration
     {
         /// <summary>

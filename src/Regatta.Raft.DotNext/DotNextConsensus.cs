@@ -9,7 +9,7 @@ using Regatta.Transport;
 
 namespace Regatta.Raft.DotNext;
 
-/// <summary>A group replicated by DotNext's Raft.</summary>
+/// <summary>Runs one table's Raft group on the DotNext library, the alternative to Regatta's own engine.</summary>
 internal sealed class DotNextConsensus : IConsensus
 {
     private readonly long _groupId;

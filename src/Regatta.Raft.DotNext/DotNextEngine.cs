@@ -21,7 +21,7 @@ public sealed class DotNextEngine : ConsensusEngine
     internal override INodeConsensus Start(EngineContext node) => new DotNextNode(node);
 }
 
-/// <summary>All groups of a node that DotNext replicates, and the messages that they share.</summary>
+/// <summary>The running DotNext engine of one node: tracks its Raft groups, and batches their heartbeats and commit notices.</summary>
 internal sealed class DotNextNode : INodeConsensus
 {
     private readonly ConcurrentDictionary<long, DotNextConsensus> _running = new();

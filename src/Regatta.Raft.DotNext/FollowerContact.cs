@@ -1,7 +1,8 @@
 namespace Regatta.Raft.DotNext;
 
 /// <summary>
-/// Until when a member certainly followed a leader: it has answered in the leader's term, and what it answered was sent then. Thread-safe.
+/// Records when a follower last confirmed this node's leadership: the send time of the latest message that it answered in the leader's
+/// term. Thread-safe.
 /// </summary>
 internal sealed class FollowerContact
 {

@@ -5,7 +5,7 @@ using Regatta.Transport;
 
 namespace Regatta.Raft.DotNext;
 
-/// <summary>How a leader's entries get to a member.</summary>
+// The leader's side of AppendEntries: sends entries to this member, and retries with earlier ones if it refuses them.
 internal sealed partial class GroupMember
 {
     /// <summary>In one round. A log that departs further from the leader's is helped by the rounds that follow.</summary>
@@ -154,6 +154,7 @@ internal sealed partial class GroupMember
             ? HeartbeatResult.Replicated
             : result;
 
+    /// <summary>A follower's reply to one AppendEntries, with what the leader must know about the request to count the reply.</summary>
     /// <param name="IsShort">The log has more of what the message was about.</param>
     /// <param name="LastTerm">Of the last entry that the member has if it accepted the message.</param>
     private readonly record struct Appended(AppendReply Reply, bool IsShort, long LastTerm)
@@ -162,11 +163,9 @@ internal sealed partial class GroupMember
     }
 
     /// <summary>
-    /// A member has acknowledged a message that ended in an entry of its leader's term. Each round of DotNext has an
-    /// end of its own, where the log ended when the round began; rounds that wait while the member is busy and that end
-    /// before the message did had all begun before it was sent, for the log was longer by then. What the member said
-    /// afterwards answers them, too: it follows that leader, and has all that the rounds were about. A member that
-    /// takes longer than the other one of three would else get ever further behind, by empty messages.
+    /// A follower's last acknowledgement of entries that end in the leader's term, cached to answer DotNext's queued broadcasts without
+    /// sending them. That is safe for a broadcast that ends before <c>Last</c>: it began before the acknowledged request was sent, so the
+    /// reply confirms both its entries and the leadership. Otherwise empty requests would make a slower follower lag ever more.
     /// </summary>
     private sealed record Acknowledgement(long Term, long Last, Result<ReplicationStatus> Answer)
     {
@@ -175,8 +174,8 @@ internal sealed partial class GroupMember
     }
 
     /// <summary>
-    /// Sends what is read from the log; nothing when the member needs a snapshot, or this node leads in that term no
-    /// more and the log may be another one's.
+    /// A log reader that sends a follower the entries that it lacks. It sends nothing if the follower needs a snapshot, or if the term has
+    /// changed, because the log may then hold another leader's entries.
     /// </summary>
     private sealed class Missing(GroupMember member, GroupLog log, long term, long previous, long previousTerm, long commit)
         : ILogEntryConsumer<IRaftLogEntry, Appended?>
@@ -189,6 +188,7 @@ internal sealed partial class GroupMember
                 : null;
     }
 
+    /// <summary>A log reader that returns only the term of the first entry.</summary>
     private sealed class TermOf : ILogEntryConsumer<IRaftLogEntry, long>
     {
         public static readonly TermOf Instance = new();

@@ -12,8 +12,8 @@ using Regatta.Transport;
 namespace Regatta.Raft.DotNext;
 
 /// <summary>
-/// A member of a group as DotNext sees it. The node itself grants its own vote and is never sent anything; a member on another node is
-/// asked by calls, each with a deadline, and whatever goes wrong with one is "unavailable".
+/// DotNext's proxy for one member of a Raft group. It sends Raft requests to a remote member with a deadline, and reports a failed call as
+/// "unavailable". The local member grants its own vote and is never sent anything.
 /// </summary>
 /// <param name="peer">The node of the member; null: this node.</param>
 internal sealed partial class GroupMember(long groupId, long nodeId, IPeer? peer, MemberContext context) : IRaftClusterMember, IDisposable
@@ -168,7 +168,9 @@ internal sealed partial class GroupMember(long groupId, long nodeId, IPeer? peer
     }
 }
 
-/// <summary>What the members of a group share.</summary>
+/// <summary>
+/// The log, options, vote tallies and callbacks of one Raft group, shared by all its <c>GroupMember</c> proxies on this node.
+/// </summary>
 /// <param name="Log">This node's.</param>
 /// <param name="MembersCount">Members of the group, this node included.</param>
 /// <param name="IsTransfer">This node stands for election because the leader has asked it to.</param>

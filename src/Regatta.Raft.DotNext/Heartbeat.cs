@@ -5,8 +5,8 @@ using Regatta.RaftLog.Engines;
 namespace Regatta.Raft.DotNext;
 
 /// <summary>
-/// A round without entries of one group, in the words of Raft: term, prevLogIndex, leaderCommit. prevLogTerm is the term: a leader has an
-/// entry of its own at the end of its log.
+/// One group's part of a batched heartbeat message. It stands for an empty AppendEntries: term, prevLogIndex, leaderCommit. prevLogTerm
+/// equals the term, because a leader's log ends with an entry of its own term.
 /// </summary>
 /// <param name="Last">The leader's last entry.</param>
 internal readonly record struct Heartbeat(long Group, long Term, long Last, long Commit)
@@ -24,6 +24,7 @@ internal readonly record struct Heartbeat(long Group, long Term, long Last, long
     public AppendRequest ToRequest() => new(Term, Last, Term, Commit, []);
 }
 
+/// <summary>A follower's answer to one group's <c>Heartbeat</c>.</summary>
 /// <param name="Term">The member's; 0: it says nothing, as the group does not run there, is stopping, or is at work.</param>
 /// <param name="IsAccepted">It follows, and has the leader's last entry.</param>
 internal readonly record struct HeartbeatReply(long Term, bool IsAccepted)

@@ -4,9 +4,8 @@ using Regatta.Transport;
 namespace Regatta.Raft.DotNext;
 
 /// <summary>
-/// Tells the other nodes that this one leads: one message to each for all groups that have nothing to say to it, and
-/// one answer. To the other node an entry of it is what a round of the group without entries would be, at a tenth of
-/// the cost. Thread-safe; there is one round at a time.
+/// Sends and receives batched heartbeats: one request and one reply per node for all idle groups that this node leads. The receiver treats
+/// each heartbeat as an empty AppendEntries, at a tenth of the cost. Thread-safe; one call of <c>Send</c> runs at a time.
 /// </summary>
 internal sealed class Heartbeats
 {
@@ -63,7 +62,7 @@ internal sealed class Heartbeats
         }
     }
 
-    /// <summary>What is on its way to one node.</summary>
+    /// <summary>Sends batched heartbeats to one node, limits the unanswered ones, and passes the replies to the groups.</summary>
     private sealed class PeerSender(IPeer peer, TimeSpan timeout, TimeProvider time)
     {
         /// <summary>A node that stands still is not told again and again; it finds what was sent when it goes on.</summary>

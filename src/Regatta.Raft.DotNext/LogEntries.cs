@@ -6,7 +6,7 @@ using Regatta.RaftLog.Log;
 
 namespace Regatta.Raft.DotNext;
 
-/// <summary>An entry of the log as DotNext reads it.</summary>
+/// <summary>Adapts a stored Raft log entry to DotNext's entry interface.</summary>
 internal readonly struct LoggedEntry(in StoredEntry entry) : IRaftLogEntry
 {
     private readonly StoredEntry _entry = entry;
@@ -29,7 +29,7 @@ internal readonly struct LoggedEntry(in StoredEntry entry) : IRaftLogEntry
         where TWriter : IAsyncBinaryWriter => writer.Invoke(_entry.Payload, token);
 }
 
-/// <summary>The result of one read of the log.</summary>
+/// <summary>The entries of one log read, as a list for DotNext. It may hold fewer or more entries than were requested.</summary>
 /// <param name="from">Index of the first entry.</param>
 /// <param name="to">The last requested index; below the first if the range was empty.</param>
 internal sealed class EntryBatch(List<StoredEntry> entries, long from, long to) : IReadOnlyList<LoggedEntry>
@@ -70,7 +70,7 @@ internal readonly struct SnapshotEntry(long term) : IRaftLogEntry
         where TWriter : IAsyncBinaryWriter => default;
 }
 
-/// <summary>An entry on its way from a caller of this node to the log.</summary>
+/// <summary>A batch of client writes that this node proposes to DotNext as one log entry, with a link to the waiting callers.</summary>
 /// <param name="term">The term in which this node assumes to lead.</param>
 internal sealed class CallersEntry(long term, ReadOnlyMemory<byte> payload, ProposedEntry proposal) : IRaftLogEntry
 {

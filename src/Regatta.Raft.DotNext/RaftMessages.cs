@@ -6,23 +6,27 @@ using Regatta.RaftLog.Log;
 
 namespace Regatta.Raft.DotNext;
 
-/// <summary>A candidate's question, for votes and for preliminary votes. In Raft's words: term, lastLogIndex, lastLogTerm.</summary>
+/// <summary>Raft's RequestVote, also used for pre-votes: term, lastLogIndex, lastLogTerm.</summary>
 /// <param name="IsTransfer">The leader has asked for this election, so nodes that still hear from it vote, too.</param>
 internal readonly record struct VoteRequest(long Term, long LastIndex, long LastTerm, bool IsTransfer);
 
-/// <summary>A leader's entries, or none. In Raft's words: term, prevLogIndex, prevLogTerm, entries[], leaderCommit.</summary>
+/// <summary>Raft's AppendEntries request: term, prevLogIndex, prevLogTerm, leaderCommit, and the entries, if any.</summary>
 internal readonly record struct AppendRequest(long Term, long PreviousIndex, long PreviousTerm, long Commit, ReceivedEntry[] Entries);
 
-/// <summary>A leader has cut what the member needs: it must get the state up to this index, by other means.</summary>
+/// <summary>
+/// Tells a follower that the leader has compacted entries that it needs: it must fetch a snapshot at <c>Index</c> or later. Sent instead of
+/// Raft's InstallSnapshot; it carries no data.
+/// </summary>
 internal readonly record struct SnapshotNotice(long Term, long Index, long IndexTerm);
 
+/// <summary>A follower's reply to an <c>AppendRequest</c> or a <c>SnapshotNotice</c>.</summary>
 /// <param name="LastIndex">Last index that the member has and the leader need not send; for a refusal where it may try.</param>
 internal readonly record struct AppendReply(long Term, HeartbeatResult Result, long LastIndex);
 
 /// <summary>
-/// Raft's messages as bytes: <c>[format u8 = 1]</c>, then the fields as i64 LE in the order of the types above. Entries follow as
-/// <c>[length u32][record without its checksum]</c>, see <see cref="LogRecord"/>: a checksum depends on nothing that the receiver does not
-/// know. Malformed bytes are an <see cref="InvalidDataException"/>.
+/// Encodes and decodes the DotNext engine's Raft messages: <c>[format u8 = 1]</c>, then the fields as i64 LE in declaration order. An
+/// <c>AppendRequest</c> ends with <c>[entry count i64 LE]</c> and, per entry, <c>[length u32 LE][record without its checksum]</c>. The
+/// receiver computes the checksum itself, see <see cref="LogRecord"/>. Malformed bytes cause an <see cref="InvalidDataException"/>.
 /// </summary>
 internal static class RaftMessages
 {

@@ -5,7 +5,7 @@ using Regatta.RaftLog.Log;
 
 namespace Regatta.Raft.DotNext;
 
-/// <summary>An entry as a leader sent it.</summary>
+/// <summary>A log entry from a leader's AppendEntries request, adapted to DotNext's entry interface.</summary>
 /// <param name="record">A <see cref="LogRecord"/> without its checksum; the message's own bytes.</param>
 internal readonly struct ReceivedEntry(ReadOnlyMemory<byte> record) : IRaftLogEntry
 {

@@ -3,9 +3,8 @@ using System.Diagnostics.CodeAnalysis;
 namespace Regatta.Raft.DotNext;
 
 /// <summary>
-/// One question of a candidate to all members. DotNext counts the answers when all members have given theirs, so one node that hangs would
-/// take up the whole time that a candidate has, at every election. Here a question is over when enough have answered that the others change
-/// nothing; those then count as unavailable. Thread-safe.
+/// Counts the answers to a candidate's vote or pre-vote requests, and cancels the remaining requests once the outcome is certain; those
+/// members count as unavailable. DotNext waits for all answers, so one hung node would otherwise use up every election's time. Thread-safe.
 /// </summary>
 [SuppressMessage("Design", "CA1001", Justification = "A source without a timer that hands out its token only holds nothing to give back.")]
 internal sealed class VoteTally(int members)
@@ -43,7 +42,9 @@ internal sealed class VoteTally(int members)
     }
 }
 
-/// <summary>The questions of one kind that a node asks, one after the other. Thread-safe.</summary>
+/// <summary>
+/// Holds the current <c>VoteTally</c> for a group's votes or pre-votes, and starts a new one when a member is asked again. Thread-safe.
+/// </summary>
 internal sealed class VoteTallies(int members)
 {
     private readonly Lock _gate = new();

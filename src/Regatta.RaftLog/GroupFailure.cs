@@ -1,6 +1,9 @@
 namespace Regatta.RaftLog;
 
-/// <summary>Why a proposal or barrier failed. The text is for the client: it gives the reason and what to do.</summary>
+/// <summary>
+/// Why a write or a read barrier (the leadership check of a linearizable read) failed in a table's Raft group. The accompanying message
+/// tells the client the reason and what to do.
+/// </summary>
 public enum GroupFailure
 {
     None = 0,

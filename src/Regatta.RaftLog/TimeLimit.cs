@@ -1,8 +1,8 @@
 namespace Regatta.RaftLog;
 
 /// <summary>
-/// A token that is cancelled after a time, or with another token. With a timer that calls Cancel, the callback may run while the source is
-/// being disposed; the exception would end the process. This class avoids that: use it instead of such timers. Thread-safe.
+/// A cancellation token that fires after a timeout, or when one of the given tokens does. Use it instead of a timer that calls Cancel: that
+/// callback may run while the source is being disposed, and its exception would end the process. Thread-safe.
 /// </summary>
 public sealed class TimeLimit : IDisposable
 {

@@ -10,8 +10,8 @@ using WireEpoch = Regatta.Protocol.Mvcc.SiteEpoch;
 namespace Regatta.Replication;
 
 /// <summary>
-/// Converts commands to protobuf messages and back. Byte strings wrap the original memory, and keys and values are slices of the message:
-/// nothing is copied. Pure and thread-safe.
+/// Converts commands to and from the protobuf messages of replication between sites. Byte strings wrap the original memory, and keys and
+/// values are slices of the message: nothing is copied. Pure and thread-safe.
 /// </summary>
 public static class CommandMessages
 {

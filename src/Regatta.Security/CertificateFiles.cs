@@ -1,6 +1,8 @@
 namespace Regatta.Security;
 
-/// <summary>PEM files with the certificate of a process and with those that it trusts. Immutable; equal if the paths are.</summary>
+/// <summary>
+/// Paths of the PEM files with a process's TLS certificate, its key and the CAs that it trusts. Immutable; equal if the paths are.
+/// </summary>
 public sealed record CertificateFiles
 {
     /// <summary>The certificate, followed by intermediate ones if there are any. Empty: none.</summary>

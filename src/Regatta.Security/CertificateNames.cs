@@ -4,7 +4,7 @@ using System.Security.Cryptography.X509Certificates;
 
 namespace Regatta.Security;
 
-/// <summary>The names in a certificate, as printable text: they may come from a stranger. Pure and thread-safe.</summary>
+/// <summary>Extracts subject and host names from a certificate, and makes untrusted names safe to log. Pure and thread-safe.</summary>
 public static class CertificateNames
 {
     private const string Name = "2.5.4.3";

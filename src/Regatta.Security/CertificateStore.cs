@@ -3,7 +3,10 @@ using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Regatta.Security;
 
-/// <summary>The certificates of a process, which are renewed with their files: see <see cref="ReloadedFiles{T}"/>. Thread-safe.</summary>
+/// <summary>
+/// Provides the current TLS certificates of a process and reloads them when their files change; see <see cref="ReloadedFiles{T}"/>.
+/// Thread-safe.
+/// </summary>
 public sealed partial class CertificateStore
 {
     private readonly ReloadedFiles<Certificates> _files;

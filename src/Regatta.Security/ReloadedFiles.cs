@@ -3,8 +3,8 @@ using System.IO.Hashing;
 namespace Regatta.Security;
 
 /// <summary>
-/// What a process has read from files, and reads again when they have changed: before it is used, at most once a second. Files that cannot
-/// be used are reported, and what was read before stays. Thread-safe.
+/// Caches a value loaded from files and reloads it when they change. Checks on access, at most once a second. If the changed files are
+/// invalid, it reports that and keeps the previous value. Thread-safe.
 /// </summary>
 /// <typeparam name="T">Immutable.</typeparam>
 public sealed class ReloadedFiles<T>

@@ -4,7 +4,7 @@ using System.Security.Cryptography.X509Certificates;
 
 namespace Regatta.Security;
 
-/// <summary>Says in words why the certificate of another process is refused. Pure and thread-safe.</summary>
+/// <summary>Turns the result of validating a TLS peer's certificate into a readable reason for refusing it. Pure and thread-safe.</summary>
 internal static class RemoteCertificate
 {
     /// <param name="certificate">Null: the other side sent none.</param>

@@ -1,6 +1,9 @@
 namespace Regatta.Security;
 
-/// <summary>Translates errors of the TLS library, which has no codes for them. Pure and thread-safe.</summary>
+/// <summary>
+/// Turns TLS exceptions into readable explanations. Matches their message text, because the TLS library has no error codes. Pure and
+/// thread-safe.
+/// </summary>
 public static class TlsFailure
 {
     /// <summary>The other side answered with something else.</summary>

@@ -1,9 +1,10 @@
 namespace Regatta.Server;
 
 /// <summary>
-/// The history id of a site that follows a Go Regatta leader site, which has none: the node that founds the site generates it. It is a UUID
-/// of version 8, while leader sites generate version 4, so the id shows which kind of leader site is followed. It is written once, with the
-/// node's identity, and is part of every table's incarnation.
+/// Creates and recognizes the history id (the id of the leader site's data set) of a site that follows a Go Regatta leader site. Go Regatta
+/// has no such id, so the node that founds the follower site generates one. It is a UUID of version 8, while leader sites generate version
+/// 4, so the id shows which kind of leader site is followed. It is written once, with the node's identity, and is part of every table's
+/// identity.
 /// </summary>
 internal static class GoHistory
 {

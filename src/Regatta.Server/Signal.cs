@@ -1,7 +1,8 @@
 namespace Regatta.Server;
 
 /// <summary>
-/// Wakes those who wait for a change. Take <see cref="Next"/> before reading the state, or a change can be missed. Thread-safe.
+/// An asynchronous event that wakes all tasks waiting for a change. Take <see cref="Next"/> before reading the state, or a change can be
+/// missed. Thread-safe.
 /// </summary>
 internal sealed class Signal
 {

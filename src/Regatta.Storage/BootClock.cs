@@ -3,9 +3,9 @@ using System.Runtime.InteropServices;
 namespace Regatta.Storage;
 
 /// <summary>
-/// The system's clock, with timestamps that include the time in which the machine sleeps (CLOCK_BOOTTIME); those of
-/// <see cref="TimeProvider.System"/> pause then, and stale data would pass for recent after a sleep. Neither jumps when the time of day is
-/// set. On other systems than Linux this is the system's clock. Thread-safe.
+/// A clock whose monotonic timestamps keep counting while the machine is suspended (CLOCK_BOOTTIME). Those of
+/// <see cref="TimeProvider.System"/> pause, so stale data would look recent after a resume. Neither jumps when the time of day is set.
+/// Outside Linux this is the system clock. Thread-safe.
 /// </summary>
 public sealed partial class BootClock : TimeProvider
 {

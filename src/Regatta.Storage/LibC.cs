@@ -3,8 +3,8 @@ using System.Runtime.InteropServices;
 namespace Regatta.Storage;
 
 /// <summary>
-/// The system calls that .NET either lacks (directories, flock) or whose errors it swallows (fsync). Linux only; every result is
-/// checked by the caller, errno is read with <see cref="Marshal.GetLastPInvokeError"/>.
+/// P/Invoke declarations of the system calls that .NET lacks (on directories, flock) or whose errors it swallows (fsync). Linux only. The
+/// caller checks every result and reads errno with <see cref="Marshal.GetLastPInvokeError"/>.
 /// </summary>
 internal static partial class LibC
 {

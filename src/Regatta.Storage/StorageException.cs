@@ -19,7 +19,10 @@ public sealed class StorageCorruptionException : StorageException
     public StorageCorruptionException(string message, Exception cause) : base(message, cause) { }
 }
 
-/// <summary>The files belong to someone else: another process, node, role or incarnation.</summary>
+/// <summary>
+/// The files cannot be opened because they are in use, have another format version, or belong to another node, site or table (including a
+/// deleted table of the same name).
+/// </summary>
 public sealed class StorageRefusedException : StorageException
 {
     public StorageRefusedException(string message) : base(message) { }

@@ -1,8 +1,8 @@
 namespace Regatta.Storage;
 
 /// <summary>
-/// Options that all tables of a node share. The defaults suit a small machine: with them the caches and buffers of all tables together need
-/// about 100 MiB, however many tables there are.
+/// RocksDB and changelog options that all tables of a node share. The defaults suit a small machine: with them the caches and buffers of
+/// all tables together need about 100 MiB, however many tables there are.
 /// </summary>
 public sealed record StorageOptions
 {

@@ -5,7 +5,7 @@ using Regatta.Tables.Disks;
 
 namespace Regatta.Tables;
 
-/// <summary>The shared parts of all groups of a node.</summary>
+/// <summary>The dependencies that all Raft groups of a node share: log store, site members, disk monitor, options and callbacks.</summary>
 internal sealed record GroupContext(
     long NodeId,
     SiteMembers Members,
@@ -40,7 +40,7 @@ internal sealed record GroupContext(
     public Action<long> LeaderChanged { get; init; } = static _ => { };
 }
 
-/// <summary>A group needs a snapshot with at least this index.</summary>
+/// <summary>A Raft group's request that this node fetch a snapshot for it, with a log index of at least <c>LeastIndex</c>.</summary>
 /// <param name="LeaderNodeId">The leader to fetch from; 0: any node that has the snapshot.</param>
 internal readonly record struct SnapshotNeed(long GroupId, long LeaderNodeId, long LeastIndex)
 {

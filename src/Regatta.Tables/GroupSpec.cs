@@ -3,6 +3,7 @@ using Regatta.Tables.Disks;
 
 namespace Regatta.Tables;
 
+/// <summary>Identifies and configures the Raft group of a table that a node is to start.</summary>
 /// <param name="Name">The table's name, for logs and directories' metadata only.</param>
 /// <param name="Incarnation">
 /// The table's incarnation. A new state is created with it; an existing state with another one is refused.

@@ -22,7 +22,7 @@ public interface ISiteLink
     void AnswerBy(Func<ReadOnlyMemory<byte>, CancellationToken, Task<ReadOnlyMemory<byte>>> answer);
 }
 
-/// <summary>A site of one node: it has no other nodes.</summary>
+/// <summary>The <c>ISiteLink</c> of a single-node site: every request to another node fails.</summary>
 internal sealed class SingleNodeSite(long self) : ISiteLink
 {
     public ImmutableArray<long> Nodes { get; } = [self];

@@ -73,7 +73,7 @@ public interface ITableGroup : IAsyncDisposable
     GroupStatus Status { get; }
 }
 
-/// <summary>Either <see cref="Result"/> (applied here) or a failure with its reason.</summary>
+/// <summary>The outcome of a proposed write: its <see cref="Result"/> if it was applied, or a failure with its reason.</summary>
 public readonly record struct ProposalOutcome(CommandResult? Result, GroupFailure Failure, string? Reason)
 {
     public static ProposalOutcome Applied(CommandResult result) => new(result, GroupFailure.None, null);
@@ -81,6 +81,7 @@ public readonly record struct ProposalOutcome(CommandResult? Result, GroupFailur
     public static ProposalOutcome Failed(GroupFailure failure, string reason) => new(null, failure, reason);
 }
 
+/// <summary>The outcome of the wait that precedes a linearizable read (ReadIndex): success, or a failure with its reason.</summary>
 public readonly record struct BarrierOutcome(GroupFailure Failure, string? Reason)
 {
     public bool Succeeded => Failure == GroupFailure.None;

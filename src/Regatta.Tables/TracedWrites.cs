@@ -4,8 +4,8 @@ using Regatta.Core;
 namespace Regatta.Tables;
 
 /// <summary>
-/// The newest writes whose clients trace them, so that other sites can continue the traces. A revision has the same trace everywhere, so
-/// that a process with several nodes needs one list. Thread-safe.
+/// Remembers the distributed-tracing context of recent traced writes by table and revision, so that replication to other sites can continue
+/// their traces. One list serves all nodes of a process, because a revision has the same trace everywhere. Thread-safe.
 /// </summary>
 public static class TracedWrites
 {

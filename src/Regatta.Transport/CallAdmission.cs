@@ -1,8 +1,8 @@
 namespace Regatta.Transport;
 
 /// <summary>
-/// Limits the bytes of one group's calls to one node. Further calls wait in order. Not thread-safe: guarded by the lock of its
-/// <see cref="Outbox"/>.
+/// Flow control: limits the bytes of requests that one Raft group has in flight to one node. Further calls wait in order. Not thread-safe:
+/// guarded by the lock of its <see cref="Outbox"/>.
 /// </summary>
 internal sealed class CallAdmission(long limit)
 {

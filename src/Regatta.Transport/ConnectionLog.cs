@@ -3,8 +3,9 @@ using Microsoft.Extensions.Logging;
 namespace Regatta.Transport;
 
 /// <summary>
-/// Logs connection events for the operator. An unreachable node is dialled for ever: its reason is logged once, and again when it changes,
-/// but at most <see cref="LinesPerMinute"/> times, because strangers can influence the reason. Thread-safe.
+/// Logs for the operator when connections to other nodes open, close or fail. Dialling is retried for ever, so the reason for a failure is
+/// logged only when it changes, and at most <see cref="LinesPerMinute"/> times a minute, because unknown clients can influence it.
+/// Thread-safe.
 /// </summary>
 internal sealed partial class ConnectionLog(ILogger logger, TimeProvider time)
 {
@@ -94,7 +95,7 @@ internal sealed partial class ConnectionLog(ILogger logger, TimeProvider time)
     [LoggerMessage(Level = LogLevel.Debug, Message = "Call {Method} of group {Group} from node {NodeId} failed")]
     private partial void LogHandlerFailed(long nodeId, PeerMethod method, long group, Exception cause);
 
-    /// <summary>The logged reasons of one node, or of all strangers.</summary>
+    /// <summary>The last failure reason and the log rate limit of one node, or of all unknown clients together.</summary>
     private sealed class LoggedReason
     {
         private long? _minute;

@@ -3,7 +3,7 @@ using System.Buffers.Binary;
 
 namespace Regatta.Transport;
 
-/// <summary>What a frame is. Numbers are on the wire and never change.</summary>
+/// <summary>The type of a frame in the protocol between nodes. Numbers are on the wire and never change.</summary>
 internal enum FrameKind : byte
 {
     Hello = 1,
@@ -26,7 +26,10 @@ internal enum FrameKind : byte
     Message = 10,
 }
 
-/// <summary>The bytes before each piece of a message: [length u32][group i64][call u32][kind u8][method u8], little-endian.</summary>
+/// <summary>
+/// The header of a frame, the unit in which messages between nodes are split and multiplexed on one connection:
+/// [length u32][group i64][call u32][kind u8][method u8], little-endian.
+/// </summary>
 /// <param name="Length">Bytes of the message in this frame.</param>
 /// <param name="Call">Chosen by the caller; the reply repeats it.</param>
 /// <param name="HasMore">Not the message's last frame; the highest bit of the kind.</param>

@@ -14,9 +14,9 @@ namespace Regatta.Transport;
 internal sealed record HandshakeOutcome(long? NodeId, string? Reason);
 
 /// <summary>
-/// The first messages on a connection: <see cref="Hello"/>, <see cref="Welcome"/>, and a final proof that the hello was not a replay. Nodes
-/// prove with the <see cref="SiteKey"/> that they are members. A refused connection without that proof is closed silently; the reason is in
-/// this node's log. A refused member gets the reason, too.
+/// Authenticates a new connection between two nodes in three messages: <see cref="Hello"/>, <see cref="Welcome"/>, and a final proof that
+/// the hello was not a replay. Nodes prove their membership with the <see cref="SiteKey"/>, the site's shared secret. The reason for a
+/// refusal is logged by this node, and sent only to a peer that has proved its membership.
 /// </summary>
 internal sealed class Handshake(PeerNetworkOptions options, IDuplexPipe pipe)
 {

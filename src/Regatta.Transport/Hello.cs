@@ -5,8 +5,9 @@ using System.Text;
 namespace Regatta.Transport;
 
 /// <summary>
-/// The first message on a connection, from the node that dials: [magic u32][version u16][site, 0 and engine u16 + UTF-8][own id
-/// i64][expected id i64][nonce 16][has proof u8][proof 32]. Magic and version stay in front in all versions.
+/// The first handshake message, in which the dialling node identifies itself and its site:
+/// [magic u32][version u16][site, 0 and engine u16 + UTF-8][own id i64][expected id i64][nonce 16][has proof u8][proof 32]. Magic and
+/// version stay in front in all versions.
 /// </summary>
 /// <param name="Expected">The node that the sender expects at this address.</param>
 /// <param name="Engine">See <see cref="PeerNetworkOptions.Engine"/>.</param>

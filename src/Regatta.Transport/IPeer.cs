@@ -1,8 +1,8 @@
 namespace Regatta.Transport;
 
 /// <summary>
-/// Another node of the site. The interface between groups and the network: <c>PeerNetwork</c> in production, a simulated network in tests.
-/// All members may be called from any thread.
+/// Sends calls and messages to one other node of the site. The interface between Raft groups and the network: <c>PeerNetwork</c> in
+/// production, a simulated network in tests. All members may be called from any thread.
 /// </summary>
 internal interface IPeer
 {
@@ -54,7 +54,9 @@ internal interface IPeerHandler
         throw new MalformedFrameException($"it sent {method} without expecting a reply");
 }
 
-/// <summary>Calls between the nodes of a site. Numbers are on the wire and never change. The transport does not interpret them.</summary>
+/// <summary>
+/// The RPC methods between the nodes of a site. Numbers are on the wire and never change. The transport does not interpret them.
+/// </summary>
 internal enum PeerMethod : byte
 {
     Append = 1,
@@ -119,5 +121,5 @@ internal sealed class PeerUnavailableException(long nodeId, bool wasSent, string
     public bool WasSent => wasSent;
 }
 
-/// <summary>The other node answered that it cannot do what was asked.</summary>
+/// <summary>A call reached the other node, which refused it or failed. The message is that node's error text.</summary>
 internal sealed class PeerCallException(string message) : IOException(message);

@@ -3,8 +3,8 @@ using System.Buffers;
 namespace Regatta.Transport;
 
 /// <summary>
-/// Assembles the frames of one connection into messages, and passes requests to the server and replies to their callers. A violated limit
-/// counts as damage. Not thread-safe: used by the connection's reader.
+/// Reassembles the frames of one connection into messages, and passes requests to the <c>RequestServer</c> and replies to their callers.
+/// Exceeding a size limit is a protocol error. Not thread-safe: used by the connection's reader.
 /// </summary>
 internal sealed class Inbox(PeerNetworkOptions options, Outbox outbox, RequestServer server) : IDisposable
 {

@@ -8,7 +8,7 @@ internal readonly record struct IncomingRequest(long Group, uint Id, PeerMethod 
 }
 
 /// <summary>
-/// The requests of one group: started in order on another thread than the reader's, and executed concurrently. Thread-safe.
+/// Queues the incoming requests of one Raft group and starts them in order on the thread pool; they then run concurrently. Thread-safe.
 /// </summary>
 /// <param name="start">Starts a request and returns when its handler waits for the first time; does not throw.</param>
 internal sealed class IncomingGroup(Action<IncomingRequest> start) : IThreadPoolWorkItem

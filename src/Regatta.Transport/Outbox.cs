@@ -4,8 +4,8 @@ using System.Text;
 namespace Regatta.Transport;
 
 /// <summary>
-/// Outgoing calls and replies of one connection. One lock guards everything, also while a frame is copied, so that the buffer of a
-/// cancelled call is never read. Thread-safe; one writer takes the frames.
+/// Queues the outgoing requests and replies of one connection, and tracks the calls that await a reply. One lock guards everything, also
+/// while a frame is copied, so that the buffer of a cancelled call is never read. Thread-safe; one writer takes the frames.
 /// </summary>
 internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
 {

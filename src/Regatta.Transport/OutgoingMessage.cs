@@ -1,6 +1,8 @@
 namespace Regatta.Transport;
 
-/// <summary>A request or a reply on its way out. Guarded by the lock of its <see cref="Outbox"/>.</summary>
+/// <summary>
+/// A queued request, reply or one-way message, which is sent frame by frame. Guarded by the lock of its <see cref="Outbox"/>.
+/// </summary>
 /// <param name="call">Of a request.</param>
 internal sealed class OutgoingMessage(FrameKind kind, long group, uint id, PeerMethod method, ReadOnlyMemory<byte> body, OutgoingCall? call)
 {

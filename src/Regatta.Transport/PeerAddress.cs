@@ -3,7 +3,7 @@ using System.Net;
 
 namespace Regatta.Transport;
 
-/// <summary>Addresses of peers as operators write them: HOST:PORT, a numeric IPv6 address in brackets.</summary>
+/// <summary>Parses the configured addresses of nodes: HOST:PORT, with a numeric IPv6 address in brackets.</summary>
 internal static class PeerAddress
 {
     /// <exception cref="ArgumentException">The text is not a valid address.</exception>

@@ -4,7 +4,10 @@ using Microsoft.AspNetCore.Connections;
 
 namespace Regatta.Transport;
 
-/// <summary>A connection after its handshake. Calls and <see cref="Close"/> may come from any thread.</summary>
+/// <summary>
+/// An established connection to another node: runs its read, write and keepalive loops. Calls and <see cref="Close"/> may come from any
+/// thread.
+/// </summary>
 internal sealed class PeerConnection : IDisposable
 {
     private const int UnflushedBytes = 256 << 10;

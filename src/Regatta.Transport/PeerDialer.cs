@@ -5,7 +5,9 @@ using Microsoft.AspNetCore.Server.Kestrel.Transport.Sockets;
 
 namespace Regatta.Transport;
 
-/// <summary>Keeps dialling one member with a higher id, for as long as the network is open.</summary>
+/// <summary>
+/// Connects to one other node, and reconnects with backoff until the network is closed. Of two nodes, the one with the lower id dials.
+/// </summary>
 internal sealed class PeerDialer(
     long nodeId, PeerNetworkOptions options, PeerSessions sessions, SocketConnectionContextFactory connections, ConnectionLog journal,
     TimeProvider time)

@@ -1,6 +1,8 @@
 namespace Regatta.Transport;
 
-/// <summary>Another node of the site, connected or not.</summary>
+/// <summary>
+/// The handle for calls to one other node of the site. It outlives reconnects and uses the current connection, if there is one.
+/// </summary>
 /// <param name="changed">Called after a connection was opened or closed, on any thread and without locks.</param>
 internal sealed class PeerLink(long nodeId, Action<PeerLink> changed) : IPeer
 {

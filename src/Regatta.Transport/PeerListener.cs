@@ -10,7 +10,7 @@ using Microsoft.Extensions.Options;
 
 namespace Regatta.Transport;
 
-/// <summary>The port for other nodes: a Kestrel server that speaks no HTTP there.</summary>
+/// <summary>Accepts TCP connections from the other nodes of the site. Uses Kestrel as a plain socket server, without HTTP.</summary>
 internal sealed class PeerListener : IAsyncDisposable
 {
     /// <summary>Far more than the nodes of a site. An unfinished handshake is closed after its timeout.</summary>

@@ -8,8 +8,8 @@ using Microsoft.Extensions.Logging;
 namespace Regatta.Transport;
 
 /// <summary>
-/// The other nodes of the site and one connection with each: calls of all groups go over it, in both directions. The node with the lower id
-/// dials. Knows nothing of Raft. Thread-safe, but for closing.
+/// The RPC transport within a site: keeps one connection to each other node, which carries the calls of all Raft groups in both directions.
+/// The node with the lower id dials. Knows nothing of Raft itself. Thread-safe, except for closing.
 /// </summary>
 internal sealed class PeerNetwork : IAsyncDisposable
 {

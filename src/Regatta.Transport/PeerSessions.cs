@@ -3,7 +3,8 @@ using Microsoft.AspNetCore.Connections;
 namespace Regatta.Transport;
 
 /// <summary>
-/// Handles a connection from handshake to end, whichever side dialled. Errors of the other side never leave this class as exceptions.
+/// Runs each connection between nodes, incoming or outgoing: TLS, handshake, then traffic until it closes. Errors of the other side are
+/// logged, never thrown.
 /// </summary>
 internal sealed class PeerSessions(
     PeerNetworkOptions options, IReadOnlyDictionary<long, PeerLink> links, IPeerHandler handler, IncomingCallCount served,

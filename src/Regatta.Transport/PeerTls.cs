@@ -8,7 +8,8 @@ using Regatta.Security;
 namespace Regatta.Transport;
 
 /// <summary>
-/// Encrypts a connection between two nodes and checks the certificates of both. Afterwards the connection's transport has the plain bytes.
+/// Encrypts a connection between two nodes with mutual TLS. Replaces the connection's transport, so that its users read and write
+/// plaintext.
 /// </summary>
 internal sealed class PeerTls : IDuplexPipe, IAsyncDisposable
 {

@@ -2,7 +2,10 @@ using System.Text;
 
 namespace Regatta.Transport;
 
-/// <summary>Serves the requests that come over one connection. <see cref="Check"/> and <see cref="Add"/> are the reader's.</summary>
+/// <summary>
+/// Passes the requests of one connection to the <c>IPeerHandler</c> and queues the replies. Only the connection's reader may call
+/// <see cref="Check"/> and <see cref="Add"/>.
+/// </summary>
 /// <param name="down">Cancelled when the connection is closed.</param>
 internal sealed class RequestServer(
     long peer, PeerNetworkOptions options, IPeerHandler handler, Outbox outbox, IncomingCallCount served, ConnectionLog journal,

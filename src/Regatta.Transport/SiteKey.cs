@@ -3,7 +3,10 @@ using System.Security.Cryptography;
 
 namespace Regatta.Transport;
 
-/// <summary>The purpose of a proof. Numbers are part of the proof and never change.</summary>
+/// <summary>
+/// The handshake step that a proof (an HMAC with the <c>SiteKey</c>) is for, so that it cannot be reused in another step. Numbers are part
+/// of the proof and never change.
+/// </summary>
 internal enum ProofPurpose : byte
 {
     /// <summary>The first message: the node that dials knows the key.</summary>
@@ -17,8 +20,9 @@ internal enum ProofPurpose : byte
 }
 
 /// <summary>
-/// A secret of the members of a site, derived from its history id and the store id of the node that founded it. Nodes prove with keyed
-/// hashes (HMAC-SHA-256) over the handshake that they know it; the key itself is never sent. Immutable.
+/// The shared secret with which the nodes of a site authenticate each other. Derived from two random ids: that of the leader site (history
+/// id) and that of the founding node's data directory (store id). Nodes prove with keyed hashes (HMAC-SHA-256) over the handshake that they
+/// know it; the key itself is never sent. Immutable.
 /// </summary>
 internal sealed class SiteKey
 {

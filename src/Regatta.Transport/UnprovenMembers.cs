@@ -4,8 +4,8 @@ using System.Net.Sockets;
 namespace Regatta.Transport;
 
 /// <summary>
-/// Decides whether to accept a node without a proof of membership, because its disk or this node's is empty. It must connect from its
-/// address, and must not be connected already, so that it cannot replace a working member.
+/// Decides whether to accept a node that cannot be authenticated with the <c>SiteKey</c>, because its disk or this node's is empty. It must
+/// connect from its configured address, and must not be connected already, so that it cannot replace a working member.
 /// </summary>
 internal sealed class UnprovenMembers(PeerNetworkOptions options, IReadOnlyDictionary<long, PeerLink> links)
 {

@@ -3,8 +3,8 @@ using System.Security.Cryptography;
 namespace Regatta.Transport;
 
 /// <summary>
-/// The answer to a <see cref="Hello"/>, from the listening node: [nonce 16][has proof u8][proof 32]. It reveals nothing about the site:
-/// only members can distinguish it from random bytes.
+/// The second handshake message, with which the listening node accepts a <see cref="Hello"/> and proves its own membership:
+/// [nonce 16][has proof u8][proof 32]. It reveals nothing about the site: only members can distinguish the proof from random bytes.
 /// </summary>
 internal static class Welcome
 {

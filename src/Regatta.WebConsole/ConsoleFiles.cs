@@ -30,6 +30,7 @@ public static class ConsoleFiles
         }
     }
 
+    /// <summary>One static file of the web console, with its content type and ETag.</summary>
     private sealed record ConsoleFile(byte[] Content, string Type, string Tag)
     {
         public static ConsoleFile Read(Assembly assembly, string resource)

@@ -6,7 +6,7 @@ using Regatta.Server;
 
 namespace Regatta.Api.Etcd;
 
-/// <summary>Checks requests of etcd's clients as etcd does, in the same order.</summary>
+/// <summary>Validates the requests of etcd's clients with the same checks as etcd, in the same order.</summary>
 internal static class EtcdAdmission
 {
     private static readonly ServerError KeyIsEmpty = new(ErrorKind.KeyMissing, "key must be set");
@@ -58,7 +58,9 @@ internal static class EtcdAdmission
         _ => KeyNotFound,
     };
 
-    /// <summary>What a branch may write: no key twice, and none that it also deletes.</summary>
+    /// <summary>
+    /// The keys that one branch of a transaction puts and deletes. Detects a key that is put twice, or both put and deleted.
+    /// </summary>
     private sealed class Written
     {
         private readonly HashSet<ByteString> _puts = [];

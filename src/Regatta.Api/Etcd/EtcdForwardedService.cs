@@ -10,7 +10,8 @@ using Regatta.Server.LeaderSite;
 namespace Regatta.Api.Etcd;
 
 /// <summary>
-/// Translates the calls with etcd's rules that other sites forward. Their table is in the request, not given by the port.
+/// Serves the etcd-style calls (key-value and lease) that follower sites forward to the leader site. Each request names its table, whereas
+/// etcd's own clients choose the table by the port.
 /// </summary>
 internal sealed class EtcdForwardedService(EtcdServices services, FollowerRequests requests, ServedTables tables)
     : Protocol.V1Ext.Etcd.EtcdBase

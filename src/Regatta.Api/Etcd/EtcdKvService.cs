@@ -11,7 +11,7 @@ using Regatta.Server.Writes;
 
 namespace Regatta.Api.Etcd;
 
-/// <summary>Translates etcd's KV service for one table.</summary>
+/// <summary>Implements etcd's KV gRPC service for one table.</summary>
 internal sealed class EtcdKvService(EtcdTable table, WritePipeline writes, ReadPipeline reads, EtcdOptions options) : KV.KVBase
 {
     public override async Task<RangeResponse> Range(RangeRequest request, ServerCallContext context)

@@ -7,7 +7,7 @@ using Regatta.Server.Leases;
 
 namespace Regatta.Api.Etcd;
 
-/// <summary>Translates etcd's Lease service for one table.</summary>
+/// <summary>Implements etcd's Lease gRPC service for one table.</summary>
 internal sealed class EtcdLeaseService(EtcdTable table, LeaseOperations leases) : Lease.LeaseBase
 {
     public override async Task<LeaseGrantResponse> LeaseGrant(LeaseGrantRequest request, ServerCallContext context)

@@ -11,7 +11,7 @@ using Regatta.Server.Members;
 
 namespace Regatta.Api.Etcd;
 
-/// <summary>Translates etcd's Maintenance service for one table.</summary>
+/// <summary>Implements etcd's Maintenance gRPC service for one table.</summary>
 internal sealed class EtcdMaintenanceService(EtcdTable table, TableMaintenance maintenance, TableCopies copies)
     : Maintenance.MaintenanceBase
 {
@@ -70,7 +70,7 @@ internal sealed class EtcdMaintenanceService(EtcdTable table, TableMaintenance m
         new() { Header = table.Header(await maintenance.MoveLeaderAsync(GrpcCall.Of(context), table.Name, request.TargetID)) };
 }
 
-/// <summary>Translates etcd's Cluster service: the nodes of this site.</summary>
+/// <summary>Implements etcd's Cluster gRPC service: lists the nodes of this site as members.</summary>
 internal sealed class EtcdClusterService(EtcdTable table, TableMaintenance maintenance, SiteNodes site) : Cluster.ClusterBase
 {
     public override async Task<MemberListResponse> MemberList(MemberListRequest request, ServerCallContext context) => new()
@@ -89,7 +89,9 @@ internal sealed class EtcdClusterService(EtcdTable table, TableMaintenance maint
     }
 }
 
-/// <summary>etcd's Auth service. It has no users: certificates and tokens identify callers here.</summary>
+/// <summary>
+/// Stub of etcd's Auth gRPC service that reports authentication as disabled. Regatta identifies callers by certificates and tokens instead.
+/// </summary>
 internal sealed class EtcdAuthService : Auth.AuthBase
 {
     public override Task<AuthStatusResponse> AuthStatus(AuthStatusRequest request, ServerCallContext context) =>

@@ -9,7 +9,7 @@ using Regatta.Server.Leases;
 
 namespace Regatta.Api.Etcd;
 
-/// <summary>Translates etcd's Lock service for one table.</summary>
+/// <summary>Implements etcd's Lock gRPC service for one table.</summary>
 internal sealed class EtcdLockService(EtcdTable table, WaitQueue queue, EtcdKvService kv) : Protocol.Etcd.Lock.LockBase
 {
     public override async Task<LockResponse> Lock(LockRequest request, ServerCallContext context)
@@ -23,7 +23,7 @@ internal sealed class EtcdLockService(EtcdTable table, WaitQueue queue, EtcdKvSe
         new() { Header = (await kv.DeleteRange(new DeleteRangeRequest { Key = request.Key }, context)).Header };
 }
 
-/// <summary>Translates etcd's Election service for one table. The errors are those that its clients know.</summary>
+/// <summary>Implements etcd's Election gRPC service for one table, with the error texts that etcd's clients expect.</summary>
 internal sealed class EtcdElectionService(EtcdTable table, WaitQueue queue) : Election.ElectionBase
 {
     public override async Task<CampaignResponse> Campaign(CampaignRequest request, ServerCallContext context)

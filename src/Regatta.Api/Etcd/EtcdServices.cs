@@ -17,7 +17,7 @@ using ReflectionAlpha = Grpc.Reflection.V1Alpha.ServerReflection;
 
 namespace Regatta.Api.Etcd;
 
-/// <summary>The services for etcd's clients, one set for each table that has a port.</summary>
+/// <summary>Creates the etcd-compatible gRPC services: one set for each table that is exposed on an etcd port.</summary>
 internal sealed class EtcdServices(
     WritePipeline writes, ReadPipeline reads, LeaseOperations leases, WaitQueue queue, WatchHub watches, TableMaintenance maintenance,
     TableCopies copies, SiteNodes nodes, TableCatalogue catalogue, HealthService health, OpenStreams streams, ServerOptions options)

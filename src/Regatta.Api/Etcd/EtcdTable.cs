@@ -8,7 +8,9 @@ using Regatta.Server.Options;
 
 namespace Regatta.Api.Etcd;
 
-/// <summary>The table of one etcd port: for etcd's clients it is a whole etcd. Thread-safe.</summary>
+/// <summary>
+/// Presents one table to etcd's clients as a whole etcd cluster: holds its name and builds etcd's response headers. Thread-safe.
+/// </summary>
 internal sealed class EtcdTable(ByteString name, TableCatalogue catalogue, ServerOptions options)
 {
     public ByteString Name => name;

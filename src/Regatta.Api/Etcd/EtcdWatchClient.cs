@@ -12,7 +12,7 @@ using Regatta.Server.Watches;
 
 namespace Regatta.Api.Etcd;
 
-/// <summary>Translates etcd's Watch service for one table.</summary>
+/// <summary>Implements etcd's Watch gRPC service for one table.</summary>
 internal sealed class EtcdWatchService(EtcdTable table, WatchHub watches, TableMaintenance maintenance, OpenStreams streams)
     : Protocol.Etcd.Watch.WatchBase
 {
@@ -27,7 +27,10 @@ internal sealed class EtcdWatchService(EtcdTable table, WatchHub watches, TableM
     }
 }
 
-/// <summary>Translates one stream of etcd's Watch service. Requests and answers come from two threads.</summary>
+/// <summary>
+/// Adapts one etcd Watch stream to the server's <c>WatchHub</c>: converts requests to watch commands, and events to etcd's responses. One
+/// thread receives while another sends.
+/// </summary>
 internal sealed class EtcdWatchClient(
     EtcdTable table, WatchHub watches, IAsyncStreamReader<WatchRequest> requests, IServerStreamWriter<WatchResponse> answers)
     : IWatchClient, IDisposable
@@ -282,8 +285,10 @@ internal sealed class EtcdWatchClient(
         }
     }
 
+    /// <summary>A watch message with its etcd response, cached so that watches of the same keys convert it only once.</summary>
     private sealed record Translation(WatchMessage Source, WatchResponse Answer);
 
+    /// <summary>One open watch of the stream: the client's id and options, and the events buffered for its next response.</summary>
     private sealed class OpenedWatch(long id, WatchCreateRequest request)
     {
         private readonly bool _wantsPuts = !request.Filters.Contains(WatchCreateRequest.Types.FilterType.Noput);

@@ -11,8 +11,8 @@ using Regatta.Server.Options;
 namespace Regatta.Api.Http;
 
 /// <summary>
-/// The same calls as on the port for clients, for browsers and curl: <c>POST /SERVICE/METHOD</c> with JSON, by the Connect protocol
-/// (connectrpc.com). Rules, limits and statistics apply as to any other call.
+/// Serves the client API as JSON over HTTP, for browsers and curl: <c>POST /SERVICE/METHOD</c>, using the Connect protocol
+/// (connectrpc.com). Access rules, limits and metrics apply as they do to gRPC calls.
 /// </summary>
 /// <param name="needsName">Clients of the API need a certificate. This port asks for none, so its callers need a token.</param>
 internal sealed class JsonApi(Port port, Authorizer access, bool needsName, TimeProvider time) : ServiceBinderBase, IServicePort
@@ -129,7 +129,7 @@ internal sealed class JsonApi(Port port, Authorizer access, bool needsName, Time
             throw NoName.ToRpcException();
     }
 
-    /// <summary>Requests that have all arrived.</summary>
+    /// <summary>Presents requests that were already received in full as a gRPC request stream.</summary>
     private sealed class SentRequests<T>(T[] requests) : IAsyncStreamReader<T>
     {
         private int _next;

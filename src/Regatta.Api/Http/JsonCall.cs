@@ -4,7 +4,10 @@ using Microsoft.AspNetCore.Http;
 
 namespace Regatta.Api.Http;
 
-/// <summary>The context of a call by <see cref="JsonApi"/>. Services read the headers of its HTTP request.</summary>
+/// <summary>
+/// Presents an HTTP request to <see cref="JsonApi"/> as a gRPC call context, so that the gRPC services can handle it. They read metadata
+/// from the HTTP headers.
+/// </summary>
 internal sealed class JsonCall(HttpContext http, string method, DateTimeOffset now) : ServerCallContext
 {
     private readonly Dictionary<object, object> _state = new() { ["__HttpContext"] = http };

@@ -7,7 +7,7 @@ using Microsoft.AspNetCore.Http;
 
 namespace Regatta.Api.Http;
 
-/// <summary>Writes replies of the Connect protocol.</summary>
+/// <summary>Writes the replies and errors of the JSON API in the format of the Connect protocol (connectrpc.com).</summary>
 internal static class JsonReplies
 {
     private const int StatusClientClosed = 499;
@@ -59,7 +59,8 @@ internal static class JsonReplies
 }
 
 /// <summary>
-/// The replies of a stream. A last message has its error, if there is one, and the trailers. Used by one thread at a time.
+/// Writes the replies of a streaming call of the JSON API as length-prefixed frames. The last frame carries the trailers and the error, if
+/// any. Used by one thread at a time.
 /// </summary>
 internal sealed class JsonStream<T>(HttpContext http) : IServerStreamWriter<T>
 {

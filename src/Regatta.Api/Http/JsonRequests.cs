@@ -11,7 +11,7 @@ using Regatta.Server;
 
 namespace Regatta.Api.Http;
 
-/// <summary>Reads requests of the Connect protocol.</summary>
+/// <summary>Reads the request bodies of the JSON API (Connect protocol): one message, or several length-prefixed ones.</summary>
 internal static class JsonRequests
 {
     /// <summary>The content type of one request, and of its reply.</summary>
@@ -78,7 +78,7 @@ internal static class JsonRequests
     }
 }
 
-/// <summary>Parses the requests of one method. Thread-safe.</summary>
+/// <summary>Parses JSON into the protobuf request message of one method. Thread-safe.</summary>
 internal sealed class JsonRequests<T>
     where T : class
 {

@@ -12,7 +12,9 @@ using Regatta.Server.Options;
 
 namespace Regatta.Api.Http;
 
-/// <summary>What the port for operators serves once the node has started.</summary>
+/// <summary>
+/// The handlers of the HTTP port for operators (readiness, metrics, JSON API), which exist only once the node has started.
+/// </summary>
 /// <param name="Stalest">
 /// Lines about a follower site's stalest tables for /readyz. The node stays ready: it serves reads however stale.
 /// </param>
@@ -20,7 +22,7 @@ namespace Regatta.Api.Http;
 internal sealed record RestHandlers(Readiness Readiness, Func<string> Stalest, RequestDelegate Metrics, JsonApi Json);
 
 /// <summary>
-/// The port for operators and their tools, by HTTP/1.1: health and metrics as plain text, the console, and the API as JSON.
+/// Builds the HTTP/1.1 server for operators and their tools: health checks and metrics as plain text, the web console, and the JSON API.
 /// </summary>
 internal static class RestServer
 {

@@ -4,7 +4,7 @@ using Regatta.Server;
 
 namespace Regatta.Api.Messages;
 
-/// <summary>The errors of etcd's API. Its client libraries compare the codes and texts.</summary>
+/// <summary>Maps server errors to etcd's exact status codes and texts, because etcd's client libraries compare them.</summary>
 internal static class EtcdErrors
 {
     /// <summary>The status of each specific kind; null: etcd has no such error, and that of regatta.v1 is sent.</summary>

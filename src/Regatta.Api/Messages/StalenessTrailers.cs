@@ -6,7 +6,9 @@ using Regatta.Server.Staleness;
 
 namespace Regatta.Api.Messages;
 
-/// <summary>Trailers of every read of regatta.v1: its maximum staleness and the site that answered.</summary>
+/// <summary>
+/// Adds gRPC trailers to the reads of the native API (regatta.v1): the maximum staleness of the data, and the site that answered.
+/// </summary>
 internal sealed class StalenessTrailers(ServerOptions options)
 {
     /// <summary>In milliseconds, rounded up, when the answer was created; omitted if it is unknown.</summary>

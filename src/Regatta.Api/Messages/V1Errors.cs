@@ -3,7 +3,9 @@ using Regatta.Server;
 
 namespace Regatta.Api.Messages;
 
-/// <summary>The errors of regatta.v1: the status code of the general kind, and the server's message.</summary>
+/// <summary>
+/// Maps server errors to the gRPC statuses of the native API (regatta.v1): the code of the error's general kind, and its message.
+/// </summary>
 internal static class V1Errors
 {
     public static Status StatusOf(ServerError error) => new((StatusCode)error.General, error.Message);

@@ -11,8 +11,8 @@ using Regatta.Server.Routing;
 namespace Regatta.Api.RemoteSites;
 
 /// <summary>
-/// Translates the commands and queries of this site's clients to calls of the leader site, and its replies back. What Go Regatta knows goes
-/// by regatta.v1.KV, the rest by regatta.v1ext.Etcd. Thread-safe.
+/// Forwards writes and reads from a follower site to the leader site over gRPC, and converts the replies. Operations that Go Regatta
+/// (jamf/regatta) also supports use regatta.v1.KV; the others use regatta.v1ext.Etcd. Thread-safe.
 /// </summary>
 internal sealed class GrpcForwarder(LeaderSiteCalls calls, TimeProvider time) : IForwarder
 {

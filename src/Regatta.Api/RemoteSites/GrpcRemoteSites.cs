@@ -20,7 +20,10 @@ using Metadata = Regatta.Protocol.Replication.Metadata;
 
 namespace Regatta.Api.RemoteSites;
 
-/// <summary>The other sites over gRPC. Thread-safe.</summary>
+/// <summary>
+/// The gRPC client for replication between sites: pulls changes and snapshots from the leader site, reports to it, and gossips with other
+/// sites. Thread-safe.
+/// </summary>
 /// <param name="endpoints">The nodes of the leader site.</param>
 /// <param name="certificates">For https:// addresses.</param>
 internal sealed class GrpcRemoteSites(ChannelSet endpoints, CertificateStore certificates, ServerOptions options, TimeProvider time)

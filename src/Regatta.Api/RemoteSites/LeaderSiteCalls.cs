@@ -9,10 +9,11 @@ using Regatta.Server.Routing;
 namespace Regatta.Api.RemoteSites;
 
 /// <summary>
-/// Makes a forwarded call at a node of the leader site. A write goes to the next node only if it certainly had no effect; a read does until
-/// a node answers. Every call has a session token with the history that this site follows and, if the client's session has seen the table,
-/// its incarnation. So another leader site, or another table of that name, refuses the call before it has any effect (G7). Go Regatta
-/// ignores the token. Thread-safe.
+/// Sends a forwarded call to the leader site, with failover between its nodes. A write is retried only if it certainly had no effect; a
+/// read is retried until a node answers. Every call carries a session token with the history id (the identity of the leader site's data)
+/// that this site follows and, if the client's session has seen the table, its incarnation (which changes when a table is recreated). So an
+/// unrelated leader site, or another table of that name, refuses the call before it has any effect (guarantee G7). Go Regatta ignores the
+/// token. Thread-safe.
 /// </summary>
 internal sealed class LeaderSiteCalls(ChannelSet leader)
 {

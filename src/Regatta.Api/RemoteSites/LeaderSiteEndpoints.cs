@@ -5,7 +5,9 @@ using Regatta.Security;
 
 namespace Regatta.Api.RemoteSites;
 
-/// <summary>Connections from a follower site to the nodes of the leader site.</summary>
+/// <summary>
+/// Opens the gRPC channels from a follower site to the nodes of the leader site, and describes their failures for operators.
+/// </summary>
 internal static class LeaderSiteEndpoints
 {
     /// <param name="addresses">As for <see cref="ChannelSet"/>.</param>

@@ -13,7 +13,7 @@ using Regatta.Server.LeaderSite;
 
 namespace Regatta.Api.Replication;
 
-/// <summary>Translates replication.v1.Log: the stream of a table's changes for a follower site.</summary>
+/// <summary>Implements the gRPC service replication.v1.Log, which streams a table's changes to a follower site.</summary>
 internal sealed class LogService(TableFeeds feeds, OpenStreams streams) : Log.LogBase
 {
     private static readonly ServerError IndexMustBePositive = ServerError.Invalid(

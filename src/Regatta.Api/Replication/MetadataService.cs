@@ -6,7 +6,10 @@ using Regatta.Server.LeaderSite;
 
 namespace Regatta.Api.Replication;
 
-/// <summary>Translates replication.v1.Metadata.</summary>
+/// <summary>
+/// Implements the gRPC service replication.v1.Metadata, the control calls between sites: list of tables, staleness probes, gossip, status
+/// reports and handover of the leader site's role.
+/// </summary>
 internal sealed class MetadataService(FollowerRequests requests) : Protocol.Replication.Metadata.MetadataBase
 {
     public override Task<MetadataResponse> Get(MetadataRequest request, ServerCallContext context) =>

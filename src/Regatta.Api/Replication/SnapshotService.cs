@@ -9,7 +9,10 @@ using Regatta.Server.LeaderSite;
 
 namespace Regatta.Api.Replication;
 
-/// <summary>Translates replication.v1.Snapshot: a table's files for sites that run Regatta, and its content for Go Regatta.</summary>
+/// <summary>
+/// Implements the gRPC service replication.v1.Snapshot, which sends a table's snapshot to a follower site: as files, or as a stream of its
+/// content for followers that run Go Regatta (jamf/regatta).
+/// </summary>
 internal sealed class SnapshotService(TableFeeds feeds, OpenStreams streams) : Snapshot.SnapshotBase
 {
     public override Task Stream(SnapshotRequest request, IServerStreamWriter<SnapshotChunk> responseStream, ServerCallContext context)

@@ -6,8 +6,8 @@ using Microsoft.AspNetCore.Connections.Features;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Puts the answers that are ready at the same time into one TLS record. The web server flushes after each answer, and would encrypt and
-/// send each one alone. Waits for nothing: it collects while the record before is on its way.
+/// Batches a connection's replies that are ready at the same time into one TLS record. The web server flushes after each reply, and would
+/// encrypt and send each one alone. Adds no delay: replies accumulate only while the previous record is being sent.
 /// </summary>
 internal sealed class BatchedOutput(PipeReader input, PipeWriter output) : IDuplexPipe
 {

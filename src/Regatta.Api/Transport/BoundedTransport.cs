@@ -15,6 +15,7 @@ internal sealed class BoundedTransport(IConnectionListenerFactory inner, int mos
     public async ValueTask<IConnectionListener> BindAsync(EndPoint endpoint, CancellationToken cancellationToken = default) =>
         new Listener(await inner.BindAsync(endpoint, cancellationToken), most);
 
+    /// <summary>Accepts a connection only while the number of open sockets is below the limit.</summary>
     private sealed class Listener(IConnectionListener inner, int most) : IConnectionListener
     {
         private readonly SemaphoreSlim _places = new(most);
@@ -47,7 +48,7 @@ internal sealed class BoundedTransport(IConnectionListenerFactory inner, int mos
         public ValueTask DisposeAsync() => inner.DisposeAsync();
     }
 
-    /// <summary>Releases its slot when its socket is closed.</summary>
+    /// <summary>Wraps an accepted connection to release its slot in the socket limit when it is closed.</summary>
     private sealed class Connection(ConnectionContext inner, SemaphoreSlim places) : ConnectionContext
     {
         private int _isDisposed;

@@ -2,7 +2,10 @@ using Grpc.Core;
 
 namespace Regatta.Api.Transport;
 
-/// <summary>A call can end at any moment, by its deadline or its client. The library then refuses to send, which is no bug.</summary>
+/// <summary>
+/// Detects that a call has ended by its deadline or its client, so that the gRPC library's refusal to send is treated as a cancellation and
+/// not as a bug.
+/// </summary>
 internal static class CallEnd
 {
     /// <summary>

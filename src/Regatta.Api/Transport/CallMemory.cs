@@ -12,9 +12,9 @@ using ReadResult = System.IO.Pipelines.ReadResult;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Counts the memory of one call: <see cref="Least"/> while it waits for anything, plus its large messages. The request is read through
-/// this class, so that a large one is received only when there is memory for all of it. Used by one thread at a time, except for
-/// <see cref="Held"/>, <see cref="Since"/> and <see cref="WaitsForOthers"/>.
+/// Charges the memory of one call to the budgets of its connection and port: <see cref="Least"/> bytes while the call is pending, plus its
+/// large messages. The request is read through this class, so that a large one is received only when there is memory for all of it. Used by
+/// one thread at a time, except for <see cref="Held"/>, <see cref="Since"/> and <see cref="WaitsForOthers"/>.
 /// </summary>
 internal sealed class CallMemory(ClientConnection connection, HttpContext context, PipeReader body)
     : PipeReader, IRequestBodyPipeFeature, IReplyMemory

@@ -8,8 +8,7 @@ using Regatta.Protocol.V1;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Spans of calls, as OpenTelemetry has them. A trace that the client has begun goes on here, and at the leader site if
-/// the call is forwarded.
+/// Creates the OpenTelemetry spans of API calls. A client's trace continues on this node, and at the leader site if the call is forwarded.
 /// </summary>
 internal static class CallSpans
 {

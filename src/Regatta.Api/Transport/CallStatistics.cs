@@ -6,8 +6,8 @@ using Grpc.Core;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// The metrics of calls, with Go Regatta's names and buckets. The counters are observed, so that a call pays for tags only once, in the
-/// histogram. Thread-safe.
+/// The metrics of gRPC calls (counts and durations), with the names and buckets of Go Regatta (jamf/regatta). The counters are read only on
+/// collection, so that a call pays for tags only once, in the histogram. Thread-safe.
 /// </summary>
 internal sealed class CallStatistics
 {
@@ -29,7 +29,7 @@ internal sealed class CallStatistics
     public MethodStatistics Of(IMethod method) => _methods.GetOrAdd(method.FullName, _ => new MethodStatistics(method, _durations));
 }
 
-/// <summary>The calls of one method since the node started. Thread-safe.</summary>
+/// <summary>Counts and times the calls of one gRPC method since the node started. Thread-safe.</summary>
 internal sealed class MethodStatistics(IMethod method, Histogram<double> durations)
 {
     private readonly KeyValuePair<string, object?>[] _tags = [new("grpc_method", method.Name), new("grpc_service", method.ServiceName)];

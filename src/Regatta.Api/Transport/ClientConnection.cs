@@ -9,8 +9,8 @@ using Regatta.Server.Calls;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// One client connection. Its large messages share a part of the port's memory. A reply that does not fit waits, unread in the table, until
-/// the client has received others. So a client that requests more than it receives only slows down itself. Thread-safe.
+/// One client connection, with its calls and its share of the port's memory for large messages. A read whose reply does not fit waits until
+/// the client has received earlier replies. So a client that requests faster than it receives slows down only itself. Thread-safe.
 /// </summary>
 internal sealed class ClientConnection(ClientConnections all, ConnectionContext context)
 {

@@ -20,6 +20,7 @@ internal sealed class EndpointMethods<TService>(Action<ServiceBinderBase> bind, 
 
     public ValueTask ReleaseAsync(GrpcActivatorHandle<GrpcEndpoint<TService>> service) => ValueTask.CompletedTask;
 
+    /// <summary>Registers each method of the service with the gRPC library, wrapped in a <c>GuardedMethod</c>.</summary>
     private sealed class Binder(ServiceMethodProviderContext<GrpcEndpoint<TService>> context, Port port) : ServiceBinderBase
     {
         public override void AddMethod<TRequest, TResponse>(

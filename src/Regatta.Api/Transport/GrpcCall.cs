@@ -9,7 +9,10 @@ using Regatta.Server.Calls;
 
 namespace Regatta.Api.Transport;
 
-/// <summary>A call by gRPC or as JSON, as the server sees it. Metadata is parsed only when the server asks for it.</summary>
+/// <summary>
+/// Exposes a gRPC or JSON call to the server as a protocol-independent <c>Call</c>: caller, deadline and session token. Metadata is parsed
+/// only on demand.
+/// </summary>
 internal sealed class GrpcCall : Call
 {
     private const string BearerScheme = "bearer ";

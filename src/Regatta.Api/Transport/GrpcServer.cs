@@ -14,7 +14,7 @@ using Regatta.Server.Options;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// A port for gRPC over HTTP/2, for clients or for other sites. Each port has its own server, so that they can be stopped
+/// Builds the HTTP/2 server of one gRPC port, for clients or for other sites. Each port has its own server, so that they can be stopped
 /// separately.
 /// </summary>
 internal static class GrpcServer

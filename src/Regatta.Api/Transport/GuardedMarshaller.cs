@@ -5,8 +5,8 @@ using Grpc.Core;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Wraps a method so that a request that is no valid message is answered with INVALID_ARGUMENT and not as a server error, and replies that
-/// many streams get are encoded once.
+/// Wraps the serializers of a gRPC method: a request that cannot be parsed gets INVALID_ARGUMENT instead of a server error, and a reply
+/// that goes to many streams is serialized once.
 /// </summary>
 internal static class GuardedMarshaller
 {
@@ -35,7 +35,9 @@ internal static class GuardedMarshaller
     }
 }
 
-/// <summary>Encodes a reply once that several streams get one after the other, as watches of the same keys do. Thread-safe.</summary>
+/// <summary>
+/// Caches the serialized bytes of a reply that is sent to several streams in a row, as for watches of the same keys. Thread-safe.
+/// </summary>
 internal sealed class SharedReplies<T>
     where T : class
 {
@@ -67,5 +69,6 @@ internal sealed class SharedReplies<T>
         context.Complete();
     }
 
+    /// <summary>A reply with its serialized bytes.</summary>
     private sealed record Encoded(T Reply, byte[] Bytes);
 }

@@ -8,8 +8,8 @@ using Regatta.Server;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Wraps a method of a port. It begins and ends the <see cref="GrpcCall"/>, and takes care of statistics, tracing, the memory and encoding
-/// of the reply, and the status of an error.
+/// Middleware around the handler of one API method. It begins and ends the <see cref="GrpcCall"/>, records metrics and traces, reserves
+/// memory for the reply, selects its compression, and maps errors to gRPC statuses.
 /// </summary>
 internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
 {

@@ -3,8 +3,8 @@ using Grpc.Core;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// The replies of a call. After the call has ended, the library's writer throws <see cref="InvalidOperationException"/>; this converts it
-/// to a cancellation.
+/// Wraps the reply stream of a call. It reserves memory for large messages, and converts the <see cref="InvalidOperationException"/> that
+/// the gRPC library throws after the call has ended to a cancellation.
 /// </summary>
 internal sealed class GuardedWriter<T>(IServerStreamWriter<T> inner, ServerCallContext context) : IServerStreamWriter<T>
 {
@@ -34,8 +34,8 @@ internal sealed class GuardedWriter<T>(IServerStreamWriter<T> inner, ServerCallC
 }
 
 /// <summary>
-/// The requests of a call, like <see cref="GuardedWriter{T}"/> for its replies. A frame that is no valid message ends the call with
-/// INVALID_ARGUMENT.
+/// Wraps the request stream of a call. A malformed frame ends the call with INVALID_ARGUMENT; reading after the call has ended is reported
+/// as a cancellation.
 /// </summary>
 internal sealed class GuardedReader<T>(IAsyncStreamReader<T> inner, ServerCallContext context) : IAsyncStreamReader<T>
 {

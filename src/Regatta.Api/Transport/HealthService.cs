@@ -4,7 +4,10 @@ using Regatta.Server.Monitoring;
 
 namespace Regatta.Api.Transport;
 
-/// <summary>grpc.health.v1 for the node (the empty name and the names of its services) and for each table by its name.</summary>
+/// <summary>
+/// Implements the standard gRPC health check (grpc.health.v1). The empty name or a service's name checks the node; a table's name checks
+/// that table.
+/// </summary>
 internal sealed class HealthService(Readiness readiness, TimeProvider time) : Health.HealthBase
 {
     // Interval of Watch. Groups do not announce changes of their health, and checking costs only a few loads.

@@ -2,7 +2,7 @@ using Grpc.Core;
 
 namespace Regatta.Api.Transport;
 
-/// <summary>A port that serves the methods of services, each in its own way.</summary>
+/// <summary>A port on which gRPC service implementations are registered. It serves them either as gRPC or as JSON over HTTP.</summary>
 internal interface IServicePort
 {
     /// <param name="bind">The generated <c>BindService</c> with its implementation.</param>

@@ -4,7 +4,7 @@ using Regatta.Server;
 
 namespace Regatta.Api.Transport;
 
-/// <summary>Ends the calls that would otherwise run without end when the node stops. Thread-safe.</summary>
+/// <summary>Cancels long-running calls, such as watches and replication streams, when the node stops. Thread-safe.</summary>
 internal sealed class OpenStreams(IHostApplicationLifetime node)
 {
     /// <param name="serve">Gets a token that is cancelled when the caller is gone or the node stops.</param>

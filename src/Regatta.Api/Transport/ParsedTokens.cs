@@ -5,7 +5,8 @@ using Regatta.Server;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Parses session tokens, with a cache of fixed size: a session that sees no new revision sends the same text again. Thread-safe.
+/// Parses session tokens (the revisions that a client has seen), with a fixed-size cache: a client sends the same token again until it sees
+/// a new revision. Thread-safe.
 /// </summary>
 internal sealed class ParsedTokens
 {
@@ -45,5 +46,6 @@ internal sealed class ParsedTokens
         return token;
     }
 
+    /// <summary>A cache entry: the text of a token and its parsed form.</summary>
     private sealed record Slot(string Text, SessionToken Token);
 }

@@ -4,7 +4,9 @@ using Regatta.Server.Calls;
 
 namespace Regatta.Api.Transport;
 
-/// <summary>How the calls of one port are served.</summary>
+/// <summary>
+/// The settings that all calls on one listening port share: error handling, and whether it serves other sites or etcd's clients.
+/// </summary>
 /// <param name="StatusOf">The protocol's table of errors.</param>
 internal sealed record Port(CallGuard Guard, Func<ServerError, Status> StatusOf)
 {

@@ -4,9 +4,9 @@ using Microsoft.Extensions.Logging.Abstractions;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Logger factory for a host: of the libraries only warnings and errors. Messages about single requests and connections are dropped
-/// completely: a client's mistake is no event of the node, and merely checking the log level costs each call a scope and an activity.
-/// Messages about a failed start are dropped, too, since the caller gets an exception.
+/// A logger factory that lets only warnings and errors of libraries through. Their messages about single requests and connections are
+/// dropped completely: client mistakes do not belong in the node's log, and merely checking the log level costs each call a scope and an
+/// activity. Messages about a failed start are dropped, too, since the caller gets an exception.
 /// </summary>
 internal sealed class QuietLoggers(ILoggerFactory loggers) : ILoggerFactory
 {
@@ -32,6 +32,7 @@ internal sealed class QuietLoggers(ILoggerFactory loggers) : ILoggerFactory
         // The inner factory belongs to the caller who started the node.
     }
 
+    /// <summary>A logger that drops messages below the level Warning.</summary>
     private sealed class Threshold(ILogger inner) : ILogger
     {
         public IDisposable? BeginScope<TState>(TState state)

@@ -9,7 +9,7 @@ using Regatta.Server.Calls;
 
 namespace Regatta.Api.Transport;
 
-/// <summary>The metadata of calls that a follower site forwards to the leader site, and of their answers.</summary>
+/// <summary>Encodes and parses the gRPC headers and trailers of calls that a follower site forwards to the leader site.</summary>
 internal static class SiteMetadata
 {
     /// <summary>Sent by clients: a read may be forwarded if this site is too stale for it.</summary>

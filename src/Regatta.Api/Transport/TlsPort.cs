@@ -6,7 +6,7 @@ using Regatta.Security;
 
 namespace Regatta.Api.Transport;
 
-/// <summary>TLS of a port.</summary>
+/// <summary>The TLS settings of one port: its certificates, and whether clients must present one.</summary>
 internal sealed record PortSecurity(CertificateStore Certificates, bool NeedsClientCertificate);
 
 /// <summary>

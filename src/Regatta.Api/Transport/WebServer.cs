@@ -76,7 +76,8 @@ internal sealed class WebServer(string option, ListenAddress address, WebApplica
 }
 
 /// <summary>
-/// Keeps a host from handling the signals of the process: that is the command's task, and it would prevent an orderly stop.
+/// A host lifetime that does nothing, so that the .NET host does not handle process signals. The <c>regatta</c> command handles them, to
+/// stop the node in an orderly way.
 /// </summary>
 internal sealed class InertLifetime : IHostLifetime
 {

@@ -7,7 +7,7 @@ using WireRule = Regatta.Protocol.V1Ext.AccessRule;
 
 namespace Regatta.Api.V1;
 
-/// <summary>Translates regatta.v1ext.Access.</summary>
+/// <summary>Implements the gRPC service regatta.v1ext.Access, which manages access rules and tokens.</summary>
 internal sealed class AccessService(AccessAdmin admin) : Access.AccessBase
 {
     public override Task<AccessChanged> Grant(WireRule request, ServerCallContext context) =>

@@ -7,7 +7,9 @@ using Regatta.Server.Backups;
 
 namespace Regatta.Api.V1;
 
-/// <summary>Translates regatta.v1ext.Backup: copies of tables, and tables made from them.</summary>
+/// <summary>
+/// Implements the gRPC service regatta.v1ext.Backup: sends a table's files to a client, and restores a table from such files.
+/// </summary>
 internal sealed class BackupService(TableCopies copies, TableRestores restores, OpenStreams streams) : Backup.BackupBase
 {
     private static readonly ServerError TableFirst = ServerError.Invalid(
@@ -84,7 +86,9 @@ internal sealed class BackupService(TableCopies copies, TableRestores restores, 
         }
     });
 
-    /// <summary>Asks the client for parts of files, one at a time.</summary>
+    /// <summary>
+    /// Reads a backup's files from the client during a restore, by requesting one byte range at a time over the call's stream.
+    /// </summary>
     private sealed class RemoteFiles(IAsyncStreamReader<RestoreRequest> requests, IServerStreamWriter<RestoreResponse> replies)
         : IDisposable
     {

@@ -13,7 +13,7 @@ namespace Regatta.Api.V1;
 /// <param name="Type">Such as "flag" or "number".</param>
 internal sealed record OptionValue(string Name, string Type, string Text);
 
-/// <summary>Translates regatta.v1.Cluster: what this node knows about its site and itself.</summary>
+/// <summary>Implements the gRPC service regatta.v1.Cluster: the member list of the site, and the status of this node.</summary>
 internal sealed class ClusterService(SiteNodes nodes, NodeStatus status, ServerOptions options, Func<IEnumerable<OptionValue>> config)
     : Cluster.ClusterBase
 {

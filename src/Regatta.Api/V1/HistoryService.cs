@@ -7,7 +7,10 @@ using Regatta.Server.History;
 
 namespace Regatta.Api.V1;
 
-/// <summary>Translates regatta.v1ext.History.</summary>
+/// <summary>
+/// Implements the gRPC service regatta.v1ext.History: compares a table with an earlier state, reverts it to one, and lists the changes of a
+/// key.
+/// </summary>
 internal sealed class HistoryService(TableHistory history) : History.HistoryBase
 {
     public override async Task Compare(PastState request, IServerStreamWriter<CompareResponse> responseStream, ServerCallContext context)

@@ -12,7 +12,10 @@ using Regatta.Server.Writes;
 
 namespace Regatta.Api.V1;
 
-/// <summary>Translates regatta.v1.KV, for clients and for the sites that forward their calls.</summary>
+/// <summary>
+/// Implements the gRPC service regatta.v1.KV (reads, writes, transactions, watches), for clients and for follower sites that forward their
+/// clients' calls.
+/// </summary>
 internal sealed class KvService(
     WritePipeline writes, ReadPipeline reads, LeaseOperations leases, WatchHub watches, StalenessTrailers trailers, OpenStreams streams)
         : KV.KVBase

@@ -8,7 +8,7 @@ using Regatta.Server.Leases;
 
 namespace Regatta.Api.V1;
 
-/// <summary>Translates regatta.v1ext.Leases.</summary>
+/// <summary>Implements the gRPC service regatta.v1ext.Leases: leases, and locks that are held by a lease.</summary>
 internal sealed class LeaseService(LeaseOperations leases, WaitQueue queue) : Leases.LeasesBase
 {
     public static long Ttl(long seconds) => seconds > 0 ? seconds : throw ServerError.Invalid("ttl_seconds must be positive").ToException();

@@ -11,7 +11,10 @@ using Regatta.Server.Monitoring;
 
 namespace Regatta.Api.V1;
 
-/// <summary>Translates regatta.v1ext.Site: calls that involve all nodes of the site.</summary>
+/// <summary>
+/// Implements the gRPC service regatta.v1ext.Site, with which operators manage a site: membership, leader transfer, replication status,
+/// promotion to leader site and diagnostics.
+/// </summary>
 internal sealed class SiteService(
     TableMaintenance maintenance, Promotion promotion, NodeChanges changes, SiteReports reports, NodeStatus status)
     : Site.SiteBase

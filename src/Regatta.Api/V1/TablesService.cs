@@ -6,7 +6,7 @@ using Regatta.Server.Admin;
 
 namespace Regatta.Api.V1;
 
-/// <summary>Translates regatta.v1.Tables.</summary>
+/// <summary>Implements the gRPC service regatta.v1.Tables, which creates, deletes and lists tables.</summary>
 internal sealed class TablesService(TableAdmin tables) : Protocol.V1.Tables.TablesBase
 {
     public override async Task<CreateTableResponse> Create(CreateTableRequest request, ServerCallContext context) =>

@@ -10,7 +10,9 @@ using ReflectionAlpha = Grpc.Reflection.V1Alpha.ServerReflection;
 
 namespace Regatta.Api.V1;
 
-/// <summary>The services for clients of regatta.v1.</summary>
+/// <summary>
+/// Registers the services of the native client API (regatta.v1 and regatta.v1ext) on a port, with health checks and reflection.
+/// </summary>
 internal sealed class V1Services(
     KvService kv, ClusterService cluster, SiteService site, AccessService access, BackupService backup, LeaseService leases,
     HistoryService history,

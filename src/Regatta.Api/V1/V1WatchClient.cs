@@ -11,7 +11,9 @@ using WireEvent = Regatta.Protocol.V1.WatchEvent;
 
 namespace Regatta.Api.V1;
 
-/// <summary>Translates one stream of KV.Watch.</summary>
+/// <summary>
+/// Adapts one regatta.v1 Watch stream to the server's <c>WatchHub</c>: converts requests to watch commands, and events to replies.
+/// </summary>
 internal sealed class V1WatchClient(IAsyncStreamReader<WatchRequest> requests, IServerStreamWriter<WatchResponse> replies) : IWatchClient
 {
     /// <summary>The last reply of any stream: watches of the same keys get the same message in turn. Nobody changes it.</summary>
@@ -90,5 +92,6 @@ internal sealed class V1WatchClient(IAsyncStreamReader<WatchRequest> requests, I
         PrevKv = V1Replies.Pair(change.Previous),
     };
 
+    /// <summary>A watch message with its protobuf reply, cached so that watches of the same keys convert it only once.</summary>
     private sealed record Translation(WatchMessage Message, WatchResponse Reply);
 }

@@ -1,6 +1,6 @@
 namespace Aspire.Hosting.ApplicationModel;
 
-/// <summary>A site of Regatta with one node. Its connection string is the address for clients.</summary>
+/// <summary>The Aspire resource for a single-node Regatta site. Its connection string is the address for clients.</summary>
 public interface IRegattaSite : IResourceWithConnectionString, IResourceWithEndpoints, IResourceWithEnvironment, IResourceWithArgs,
     IResourceWithWaitSupport, IComputeResource
 {
@@ -8,7 +8,7 @@ public interface IRegattaSite : IResourceWithConnectionString, IResourceWithEndp
         ReferenceExpression.Create($"{new EndpointReference(this, RegattaEndpoints.Api)}");
 }
 
-/// <summary>The endpoints of a node, and the ports that they have in its container.</summary>
+/// <summary>The names of a node's Aspire endpoints, and their ports inside a container.</summary>
 internal static class RegattaEndpoints
 {
     public const string Api = "api";
@@ -21,9 +21,9 @@ internal static class RegattaEndpoints
         new Dictionary<string, int> { [Api] = 8443, [Replication] = 8444, [Rest] = 8446 };
 }
 
-/// <summary>A node that runs as a process of the command <c>regatta</c>.</summary>
+/// <summary>The Aspire resource for a node that runs as a local <c>regatta</c> process.</summary>
 internal sealed class RegattaExecutable(string name, string command, string workingDirectory)
     : ExecutableResource(name, command, workingDirectory), IRegattaSite;
 
-/// <summary>A node in a container.</summary>
+/// <summary>The Aspire resource for a node that runs in a container.</summary>
 internal sealed class RegattaContainer(string name) : ContainerResource(name), IRegattaSite;

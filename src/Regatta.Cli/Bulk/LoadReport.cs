@@ -5,7 +5,7 @@ using Regatta.Client;
 
 namespace Regatta.Cli.Bulk;
 
-/// <summary>The report of a load: how many records were written, and which lines were not.</summary>
+/// <summary>The final report of <c>kv load</c>: how many records were written, and which input lines were not.</summary>
 internal sealed class LoadReport
 {
     private readonly List<LineError> _errors;

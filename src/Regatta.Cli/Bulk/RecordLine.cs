@@ -5,8 +5,8 @@ using Regatta.Cli.Output;
 namespace Regatta.Cli.Bulk;
 
 /// <summary>
-/// One line of <c>kv load</c>: an object with "key" or "key_b64" and "value" or "value_b64". The revisions that <c>kv range -o jsonl</c>
-/// prints are ignored; any other field is an error, since it may be mistyped.
+/// Parses one input line of <c>kv load</c>: a JSON object with "key" or "key_b64" and "value" or "value_b64". The revisions that
+/// <c>kv range -o jsonl</c> prints are ignored; any other field is an error, since it may be mistyped.
 /// </summary>
 internal static class RecordLine
 {

@@ -7,7 +7,10 @@ using Regatta.Client;
 
 namespace Regatta.Cli.Bulk;
 
-/// <summary>Reads records line by line. One run per instance. <see cref="BytesRead"/> may be read by any thread.</summary>
+/// <summary>
+/// Reads the input of <c>kv load</c>, one key-value record per line. One run per instance. <see cref="BytesRead"/> may be read by any
+/// thread.
+/// </summary>
 /// <param name="input">JSON lines.</param>
 /// <param name="fromLine">Lines before it are skipped unread; counted from 1.</param>
 /// <param name="skipMalformed">Skip lines that are not records.</param>
@@ -101,5 +104,5 @@ internal sealed class RecordReader(Stream input, long fromLine, bool skipMalform
     }
 }
 
-/// <summary>A line that was not written, the reason, and its exit code.</summary>
+/// <summary>An input line that <c>kv load</c> did not write, with the reason and the resulting exit code.</summary>
 internal sealed record LineError(long Line, string Message, int ExitCode);

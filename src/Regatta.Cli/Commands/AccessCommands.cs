@@ -7,7 +7,7 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta access</c>: rules and tokens.</summary>
+/// <summary><c>regatta access</c>: manages access rules and client tokens.</summary>
 internal static class AccessCommands
 {
     private const string Read = "read";

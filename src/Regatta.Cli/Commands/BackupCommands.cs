@@ -10,7 +10,7 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta backup</c>.</summary>
+/// <summary><c>regatta backup</c>: creates, lists, verifies, restores and prunes backups.</summary>
 internal static class BackupCommands
 {
     public static Command Create(CommonOptions common) =>

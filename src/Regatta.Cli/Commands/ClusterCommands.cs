@@ -6,7 +6,7 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta cluster</c>.</summary>
+/// <summary><c>regatta cluster</c>: shows the nodes and tables of a site, and transfers a table's Raft leadership.</summary>
 internal static class ClusterCommands
 {
     private static readonly string[] MemberColumns = ["name", "id", "client_urls", "peer_urls"];

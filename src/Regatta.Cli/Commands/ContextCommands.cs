@@ -5,7 +5,7 @@ using Regatta.Cli.Settings;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta context</c>: saved connections.</summary>
+/// <summary><c>regatta context</c>: manages named sets of connection options (endpoints, credentials, table).</summary>
 internal static class ContextCommands
 {
     public static Command Create(CommonOptions common, CommandContext context)

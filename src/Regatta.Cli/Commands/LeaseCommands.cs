@@ -5,7 +5,7 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta lease</c>.</summary>
+/// <summary><c>regatta lease</c>: grants, renews, shows and revokes leases.</summary>
 internal static class LeaseCommands
 {
     public static Command Create(CommonOptions common)

@@ -10,7 +10,7 @@ using Regatta.Client;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta lock</c>.</summary>
+/// <summary><c>regatta lock</c>: acquires a distributed lock and runs a command while holding it.</summary>
 internal static class LockCommand
 {
     /// <summary>Ctrl-C reaches the command, too, and it may need a moment to end.</summary>

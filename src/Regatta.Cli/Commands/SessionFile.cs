@@ -6,7 +6,7 @@ using Regatta.Client;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary>Keeps a session between commands: stores its token in a file after each change.</summary>
+/// <summary>Keeps a session (read-your-writes, monotonic reads) across commands: saves its token to a file after each change.</summary>
 internal static class SessionFile
 {
     /// <param name="errors">Receives an error if the file cannot be written; the call itself was done.</param>

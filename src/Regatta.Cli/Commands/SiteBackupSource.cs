@@ -5,7 +5,7 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary>The tables of a site, for its backup.</summary>
+/// <summary>Reads the tables of a running site through the client API, for <c>regatta backup create</c>.</summary>
 internal sealed class SiteBackupSource(RegattaClient client) : ITableSource
 {
     public string? Node => null;
@@ -37,6 +37,7 @@ internal sealed class SiteBackupSource(RegattaClient client) : ITableSource
         }
     }
 
+    /// <summary>Adapts the client's <c>CopiedTable</c> to the backup library's interface.</summary>
     private sealed class Copy(CopiedTable copied) : ICopiedTable
     {
         public TableFiles Files => copied.Files;

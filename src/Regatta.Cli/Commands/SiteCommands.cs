@@ -6,7 +6,7 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta site</c>.</summary>
+/// <summary><c>regatta site</c>: shows replication between sites, and changes the leader site.</summary>
 internal static class SiteCommands
 {
     private static readonly string[] Columns =

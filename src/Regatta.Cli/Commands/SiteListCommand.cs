@@ -4,7 +4,7 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta site list</c>.</summary>
+/// <summary><c>regatta site list</c>: shows all sites, which one leads, and how far the others lag.</summary>
 internal static class SiteListCommand
 {
     // Sites report every two seconds.

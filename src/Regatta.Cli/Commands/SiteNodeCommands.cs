@@ -6,7 +6,7 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta node</c>: changes the nodes of a site that runs.</summary>
+/// <summary><c>regatta node</c>: lists, adds, removes and replaces the nodes of a running site.</summary>
 internal static class SiteNodeCommands
 {
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(200);
@@ -136,5 +136,6 @@ internal static class SiteNodeCommands
             $"  --raft.join true --raft.node-id {node.Id} --raft.address ADDRESS:PORT --raft.initial-members {members}");
     }
 
+    /// <summary>A new node as given on the command line: its id and its peer address (HOST:PORT).</summary>
     private sealed record NodeAddress(ulong Id, string Address);
 }

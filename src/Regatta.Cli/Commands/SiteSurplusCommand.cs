@@ -5,7 +5,10 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta site surplus</c>: shows the writes that a site gave up when another one became the leader site.</summary>
+/// <summary>
+/// <c>regatta site surplus</c>: shows the writes that a site rolled back after a change of leader site, because the new leader site did not
+/// have them.
+/// </summary>
 internal static class SiteSurplusCommand
 {
     private static readonly string[] Columns = ["table", "revision", "key", "change", "value"];

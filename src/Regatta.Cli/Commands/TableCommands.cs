@@ -6,7 +6,7 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta table</c>.</summary>
+/// <summary><c>regatta table</c>: creates, deletes, lists, checks and repairs tables.</summary>
 internal static class TableCommands
 {
     public static Command Create(CommonOptions common) =>

@@ -8,6 +8,7 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
 
+/// <summary><c>regatta table revert</c>: restores a table's earlier content by writing it as one new revision.</summary>
 internal static class TableRevertCommand
 {
     public static Command Create(CommonOptions common)

@@ -5,7 +5,7 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta top</c>.</summary>
+/// <summary><c>regatta top</c>: shows the busiest tables and keys of a site, estimated from a sample of recent calls.</summary>
 internal static class TopCommand
 {
     private static readonly string[] Columns = ["table", "key", "reads_per_s", "writes_per_s"];

@@ -5,7 +5,7 @@ using Regatta.Cli.Running;
 
 namespace Regatta.Cli.Input;
 
-/// <summary>Keys and values from the command line.</summary>
+/// <summary>Converts a key or value on the command line to bytes: as UTF-8, or with the escapes of <c>--escaped</c>.</summary>
 internal static class BytesArgument
 {
     public static Flag MakeEscapedOption() =>

@@ -4,8 +4,8 @@ using Regatta.Cli.Running;
 namespace Regatta.Cli.Input;
 
 /// <summary>
-/// Durations of client options: a number and ms, s, m or h. (The node's options have their own reader; loading the node for it would cost
-/// every command its start-up time.)
+/// Parses durations in client options: a number and ms, s, m or h. (Node options have their own parser; loading the node's code for it
+/// would slow the start of every command.)
 /// </summary>
 internal static class Duration
 {

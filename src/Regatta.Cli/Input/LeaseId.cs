@@ -3,7 +3,7 @@ using Regatta.Cli.Running;
 
 namespace Regatta.Cli.Input;
 
-/// <summary>Leases as text: hexadecimal, as etcdctl writes them.</summary>
+/// <summary>Parses and formats lease ids (hexadecimal, as in etcdctl), and parses lease TTLs.</summary>
 internal static class LeaseId
 {
     /// <exception cref="CommandException">The text is not an id.</exception>

@@ -6,7 +6,7 @@ using Regatta.Node.Options;
 
 namespace Regatta.Cli.Nodes;
 
-/// <summary>The log of a process that runs nodes, one line each, on standard error.</summary>
+/// <summary>Sets up logging for a process that runs nodes: one line per message, on standard error.</summary>
 internal static class ConsoleLog
 {
     private const string Timestamp = "yyyy-MM-ddTHH:mm:ss.fffZ";

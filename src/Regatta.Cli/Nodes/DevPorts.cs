@@ -5,10 +5,10 @@ using Regatta.Cli.Running;
 namespace Regatta.Cli.Nodes;
 
 /// <summary>
-/// The ports of <c>regatta dev</c>, all on 127.0.0.1. With a base port P, node n of site s has port P + 100 s + 10 (n - 1) for clients, and
-/// the following ones for replication, peers, REST and etcd's clients, which look for 2379 unless told otherwise. Without a base port the
-/// system chooses them. Exceptions are ports that other nodes must know before the first one starts: peers in a site of several nodes, and
-/// replication if there are follower sites.
+/// Assigns the ports of <c>regatta dev</c>, all on 127.0.0.1. With a base port P, node n of site s has port P + 100 s + 10 (n - 1) for
+/// clients, and the next four for replication, peers, REST and etcd's API. With the default base port, the etcd ports start at 2379 if they
+/// are free. Without a base port the system chooses the ports, except those that other nodes must know before the first one starts: peers
+/// in a site of several nodes, and replication if there are follower sites.
 /// </summary>
 internal sealed class DevPorts
 {

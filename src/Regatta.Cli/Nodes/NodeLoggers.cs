@@ -2,7 +2,7 @@ using Microsoft.Extensions.Logging;
 
 namespace Regatta.Cli.Nodes;
 
-/// <summary>The log of one of several nodes in a process: adds the node's name to each line.</summary>
+/// <summary>The logger factory for one of several nodes in a process: adds the node's name to each line.</summary>
 internal sealed class NodeLoggers(ILoggerFactory loggers, string node) : ILoggerFactory
 {
     // Appended to the category, because log levels are selected by its prefix.

@@ -86,5 +86,6 @@ internal sealed class StartedNodes : IAsyncDisposable
         nodes == 1 ? loggers : new NodeLoggers(loggers, options.EffectiveNodeName);
 }
 
+/// <summary>A running node and the options it was started with.</summary>
 /// <param name="Options">The node's options.</param>
 internal sealed record StartedNode(NodeOptions Options, RegattaNode Node);

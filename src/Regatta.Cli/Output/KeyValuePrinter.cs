@@ -130,5 +130,5 @@ internal sealed class KeyValuePrinter(OutputSink output, OutputFormat format, Ke
     private static string Text(long number) => number.ToString(CultureInfo.InvariantCulture);
 }
 
-/// <summary>The requested parts of the pairs.</summary>
+/// <summary>Whether a range is printed in full, as keys only, or as a count only.</summary>
 internal readonly record struct KeyValueParts(bool KeysOnly, bool CountOnly);

@@ -1,6 +1,6 @@
 namespace Regatta.Cli.Output;
 
-/// <summary>The formats of -o.</summary>
+/// <summary>The output formats that the option <c>-o</c> selects.</summary>
 internal enum OutputFormat
 {
     /// <summary>For people: columns with headings; long values are shortened.</summary>

@@ -3,7 +3,7 @@ using Spectre.Console;
 
 namespace Regatta.Cli.Output;
 
-/// <summary>Formats columns for people, without borders and escape codes, so that grep and awk work, too.</summary>
+/// <summary>Formats rows as aligned text columns, without borders or escape codes, so that grep and awk work on them.</summary>
 internal static class TableText
 {
     private const int Gap = 3;

@@ -65,6 +65,7 @@ internal sealed partial class StandardOutput : Stream
             throw new IOException($"writing the output failed: {new Win32Exception(errno).Message}");
     }
 
+    /// <summary>libc's <c>struct pollfd</c>.</summary>
     [StructLayout(LayoutKind.Sequential)]
     private struct PollEntry
     {
@@ -80,5 +81,5 @@ internal sealed partial class StandardOutput : Stream
     private static partial int Poll(ref PollEntry entries, nuint count, int timeout);
 }
 
-/// <summary>The reader has closed the pipe: exit without a message.</summary>
+/// <summary>The reader of standard output has closed the pipe; the command exits without a message.</summary>
 internal sealed class ClosedPipeException : IOException;

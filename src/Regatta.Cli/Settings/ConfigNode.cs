@@ -4,7 +4,8 @@ namespace Regatta.Cli.Settings;
 /// <param name="Place">File, and line if known.</param>
 internal abstract record ConfigNode(string Place);
 
-/// <param name="Place">As above.</param>
+/// <summary>A single value in a configuration file, as opposed to a list or map.</summary>
+/// <param name="Place">File, and line if known.</param>
 /// <param name="Text">Null: the key has no value.</param>
 internal sealed record ConfigScalar(string Place, string? Text) : ConfigNode(Place);
 

@@ -2,7 +2,7 @@ using Regatta.Node.Options;
 
 namespace Regatta.Cli.Settings;
 
-/// <summary>Merges all sources by option. Priority: flag, environment, file, default.</summary>
+/// <summary>A node's options after merging all sources. Priority: flag, environment, file, default.</summary>
 /// <param name="Options">The resulting options, without invalid values.</param>
 /// <param name="Sources">The source of each value that is not a default, by option name.</param>
 /// <param name="Errors">All errors, also of values that are overridden.</param>

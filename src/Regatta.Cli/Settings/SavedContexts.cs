@@ -6,7 +6,10 @@ using Regatta.Cli.Running;
 
 namespace Regatta.Cli.Settings;
 
-/// <summary>How to reach a site, and as whom. A value that is null has its usual default. Paths are absolute.</summary>
+/// <summary>
+/// Connection options saved by <c>regatta context set</c>: endpoints, table and credentials. Null means the usual default. Paths are
+/// absolute.
+/// </summary>
 internal sealed record SavedContext
 {
     public string? Endpoints { get; init; }
@@ -22,7 +25,10 @@ internal sealed record SavedContext
     public string? TokenFile { get; init; }
 }
 
-/// <summary>The contexts of a user, in one file: <c>regatta/contexts.json</c> under XDG_CONFIG_HOME or ~/.config. Immutable.</summary>
+/// <summary>
+/// All of a user's contexts (named connection options), stored in <c>regatta/contexts.json</c> under XDG_CONFIG_HOME or ~/.config.
+/// Immutable.
+/// </summary>
 /// <param name="Current">The one in use; empty: none.</param>
 internal sealed record SavedContexts(string Current, SortedDictionary<string, SavedContext> All)
 {
@@ -84,6 +90,7 @@ internal sealed record SavedContexts(string Current, SortedDictionary<string, Sa
     }
 }
 
+/// <summary>Source-generated JSON serialization for the contexts file.</summary>
 [JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.KebabCaseLower,
     DefaultIgnoreCondition = JsonIgnoreCondition.WhenWritingNull, WriteIndented = true)]
 [JsonSerializable(typeof(SavedContexts))]

@@ -6,7 +6,7 @@ namespace Regatta.Cli.Settings;
 /// <param name="Source">The flag, environment variable, or file and line.</param>
 internal sealed record Setting(string Name, string Text, string Source);
 
-/// <summary>The settings of one source.</summary>
+/// <summary>The node options read from one source (flags, environment or configuration file), with that source's errors.</summary>
 /// <param name="Settings">The valid settings.</param>
 /// <param name="Errors">Error messages with the position.</param>
 internal sealed record SettingsLayer(IReadOnlyList<Setting> Settings, IReadOnlyList<string> Errors)

@@ -2,7 +2,7 @@ using Regatta.Cli.Output;
 
 namespace Regatta.Cli.Txn;
 
-/// <summary>A word of a line.</summary>
+/// <summary>One token of a line of <c>kv txn</c> input, as <c>TxnLexer</c> splits it.</summary>
 /// <param name="Bytes">The word's value.</param>
 /// <param name="Text">The text, for keywords, options and numbers.</param>
 /// <param name="Quoted">Whether it was quoted: then it is neither an option nor a sign.</param>

@@ -3,9 +3,9 @@ using System.Collections.Immutable;
 namespace Regatta.Core.Admission;
 
 /// <summary>
-/// Checks a request before it is executed or proposed; null means that it is valid. Pure and thread-safe. There are three steps, because
-/// the server's own checks come in between and clients see the order: options, (is a table named?), keys are present, (does the table
-/// exist?), limits. A transaction has no options and no key: all its checks are limits.
+/// Validates a client request before it is executed or proposed; null means valid. Pure and thread-safe. It has three steps, because the
+/// server's own checks come in between and their order decides which error a client gets: options, (is a table named?), keys are present,
+/// (does the table exist?), limits. For a transaction, all checks are in the last step.
 /// </summary>
 public static class CommandValidation
 {

@@ -1,6 +1,9 @@
 namespace Regatta.Core.Admission;
 
-/// <summary>Limits of requests. Checked at admission and never at apply, so that nodes with different limits have the same state.</summary>
+/// <summary>
+/// Size limits for client requests. Checked before a request is proposed, never when it is applied, so that nodes with different limits
+/// reach the same state.
+/// </summary>
 /// <param name="KeyBytes">Longest key or range end, in bytes; at least 1.</param>
 /// <param name="ValueBytes">Longest value, in bytes; at least 0.</param>
 /// <param name="RequestBytes">Largest request message, in bytes; the transport refuses larger ones before they are decoded.</param>

@@ -94,5 +94,6 @@ public sealed class TxnLoad : IDisposable
         return true;
     }
 
+    /// <summary>One read of the transaction whose cost is to be measured.</summary>
     private readonly record struct Part(RangeQuery Query, PageBudget Budget);
 }

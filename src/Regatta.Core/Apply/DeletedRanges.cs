@@ -1,8 +1,8 @@
 namespace Regatta.Core.Apply;
 
 /// <summary>
-/// The ranges that a step has deleted from the stored state, disjoint and in ascending order. A range delete adds one element, however many
-/// keys it removes.
+/// The key ranges deleted by the current apply step (Raft entries applied in one atomic write), disjoint and in ascending order. A range
+/// delete adds one element, however many keys it removes.
 /// </summary>
 internal sealed class DeletedRanges
 {

@@ -2,7 +2,7 @@ using System.Runtime.InteropServices;
 
 namespace Regatta.Core.Apply;
 
-/// <summary>The pending write of one key.</summary>
+/// <summary>The latest put or delete of one key, applied but not yet written to the store.</summary>
 internal struct PendingRecord
 {
     public ReadOnlyMemory<byte> Key;
@@ -14,8 +14,9 @@ internal struct PendingRecord
 }
 
 /// <summary>
-/// The keys that a step has written individually. A hash index serves point reads. The key order for range reads, which are rarer, is only
-/// built when needed. Keys and values are slices of the step's entries, not copies.
+/// Buffers the single-key puts and deletes of the current apply step (Raft entries applied in one atomic write), so that later commands can
+/// read them. A hash index serves point reads. The key order for range reads, which are rarer, is only built when needed. Keys and values
+/// are slices of the step's entries, not copies.
 /// </summary>
 internal sealed class PendingWrites
 {

@@ -3,9 +3,9 @@ using System.Runtime.CompilerServices;
 namespace Regatta.Core.Apply;
 
 /// <summary>
-/// A cache of the headers of recently written keys of one table: a put needs the previous header, and that look-up is expensive if the
-/// table is not in the processor's cache (decision 0010). All tables of the process share one memory of 12 MiB, for 131,072 keys of at most
-/// 63 bytes. Not thread-safe; different tables do not disturb each other.
+/// Caches the headers (revisions, version, lease) of one table's recently written keys: a put needs the previous header, and looking it up
+/// is expensive if the table is not in the CPU cache (decision 0010). All tables of the process share 12 MiB, for 131,072 keys of at most
+/// 63 bytes. Not thread-safe, but instances for different tables may be used concurrently.
 /// </summary>
 internal sealed class RecentHeaders
 {
@@ -99,7 +99,7 @@ internal sealed class RecentHeaders
         return ref Unsafe.NullRef<Slot>();
     }
 
-    /// <summary>Without references, so the garbage collector does not look at the slots.</summary>
+    /// <summary>One cache entry. It holds no references, so the garbage collector does not scan the slots.</summary>
     private struct Slot
     {
         /// <summary>0: empty.</summary>
@@ -109,6 +109,7 @@ internal sealed class RecentHeaders
         public KeyBytes Key;
     }
 
+    /// <summary>Inline buffer for the key of a cache entry.</summary>
     [InlineArray(MostKeyBytes)]
     private struct KeyBytes
     {

@@ -1,6 +1,8 @@
 namespace Regatta.Core.Apply;
 
-/// <summary>Merges stored records with those of the step, which take precedence; skips records that the step has deleted.</summary>
+/// <summary>
+/// Cursor over a <c>StepView</c>: merges the stored records with the pending writes, which take precedence, and skips deleted keys.
+/// </summary>
 internal sealed class StepCursor : ITableCursor
 {
     private readonly ITableView _view;

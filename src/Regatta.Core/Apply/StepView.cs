@@ -1,8 +1,8 @@
 namespace Regatta.Core.Apply;
 
 /// <summary>
-/// The table as seen by the command that is being applied: the stored state plus the pending writes of earlier commands in the same step
-/// and of the command's own operations. Their batch cannot be read yet, hence this overlay.
+/// The table as the command being applied sees it: the stored state, overlaid with the pending writes of the current step (Raft entries
+/// applied in one atomic write), including the command's own. Needed because the write batch cannot be read.
 /// </summary>
 internal sealed class StepView : ITableView
 {

@@ -4,8 +4,9 @@ using Regatta.Core.Codecs;
 namespace Regatta.Core.Apply;
 
 /// <summary>
-/// The state machine of one table: applies committed entries to its store. The same entries lead to the same state, revisions and chain
-/// hash on every node of every site, however they are grouped into calls. Not thread-safe: one applier per table.
+/// The Raft state machine of one table: applies committed entries to its store. The same entries lead to the same state, revisions and
+/// chain hash (hash of the history) on every node of every site, however they are grouped into calls. Not thread-safe: one applier per
+/// table.
 /// </summary>
 /// <param name="store">Must have no other writer, because the machine caches what it has written.</param>
 /// <param name="pageBytes">Maximum bytes of records in the answer to one transaction; never influences the state.</param>

@@ -8,9 +8,9 @@ using Regatta.Core.Queries;
 namespace Regatta.Core.Apply;
 
 /// <summary>
-/// Executes commands in order and collects their writes in one batch. Each command gets the next revision and one link of the hash chain,
-/// also if it changes nothing, and sees the changes of earlier commands. Results are only created if a caller waits for them, and never
-/// influence the state.
+/// Executes the commands of one apply step (Raft entries applied in one atomic write) in order, and collects their writes in one batch.
+/// Each command sees the changes of earlier ones. It gets the next revision and extends the hash of the history, even if it changes nothing
+/// (exceptions: see <c>TableCommand</c>). Results are only created if a caller waits for them, and never influence the state.
 /// </summary>
 /// <param name="site">Id of this site.</param>
 internal sealed class TableStep(StepView view, int pageBytes, Guid site)
@@ -381,6 +381,7 @@ internal sealed class TableStep(StepView view, int pageBytes, Guid site)
         ? new KeyRecord(key.ToArray(), header, value)
         : null;
 
+    /// <summary>The outcome of a delete: the number of deleted keys and their previous records.</summary>
     /// <param name="Previous">Empty unless requested.</param>
     private readonly record struct DeletedRecords(long Count, ImmutableArray<KeyRecord> Previous)
     {

@@ -4,7 +4,8 @@ using Regatta.Core.Codecs;
 namespace Regatta.Core.Changes;
 
 /// <summary>
-/// The bytes of the changelog. Of each revision, part 0 is
+/// Defines and decodes the storage format of the changelog (a table's recent changes, read by watches and follower sites). A revision is
+/// stored in numbered parts. Part 0 is
 /// <code>
 /// [format 2] [chain hash, 16 bytes] then one after the other, to the end:
 ///   put          1 [key] [value] [create revision] [version] and, of a version above 1, [mod revision of what it replaced]

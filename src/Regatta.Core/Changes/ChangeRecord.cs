@@ -25,7 +25,10 @@ public sealed record ChangeRecord(ChainHash Chain, ImmutableArray<Change> Change
     };
 }
 
-/// <summary>One effect. Its revision is that of its record.</summary>
+/// <summary>
+/// One change that a command made: a put, a delete, a range delete or a change of the leader site. Its revision is that of its
+/// <c>ChangeRecord</c>.
+/// </summary>
 public abstract record Change
 {
     private Change() { }
@@ -51,7 +54,7 @@ public abstract record Change
     /// <param name="Removed">Number of deleted keys.</param>
     public sealed record DeleteRange(KeyRange Range, long Removed) : Change;
 
-    /// <summary>A site epoch begins. The only effect of its revision.</summary>
+    /// <summary>A new site epoch (the period in which one site is the leader site) begins. The only change of its revision.</summary>
     /// <param name="Incarnation">The incarnation that it concerns, see <see cref="EpochCommand"/>.</param>
     public sealed record Epoch(SiteEpoch Begun, Incarnation Incarnation) : Change;
 }
@@ -60,5 +63,6 @@ public abstract record Change
 /// <param name="Position">Index of the change that removed them, from 0.</param>
 public sealed record RemovedKeys(int Position, ImmutableArray<RemovedKey> Keys);
 
+/// <summary>One key that a range delete removed.</summary>
 /// <param name="Replaced">Mod revision of what was deleted.</param>
 public readonly record struct RemovedKey(ReadOnlyMemory<byte> Key, long Replaced);

@@ -5,7 +5,8 @@ using Regatta.Core.Codecs;
 namespace Regatta.Core.Changes;
 
 /// <summary>
-/// Writes the changelog record of the command that is being applied, and adds it to the hash chain. Reused for each command.
+/// Encodes the changelog record of the command that is being applied, and computes the new chain hash (running hash of the table's
+/// history). Reused for each command.
 /// </summary>
 internal sealed class ChangeWriter
 {

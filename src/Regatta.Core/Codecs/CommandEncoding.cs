@@ -5,7 +5,7 @@ using System.Text;
 
 namespace Regatta.Core.Codecs;
 
-/// <summary>First byte of each command in an entry. The numbers are stored on disk: never reuse or change them.</summary>
+/// <summary>The type tag (first byte) of a command in a Raft entry. The numbers are stored on disk: never reuse or change them.</summary>
 internal enum CommandKind : byte
 {
     Put = 1,
@@ -37,7 +37,7 @@ internal enum CommandKind : byte
     ExpireLease = 15,
 }
 
-/// <summary>First byte of each operation of a transaction. The numbers are stored on disk.</summary>
+/// <summary>The type tag (first byte) of an encoded transaction operation. The numbers are stored on disk.</summary>
 internal enum OperationKind : byte
 {
     Put = 1,
@@ -51,7 +51,7 @@ internal enum OperationKind : byte
 }
 
 /// <summary>
-/// The bytes of one command in a Raft entry. Lengths, counts and numbers are varints, signed ones zigzag:
+/// Encodes and decodes the commands in a Raft entry. Lengths, counts and numbers are varints, signed ones zigzag:
 /// <code>
 /// put          1 [flags: 1 previous]           [key] [value]
 /// delete range 2 [flags: 1 previous, 2 count]  [range]
@@ -502,6 +502,6 @@ internal static class CommandEncoding
     }
 }
 
-/// <summary>Reads a put as slices of its entry: the hot path allocates no object for it.</summary>
+/// <summary>A decoded put whose key and value are slices of its Raft entry. A struct, so that the hot path does not allocate.</summary>
 internal readonly record struct PutFields(
     ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte> Value, bool WantPrevious, CommandOrigin? Origin = null);

@@ -4,8 +4,8 @@ using System.Runtime.InteropServices;
 namespace Regatta.Core.Codecs;
 
 /// <summary>
-/// The bytes of what a command did, on their way from the node that leads to the one that was asked. Numbers are varints, records
-/// in key order; kinds are those of <see cref="CommandEncoding"/>:
+/// Encodes and decodes a command's result, which the Raft leader returns to the node that forwarded the command. Numbers are varints,
+/// records in key order; kinds are those of <see cref="CommandEncoding"/>:
 /// <code>
 /// result       [format 1] [kind] [revision] then
 /// put          1 [previous]

@@ -3,8 +3,8 @@ using System.Diagnostics.CodeAnalysis;
 namespace Regatta.Core.Codecs;
 
 /// <summary>
-/// Reads the commands of one entry in order. Keys and values are slices of the payload, which must not change while they are used. An empty
-/// payload is an entry without commands.
+/// Reads the commands of one Raft entry in order. Keys and values are slices of the payload, which must not change while they are used. An
+/// empty payload is an entry without commands.
 /// </summary>
 /// <remarks>
 /// Every reading member throws <see cref="InvalidDataException"/> if the payload is truncated, damaged or of an unknown format.

@@ -1,8 +1,8 @@
 namespace Regatta.Core.Codecs;
 
 /// <summary>
-/// Encoding of one command that is sent to the leader: <c>[format 1]</c>, then the command as in an entry (layout: <c>CommandEncoding</c>),
-/// without the header of an entry. Pure and thread-safe.
+/// Encodes and decodes a command that a node forwards to the Raft leader: <c>[format 1]</c>, then the command as in an entry (layout:
+/// <c>CommandEncoding</c>), without the header of an entry. Pure and thread-safe.
 /// </summary>
 public static class ProposalEncoding
 {

@@ -1,8 +1,8 @@
 namespace Regatta.Core.Codecs;
 
 /// <summary>
-/// The version in a record's encoding, with the lease if there is one: <c>[version]</c>, or <c>[0] [lease] [version]</c>, because no record
-/// has the version 0. Older versions know only the first.
+/// Encodes a key's version and lease, and decodes whole record headers, for the changelog and for command results. Layout:
+/// <c>[version]</c>, or with a lease <c>[0] [lease] [version]</c> (no record has version 0). Older releases know only the first form.
 /// </summary>
 internal static class RecordHeaderEncoding
 {

@@ -2,7 +2,7 @@ using System.Numerics;
 
 namespace Regatta.Core.Codecs;
 
-/// <summary>Encoded sizes of the parts of a record.</summary>
+/// <summary>Computes the encoded sizes of varints and length-prefixed byte strings; also does zigzag encoding.</summary>
 internal static class Sizes
 {
     public static int Varint(ulong value) => (BitOperations.Log2(value | 1) / 7) + 1;

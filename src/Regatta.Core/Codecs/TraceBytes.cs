@@ -2,7 +2,10 @@ using System.Diagnostics;
 
 namespace Regatta.Core.Codecs;
 
-/// <summary>The bytes of a trace context in the log, and between sites: the ids of the trace and of the span. It is sampled.</summary>
+/// <summary>
+/// Encodes a distributed tracing context (trace id and span id) for the Raft log and for messages between sites. A decoded context is
+/// always marked as sampled.
+/// </summary>
 public static class TraceBytes
 {
     public const int Length = TraceLength + 8;

@@ -1,6 +1,8 @@
 namespace Regatta.Core.Queries;
 
-/// <summary>Reads a response from a view in steps, and holds its records until it is disposed. Not thread-safe.</summary>
+/// <summary>
+/// Builds the response to a read incrementally, so that a long scan can pause. Holds its records until it is disposed. Not thread-safe.
+/// </summary>
 public interface IAnswerReader<out T> : IDisposable
 {
     /// <summary>Reads for about <paramref name="units"/> nanoseconds.</summary>

@@ -93,6 +93,7 @@ public sealed class KeyHistory(ITableReader table, ReadOnlyMemory<byte> key, lon
     private bool IsKey(ReadOnlyMemory<byte> other) => other.Span.SequenceEqual(key.Span);
 }
 
+/// <summary>One entry in a key's history: a put or delete, with its revision and author.</summary>
 /// <param name="Record">The key after the change; null: it was deleted.</param>
 /// <param name="Origin">Who has made it; null: not known.</param>
 public sealed record KeyChange(long Revision, KeyRecord? Record, CommandOrigin? Origin);

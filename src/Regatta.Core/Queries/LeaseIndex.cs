@@ -1,6 +1,9 @@
 namespace Regatta.Core.Queries;
 
-/// <summary>A table's leases and their keys as of the last command. Writes its changes to the step's batch. Not thread-safe.</summary>
+/// <summary>
+/// In-memory index of a table's leases and their keys, as of the last applied command. Also adds each change to the write batch. Not
+/// thread-safe.
+/// </summary>
 internal sealed class LeaseIndex
 {
     private readonly Dictionary<long, Lease> _all = [];

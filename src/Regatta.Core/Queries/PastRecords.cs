@@ -4,7 +4,8 @@ using Regatta.Core.Changes;
 namespace Regatta.Core.Queries;
 
 /// <summary>
-/// What keys were at an earlier revision: the changelog says which changed since, and what each change has replaced. Not thread-safe.
+/// Reconstructs from the changelog which keys have changed since an earlier revision, and what their records were at that revision. Not
+/// thread-safe.
 /// </summary>
 /// <param name="table">Its state may be replaced meanwhile; then the reads fail.</param>
 /// <param name="revision">The earlier revision, 0 or more.</param>
@@ -138,6 +139,7 @@ public sealed class PastRecords(ITableReader table, long revision, long until)
             throw new RevisionCompactedException($"the changelog has lost a value of revision {keys.Key}");
     }
 
+    /// <summary>The first change of a key after the earlier revision: it identifies the record that the key had then.</summary>
     /// <param name="Position">Within the revision.</param>
     /// <param name="Replaced">Mod revision that the key had; 0: it did not exist.</param>
     private readonly record struct FirstChange(long Revision, int Position, long Replaced);

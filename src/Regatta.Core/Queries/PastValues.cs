@@ -4,9 +4,9 @@ using Regatta.Core.Changes;
 namespace Regatta.Core.Queries;
 
 /// <summary>
-/// Finds records that were replaced or deleted: in the revision that has written them, or, if the changelog has lost that, with the change
-/// that has replaced them, see <see cref="ITableStore.SavesBefore"/>. Keeps what it has read last, because many keys often have the same
-/// revisions. Not thread-safe.
+/// Looks up the old value of an overwritten or deleted key in the changelog: in the revision that wrote it or, if that was compacted, in
+/// the copy saved by the revision that replaced it (see <see cref="ITableStore.SavesBefore"/>). Caches the revisions read last, because
+/// many keys often share them. Not thread-safe.
 /// </summary>
 /// <param name="open">The changelog from a revision on.</param>
 public sealed class PastValues(Func<long, ChangeParts, IChangeReader> open)

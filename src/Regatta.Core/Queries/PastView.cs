@@ -1,7 +1,7 @@
 namespace Regatta.Core.Queries;
 
 /// <summary>
-/// A table at an earlier revision: records that were not replaced since are in the present view, the others in its
+/// A view of a table at an earlier revision: unchanged records come from a current view, overwritten and deleted ones from the table's
 /// history. Not thread-safe.
 /// </summary>
 /// <param name="present">A later view. It is disposed with this one.</param>
@@ -35,6 +35,7 @@ public sealed class PastView(ITableView present, long revision, Func<KeyRange, I
 
     public void Dispose() => present.Dispose();
 
+    /// <summary>Merges current and replaced records in key order, and skips those written after the revision.</summary>
     private sealed class PastCursor(ITableCursor present, ITableCursor replaced, long revision) : ITableCursor
     {
         private bool _hasPresent;

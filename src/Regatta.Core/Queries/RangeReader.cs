@@ -1,7 +1,8 @@
 namespace Regatta.Core.Queries;
 
 /// <summary>
-/// Reads the pages of one answer, all from the same view. Not thread-safe; the view must stay open while the reader is used.
+/// Reads the result of a range query page by page, all from the same view. Not thread-safe; the view must stay open while the reader is
+/// used.
 /// </summary>
 /// <param name="pageBytes">Maximum bytes of a page. A page has at least one record, even if that is larger.</param>
 public sealed class RangeReader(ITableView view, RangeQuery query, int pageBytes) : IAnswerReader<RangePage>

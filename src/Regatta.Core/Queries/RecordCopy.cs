@@ -1,6 +1,6 @@
 namespace Regatta.Core.Queries;
 
-/// <summary>A copy of a record that may be used after cursor, view and entry are gone. Key and value share one array.</summary>
+/// <summary>Copies a record, so that it outlives the cursor, view or Raft entry that it came from. Key and value share one array.</summary>
 public static class RecordCopy
 {
     public static KeyRecord Of(ReadOnlySpan<byte> key, in RecordHeader header, ReadOnlySpan<byte> value)

@@ -1,6 +1,9 @@
 namespace Regatta.Core.Queries;
 
-/// <summary>Reads the answer to a <see cref="Selection"/>. Not thread-safe; the view must stay open while the reader is used.</summary>
+/// <summary>
+/// Executes a range request of etcd's API (a <see cref="Selection"/>): scans, filters, sorts and limits. Not thread-safe; the view must
+/// stay open while the reader is used.
+/// </summary>
 /// <param name="view">Shows the revision that is wanted.</param>
 /// <param name="most">Maximum bytes of keys and values in the answer.</param>
 public sealed class SelectionReader(ITableView view, Selection selection, long most) : IAnswerReader<RangePage>
@@ -69,6 +72,7 @@ public sealed class SelectionReader(ITableView view, Selection selection, long m
         _records.Add(record);
     }
 
+    /// <summary>Orders records by the requested sort field, then by key.</summary>
     private sealed class ByTarget(SelectionTarget target) : IComparer<KeyRecord>
     {
         public int Compare(KeyRecord? x, KeyRecord? y)

@@ -1,6 +1,6 @@
 namespace Regatta.Core.Queries;
 
-/// <summary>Reads that are answered in one call. Pure functions of the view.</summary>
+/// <summary>Executes range queries and read-only transactions in one call, without pausing. Pure functions of the table view.</summary>
 public static class TableQueries
 {
     /// <summary>The first page of an answer. <see cref="RangeReader"/> reads the others, and can pause.</summary>

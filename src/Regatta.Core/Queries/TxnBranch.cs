@@ -2,7 +2,10 @@ using System.Collections.Immutable;
 
 namespace Regatta.Core.Queries;
 
-/// <summary>The branch that a transaction takes. As in etcd, nested transactions choose theirs before anything changes.</summary>
+/// <summary>
+/// The branch (success or failure) that a transaction's compares have selected. As in etcd, nested transactions choose theirs before
+/// anything changes.
+/// </summary>
 internal sealed class TxnBranch
 {
     private TxnBranch(bool succeeded, ImmutableArray<TxnOp> operations, TxnBranch[] inner) =>

@@ -12,7 +12,7 @@ using Regatta.Server.Sites;
 
 namespace Regatta.Node.Composition;
 
-/// <summary>Registers the parts of Regatta.Api, and the ports that serve them.</summary>
+/// <summary>Registers the components of Regatta.Api, and the ports that serve them, for dependency injection.</summary>
 internal static class ApiServices
 {
     public static IServiceCollection AddApi(this IServiceCollection services, NodeOptions options, bool followsGoRegatta) => services

@@ -22,9 +22,9 @@ using Regatta.WebConsole;
 namespace Regatta.Node.Composition;
 
 /// <summary>
-/// Starts the parts of a node in the order of their dependencies, and closes them in reverse: data directory, the port for operators, Raft
-/// groups, then a host with the server and its ports. Each is registered for closing before the next one starts, so a
-/// start that fails closes everything.
+/// Starts the components of a node in dependency order, and closes them in reverse: data directory, HTTP port for operators, Raft groups,
+/// then a .NET host with the server and its gRPC ports. Each is registered for closing before the next one starts, so a failed start closes
+/// everything.
 /// </summary>
 internal sealed partial class NodeHost(NodeOptions options, ILoggerFactory loggers, TimeProvider time)
 {

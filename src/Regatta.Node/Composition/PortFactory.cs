@@ -5,7 +5,10 @@ using Regatta.Server.Options;
 
 namespace Regatta.Node.Composition;
 
-/// <summary>Gives the ports of a node their TLS and their share of its memory and files, and starts them.</summary>
+/// <summary>
+/// Creates the TLS setup and the connection limits of each listening port, dividing the node's memory and file descriptors among them. Also
+/// starts and closes the ports' servers.
+/// </summary>
 internal sealed partial class PortFactory(NodeOptions options, TimeProvider time, ILoggerFactory loggers)
 {
     /// <summary>How long a port may take to close once its calls have ended or were aborted.</summary>

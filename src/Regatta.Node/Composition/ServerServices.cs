@@ -25,7 +25,10 @@ using Regatta.Tables;
 
 namespace Regatta.Node.Composition;
 
-/// <summary>Registers the parts of Regatta.Server, area by area. Their background work starts in this order and stops in reverse.</summary>
+/// <summary>
+/// Registers the components of Regatta.Server for dependency injection. Their background tasks start in the order of registration and stop
+/// in reverse.
+/// </summary>
 internal static class ServerServices
 {
     public static IServiceCollection AddServer(this IServiceCollection services, NodeOptions options, bool followsGoRegatta) => services

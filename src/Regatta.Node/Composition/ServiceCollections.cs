@@ -3,7 +3,7 @@ using Microsoft.Extensions.Hosting;
 
 namespace Regatta.Node.Composition;
 
-/// <summary>Short forms for registering and finding the parts of a node. Every part exists once.</summary>
+/// <summary>Dependency injection helpers that register and resolve the components of a node. Every component is a singleton.</summary>
 internal static class ServiceCollections
 {
     public static T Get<T>(this IServiceProvider parts)
@@ -28,6 +28,7 @@ internal static class ServiceCollections
     public static IServiceCollection AddLoop<T>(this IServiceCollection services, Func<T, Func<CancellationToken, Task>> loop)
         where T : notnull => services.AddSingleton<IHostedService>(parts => new Loop(token => loop(parts.Get<T>())(token)));
 
+    /// <summary>A hosted service that runs one step of the node's startup. Later services start after it has completed.</summary>
     private sealed class StartStep(Func<CancellationToken, Task> step) : IHostedService
     {
         public Task StartAsync(CancellationToken cancellationToken) => step(cancellationToken);
@@ -35,6 +36,7 @@ internal static class ServiceCollections
         public Task StopAsync(CancellationToken cancellationToken) => Task.CompletedTask;
     }
 
+    /// <summary>A hosted service that runs a background task until the node stops, and then waits for it to end.</summary>
     private sealed class Loop(Func<CancellationToken, Task> run) : IHostedService, IDisposable
     {
         private readonly CancellationTokenSource _stopping = new();

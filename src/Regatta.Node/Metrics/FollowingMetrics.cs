@@ -7,8 +7,8 @@ using Regatta.Server.FollowerSite;
 namespace Regatta.Node.Metrics;
 
 /// <summary>
-/// Metrics of the tables that this node pulls from the leader site. Over all nodes of a site each table appears once, or not at all while
-/// no node pulls it. Measured on request.
+/// Replication metrics (lag and state) of the tables that this node pulls from the leader site. Only the node that pulls a table reports
+/// it, so it appears at most once per site. Measured on request.
 /// </summary>
 internal sealed class FollowingMetrics
 {

@@ -4,7 +4,9 @@ using Regatta.Tables;
 
 namespace Regatta.Node.Metrics;
 
-/// <summary>What a host needs to export the traces and metrics of its nodes.</summary>
+/// <summary>
+/// The names of the trace sources and meters, and the version, that a program which runs nodes needs to set up OpenTelemetry.
+/// </summary>
 public static class NodeTelemetry
 {
     /// <summary>The meter of the Raft log and the transport. If several nodes share a process, it has their sums.</summary>

@@ -1,6 +1,6 @@
 namespace Regatta.Node.Metrics;
 
-/// <summary>A value that is read once for all gauges of one collection, so that they agree. Thread-safe.</summary>
+/// <summary>Caches a value for 200 ms, so that all gauges of one metrics scrape report the same state. Thread-safe.</summary>
 internal sealed class Reading<T>(Func<T> read, TimeProvider time)
     where T : class
 {
@@ -19,5 +19,6 @@ internal sealed class Reading<T>(Func<T> read, TimeProvider time)
         return renewed.Value;
     }
 
+    /// <summary>A cached value with the timestamp at which it was read.</summary>
     private sealed record Dated(T Value, long At);
 }

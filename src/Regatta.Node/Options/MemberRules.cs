@@ -4,7 +4,7 @@ using Regatta.Server.Options;
 
 namespace Regatta.Node.Options;
 
-/// <summary>Rules for the member list of a site, as far as one node can check them.</summary>
+/// <summary>Validates the member list of the site (<c>raft.initial-members</c>), as far as one node can check it alone.</summary>
 internal static class MemberRules
 {
     public static IEnumerable<string> Problems(NodeOptions options)

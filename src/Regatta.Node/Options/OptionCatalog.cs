@@ -47,6 +47,7 @@ public static partial class OptionCatalog
     }
 }
 
+/// <summary>The result of parsing and validating a node's settings: the options, or the errors.</summary>
 /// <param name="Options">Null if there are errors.</param>
 /// <param name="Errors">Messages for the operator; empty if there are none.</param>
 public sealed record OptionsOutcome(NodeOptions? Options, ImmutableArray<string> Errors);

@@ -2,7 +2,10 @@ using System.Diagnostics.CodeAnalysis;
 
 namespace Regatta.Node.Options;
 
-/// <summary>An option: its external name, its type and range, and its property in <see cref="NodeOptions"/>. Immutable.</summary>
+/// <summary>
+/// Describes one configuration option of a node: its external name, its type and range, and its property in <see cref="NodeOptions"/>.
+/// Immutable.
+/// </summary>
 public abstract class OptionDefinition
 {
     private protected OptionDefinition(string name, string type, string unit, string description, bool isSecret)
@@ -51,6 +54,9 @@ public abstract class OptionDefinition
         NodeOptions options, string text, [NotNullWhen(true)] out NodeOptions? changed, [NotNullWhen(false)] out string? error);
 }
 
+/// <summary>
+/// An option with a value of type <typeparamref name="T"/>: parses and checks the value, and sets it in <c>NodeOptions</c>.
+/// </summary>
 internal sealed class OptionDefinition<T>(
     string name,
     OptionKind<T> kind,

@@ -11,9 +11,13 @@ namespace Regatta.Node.Options;
 /// <param name="Write">Text that <paramref name="Read"/> reads back as the same value.</param>
 internal sealed record OptionKind<T>(string Label, OptionReader<T> Read, Func<T, string> Write);
 
+/// <summary>Parses the text of an option's value.</summary>
 /// <returns>False with <paramref name="problem"/> set to words that follow the option's name, such as "must be a whole number".</returns>
 internal delegate bool OptionReader<T>(string text, out T value, out string? problem);
 
+/// <summary>
+/// The value types that options can have (text, flag, number, duration, address and so on), each with its parser and formatter.
+/// </summary>
 internal static class OptionKinds
 {
     public static readonly OptionKind<string> Text = new("text", ReadText, value => value);

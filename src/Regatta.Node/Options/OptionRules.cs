@@ -3,7 +3,7 @@ using Regatta.Storage.DataDirectory;
 
 namespace Regatta.Node.Options;
 
-/// <summary>Rules between options; <see cref="OptionCatalog"/> has each option's own range.</summary>
+/// <summary>Validates the constraints that involve several options. <see cref="OptionCatalog"/> checks each option's own range.</summary>
 internal static class OptionRules
 {
     // Overhead of a put besides key and value: field tags, lengths, the table's name.

@@ -3,7 +3,10 @@ using Regatta.Server.Options;
 
 namespace Regatta.Node.Options;
 
-/// <summary>Rules for certificates, open ports and tokens. The files themselves are checked when they are read.</summary>
+/// <summary>
+/// Validates the security options: certificates, tokens, and ports that would be exposed without TLS. The files themselves are checked when
+/// they are read.
+/// </summary>
 internal static class SecurityRules
 {
     private const string Remedy =

@@ -39,7 +39,7 @@ public sealed record TlsOptions
     };
 }
 
-/// <summary>What differs for one port. Immutable.</summary>
+/// <summary>The TLS settings of one port that override the node-wide ones. Immutable.</summary>
 public sealed record PortTls
 {
     /// <summary>Empty paths: as for all ports.</summary>

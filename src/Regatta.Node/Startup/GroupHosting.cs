@@ -10,13 +10,13 @@ using Regatta.Tables.Site;
 
 namespace Regatta.Node.Startup;
 
-/// <summary>Opens the groups of a node's data directory. Tests replace it with a host that fails on demand.</summary>
+/// <summary>Opens the Raft groups in a node's data directory. Tests replace it to inject failures.</summary>
 internal delegate Task<IGroupHost> OpenGroups(
     NodeDirectory directory, NodeOptions options, NodeCertificates certificates, StartProgress progress, ILoggerFactory loggers,
     TimeProvider time,
     CancellationToken cancellationToken);
 
-/// <summary>Opens the groups of a node with its options.</summary>
+/// <summary>Opens a node's Raft groups (one per table) and its channels to the leader site, as configured by the node's options.</summary>
 internal static class GroupHosting
 {
     public static async Task<IGroupHost> OpenAsync(

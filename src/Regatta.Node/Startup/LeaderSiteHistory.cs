@@ -6,8 +6,8 @@ using Regatta.Tables;
 namespace Regatta.Node.Startup;
 
 /// <summary>
-/// Finds the history id of a follower site: that of the leader site, or a generated one under Go Regatta. It is requested once, at the
-/// site's first start, which therefore waits for the leader site. Later starts do not.
+/// Fetches the leader site's history id (the random id of the data that it replicates) for a new follower site, or generates one if the
+/// leader site runs Go Regatta, which has none. Only the site's first start does this, and therefore waits for the leader site.
 /// </summary>
 internal sealed partial class LeaderSiteHistory(
     ILeaderSite leader, StartProgress progress, TimeProvider time, ILogger<LeaderSiteHistory> logger)

@@ -5,7 +5,9 @@ using Regatta.Security;
 
 namespace Regatta.Node.Startup;
 
-/// <summary>The certificates of a node's ports and connections. Those with the same files are read once. Thread-safe.</summary>
+/// <summary>
+/// Loads the TLS certificates of a node's ports and outgoing connections. Those that use the same files share one store. Thread-safe.
+/// </summary>
 internal sealed class NodeCertificates
 {
     private readonly Dictionary<CertificateFiles, CertificateStore> _stores = [];

@@ -9,8 +9,8 @@ using Regatta.Security;
 namespace Regatta.Protocol.Channels;
 
 /// <summary>
-/// Channels to several nodes, opened on demand, one of which is in use. When a caller reports that this node does not work, all callers
-/// switch to the next one. Thread-safe.
+/// Client-side failover: gRPC channels to several nodes, opened on demand, of which one is in use. When a caller reports that this node has
+/// failed, all callers switch to the next one. Thread-safe.
 /// </summary>
 public sealed class ChannelSet : IDisposable
 {
@@ -134,6 +134,7 @@ public sealed class ChannelSet : IDisposable
         }
     }
 
+    /// <summary>One list of node addresses with their channels; <c>Redirect</c> replaces it as a whole.</summary>
     private sealed class Nodes(ImmutableArray<Uri> addresses, Lazy<GrpcChannel>[] channels)
     {
         /// <summary>Index of the node in use.</summary>
@@ -145,11 +146,11 @@ public sealed class ChannelSet : IDisposable
     }
 }
 
-/// <summary>A node to send a call to.</summary>
+/// <summary>The node that a <c>ChannelSet</c> has selected for a call, with the gRPC invoker that reaches it.</summary>
 /// <param name="Index">Index of its address.</param>
 public sealed record ChannelRoute(int Index, Uri Address, CallInvoker Invoker);
 
-/// <summary>Settings of connections to nodes.</summary>
+/// <summary>Timeouts, limits and certificates of the gRPC channels in a <c>ChannelSet</c>.</summary>
 public sealed record ChannelSettings
 {
     /// <summary>Timeout for connecting, until the server has answered the HTTP/2 preface.</summary>

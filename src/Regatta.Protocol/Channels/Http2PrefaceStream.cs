@@ -5,9 +5,8 @@ using Regatta.Security;
 namespace Regatta.Protocol.Channels;
 
 /// <summary>
-/// A connection, with or without TLS, on which the server has already answered the HTTP/2 preface. .NET's client would send requests at
-/// once. A server process that was paused would find them in its socket when it continues, and would execute writes that the client has
-/// abandoned long ago.
+/// Holds back requests on a new connection, with or without TLS, until the server has answered the HTTP/2 preface. .NET's client would send
+/// them at once. A paused server would then find them in its socket when it resumes, and execute writes that the client abandoned long ago.
 /// </summary>
 internal sealed class Http2PrefaceStream : SequentialStream
 {

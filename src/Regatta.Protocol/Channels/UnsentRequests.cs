@@ -3,8 +3,9 @@ using System.Net;
 namespace Regatta.Protocol.Channels;
 
 /// <summary>
-/// Tells a request that has failed before its first message was written from one that may have arrived. .NET does not, for example if a
-/// node that stops closes a new connection before its first call. See <see cref="BrokenCall.NeverSent"/>. Thread-safe.
+/// An HTTP handler that reports a request that failed before its body was written as a connection error, which is safe to retry. .NET does
+/// not distinguish this case, which occurs when a stopping node closes a new connection. See <see cref="BrokenCall.NeverSent"/>.
+/// Thread-safe.
 /// </summary>
 internal sealed class UnsentRequests(HttpMessageHandler inner) : DelegatingHandler(inner)
 {
@@ -22,7 +23,9 @@ internal sealed class UnsentRequests(HttpMessageHandler inner) : DelegatingHandl
         }
     }
 
-    /// <summary>The messages of a call. Either their writing begins or they are withdrawn, never both.</summary>
+    /// <summary>
+    /// Wraps a request body to track whether sending has begun. Once the request is withdrawn, sending can no longer begin.
+    /// </summary>
     private sealed class Body : HttpContent
     {
         private readonly HttpContent _messages;
@@ -34,6 +37,7 @@ internal sealed class UnsentRequests(HttpMessageHandler inner) : DelegatingHandl
             Headers.ContentType = messages.Headers.ContentType;
         }
 
+        /// <summary>Whether sending the body has yet to begin, has begun, or was ruled out because the request failed first.</summary>
         private enum State
         {
             Waiting,

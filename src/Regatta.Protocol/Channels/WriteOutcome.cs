@@ -2,7 +2,7 @@ using Grpc.Core;
 
 namespace Regatta.Protocol.Channels;
 
-/// <summary>The outcome of a write whose call failed.</summary>
+/// <summary>Whether a write was applied although its call failed, and thus whether the client may retry it.</summary>
 public enum WriteOutcome
 {
     /// <summary>It may have been applied, or may still be. Repeating it may apply it twice.</summary>
@@ -16,8 +16,8 @@ public enum WriteOutcome
 }
 
 /// <summary>
-/// Sends a <see cref="WriteOutcome"/> to clients in a trailer, which proxies do not add. Without the trailer the outcome is unknown.
-/// Thread-safe.
+/// Writes and reads the gRPC trailer that carries a <see cref="WriteOutcome"/> to the client. Without the trailer, as in an error that a
+/// proxy generated, the outcome is unknown. Thread-safe.
 /// </summary>
 public static class WriteOutcomes
 {

@@ -2,7 +2,9 @@ using Grpc.Core;
 
 namespace Regatta.Protocol.Compression;
 
-/// <summary>Adapts a decoder to the stream that the gRPC library requires, and reports damage with the right status.</summary>
+/// <summary>
+/// Adapts a <c>MessageDecoder</c> to the stream that the gRPC library requires, and reports corrupt input as status INTERNAL.
+/// </summary>
 internal sealed class DecodingStream(string encoding, MessageDecoder decoder) : SequentialStream
 {
     public override bool CanRead => true;

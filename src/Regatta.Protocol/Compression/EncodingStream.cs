@@ -2,12 +2,12 @@ using System.Buffers;
 
 namespace Regatta.Protocol.Compression;
 
-/// <summary>Encodes a whole message into a target.</summary>
+/// <summary>Compresses a whole gRPC message and writes it to a stream.</summary>
 internal delegate void MessageEncoder(ReadOnlySpan<byte> message, Stream target);
 
 /// <summary>
-/// Buffers a message and encodes it when disposed. This compresses better, because the encoder knows the size. It also encodes empty
-/// messages correctly, for which the library's streams write nothing, which peers refuse.
+/// Buffers a gRPC message and compresses it when disposed. This compresses better, because the encoder knows the size. It also encodes
+/// empty messages correctly, for which the library's streams write nothing, which peers refuse.
 /// </summary>
 internal sealed class EncodingStream(Stream target, MessageEncoder encode) : SequentialStream
 {

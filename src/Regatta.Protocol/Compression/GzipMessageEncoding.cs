@@ -3,7 +3,7 @@ using Grpc.Net.Compression;
 
 namespace Regatta.Protocol.Compression;
 
-/// <summary>gzip (RFC 1952), one member per message.</summary>
+/// <summary>gRPC message compression with gzip (RFC 1952), one gzip member per message.</summary>
 internal sealed class GzipMessageEncoding : ICompressionProvider
 {
     public string EncodingName => "gzip";

@@ -3,8 +3,8 @@ using Grpc.Net.Compression;
 namespace Regatta.Protocol.Compression;
 
 /// <summary>
-/// The message encodings that a Regatta server understands and answers with. All are stateless and safe to share between threads,
-/// channels and servers.
+/// The gRPC compression algorithms that a Regatta server supports for requests and replies. All are stateless and safe to share between
+/// threads, channels and servers.
 /// </summary>
 /// <remarks>
 /// <para>Guarantees for received messages:</para>

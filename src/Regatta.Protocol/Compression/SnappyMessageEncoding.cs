@@ -4,7 +4,9 @@ using Snappier;
 
 namespace Regatta.Protocol.Compression;
 
-/// <summary>The snappy framing format (framing_format.txt of the snappy project), one stream per message.</summary>
+/// <summary>
+/// gRPC message compression with the snappy framing format (framing_format.txt of the snappy project), one stream per message.
+/// </summary>
 internal sealed class SnappyMessageEncoding : ICompressionProvider
 {
     public string EncodingName => "snappy";

@@ -1,6 +1,6 @@
 namespace Regatta.Protocol.Compression;
 
-/// <summary>Passes reads through and remembers the last eight bytes that passed.</summary>
+/// <summary>Passes reads through and remembers the last eight bytes, so that <c>GzipDecoder</c> can check the gzip trailer.</summary>
 internal sealed class TailStream(Stream source) : SequentialStream
 {
     public const int TailLength = 8;

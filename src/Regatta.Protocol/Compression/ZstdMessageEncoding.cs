@@ -6,7 +6,7 @@ using ZstdSharp.Unsafe;
 
 namespace Regatta.Protocol.Compression;
 
-/// <summary>zstd (RFC 8878), one frame per message, with the optional checksum.</summary>
+/// <summary>gRPC message compression with zstd (RFC 8878), one frame per message, with the optional checksum.</summary>
 internal sealed class ZstdMessageEncoding : ICompressionProvider
 {
     public string EncodingName => "zstd";

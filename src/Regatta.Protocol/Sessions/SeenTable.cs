@@ -1,6 +1,9 @@
 namespace Regatta.Protocol.Sessions;
 
-/// <summary>What a session has seen of a table: an incarnation and its greatest revision.</summary>
+/// <summary>
+/// One table's entry in a <c>SessionToken</c>: the highest revision that the client has seen, and the table's incarnation (which tells it
+/// from a re-created table of the same name).
+/// </summary>
 /// <param name="History">The history id of the leader site.</param>
 /// <param name="Number">
 /// The incarnation's number; within one history a newer incarnation has a larger one. <see cref="NoIncarnation"/>: the history is known,

@@ -7,8 +7,10 @@ using Grpc.Core;
 namespace Regatta.Protocol.Sessions;
 
 /// <summary>
-/// What a session has seen: for each table its incarnation and greatest revision. Immutable and thread-safe. Clients treat its text as
-/// opaque; nodes parse it. Merging is commutative, associative and idempotent: the result is the smallest token that covers both.
+/// A token that clients pass from call to call to get read-your-writes and monotonic reads at any node. For each table it holds the highest
+/// revision seen and the incarnation (which tells the table from a re-created one of the same name). Immutable and thread-safe. Clients
+/// treat its text as opaque; nodes parse it. Merging is commutative, associative and idempotent: the result is the smallest token that
+/// covers both.
 /// </summary>
 /// <remarks>
 /// The text is base64url without padding, of: a byte 1, then for each history its id (16 bytes, big endian), the number
@@ -244,7 +246,10 @@ public sealed class SessionToken
         return false;
     }
 
-    /// <summary>A table name in a history. Names are hashed, so that a token of fifty long names is small.</summary>
+    /// <summary>
+    /// Identifies a table in a token: the history id (random id of the leader site) and a hash of the table's name. Hashing keeps a token
+    /// of fifty long names small.
+    /// </summary>
     private readonly record struct Key(Guid History, ulong Name) : IComparable<Key>
     {
         public int CompareTo(Key other)

@@ -1,6 +1,6 @@
 namespace Regatta.Raft.Core;
 
-/// <summary>All that consensus has to know of an entry. What it carries is none of its business.</summary>
+/// <summary>The metadata of a log entry that the Raft core needs: its term and any membership change, but not its payload.</summary>
 /// <param name="Term">Term of the leader that appended it.</param>
 /// <param name="Membership">
 /// Empty: the entry does not change the membership. A member is a node with the disk with which it was added. A node that has another disk

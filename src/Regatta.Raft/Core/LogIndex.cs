@@ -3,8 +3,8 @@ using System.Collections.Immutable;
 namespace Regatta.Raft.Core;
 
 /// <summary>
-/// The headers of a group's log: from <see cref="Start"/> (the snapshot's last entry, 0: none) to <see cref="Last"/>. Terms are kept as
-/// runs, so that a log of any length takes a few bytes. Not thread-safe.
+/// The terms and membership changes of a Raft log, in memory and without payloads: from <see cref="Start"/> (the snapshot's last entry, 0:
+/// none) to <see cref="Last"/>. Terms are run-length encoded, so even a long log takes a few bytes. Not thread-safe.
 /// </summary>
 public sealed class LogIndex
 {

@@ -1,8 +1,8 @@
 namespace Regatta.Raft.Core;
 
 /// <summary>
-/// Who takes part in a group. Voters elect leaders and count for commits; learners receive the log. A node uses the newest membership of
-/// its log, committed or not (Raft dissertation, section 4.1).
+/// The configuration of a Raft group. Voters elect leaders and count for commits; learners only receive the log. A node uses the newest
+/// membership in its log, committed or not (Raft dissertation, section 4.1).
 /// </summary>
 public readonly record struct Membership(NodeSet Voters, NodeSet Learners)
 {

@@ -2,6 +2,7 @@ using System.Collections.Immutable;
 
 namespace Regatta.Raft.Core;
 
+/// <summary>The type of a Raft message. It determines which fields of <c>Message</c> are used.</summary>
 public enum MessageKind
 {
     /// <summary>
@@ -42,8 +43,8 @@ public enum MessageKind
 }
 
 /// <summary>
-/// What one node's <see cref="RaftCore"/> tells another's. Every message carries its sender's term; a receiver with a
-/// lower one takes it over.
+/// A Raft message from one node's <see cref="RaftCore"/> to another's. It carries the sender's term; a receiver with a lower term adopts
+/// it.
 /// </summary>
 public sealed record Message(MessageKind Kind, int From, int To, long Term)
 {

@@ -1,5 +1,6 @@
 namespace Regatta.Raft.Core;
 
+/// <summary>How a leader currently replicates to one follower: by probing, by pipelining entries, or by snapshot.</summary>
 public enum ProgressState
 {
     /// <summary>It is not known where the follower's log ends: one message at a time finds out. The next one can be sent.</summary>
@@ -15,7 +16,7 @@ public enum ProgressState
     Snapshot,
 }
 
-/// <summary>What a leader knows of another member in its term.</summary>
+/// <summary>A leader's record of one follower's replication progress in the current term (Raft's matchIndex and nextIndex).</summary>
 /// <param name="Match">The member's log is durable and equal to the leader's up to here.</param>
 /// <param name="Next">Index of the next entry to send.</param>
 /// <param name="Told">The commit index that the member was told.</param>

@@ -1,6 +1,6 @@
 namespace Regatta.Raft.Core;
 
-/// <summary>Elections: Raft dissertation, sections 3.4, 3.6.1 and 9.6.</summary>
+// Elections and pre-votes (Raft dissertation, sections 3.4, 3.6.1 and 9.6).
 public sealed partial class RaftCore
 {
     /// <summary>Who has granted this candidate, or pre-candidate, its vote.</summary>

@@ -1,6 +1,6 @@
 namespace Regatta.Raft.Core;
 
-/// <summary>How a follower takes what its leader sends: Raft dissertation, section 3.5.</summary>
+// The follower's side: handles AppendEntries and snapshots (Raft dissertation, section 3.5).
 public sealed partial class RaftCore
 {
     /// <summary>This log is equal to that of the leader of this term up to here.</summary>

@@ -2,7 +2,7 @@ using System.Collections.Immutable;
 
 namespace Regatta.Raft.Core;
 
-/// <summary>How a leader replicates and commits: Raft dissertation, sections 3.5, 3.6.2, 3.10 and 4.2.</summary>
+// The leader's side: replication, commit, leadership transfer, membership changes (Raft dissertation, sections 3.5, 3.6.2, 3.10, 4.2).
 public sealed partial class RaftCore
 {
     /// <summary>Of the other members, while this node leads; ascending by id.</summary>

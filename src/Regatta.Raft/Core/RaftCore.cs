@@ -1,5 +1,6 @@
 namespace Regatta.Raft.Core;
 
+/// <summary>A node's current role in a Raft group.</summary>
 public enum Role
 {
     Follower = 1,

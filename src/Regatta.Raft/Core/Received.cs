@@ -1,6 +1,8 @@
 namespace Regatta.Raft.Core;
 
-/// <summary>What the caller of <see cref="RaftCore.Receive"/> has to do with the message's content.</summary>
+/// <summary>
+/// The result of <see cref="RaftCore.Receive"/>: tells the caller to write entries, fetch a snapshot, or handle a diverged log.
+/// </summary>
 /// <param name="AppendFrom">
 /// The log now ends with the message's entries from this index on: write them, and delete what was at these indexes and
 /// after them. 0: the log is unchanged.

@@ -1,10 +1,9 @@
 namespace Regatta.Raft.Core;
 
 /// <summary>
-/// Bounds what one message can do to a group's term. Terms grow by one with each election, so no group gets near the end of the numbers;
-/// but Raft takes over any greater term that it hears of, and one wrong message would leave the group at a term after which there is none,
-/// without a leader for ever. Therefore a message moves a node's term by <see cref="Step"/> at most. A node that was away for more
-/// elections than that gets to the others' term in several messages. Any term may be skipped: it is an election that nobody won.
+/// Limits how far one message can raise a node's Raft term: by <see cref="Step"/> at most. Raft adopts any greater term, so one corrupt
+/// message could otherwise exhaust the terms and leave the group without a leader for ever. A node that missed more elections than that
+/// catches up over several messages. Skipping a term is safe: it is an election that nobody won.
 /// </summary>
 public static class TermBound
 {

@@ -4,7 +4,7 @@ using Progress = Regatta.Raft.Core.Progress;
 
 namespace Regatta.Raft.Loop;
 
-/// <summary>What follows from the inputs of a step: writes, messages, commits, and answers to callers.</summary>
+// Carries out the outputs of a step: log writes, outgoing messages, commits, and answers to waiting callers.
 public sealed partial class ConsensusLoop
 {
     private void Settle()

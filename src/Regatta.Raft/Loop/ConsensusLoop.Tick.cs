@@ -3,7 +3,7 @@ using Progress = Regatta.Raft.Core.Progress;
 
 namespace Regatta.Raft.Loop;
 
-/// <summary>Time-outs: heartbeats between nodes, elections, and leaders without a majority.</summary>
+// Timers: heartbeats between nodes, election timeouts, and the check that a leader still has a quorum.
 public sealed partial class ConsensusLoop
 {
     /// <summary>Ticks in a heartbeat interval.</summary>

@@ -4,9 +4,9 @@ using Regatta.Raft.Core;
 namespace Regatta.Raft.Loop;
 
 /// <summary>
-/// Steps the <see cref="RaftCore"/>s of all groups of a node. One thread, which also writes the log, calls <see cref="Step"/>, then writes
-/// and syncs what all groups have queued, then calls <see cref="Synced"/>. So any number of groups share one sync, one frame to each node,
-/// and one set of heartbeats. All other public members are thread-safe.
+/// The event loop that drives the <see cref="RaftCore"/>s of all Raft groups on a node. One thread calls <see cref="Step"/>, writes and
+/// syncs what the groups have queued for the log, then calls <see cref="Synced"/>. So all groups share one sync, one frame (a batch of
+/// messages) to each node, and one set of heartbeats. All other public members are thread-safe.
 /// </summary>
 /// <remarks>
 /// A node answers frames only after it has processed them, and says that it leaves a leader before it answers anything later. So an answer
@@ -333,6 +333,9 @@ public sealed partial class ConsensusLoop
 
     private Peer? PeerOf(int node) => Array.Find(_peers, peer => peer.Node == node);
 
-    /// <summary>One of: a frame of a node; an action, perhaps for a group; a request for a group's turn.</summary>
+    /// <summary>
+    /// An event queued for the loop's thread: a received frame, an action to run (perhaps for a group), or a group's request to propose its
+    /// waiting writes.
+    /// </summary>
     private readonly record struct Input(Peer? Peer, Frame? Frame, LoopGroup? Group, Action? Action);
 }

@@ -2,6 +2,7 @@ using Regatta.Raft.Core;
 
 namespace Regatta.Raft.Loop;
 
+/// <summary>Timeouts and flow control limits of the <c>ConsensusLoop</c>, common to all Raft groups of a node.</summary>
 public sealed record ConsensusLoopOptions
 {
     /// <summary>

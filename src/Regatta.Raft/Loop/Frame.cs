@@ -5,6 +5,7 @@ using Regatta.Raft.Core;
 
 namespace Regatta.Raft.Loop;
 
+/// <summary>Flags in a frame's header: they request an immediate answer, or report lost frames.</summary>
 [Flags]
 internal enum FrameFlags : byte
 {
@@ -17,6 +18,9 @@ internal enum FrameFlags : byte
     Misses = 2,
 }
 
+/// <summary>
+/// The header of a <c>Frame</c>: a sequence number and an acknowledgement, by which nodes detect lost frames and restarts.
+/// </summary>
 /// <param name="Session">Identifies the run of the sender's process.</param>
 /// <param name="Number">Ascending by one, so that the receiver notices lost frames.</param>
 /// <param name="AnsweredSession">The receiver's session, as the sender knows it; 0: it has heard nothing of the receiver yet.</param>
@@ -26,16 +30,18 @@ internal readonly record struct FrameHeader(FrameFlags Flags, ulong Session, lon
     public const int Bytes = 2 + (4 * sizeof(long));
 }
 
-/// <summary>A message of one group with the contents of its entries.</summary>
+/// <summary>
+/// One group's part of a <c>Frame</c>: a Raft message with the contents of its entries, or a notice that the group has started.
+/// </summary>
 /// <param name="Message">Null: the group has started on the sender, and messages that it got before are lost.</param>
 /// <param name="NeedsReply">False: the leader tells only what is committed, and knows how far the receiver is.</param>
 internal readonly record struct FrameItem(long Group, Message? Message, ReadOnlyMemory<byte>[] Contents, bool NeedsReply);
 
 /// <summary>
-/// What one node tells another in one go, for all groups: <c>[format u8 = 1][flags u8][4 numbers]</c>, then the items as
-/// <c>[group][kind u8]</c> and, but for a start, <c>[flags u8][term][index][log term][commit][count u32]</c> with
-/// <c>[term][length u32][content]</c> per entry. An entry with a membership has the highest bit of its length set, and two sets before its
-/// content. Numbers are little-endian, 64 bits unless it says otherwise.
+/// A batch of Raft messages from one node to another, for any number of groups. Layout: <c>[format u8 = 1][flags u8][4 numbers]</c>, then
+/// the items as <c>[group][kind u8]</c> and, except in a start notice, <c>[flags u8][term][index][log term][commit][count u32]</c> with
+/// <c>[term][length u32][content]</c> per entry. An entry with a membership has the highest bit of its length set, and the sets of voters
+/// and learners before its content. Numbers are little-endian, and 64 bits unless stated otherwise.
 /// </summary>
 internal sealed record Frame(FrameHeader Header, FrameItem[] Items)
 {
@@ -163,6 +169,7 @@ internal sealed record Frame(FrameHeader Header, FrameItem[] Items)
         target.Advance(sizeof(long));
     }
 
+    /// <summary>Reads the fields of a frame in order; throws if the frame is truncated.</summary>
     private ref struct Reader(ReadOnlyMemory<byte> rest)
     {
         private ReadOnlyMemory<byte> _rest = rest;

@@ -2,7 +2,7 @@ using Regatta.Raft.Core;
 
 namespace Regatta.Raft.Loop;
 
-/// <summary>What other threads may know of a group on this node. Immutable.</summary>
+/// <summary>An immutable copy of a Raft group's term, leader and voters, which the consensus loop publishes for other threads.</summary>
 /// <param name="Leader">Node id; 0: none is known.</param>
 /// <param name="IsReady">
 /// This node leads, and everything that was committed before its term is committed here: it can serve linearizable reads.

@@ -3,7 +3,8 @@ using Regatta.Raft.Core;
 namespace Regatta.Raft.Loop;
 
 /// <summary>
-/// One group's log and state machine on this node. Only the loop's thread calls it; the members must be fast and must not block.
+/// The callbacks through which the consensus loop uses one group's log and state machine on this node. Only the loop's thread calls them;
+/// they must be fast and must not block.
 /// </summary>
 public interface IReplica
 {
@@ -54,7 +55,9 @@ public interface IReplica
     void NeedSnapshot(int leader, long index);
 }
 
-/// <summary>Receives the events of all groups that the specification is checked against. Called on the loop's thread.</summary>
+/// <summary>
+/// Records Raft events of all groups, so that a run can be checked against the specification. Called on the loop's thread.
+/// </summary>
 public interface IConsensusTrace
 {
     /// <summary>This node has the votes of a majority.</summary>
@@ -70,7 +73,7 @@ public interface IConsensusTrace
     void Committed(long group, long index);
 }
 
-/// <summary>Carries frames to another node. Thread-safe.</summary>
+/// <summary>The transport that sends frames (batches of Raft messages) to one other node. Thread-safe.</summary>
 public interface IPeerSender
 {
     int Node { get; }

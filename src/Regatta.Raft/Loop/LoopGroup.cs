@@ -2,7 +2,10 @@ using Regatta.Raft.Core;
 
 namespace Regatta.Raft.Loop;
 
-/// <summary>One group in the loop. The public members are thread-safe; the others belong to the loop's thread.</summary>
+/// <summary>
+/// One Raft group in the <c>ConsensusLoop</c>: the loop's state for it, and the handle through which other threads use it. The public
+/// members are thread-safe; the others belong to the loop's thread.
+/// </summary>
 public sealed class LoopGroup
 {
     private readonly ConsensusLoop _loop;

@@ -5,8 +5,8 @@ using Regatta.Raft.Core;
 namespace Regatta.Raft.Loop;
 
 /// <summary>
-/// Another node as the loop sees it: what is to be sent to it, and when it was heard of. One frame in each direction tells for all groups
-/// that both nodes are alive. Used by the loop's thread, except <see cref="Contact"/>.
+/// The consensus loop's state for one other node: the outgoing frame (a batch of messages), unacknowledged frames, and liveness. One frame
+/// in each direction is the heartbeat for all groups. Used only by the loop's thread, except <see cref="Contact"/>.
 /// </summary>
 internal sealed class Peer(IPeerSender sender)
 {

@@ -4,7 +4,10 @@ using Regatta.Transport;
 
 namespace Regatta.RaftLog.Engines;
 
-/// <summary>What replicates the logs of tables between the nodes of a site. All nodes of a site must have the same.</summary>
+/// <summary>
+/// A selectable Raft implementation, which replicates the tables' logs between the nodes of a site. All nodes of a site must use the same
+/// one.
+/// </summary>
 public abstract class ConsensusEngine
 {
     /// <summary>Regatta's own, see <see cref="Raft.Core.RaftCore"/>.</summary>
@@ -27,7 +30,10 @@ public abstract class ConsensusEngine
     internal abstract INodeConsensus Start(EngineContext node);
 }
 
-/// <summary>A consensus engine on this node, for all its groups. Thread-safe.</summary>
+/// <summary>
+/// The running consensus engine of this node: creates each group's <c>IConsensus</c> and handles messages that concern several groups.
+/// Thread-safe.
+/// </summary>
 internal interface INodeConsensus
 {
     /// <summary>The consensus of a group. It takes part after <see cref="IConsensus.StartAsync"/>.</summary>
@@ -46,13 +52,15 @@ internal interface INodeConsensus
     void Receive(long fromNode, PeerMethod method, ReadOnlyMemory<byte> message);
 }
 
-/// <summary>What an engine needs of its node.</summary>
+/// <summary>
+/// The node-wide dependencies that a consensus engine is started with: the site's members, the log store, options and clock.
+/// </summary>
 /// <param name="ScratchPath">A directory that is emptied at every start.</param>
 internal sealed record EngineContext(
     long NodeId, SiteMembers Members, RaftLogStore Log, string ScratchPath, FailStop FailStop, GroupOptions Options, ILoggerFactory Loggers,
     TimeProvider Time);
 
-/// <summary>What an engine needs of a group on this node.</summary>
+/// <summary>This node's replica of one Raft group, as passed to a consensus engine: its log, its applied index, and callbacks.</summary>
 /// <param name="Log">Opened.</param>
 internal sealed record GroupReplica(long GroupId, EntryLog Log, AppliedProgress Progress)
 {
@@ -71,7 +79,10 @@ internal sealed record GroupReplica(long GroupId, EntryLog Log, AppliedProgress 
     public required Action<long, long> NeedSnapshot { get; init; }
 }
 
-/// <summary>Whether this node and a leader have the same history. Members are cheap.</summary>
+/// <summary>
+/// Tracks whether this node's committed entries have diverged from a Raft leader's, so that the engine refuses that leader's messages. Its
+/// methods are cheap.
+/// </summary>
 internal interface ILeaderCheck
 {
     /// <summary>

@@ -1,6 +1,6 @@
 namespace Regatta.RaftLog.Engines;
 
-/// <summary>Options of a table's group; the same for all groups of a node.</summary>
+/// <summary>Batching limits, timeouts and flush thresholds of a table's Raft group; the same for all groups of a node.</summary>
 public sealed record GroupOptions
 {
     /// <summary>The same on all nodes of a site.</summary>

@@ -6,7 +6,10 @@ using Regatta.Transport;
 
 namespace Regatta.RaftLog.Engines;
 
-/// <summary>A group in the node's <see cref="ConsensusLoop"/>. As <see cref="IReplica"/> it is called by the loop's thread.</summary>
+/// <summary>
+/// Runs one table's Raft group on Regatta's own engine: connects the group's log and proposals to the node's <see cref="ConsensusLoop"/>.
+/// The loop's thread calls its <see cref="IReplica"/> members.
+/// </summary>
 internal sealed partial class LoopConsensus : IConsensus, IReplica
 {
     private readonly EngineContext _context;

@@ -4,7 +4,9 @@ using Regatta.Transport;
 
 namespace Regatta.RaftLog.Engines;
 
-/// <summary>Runs a node's <see cref="ConsensusLoop"/> on the thread that writes its log.</summary>
+/// <summary>
+/// Regatta's own Raft engine, the default. It runs a node's <see cref="ConsensusLoop"/> on the thread that writes the log.
+/// </summary>
 internal sealed class LoopEngine : ConsensusEngine
 {
     public override string Name => "raft";
@@ -27,6 +29,7 @@ internal sealed class LoopEngine : ConsensusEngine
         return new NodeLoop(node, loop);
     }
 
+    /// <summary>The running engine of one node: creates groups for its consensus loop, and passes received frames to the loop.</summary>
     private sealed class NodeLoop(EngineContext node, ConsensusLoop loop) : INodeConsensus
     {
         public IConsensus Create(GroupReplica group) => new LoopConsensus(node, loop, group);

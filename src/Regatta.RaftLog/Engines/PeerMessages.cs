@@ -4,8 +4,8 @@ using System.Text;
 namespace Regatta.RaftLog.Engines;
 
 /// <summary>
-/// Small messages between nodes as bytes: <c>[format u8 = 1]</c>, then numbers as i64 LE; or the outcome of a call. Malformed bytes are an
-/// <see cref="InvalidDataException"/>.
+/// Encodes and decodes small messages between nodes: lists of numbers (<c>[format u8 = 1]</c>, then each as i64 LE), and outcomes of calls.
+/// Malformed bytes cause an <see cref="InvalidDataException"/>.
 /// </summary>
 internal static class PeerMessages
 {

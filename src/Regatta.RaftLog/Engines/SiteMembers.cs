@@ -59,5 +59,6 @@ internal sealed class SiteMembers
         Changed?.Invoke();
     }
 
+    /// <summary>Wraps the node ids in a reference, so that they can be replaced atomically.</summary>
     private sealed record Known(ImmutableArray<long> Ids);
 }

@@ -1,8 +1,8 @@
 namespace Regatta.RaftLog.Log;
 
 /// <summary>
-/// A limit on bytes in use, granted in the order of requests. A request that is larger than the whole limit is granted when nothing else is
-/// in use. Thread-safe.
+/// An asynchronous semaphore that counts bytes, to limit memory use. Requests are granted in order; one that is larger than the whole limit
+/// is granted when nothing else is in use. Thread-safe.
 /// </summary>
 public sealed class ByteBudget(long limit)
 {
@@ -94,6 +94,7 @@ public sealed class ByteBudget(long limit)
 
     private bool Fits(long bytes) => _taken == 0 || _taken + bytes <= limit;
 
+    /// <summary>A queued request for bytes.</summary>
     private sealed class Waiter(long bytes)
     {
         public long Bytes { get; } = bytes;

@@ -2,7 +2,7 @@ using System.Runtime.InteropServices;
 
 namespace Regatta.RaftLog.Log;
 
-/// <summary>Appends entries: proposed here, sent by a leader, or replaced by a snapshot.</summary>
+// Appends entries that were proposed here or sent by a leader, and continues the log after a snapshot.
 internal sealed partial class EntryLog
 {
     /// <summary>
@@ -245,6 +245,6 @@ internal sealed partial class EntryLog
     }
 }
 
-/// <summary>An entry was proposed in an old term.</summary>
+/// <summary>Thrown when an entry is proposed in a term that is not the log's current one. Nothing was appended.</summary>
 internal sealed class StaleTermException(long group, long term, long current)
     : InvalidOperationException($"Group {group}: term {term} is over, the current one is {current}.");

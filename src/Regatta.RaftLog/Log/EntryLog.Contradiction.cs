@@ -1,8 +1,6 @@
 namespace Regatta.RaftLog.Log;
 
-/// <summary>
-/// Detects that this log's committed entries differ from the leader's. For DotNext; the other engine's core does it itself.
-/// </summary>
+// Detects that this log's committed entries differ from the leader's. Only for the DotNext engine; RaftCore has its own check.
 internal sealed partial class EntryLog
 {
     /// <summary>

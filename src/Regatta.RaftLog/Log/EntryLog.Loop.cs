@@ -2,10 +2,7 @@ using Regatta.Raft.Core;
 
 namespace Regatta.RaftLog.Log;
 
-/// <summary>
-/// The log as <see cref="Engines.LoopConsensus"/> uses it. The loop knows itself when a write is synced, because it
-/// runs on the thread that writes.
-/// </summary>
+// Operations for LoopConsensus. They return without waiting for the sync: the loop runs on the log's writer thread and knows when it ends.
 internal sealed partial class EntryLog
 {
     /// <summary>Terms and the first index of each, as the log was when it was opened.</summary>

@@ -1,6 +1,6 @@
 namespace Regatta.RaftLog.Log;
 
-/// <summary>Who the group's members are, as far as its log says it: the first change writes it down.</summary>
+// Tracks the membership changes in the log. Before the first one, a group has the members that the site was founded with.
 internal sealed partial class EntryLog
 {
     /// <summary>Ascending by index. The first one may be that of the snapshot.</summary>

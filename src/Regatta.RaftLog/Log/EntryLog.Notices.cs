@@ -1,10 +1,7 @@
 namespace Regatta.RaftLog.Log;
 
-/// <summary>
-/// Advances a follower's commit index by notices that the leader sends between its AppendEntries. An index is
-/// committed here if the leader of a term has committed it and this log is known to equal that leader's up to it. The two facts arrive in
-/// any order.
-/// </summary>
+// Advances a follower's commit index from the commit notices that the leader sends between its AppendEntries. An index is committed here if
+// the leader of a term has committed it and this log is known to match that leader's up to it. The two facts arrive in any order.
 internal sealed partial class EntryLog
 {
     private Position _leaderCommit;
@@ -46,7 +43,7 @@ internal sealed partial class EntryLog
     private async ValueTask FinishAsync(long end, long term, Task durable) =>
         await CommitDurableAsync(end, term, durable, CancellationToken.None).ConfigureAwait(false);
 
-    /// <summary>An index of the leader of a term. A later term outweighs a greater index.</summary>
+    /// <summary>A log index with the term of the leader that it refers to. Ordered by term, then by index.</summary>
     private readonly record struct Position(long Term, long Index)
     {
         public int CompareTo(Position other) => Term != other.Term ? Term.CompareTo(other.Term) : Index.CompareTo(other.Index);

@@ -2,7 +2,7 @@ using Regatta.Core;
 
 namespace Regatta.RaftLog.Log;
 
-/// <summary>Reads entries: at start, for a follower, for the applier.</summary>
+// Reads entries: to load the log at start, to replicate them to followers, and to apply them to the table.
 internal sealed partial class EntryLog
 {
     /// <summary>

@@ -3,8 +3,8 @@ using System.Diagnostics;
 namespace Regatta.RaftLog.Log;
 
 /// <summary>
-/// One group's log on this node: its bounds, term, vote, and newest entries in memory. All else is in <see cref="RaftLogStore"/>. Changes
-/// reach the disk in the order in which they are made under <see cref="_gate"/>. Thread-safe.
+/// The Raft log of one group on this node. It keeps bounds, term, vote and the newest entries in memory, and persists the log in
+/// <see cref="RaftLogStore"/>. Changes reach the disk in the order in which they are made under <see cref="_gate"/>. Thread-safe.
 /// </summary>
 internal sealed partial class EntryLog(RaftLogStore store, long group)
 {
@@ -267,6 +267,7 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
     }
 }
 
+/// <summary>The first, last and commit index of a group's Raft log, and its size.</summary>
 /// <param name="First">First entry still in the log.</param>
 /// <param name="Bytes">Bytes of records in the log, within 64 KiB.</param>
 internal readonly record struct LogBounds(long First, long Last, long Commit, long Bytes);

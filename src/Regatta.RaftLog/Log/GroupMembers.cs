@@ -3,7 +3,10 @@ using Regatta.Raft.Core;
 
 namespace Regatta.RaftLog.Log;
 
-/// <summary>Who takes part in a group, as an entry of its log says: <c>[format u8 = 1][voters u64 LE][learners u64 LE][note]</c>.</summary>
+/// <summary>
+/// The payload of a membership change in the Raft log: the group's voters and learners, and a note that the log does not interpret. Layout:
+/// <c>[format u8 = 1][voters u64 LE][learners u64 LE][note]</c>.
+/// </summary>
 /// <param name="Membership">Empty: this node has to learn it from a leader.</param>
 /// <param name="Note">Of the layer above. Every later entry with members repeats or replaces it.</param>
 internal sealed record GroupMembers(Membership Membership, ReadOnlyMemory<byte> Note)

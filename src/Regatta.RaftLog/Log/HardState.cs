@@ -3,7 +3,8 @@ using System.Buffers.Binary;
 namespace Regatta.RaftLog.Log;
 
 /// <summary>
-/// Term, vote, snapshot index and state of a group: one record, so that all of it changes in one write. Stored under index 0 as
+/// A Raft group's persistent metadata: term, vote, last compacted entry, and the name of the table's current state on disk. It is one
+/// record, so it changes atomically. Stored under index 0 as
 /// <c>[checksum u64 LE][format u8 = 2][term i64 LE][snapshot index i64 LE][snapshot term i64 LE][state u128 LE][vote i64 LE]</c>, in format
 /// 3 followed by <see cref="Members"/>.
 /// </summary>

@@ -1,7 +1,7 @@
 namespace Regatta.RaftLog.Log;
 
 /// <summary>
-/// One operation of a group commit: puts a record, or deletes a range of a group's records. Operations take effect in order.
+/// One queued write to the Raft log's database: puts a record, or deletes a range of a group's records. Operations take effect in order.
 /// </summary>
 internal readonly struct LogOp
 {

@@ -4,8 +4,8 @@ using System.IO.Hashing;
 namespace Regatta.RaftLog.Log;
 
 /// <summary>
-/// One entry as stored: <c>[checksum u64 LE][format u8 = 1][flags u8][term i64 LE][payload]</c>. The checksum (XXH3) covers all following
-/// bytes and the key, so that misplaced records are detected, too.
+/// Encodes and verifies Raft log entries as stored on disk: <c>[checksum u64 LE][format u8 = 1][flags u8][term i64 LE][payload]</c>. The
+/// checksum (XXH3) covers all following bytes and the key, so that misplaced records are detected, too.
 /// </summary>
 internal static class LogRecord
 {

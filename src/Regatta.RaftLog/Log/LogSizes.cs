@@ -1,8 +1,8 @@
 namespace Regatta.RaftLog.Log;
 
 /// <summary>
-/// How many bytes of records a log had appended up to an index, kept in marks of 64 KiB: answers "how much is unflushed" and "how much
-/// is in the log" within one mark, without a number per entry. Not thread-safe.
+/// Estimates the bytes in a Raft log, in total or after an index, to decide when to flush and how far to compact. It records a running
+/// total about every 64 KiB (a mark) instead of a size per entry, and is accurate to one mark. Not thread-safe.
 /// </summary>
 internal sealed class LogSizes
 {

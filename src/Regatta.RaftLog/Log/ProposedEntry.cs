@@ -3,7 +3,8 @@ using Regatta.Core.Apply;
 namespace Regatta.RaftLog.Log;
 
 /// <summary>
-/// The callers of an entry that was proposed on this node. The log keeps the object with the entry, so the applier finds the callers there.
+/// Links a log entry that was proposed on this node to the callers that wait for its result. The log keeps it with the entry, so that they
+/// can be answered when the entry is applied.
 /// </summary>
 internal sealed class ProposedEntry(IProposalWaiters waiters)
 {
@@ -14,7 +15,10 @@ internal sealed class ProposedEntry(IProposalWaiters waiters)
     public bool IsInLog { get; set; }
 }
 
-/// <summary>The callers of one proposed entry. Methods may be called from any thread, without locks of the log.</summary>
+/// <summary>
+/// Notifies the callers whose writes share one proposed log entry when it is committed, applied or lost. Methods may be called from any
+/// thread, without locks of the log.
+/// </summary>
 internal interface IProposalWaiters : ICommandResults
 {
     /// <summary>Completes when all callers have their outcome.</summary>

@@ -1,6 +1,6 @@
 namespace Regatta.RaftLog.Log;
 
-/// <summary>Options of the node's log database. The defaults suit production nodes.</summary>
+/// <summary>Options of the RocksDB database that holds a node's Raft logs. The defaults suit production nodes.</summary>
 public sealed record RaftLogOptions
 {
     /// <summary>

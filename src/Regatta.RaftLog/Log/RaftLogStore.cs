@@ -6,8 +6,8 @@ using RocksDbSharp;
 namespace Regatta.RaftLog.Log;
 
 /// <summary>
-/// The log of all groups of this node in one RocksDB, so that one sync serves all tables. Reads from any thread; writes go through one
-/// <see cref="RaftLogWriter"/>.
+/// Stores the Raft logs of all groups of this node in one RocksDB, so that one sync serves all tables. Any thread may read; writes go
+/// through one <see cref="RaftLogWriter"/>.
 /// </summary>
 internal sealed class RaftLogStore : IDisposable
 {

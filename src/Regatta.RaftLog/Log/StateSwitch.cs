@@ -1,6 +1,8 @@
 namespace Regatta.RaftLog.Log;
 
-/// <summary>A snapshot becomes a table's state, and the log continues after it.</summary>
+/// <summary>
+/// Describes the installation of a snapshot to the Raft log: the table's new state, and the entry after which the log continues.
+/// </summary>
 /// <param name="State">The new state's name, see <see cref="Storage.DataDirectory.TableStates"/>; null: the same as before.</param>
 /// <param name="Index">The last entry that the snapshot contains.</param>
 /// <param name="Term">The term of that entry.</param>

@@ -1,6 +1,6 @@
 namespace Regatta.RaftLog.Log;
 
-/// <summary>An entry of the log: its sealed record, its sync, and its proposal if it was proposed on this node.</summary>
+/// <summary>A Raft log entry in memory: its encoded record, a task for its disk sync, and its proposal if this node proposed it.</summary>
 /// <param name="record">See <see cref="LogRecord"/>.</param>
 /// <param name="durable">Completes when the record is synced.</param>
 /// <param name="proposal">The proposal of this node; null for entries of other leaders.</param>

@@ -5,10 +5,10 @@ using Microsoft.Win32.SafeHandles;
 namespace Regatta.RaftLog.Log;
 
 /// <summary>
-/// Counts the group commits in a file outside the database. A damaged length at the end of a write-ahead log looks like a write that was
-/// interrupted by a crash: RocksDB then opens without the records after it, even if they were acknowledged. Each group commit stores its
-/// number, so fewer than counted here means damage. The file is written after the sync and never synced itself. After a power loss its
-/// number may be too low, which is safe.
+/// Detects the loss of synced records at the end of the Raft log, by counting group commits (synced write batches) in a file outside the
+/// database. RocksDB takes a damaged length in its write-ahead log for an interrupted write, and opens without the records after it, even
+/// acknowledged ones. Each group commit stores its number, so a number below this count means damage. The file is written after the sync
+/// and never synced itself. After a power loss its count may be too low, which is safe.
 /// </summary>
 internal sealed class SyncCounter : IDisposable
 {

@@ -1,7 +1,8 @@
 namespace Regatta.RaftLog.Log;
 
 /// <summary>
-/// Finds the damaged write-ahead log. RocksDB names the file of a damaged table, but not that of a damaged write-ahead log.
+/// Finds the path of a damaged RocksDB write-ahead log, for error messages. RocksDB's own error names a damaged SST file, but not a damaged
+/// write-ahead log.
 /// </summary>
 internal static class WriteAheadLogs
 {

@@ -8,9 +8,9 @@ using Regatta.Tables;
 namespace Regatta.Replication.Feed;
 
 /// <summary>
-/// Streams a table's changes from a revision on to a follower. Holds only a position and one batch, so a slow follower delays no one; if
-/// the changelog was compacted past its position, it must fetch a snapshot. Call after a read barrier: otherwise a lagging node would
-/// report that the follower is ahead.
+/// Streams a table's changes to a follower site, starting at a given revision. Holds only a position and one batch, so a slow follower
+/// delays no one; if the changelog was compacted past its position, it must fetch a snapshot. Call after a read barrier: otherwise a
+/// lagging node would report that the follower is ahead.
 /// </summary>
 /// <param name="incarnation">The table's.</param>
 /// <param name="batchBytes">
@@ -120,7 +120,9 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
     private ChainHash? ChainBefore(FeedPosition position) =>
         position.Incarnation is null ? null : position.Next == 1 ? ChainHash.Seed(incarnation) : position.Chain;
 
-    /// <summary>The changelog of one store; a replaced state has another one.</summary>
+    /// <summary>
+    /// A changelog reader that reports a closed store instead of throwing. Must be reopened after a snapshot replaces the store.
+    /// </summary>
     private sealed class Source(IChangeReader reader)
     {
         public static Source Open(ITableGroup group, long next) => new(group.Reader.OpenChanges(next, ChangeParts.Effects));

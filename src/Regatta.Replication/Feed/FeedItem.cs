@@ -5,7 +5,8 @@ using Regatta.Core;
 namespace Regatta.Replication.Feed;
 
 /// <summary>
-/// The next item of a change feed. The feed ends after every item except <see cref="Commands"/> and, if it follows, <see cref="End"/>.
+/// One message of the change feed from the leader site to a follower site: commands or a status. Every kind ends the feed, except
+/// <see cref="Commands"/> and, if the feed waits for new revisions, <see cref="End"/>.
 /// </summary>
 public abstract record FeedItem
 {
@@ -17,7 +18,9 @@ public abstract record FeedItem
     /// <summary>The next revisions, one command each, without a gap.</summary>
     public sealed record Commands(ImmutableArray<RevisedCommand> Items) : FeedItem;
 
-    /// <summary>The newest revision was reached. A follower that waits gets this once, and then periodically while idle.</summary>
+    /// <summary>
+    /// The follower has caught up. A feed that waits for new revisions sends this once, and then periodically while idle.
+    /// </summary>
     public sealed record End : FeedItem;
 
     /// <summary>The next revision was compacted: a snapshot is needed.</summary>
@@ -26,11 +29,15 @@ public abstract record FeedItem
     /// <summary>The follower has revisions that the leader site does not have.</summary>
     public sealed record LeaderBehind : FeedItem;
 
-    /// <summary>The follower's history is not this table's: another incarnation, or another chain hash at its revision.</summary>
+    /// <summary>
+    /// The follower's table has a different history: it is another incarnation (the table was recreated), or its chain hash (hash of all
+    /// changes) differs at the follower's revision.
+    /// </summary>
     /// <param name="Theirs">Incarnation of the leader site's table.</param>
     public sealed record Diverged(Incarnation Theirs) : FeedItem;
 }
 
+/// <summary>A replicated command together with its revision at the leader site.</summary>
 /// <param name="Command">From a Regatta leader site these are the effects of the original command: no compares, no reads.</param>
 public readonly record struct RevisedCommand(long Revision, TableCommand Command)
 {

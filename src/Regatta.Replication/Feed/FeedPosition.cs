@@ -2,7 +2,9 @@ using Regatta.Core;
 
 namespace Regatta.Replication.Feed;
 
-/// <summary>A follower's position in a table's history, and the identity of that history.</summary>
+/// <summary>
+/// Where a follower site asks a table's change feed to start, with the data that lets the leader site detect a diverged history.
+/// </summary>
 /// <param name="Next">The first requested revision, 1 or more.</param>
 /// <param name="Incarnation">Null: the follower is Go Regatta, which has no incarnations; nothing is compared.</param>
 /// <param name="Chain">

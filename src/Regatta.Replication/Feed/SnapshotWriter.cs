@@ -8,8 +8,9 @@ using Snappier;
 namespace Regatta.Replication.Feed;
 
 /// <summary>
-/// Writes a view of a table in the format of Snapshot.Stream: a framed snappy stream of records, each a length and a command. First a PUT
-/// for every key, in order, then a DUMMY with the revision, which marks the end. Not thread-safe; the caller disposes the view.
+/// Serializes a table for the <c>Snapshot.Stream</c> RPC, in Go Regatta's format: a framed snappy stream of records, each a length and a
+/// command. First a PUT for every key, in order, then a DUMMY with the revision, which marks the end. Not thread-safe; the caller disposes
+/// the view.
 /// </summary>
 public sealed class SnapshotWriter : IDisposable
 {

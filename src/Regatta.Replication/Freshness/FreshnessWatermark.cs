@@ -3,7 +3,8 @@ using Regatta.Core;
 namespace Regatta.Replication.Freshness;
 
 /// <summary>
-/// A freshness watermark of a table: everything committed at the leader site before a time is contained in its history up to a revision.
+/// States that all writes to a table that the leader site committed before a given time are included in a given revision. Nodes calculate
+/// the staleness of reads from it.
 /// </summary>
 /// <param name="Chain">The chain hash at the revision, which identifies the history.</param>
 /// <param name="Timestamp">Timestamp of this node's clock.</param>

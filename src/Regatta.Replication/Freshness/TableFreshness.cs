@@ -4,9 +4,9 @@ using Regatta.Tables;
 namespace Regatta.Replication.Freshness;
 
 /// <summary>
-/// Tracks how recent a table is on this node (G5): the latest time before which all commits of the leader site are certainly here. It
-/// follows from freshness watermarks of the leader site, each of which counts once its revision is here with the same history. Thread-safe.
-/// Reading usually costs one comparison.
+/// Tracks how stale a table may be on this node, for bounded-staleness reads (guarantee G5): the latest time before which all commits of
+/// the leader site are known to be applied here. It uses the leader site's watermarks (a time and the revision that covers it); each counts
+/// once this node has that revision with the same history. Thread-safe. Reading usually costs one comparison.
 /// </summary>
 public sealed class TableFreshness(ITableGroup group)
 {

@@ -4,7 +4,7 @@ using Regatta.Replication.Feed;
 namespace Regatta.Replication.Pull;
 
 /// <summary>
-/// The leader site as seen from a follower site: the interface between the network and replication. Tests simulate it. Thread-safe.
+/// A follower site's client for the leader site: lists its tables and streams their changes. Tests simulate it. Thread-safe.
 /// </summary>
 public interface ILeaderSite
 {
@@ -19,6 +19,7 @@ public interface ILeaderSite
     IAsyncEnumerable<PulledItem> PullAsync(string table, FeedPosition position, CancellationToken cancellationToken);
 }
 
+/// <summary>The leader site's table names and its history id (a random id from when the first leader site was created).</summary>
 /// <param name="History">Null: the leader site runs Go Regatta, which has none.</param>
 /// <param name="Names">The names of its tables.</param>
 /// <param name="IsCatalogueEmpty">Its catalogue has nothing to pull: neither tables nor access rules.</param>
@@ -28,6 +29,7 @@ public sealed record LeaderSiteTables(Guid? History, IReadOnlyList<string> Names
     public const string Catalogue = "$catalogue";
 }
 
+/// <summary>A change feed message as a follower site receives it, with the current revision of the leader site's table.</summary>
 /// <param name="LeaderSiteRevision">The table's revision at the leader site when it was sent.</param>
 /// <param name="Incarnation">
 /// Incarnation of the leader site's table; null: not sent, because it runs Go Regatta or this site sent none.

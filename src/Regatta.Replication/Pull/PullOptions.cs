@@ -1,6 +1,6 @@
 namespace Regatta.Replication.Pull;
 
-/// <summary>Options of pullers.</summary>
+/// <summary>Batching, retry and polling options for pulling changes from the leader site.</summary>
 public sealed record PullOptions
 {
     /// <summary>

@@ -6,10 +6,10 @@ using Regatta.Tables;
 namespace Regatta.Replication.Pull;
 
 /// <summary>
-/// Proposes pulled batches one at a time. Changes that arrive meanwhile form the next batch, which is proposed when the previous one is
-/// applied. Not earlier: a batch identifies the state that it follows only by its revision, and another puller may have brought the table
-/// to that revision with other changes, from a leader site that was restored and written to again. After a failed batch no further one is
-/// proposed. Used by one puller.
+/// Buffers changes pulled from the leader site and proposes them to the table's Raft group, one batch at a time. Changes that arrive
+/// meanwhile form the next batch. Batches are not pipelined: a batch identifies its base state only by revision, and another puller may
+/// have reached that revision with different changes, from a leader site that was restored from a backup and written to again. Stops after
+/// the first failed batch. Used by one puller.
 /// </summary>
 /// <param name="mostBytes">Approximate bytes of commands that may wait; a single larger batch waits alone.</param>
 /// <param name="failed">Cancelled with the first failure.</param>

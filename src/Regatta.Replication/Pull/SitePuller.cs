@@ -5,7 +5,7 @@ using Regatta.Tables;
 
 namespace Regatta.Replication.Pull;
 
-/// <summary>A table to pull.</summary>
+/// <summary>A table that a follower site replicates from the leader site, with its local Raft group.</summary>
 /// <param name="Name">As the leader site knows it.</param>
 /// <param name="Incarnation">Incarnation of the table.</param>
 public sealed record PullTarget(string Name, Incarnation Incarnation, ITableGroup Group)
@@ -18,8 +18,8 @@ public sealed record PullTarget(string Name, Incarnation Incarnation, ITableGrou
 }
 
 /// <summary>
-/// Runs a puller for each table of a follower site whose group this node leads, and follows changes of leaderships and tables. There is no
-/// lease: two pullers of one table do no harm. Thread-safe.
+/// Runs a <c>TablePuller</c> for each table whose Raft group this node of a follower site leads, and starts and stops them as leaders and
+/// tables change. It needs no lease: two pullers of one table do no harm. Thread-safe.
 /// </summary>
 /// <param name="targets">Returns the current tables.</param>
 /// <param name="nodeId">This node's.</param>
@@ -130,6 +130,7 @@ public sealed partial class SitePuller(
     [LoggerMessage(LogLevel.Error, "Replication of table {Table} (group {GroupId}) failed. The node tries again")]
     private partial void LogFailed(Exception e, string table, long groupId);
 
+    /// <summary>A started puller with its task and the means to cancel it.</summary>
     private sealed class Running(TablePuller puller, CancellationTokenSource ending, Task task) : IDisposable
     {
         public TablePuller Puller => puller;

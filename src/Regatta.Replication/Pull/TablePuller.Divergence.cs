@@ -3,7 +3,7 @@ using Regatta.Replication.Feed;
 
 namespace Regatta.Replication.Pull;
 
-/// <summary>Detects why a table cannot follow the leader site, and implements adoption.</summary>
+// Detects why a table cannot follow the leader site, and implements adoption (an operator replaces a diverged table by the leader site's).
 public sealed partial class TablePuller
 {
     /// <summary>
@@ -109,7 +109,7 @@ public sealed partial class TablePuller
                 IsFork: true);
     }
 
-    /// <summary>Why a stream ends.</summary>
+    /// <summary>Why the change stream from the leader site cannot continue, and the state to report for it.</summary>
     /// <param name="IsFork">It is the same incarnation of the table, with other changes.</param>
     private readonly record struct Interruption(PullState State, string Reason, bool IsFork = false);
 }

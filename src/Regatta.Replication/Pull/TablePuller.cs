@@ -8,7 +8,8 @@ namespace Regatta.Replication.Pull;
 
 /// <summary>
 /// Replicates one table from the leader site: requests the changes after the applied revision and proposes them to the table's group.
-/// Several nodes may do this at the same time, and any may stop at any time: a batch applies only to the state that it follows.
+/// Several nodes may do this at the same time, and any may stop at any time: a batch is applied only if it starts right after the table's
+/// revision.
 /// </summary>
 /// <param name="group">The table's group, which this node leads or has just led.</param>
 /// <param name="name">As the leader site knows the table.</param>
@@ -237,6 +238,7 @@ public sealed partial class TablePuller(
             LogWaits(name, group.GroupId, state, reason);
     }
 
+    /// <summary>The puller's last recorded state, from which its <c>PullStatus</c> is calculated.</summary>
     /// <param name="Bytes">Lag in bytes at the last message.</param>
     private sealed record PullerState(PullState State, string Reason, long LeaderSiteRevision, long Bytes);
 

@@ -6,9 +6,9 @@ using Regatta.Core.Queries;
 namespace Regatta.Replication.Watch;
 
 /// <summary>
-/// Looks up previous values: a change has the revision that wrote the previous value, and the changelog has the value, see
-/// <see cref="PastValues"/>, unless it was compacted. Reads the current state; the caller must check afterwards that it has the watched
-/// history. Not thread-safe.
+/// Looks up the previous values of keys for watch events (etcd's <c>prev_kv</c>) in the changelog, unless they were compacted; see
+/// <see cref="PastValues"/>. Reads the current state, so the caller must check afterwards that it still has the watched history. Not
+/// thread-safe.
 /// </summary>
 /// <param name="open">The changelog from a revision on.</param>
 internal sealed class PreviousValues(Func<long, ChangeParts, IChangeReader> open)

@@ -5,8 +5,8 @@ using Regatta.Core.Changes;
 namespace Regatta.Replication.Watch;
 
 /// <summary>
-/// Converts changelog records to events, in the order of the changes. The keys removed by a range delete follow in separate parts, and
-/// later events of the transaction wait for them. So a revision of any size is processed in pieces. Not thread-safe.
+/// Converts changelog records to watch events, in the order of the changes. The keys removed by a range delete follow in separate parts,
+/// and later events of the transaction wait for them. So a revision of any size is processed in pieces. Not thread-safe.
 /// </summary>
 /// <param name="before">The chain hash at the revision before the first one that is read; null: it is not known.</param>
 internal sealed class RevisionEvents(ChainHash? before)

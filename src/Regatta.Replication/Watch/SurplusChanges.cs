@@ -2,7 +2,10 @@ using Regatta.Core;
 
 namespace Regatta.Replication.Watch;
 
-/// <summary>Reads the changes of a state that nobody writes to any more.</summary>
+/// <summary>
+/// Reads surplus writes for the operator: those that a site gave up because the new leader site did not have them. They come from the
+/// table's former state, which is no longer written to.
+/// </summary>
 public static class SurplusChanges
 {
     private const int PageBytes = 256 << 10;

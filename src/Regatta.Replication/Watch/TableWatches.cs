@@ -7,8 +7,8 @@ using Regatta.Tables;
 namespace Regatta.Replication.Watch;
 
 /// <summary>
-/// The watches of one table on this node (G8). Watches that have reached the newest revision share one reader, which decodes each new
-/// revision once and passes its events to the watches of their keys. It runs while there are such watches. Thread-safe.
+/// The watches of one table on this node (guarantee G8). Watches that have reached the newest revision share one reader, which decodes each
+/// new revision once and passes its events to the watches of their keys. It runs while there are such watches. Thread-safe.
 /// </summary>
 public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncDisposable
 {

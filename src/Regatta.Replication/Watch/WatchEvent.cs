@@ -2,7 +2,7 @@ using Regatta.Core;
 
 namespace Regatta.Replication.Watch;
 
-/// <summary>A change of a key at a revision.</summary>
+/// <summary>A put or delete of one key, as a watch reports it.</summary>
 /// <param name="In">The revision.</param>
 /// <param name="Position">Index of the change within the revision, from 0; a range delete is one change.</param>
 /// <param name="Value">Empty for a key that was deleted.</param>

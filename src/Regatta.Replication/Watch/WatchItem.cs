@@ -3,7 +3,7 @@ using Regatta.Core;
 
 namespace Regatta.Replication.Watch;
 
-/// <summary>An item of a watch.</summary>
+/// <summary>A message that a watch produces for its client: events, a progress notification, or the end of the watch.</summary>
 public abstract record WatchItem
 {
     private WatchItem() { }
@@ -13,11 +13,11 @@ public abstract record WatchItem
     /// <param name="Chain">The chain hash at the last completely sent revision; null: unknown.</param>
     public sealed record Events(ImmutableArray<WatchEvent> Items, long Revision, bool IsComplete, ChainHash? Chain) : WatchItem;
 
-    /// <summary>Everything up to <paramref name="Revision"/> was sent before.</summary>
+    /// <summary>A progress notification: all events up to <paramref name="Revision"/> have been sent.</summary>
     /// <param name="Chain">As of <see cref="Events"/>.</param>
     public sealed record Progress(long Revision, ChainHash? Chain) : WatchItem;
 
-    /// <summary>The last item.</summary>
+    /// <summary>The last message of a watch, with the reason why it ended.</summary>
     public sealed record Ended(WatchEnd End) : WatchItem;
 }
 
@@ -35,7 +35,7 @@ public abstract record WatchEnd
     /// </summary>
     public sealed record Replaced : WatchEnd;
 
-    /// <summary>The client has seen another history, which was replaced.</summary>
+    /// <summary>The client resumed from a history that this table does not have: the hash that it sent differs from the table's.</summary>
     public sealed record OtherHistory : WatchEnd;
 
     /// <summary>The table could not be read.</summary>

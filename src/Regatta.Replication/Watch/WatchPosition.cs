@@ -2,13 +2,13 @@ using Regatta.Core;
 
 namespace Regatta.Replication.Watch;
 
-/// <summary>Position of a watch.</summary>
+/// <summary>How far a watch has read the changelog, with the hash that identifies the history up to there.</summary>
 /// <param name="Next">The next revision.</param>
 /// <param name="Before">The chain hash at the revision before; null: it is not known.</param>
 /// <param name="IsProven">False: the hash comes from the client and was not compared yet.</param>
 internal readonly record struct WatchPosition(long Next, ChainHash? Before, bool IsProven);
 
-/// <summary>Result of joining the shared reader.</summary>
+/// <summary>The result of a watch's attempt to join the changelog reader that all caught-up watches of a table share.</summary>
 internal enum Joining
 {
     /// <summary>The watch has joined.</summary>

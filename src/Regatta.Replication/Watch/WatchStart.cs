@@ -2,7 +2,7 @@ using Regatta.Core;
 
 namespace Regatta.Replication.Watch;
 
-/// <summary>The start of a watch.</summary>
+/// <summary>The point in a table's history at which a watch starts or resumes.</summary>
 /// <param name="Revision">The first revision, 1 or more; it may be ahead of the table.</param>
 /// <param name="Skip">Number of events of that revision to skip, because they were received before.</param>
 /// <param name="Chain">The chain hash at the revision before, if known: if the table's differs, the watch ends.</param>

@@ -2,6 +2,6 @@ using Regatta.Core;
 
 namespace Regatta.Replication.Watch;
 
-/// <summary>The keys of a watch.</summary>
+/// <summary>What a watch subscribes to: a key range, with or without previous values.</summary>
 /// <param name="WithPrevious">Events include the previous record.</param>
 public readonly record struct WatchedKeys(KeyRange Range, bool WithPrevious);

@@ -11,8 +11,8 @@ using Regatta.Tables;
 namespace Regatta.Server.Access;
 
 /// <summary>
-/// Reads and changes the rules and tokens in the catalogue. A change is refused if its author could not change the rules afterwards.
-/// Changes return the catalogue's revision. Thread-safe.
+/// Serves the administrators' calls that list and change access rules and tokens, which are stored in the catalogue (the site's system
+/// table). A change is refused if it would lock its author out. Changes return the catalogue's revision. Thread-safe.
 /// </summary>
 internal sealed class AccessAdmin(
     TableCatalogue catalogue, AccessControl control, Authorizer access, SiteLeadership leadership, CallDeadlines deadlines,

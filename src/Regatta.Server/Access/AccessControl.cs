@@ -7,8 +7,8 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Access;
 
 /// <summary>
-/// The access rules as this node knows them: reads them again after every change of the catalogue, also at follower sites, which go on by
-/// the last known ones when they are cut off. Thread-safe.
+/// This node's cache of the access rules and tokens, reloaded after every change of the catalogue (the system table that stores them). A
+/// follower site that is cut off keeps using the last known rules. Thread-safe.
 /// </summary>
 /// <param name="webTokens">Null: tokens of identity providers are refused.</param>
 /// <param name="isReceived">Whether the rules in the catalogue can be trusted to be complete; asked until it says yes.</param>

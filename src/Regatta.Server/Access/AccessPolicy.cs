@@ -7,8 +7,8 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Access;
 
 /// <summary>
-/// The rules at one revision of the catalogue, and the tokens. While there are no rules everybody may do everything: the ports decide who
-/// gets in. Immutable and thread-safe.
+/// The access rules and tokens at one revision; decides whether a caller has a right. While there are no rules, every client that can
+/// connect may do everything. Immutable and thread-safe.
 /// </summary>
 /// <param name="Tokens">Identities by the hash of their tokens.</param>
 internal sealed record AccessPolicy(long Revision, ImmutableArray<AccessRule> Rules, FrozenDictionary<string, string> Tokens)

@@ -9,17 +9,19 @@ using Regatta.Core;
 
 namespace Regatta.Server.Access;
 
-/// <summary>The value of a rule's key.</summary>
+/// <summary>An access rule as it is stored in the catalogue (the site's system table), in JSON.</summary>
 /// <param name="Format">Version of this record; 1.</param>
 internal sealed record RuleRecord(int Format, string Who, string Tables, byte[] Prefix, AccessRights Rights);
 
-/// <summary>The value of a token's key. The token itself is not stored.</summary>
+/// <summary>
+/// The stored record of a bearer token: its owner and creation time. The token itself is not stored, only its hash, in the key.
+/// </summary>
 /// <param name="Format">Version of this record; 1.</param>
 internal sealed record TokenRecord(int Format, string Who, DateTimeOffset Created);
 
 /// <summary>
-/// Rules and tokens in the catalogue, which is replicated to all sites. <c>access/rule/HASH</c> and <c>access/token/HASH</c>: hashes,
-/// because names and prefixes may have any length.
+/// Encodes and reads the access rules and tokens in the catalogue (the system table that is replicated to all sites). The keys are
+/// <c>access/rule/HASH</c> and <c>access/token/HASH</c>: hashes, because names and prefixes may have any length.
 /// </summary>
 [JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, RespectRequiredConstructorParameters = true)]
 [JsonSerializable(typeof(RuleRecord))]

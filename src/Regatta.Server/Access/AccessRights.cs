@@ -1,6 +1,6 @@
 namespace Regatta.Server.Access;
 
-/// <summary>What a rule allows. Numbers are stored in the catalogue and never change.</summary>
+/// <summary>The rights that an access rule grants. The numbers are stored on disk and never change.</summary>
 [Flags]
 internal enum AccessRights
 {

@@ -4,7 +4,7 @@ using Regatta.Server.Calls;
 
 namespace Regatta.Server.Access;
 
-/// <summary>Allows an identity or a group something with some tables. Immutable.</summary>
+/// <summary>Grants an identity or a group rights on one or more tables, optionally only for a key prefix. Immutable.</summary>
 /// <param name="Who">An identity, <c>group:NAME</c>, or <see cref="Everybody"/>.</param>
 /// <param name="Tables">A table's name; with a * at the end all tables whose names begin so.</param>
 /// <param name="Prefix">The keys that begin so; empty: all keys.</param>

@@ -25,6 +25,7 @@ internal sealed record AuditEntry(
     private static string? Cut(string? text) => text?.Length > MostLetters ? text[..MostLetters] + "..." : text;
 }
 
+/// <summary>The generated JSON serializer for lines of the audit log.</summary>
 [JsonSourceGenerationOptions(
     PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, DefaultIgnoreCondition = JsonIgnoreCondition.WhenWritingNull)]
 [JsonSerializable(typeof(AuditEntry))]

@@ -108,11 +108,12 @@ internal sealed partial class WebTokens
     [LoggerMessage(LogLevel.Error, "Changed keys for tokens are not used, and the former ones stay: {Reason}")]
     private partial void LogRefused(string reason);
 
-    /// <summary>The provider's keys, and the tokens that were checked with them.</summary>
+    /// <summary>The identity provider's public keys, and a cache of the tokens that were verified with them.</summary>
     private sealed record Keys(TokenValidationParameters Parameters)
     {
         public ConcurrentDictionary<string, Verified> Verified { get; } = new(StringComparer.Ordinal);
     }
 
+    /// <summary>A cached result of verifying a token: whom it identifies, and when it expires.</summary>
     private sealed record Verified(Caller Caller, DateTime End);
 }

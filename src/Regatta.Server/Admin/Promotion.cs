@@ -19,9 +19,10 @@ using SiteNode = Regatta.Protocol.Replication.SiteNode;
 namespace Regatta.Server.Admin;
 
 /// <summary>
-/// Changes the leader site. With the leader site's help no write is lost: it begins the epoch of its successor in the history of each
-/// table, accepts no writes after that, and the successor accepts writes to a table once it has received that revision. Without it, the
-/// successor begins the epoch itself, after what it has received.
+/// Makes a follower site the leader site (<c>regatta site promote</c>). In a planned handover no write is lost: the old leader site writes
+/// a marker that starts the successor's epoch (its period as leader site) into each table, and accepts no writes after it. The successor
+/// accepts writes to a table once it has received the marker. In a forced promotion the successor writes the markers itself, after the last
+/// revisions that it has received.
 /// </summary>
 internal sealed partial class Promotion(
     SiteLeadership leadership, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, SiteNodes nodes,

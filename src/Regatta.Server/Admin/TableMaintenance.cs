@@ -15,12 +15,15 @@ using FollowingResponse = Regatta.Protocol.V1Ext.FollowingResponse;
 
 namespace Regatta.Server.Admin;
 
-/// <summary>A table on this node, for tools that check its health.</summary>
+/// <summary>The status of a table's replica on this node, for health checks: Raft indexes, size and fault.</summary>
 /// <param name="StoreBytes">Estimated bytes on disk and in write buffers.</param>
 /// <param name="Fault">Why the table does not work; null while it does.</param>
 internal sealed record TableHealth(ReplyHeader Header, long CommitIndex, long AppliedIndex, long StoreBytes, string? Fault);
 
-/// <summary>What operators do with one table: move its leader, compare its replicas, recover it after a disaster. Thread-safe.</summary>
+/// <summary>
+/// Serves the operators' calls for a table: check its health, move its Raft leader, compare its replicas, and recover it after a disaster.
+/// Thread-safe.
+/// </summary>
 internal sealed class TableMaintenance(
     Authorizer access, ServedTables tables, SiteLeadership leadership, ISiteCalls site, TableComparison comparison, SiteFollowing following,
     IGroupHost groups, CallDeadlines deadlines)

@@ -7,9 +7,9 @@ using Regatta.Server.Options;
 namespace Regatta.Server.Backups;
 
 /// <summary>
-/// Backs up all tables from time to time. The storage says when the last backup was made, so the nodes of a site that share one need not
-/// agree: the first one whose turn comes makes the next backup. That is the node that made the last one, which has to send the least; the
-/// others follow in the order of their ids.
+/// Backs up all tables at the configured interval. Nodes that share a backup storage need no coordination: each reads the time of the last
+/// backup from it, and their start times are staggered. The node that made the last backup is first, because it has the least to upload;
+/// the others follow in the order of their ids.
 /// </summary>
 internal sealed partial class BackupSchedule(
     ServerOptions server, NodeTables tables, TableCatalogue catalogue, SiteRpc site, TimeProvider time, ILogger<BackupSchedule> logger)

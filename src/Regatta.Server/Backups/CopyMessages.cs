@@ -7,7 +7,9 @@ using Regatta.Tables.Snapshots;
 
 namespace Regatta.Server.Backups;
 
-/// <summary>A table's files as messages of the Backup service.</summary>
+/// <summary>
+/// Converts the manifest of a table's snapshot (its revision and list of files) to the Backup service's message and back.
+/// </summary>
 internal static class CopyMessages
 {
     private const int HashBytes = 16;

@@ -45,6 +45,7 @@ internal sealed class NodeTables(ServerOptions options, ServedTables served, IGr
         }
     }
 
+    /// <summary>Adapts a snapshot of a local table to the interface from which backups read files.</summary>
     private sealed class Copy(TableCopy copy) : ICopiedTable
     {
         public TableFiles Files { get; } = CopyMessages.Write(copy.Manifest);

@@ -12,7 +12,7 @@ using Regatta.Tables.Snapshots;
 
 namespace Regatta.Server.Backups;
 
-/// <summary>Copies tables for clients that make backups. Thread-safe.</summary>
+/// <summary>Serves snapshots of tables to clients that make backups, file by file or as a tar archive. Thread-safe.</summary>
 internal sealed class TableCopies(
     Authorizer access, ServedTables tables, NodeTables source, IGroupHost groups, CallDeadlines deadlines, ServerOptions options,
     TimeProvider time)
@@ -84,7 +84,7 @@ internal sealed class TableCopies(
         }
     }
 
-    /// <summary>Passes on what is written to it.</summary>
+    /// <summary>A write-only stream that passes each written buffer to a callback.</summary>
     private sealed class PartStream(Func<ReadOnlyMemory<byte>, Task> send) : Stream
     {
         public override bool CanRead => false;

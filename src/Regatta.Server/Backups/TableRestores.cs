@@ -17,8 +17,9 @@ using Regatta.Tables.Snapshots;
 namespace Regatta.Server.Backups;
 
 /// <summary>
-/// Creates tables from copies, at the leader site. A new table gets the files first and its name last, by one transaction of the catalogue.
-/// So a restore that fails changes nothing, and a table that is replaced works until then. Thread-safe.
+/// Restores tables from backups, at the leader site. The files are installed in a new, hidden table; then one transaction of the catalogue
+/// (the site's list of tables) gives it its name. So a restore that fails changes nothing, and a table that is replaced works until then.
+/// Thread-safe.
 /// </summary>
 internal sealed partial class TableRestores(
     TableCatalogue catalogue, TableReconciler reconciler, TableAdmission admission, IGroupHost groups, Authorizer access,

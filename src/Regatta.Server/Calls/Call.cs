@@ -67,7 +67,7 @@ internal abstract class Call
     }
 }
 
-/// <summary>The memory for one call's replies. A reply counts until the client has received it.</summary>
+/// <summary>Reserves memory for one call's replies from the node's budget. A reply counts until the client has received it.</summary>
 internal interface IReplyMemory
 {
     /// <summary>Replies up to this many bytes need no reservation.</summary>

@@ -2,7 +2,7 @@ using System.Collections.Immutable;
 
 namespace Regatta.Server.Calls;
 
-/// <summary>Who makes a call. Immutable.</summary>
+/// <summary>The identity of the client that makes a call: its name and groups. Immutable.</summary>
 /// <param name="Name">The common name of the client's certificate, or the name that its token was created for; empty: unknown.</param>
 /// <param name="Groups">The organizations in the certificate.</param>
 internal sealed record Caller(string Name, ImmutableArray<string> Groups)

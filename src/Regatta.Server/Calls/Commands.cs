@@ -2,7 +2,7 @@ using Regatta.Core;
 
 namespace Regatta.Server.Calls;
 
-/// <summary>Builds and classifies the commands of clients. Pure.</summary>
+/// <summary>Helpers that build and classify the write commands and queries of clients. No side effects.</summary>
 internal static class Commands
 {
     /// <summary>A put as a command. Only a transaction can give a key a lease, or keep a part of it.</summary>

@@ -3,8 +3,8 @@ using Regatta.Core;
 namespace Regatta.Server.Calls;
 
 /// <summary>
-/// The state of a follower site's table when it forwards a write. The leader site's table must have had this state. Otherwise the two have
-/// different histories, and the write would never arrive at the follower site.
+/// A follower site's position in a table's history, sent with a forwarded call. The leader site's table must have had this state. Otherwise
+/// the two histories have diverged, and a forwarded write would never be replicated back to the follower site.
 /// </summary>
 /// <param name="Incarnation">The table's number in its history.</param>
 /// <param name="Chain">The chain hash at the revision.</param>

@@ -2,7 +2,9 @@ using Regatta.Core;
 
 namespace Regatta.Server.Calls;
 
-/// <summary>What a read asks of a table. Immutable.</summary>
+/// <summary>
+/// A read request for one table, independent of the protocol: a paged range, a sorted range or a read-only transaction. Immutable.
+/// </summary>
 internal abstract record Query
 {
     private Query() { }
@@ -10,14 +12,16 @@ internal abstract record Query
     /// <summary>The revision to read; 0: the newest.</summary>
     public abstract long Revision { get; }
 
-    /// <summary>Keys in their order, one page at a time.</summary>
+    /// <summary>A range read in key order, answered one page at a time.</summary>
     /// <param name="At">The revision, which the node waits for; 0: the newest.</param>
     public sealed record Paged(RangeQuery Range, long At) : Query
     {
         public override long Revision => At;
     }
 
-    /// <summary>Keys in any order, answered as a whole. A revision that the node does not have is an error.</summary>
+    /// <summary>
+    /// A range read with a sort order, as in etcd, answered in one reply. A revision that the node does not have is an error.
+    /// </summary>
     public sealed record Sorted(Selection Selection) : Query
     {
         public override long Revision => Math.Max(0, Selection.Revision);
@@ -30,7 +34,7 @@ internal abstract record Query
     }
 }
 
-/// <summary>How recent the state of a read must be.</summary>
+/// <summary>The freshness that a read requires: consistency level, minimum revision and maximum staleness.</summary>
 /// <param name="MinRevision">0: any.</param>
 /// <param name="MaxStalenessMs">In milliseconds; 0: any.</param>
 internal readonly record struct Recency(ReadConsistency Consistency, long MinRevision = 0, ulong MaxStalenessMs = 0);

@@ -7,7 +7,7 @@ namespace Regatta.Server.Calls;
 /// <param name="LeaderNodeId">The group's leader; 0: none is known.</param>
 internal readonly record struct ReplyHeader(long GroupId, long NodeId, long Revision, long Term, long LeaderNodeId);
 
-/// <summary>A write that is durable, and applied on this node.</summary>
+/// <summary>The result of a write that is durable and has been applied on this node.</summary>
 internal readonly record struct WriteResult(ReplyHeader Header, CommandResult Result);
 
 /// <summary>The answer to a <see cref="Query"/>: <paramref name="Txn"/> for a transaction, otherwise <paramref name="Page"/>.</summary>
@@ -21,7 +21,7 @@ internal readonly record struct ReadResult(ReplyHeader Header, RangePage? Page, 
 /// <param name="Site">The name of the site that has answered; null: this one; empty: unknown.</param>
 internal readonly record struct ReadOrigin(TimeSpan? Staleness, string? Site = null);
 
-/// <summary>A lease as its table's leader sees it.</summary>
+/// <summary>The answer to a request that renews or inspects a lease: its TTL, remaining time and keys.</summary>
 /// <param name="Ttl">Its full time in seconds; 0: there is no such lease.</param>
 /// <param name="Left">Seconds until it ends.</param>
 /// <param name="Keys">Its keys, if they were requested.</param>

@@ -6,8 +6,8 @@ using Regatta.Core.Admission;
 namespace Regatta.Server.Calls;
 
 /// <summary>
-/// Checks commands and queries. Applying a log entry never refuses anything, so whatever must be refused is refused here. Clients see the
-/// order, which is Go Regatta's: the form of the request, whether the table exists, the limits.
+/// Rejects invalid commands and queries before they run; a command that is in the Raft log is no longer validated. The order of the checks
+/// is visible to clients and matches Go Regatta: the form of the request, whether the table exists, the limits.
 /// </summary>
 internal static class Validation
 {

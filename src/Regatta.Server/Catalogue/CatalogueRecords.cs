@@ -4,7 +4,7 @@ using System.Text.Json.Serialization.Metadata;
 
 namespace Regatta.Server.Catalogue;
 
-/// <summary>The value of a table's key.</summary>
+/// <summary>The stored record of a table in the catalogue (the site's list of tables), at the key <c>table/NAME</c>.</summary>
 /// <param name="Format">Version of this record; 1.</param>
 /// <param name="Created">By the clock of the node that took the request; for people.</param>
 /// <param name="Incarnation">
@@ -16,7 +16,9 @@ internal sealed record TableRecord(
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long Incarnation = 0,
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long Epoch = 0);
 
-/// <summary>The value of a restore's key.</summary>
+/// <summary>
+/// The stored record of a restore in progress, at the key <c>restore/NAME</c> of the catalogue (the site's list of tables).
+/// </summary>
 /// <param name="Format">Version of this record; 1.</param>
 /// <param name="NodeId">The node that does it. At its next start it gives the restore up.</param>
 /// <param name="Epoch">As for <see cref="TableRecord"/>.</param>
@@ -24,19 +26,26 @@ internal sealed record RestoreRecord(
     int Format, string Name, long NodeId, DateTimeOffset Begun,
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long Epoch = 0);
 
-/// <summary>A node that serves other sites.</summary>
+/// <summary>
+/// The address at which other sites reach a node, as stored in the catalogue (the system table that all sites replicate).
+/// </summary>
 /// <param name="Format">Version of this record; 1.</param>
 /// <param name="Site">Id of its site.</param>
 /// <param name="SiteName">Name of its site, for people.</param>
 /// <param name="Address">Its URL for other sites.</param>
 internal sealed record SiteNodeRecord(int Format, Guid Site, long NodeId, string SiteName, string Address);
 
-/// <summary>The value of a tombstone.</summary>
+/// <summary>
+/// The record of a deleted table in the catalogue (the site's list of tables). It tells every node to delete the table's data.
+/// </summary>
 /// <param name="Format">Version of this record; 1.</param>
 /// <param name="Deleted">By the clock of the node that took the request; for people.</param>
 internal sealed record TombstoneRecord(int Format, string Name, long GroupId, DateTimeOffset Deleted);
 
-/// <summary>Records are JSON: they are few and small, and an operator can read them.</summary>
+/// <summary>
+/// Encodes and decodes the records of the catalogue (the site's list of tables). They are JSON: they are few and small, and an operator can
+/// read them.
+/// </summary>
 [JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, RespectRequiredConstructorParameters = true)]
 [JsonSerializable(typeof(TableRecord))]
 [JsonSerializable(typeof(TombstoneRecord))]

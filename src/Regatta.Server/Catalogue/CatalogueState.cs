@@ -4,6 +4,7 @@ using Regatta.Core;
 
 namespace Regatta.Server.Catalogue;
 
+/// <summary>A table as the catalogue (the site's list of tables) lists it, whether or not this node has opened it.</summary>
 /// <param name="Number">The number of its incarnation, see <see cref="CatalogueKeys.NumberOf"/>.</param>
 /// <param name="Written">Catalogue revision that wrote its record. A table that was restored from a backup has got its name later.</param>
 internal sealed record CatalogueTable(string Name, long Number, long Written, DateTimeOffset Created)
@@ -27,7 +28,7 @@ internal sealed record CatalogueTable(string Name, long Number, long Written, Da
     }
 }
 
-/// <summary>A table that is being made from a backup. It has a group, and nobody can use it.</summary>
+/// <summary>A table that is being restored from a backup. It already has a Raft group, but clients cannot use it yet.</summary>
 /// <param name="Name">The name that it will get.</param>
 /// <param name="Number">As for <see cref="CatalogueTable"/>.</param>
 /// <param name="NodeId">The node that does it.</param>
@@ -39,7 +40,9 @@ internal sealed record CatalogueRestore(string Name, long Number, long NodeId)
     public CatalogueTable Table => CatalogueTable.Of(this);
 }
 
-/// <summary>The catalogue's content at one revision.</summary>
+/// <summary>
+/// The decoded content of the catalogue (the site's list of tables) at one revision: tables, restores and deleted tables.
+/// </summary>
 /// <param name="Tables">Sorted by name.</param>
 /// <param name="Restores">Tables that are being restored.</param>
 /// <param name="Dropped">Groups with a tombstone.</param>

@@ -6,7 +6,8 @@ using Regatta.Tables;
 namespace Regatta.Server.Catalogue;
 
 /// <summary>
-/// A table that this node serves: its name, incarnation and group. Immutable; a table that is deleted and created again gets a new object.
+/// A table that is open on this node: its name, its Raft group and its incarnation (the id that tells it from earlier tables of that name).
+/// Immutable; a table that is deleted and created again gets a new object.
 /// </summary>
 internal sealed class ServedTable(string name, Incarnation incarnation, ITableGroup group, long nodeId)
 {

@@ -3,8 +3,8 @@ using Google.Protobuf;
 namespace Regatta.Server.Catalogue;
 
 /// <summary>
-/// The tables that calls look up. The reconciler publishes snapshots. When the node stops or fails, this is closed, and no call
-/// succeeds any more. Reads are one volatile load.
+/// The registry in which calls look up this node's open tables by name. <c>TableReconciler</c> publishes each new set of tables. When the
+/// node stops or fails, the registry is closed, and no call succeeds any more. Lookups take no lock.
 /// </summary>
 internal sealed class ServedTables
 {

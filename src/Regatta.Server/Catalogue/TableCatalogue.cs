@@ -7,9 +7,9 @@ using Regatta.Tables;
 namespace Regatta.Server.Catalogue;
 
 /// <summary>
-/// The site's tables, stored in a system table that is replicated like any other. Creating and deleting are one transaction each, so of
-/// several concurrent callers exactly one succeeds. The revision of the creating transaction is the table's incarnation and determines its
-/// group.
+/// Reads and changes the catalogue: the site's list of tables, stored in a system table that is replicated like any other. Creating and
+/// deleting are one transaction each, so of several concurrent callers exactly one succeeds. The revision of the creating transaction
+/// determines the table's Raft group and its incarnation (the id that tells it from earlier tables of that name).
 /// </summary>
 internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvider time)
 {
@@ -195,5 +195,8 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
         CatalogueRecords.Encode(new TombstoneRecord(CatalogueRecords.CurrentFormat, name, groupId, time.GetUtcNow())), WantPrevious: false);
 }
 
-/// <summary>What a reader has seen of the catalogue. Read the epoch first: then a change in between is noticed.</summary>
+/// <summary>
+/// The version of the catalogue (the site's list of tables) that a reader has seen, so that it can wait for the next change. Read the epoch
+/// (the period of one leader site) before the revision: then a change in between is noticed.
+/// </summary>
 internal readonly record struct CataloguePlace(SiteEpoch Epoch, long Revision);

@@ -3,7 +3,7 @@ using Regatta.Storage;
 
 namespace Regatta.Server.Catalogue;
 
-/// <summary>How many tables a node can open, and the errors when there are more.</summary>
+/// <summary>How many tables a node can open within its limit of open files, and the errors when there are more.</summary>
 internal sealed class TableLimit(long nodeId, OpenFileLimit files)
 {
     public long Files => files.Files;

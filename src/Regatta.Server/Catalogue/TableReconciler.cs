@@ -11,10 +11,10 @@ using Regatta.Tables.Hosting;
 namespace Regatta.Server.Catalogue;
 
 /// <summary>
-/// Starts and stops the groups of this node so that they match the catalogue: after start, and after every change of the catalogue. Each
-/// pass compares states and does not replay events, so the next pass completes one that a crash interrupted. Data is only deleted if there
-/// is a tombstone for its group. A group on disk that the catalogue does not know is quarantined before its number can be given to a new
-/// table.
+/// Starts and stops this node's Raft groups so that they match the catalogue (the site's list of tables): at startup, and after every
+/// change of the catalogue. Each pass compares states and does not replay events, so the next pass completes one that a crash interrupted.
+/// Data is only deleted if there is a tombstone for its group. A group on disk that the catalogue does not know is quarantined (moved to a
+/// separate directory) before its number can be given to a new table.
 /// </summary>
 internal sealed partial class TableReconciler(
     IGroupHost host, TableCatalogue catalogue, ServerOptions options, ServedTables served, ILogger<TableReconciler> logger)

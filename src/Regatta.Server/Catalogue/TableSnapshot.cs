@@ -6,8 +6,8 @@ using System.Text;
 namespace Regatta.Server.Catalogue;
 
 /// <summary>
-/// The tables that a node serves at one time. Looked up by the bytes of their names as requests carry them, which allocates no string.
-/// Immutable.
+/// An immutable map of the tables that a node serves at one time; it holds none of their data. Tables are looked up by the UTF-8 bytes of
+/// their names, as requests carry them, which allocates no string.
 /// </summary>
 internal sealed class TableSnapshot
 {
@@ -40,6 +40,7 @@ internal sealed class TableSnapshot
 
     public ServedTable? Find(string name) => TryGet(Encoding.UTF8.GetBytes(name), out ServedTable? table) ? table : null;
 
+    /// <summary>Compares table names as bytes, so that a span can be used for a lookup.</summary>
     private sealed class NameComparer : IEqualityComparer<byte[]>, IAlternateEqualityComparer<ReadOnlySpan<byte>, byte[]>
     {
         public static readonly NameComparer Instance = new();

@@ -3,8 +3,8 @@ using System.Collections.Immutable;
 namespace Regatta.Server.Catalogue;
 
 /// <summary>
-/// The tables that one pass starts. If this node's disk was lost, a start waits for other nodes, possibly for a long time. This class
-/// cancels the start if the table is deleted meanwhile.
+/// Cancels the opening of a table if the table is deleted meanwhile, during one pass of <c>TableReconciler</c>. If this node's disk was
+/// lost, opening a table waits for other nodes, possibly for a long time.
 /// </summary>
 internal sealed class TableStarts : IAsyncDisposable
 {

@@ -1,6 +1,8 @@
 namespace Regatta.Server.Catalogue;
 
-/// <summary>Limits how many calls of a kind hold a view of a table open, and reports when none does. Thread-safe.</summary>
+/// <summary>
+/// Limits how many calls of one kind hold a view (a consistent read snapshot of a table) open, and signals when none does. Thread-safe.
+/// </summary>
 /// <param name="most">Maximum number of open views.</param>
 /// <param name="calls">Name of the calls, for error messages.</param>
 internal sealed class ViewLimit(int most, string calls)
@@ -52,6 +54,7 @@ internal sealed class ViewLimit(int most, string calls)
         }
     }
 
+    /// <summary>One call's share of the limit; disposing it releases the share.</summary>
     private sealed class Slot(ViewLimit slots) : IDisposable
     {
         private ViewLimit? _slots = slots;

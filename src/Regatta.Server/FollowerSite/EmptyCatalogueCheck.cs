@@ -3,8 +3,8 @@ using Regatta.Replication.Pull;
 namespace Regatta.Server.FollowerSite;
 
 /// <summary>
-/// Tells whether a follower site with an empty catalogue has to wait for the leader site's. The catalogue of a new leader site
-/// has revision 0, which looks the same as one that was not pulled yet. So this asks the leader site until the catalogue has arrived.
+/// At a new follower site: finds out whether the catalogue (the replicated list of tables) is empty because the leader site's is empty, or
+/// because it has not been replicated yet. Both have revision 0, so this polls the leader site until the first revision has arrived.
 /// Thread-safe.
 /// </summary>
 /// <param name="revision">Of the catalogue on this node.</param>

@@ -9,9 +9,9 @@ using Regatta.Tables;
 namespace Regatta.Server.FollowerSite;
 
 /// <summary>
-/// Creates the tables of a Go Regatta leader site, whose catalogue cannot be followed: the node that leads this site's catalogue lists the
-/// leader site's tables and creates those that are missing here. Go Regatta has no tombstones, and a table missing from its list may still
-/// exist, so tables are never deleted.
+/// At a follower site whose leader site runs Go Regatta: polls that site's list of tables, which cannot be replicated, and creates the
+/// tables that are missing here. It runs on the Raft leader of this site's catalogue (its own list of tables). Go Regatta has no
+/// tombstones, and a table missing from its list may still exist, so tables are never deleted.
 /// </summary>
 internal sealed partial class GoCatalogue(
     TableCatalogue catalogue, long nodeId, ILeaderSite leader, TimeSpan interval, TimeProvider time, ILogger<GoCatalogue> logger)

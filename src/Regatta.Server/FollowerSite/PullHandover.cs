@@ -8,8 +8,8 @@ using Regatta.Server.Members;
 namespace Regatta.Server.FollowerSite;
 
 /// <summary>
-/// The leader of a table's group pulls the table. If it cannot reach the leader site for a while and another node of its site can, this
-/// transfers the group's leadership to that node, which then pulls.
+/// At a follower site: moves a table's Raft leadership from a node that has been unable to reach the leader site for a while to one that
+/// can. Replication then resumes, because the Raft leader is the node that pulls the table's changes.
 /// </summary>
 /// <param name="targets">The replicated tables.</param>
 /// <param name="status">Returns the status of this node's puller of a group; null: it has none.</param>

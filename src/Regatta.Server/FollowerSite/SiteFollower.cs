@@ -15,7 +15,8 @@ using Regatta.Tables.Hosting;
 namespace Regatta.Server.FollowerSite;
 
 /// <summary>
-/// Follows the leader site: finds its nodes, and runs the pullers of the tables. Idle while this site leads. Thread-safe.
+/// Runs this node's replication from the leader site: finds that site's nodes, and runs the pullers that fetch each table's changes. Idle
+/// while this site is the leader site. Thread-safe.
 /// </summary>
 internal sealed class SiteFollower
 {

@@ -12,7 +12,10 @@ using Regatta.Tables;
 
 namespace Regatta.Server.FollowerSite;
 
-/// <summary>Replication status of the site's tables, each reported by the node that pulls it.</summary>
+/// <summary>
+/// At a follower site: reports each table's replication status, as seen by the node that pulls its changes. Also routes <c>regatta table
+/// adopt</c> (replace a diverged table with the leader site's) to that node.
+/// </summary>
 internal sealed class SiteFollowing(
     SiteFollower follower, SiteLeadership leadership, ServerOptions options, TableCatalogue catalogue, ServedTables served,
     Freshness freshness, SiteRpc rpc, IRemoteSites sites, TimeProvider time)

@@ -5,7 +5,7 @@ using Regatta.Server.Reads;
 
 namespace Regatta.Server.History;
 
-/// <summary>A key that two states of a table have differently.</summary>
+/// <summary>A key that differs between a table's current state and an earlier one, with its record in each.</summary>
 /// <param name="Now">Null: it does not exist. Its value is empty unless it was asked for.</param>
 /// <param name="Then">Null: it did not exist.</param>
 internal readonly record struct KeyDifference(ReadOnlyMemory<byte> Key, KeyRecord? Now, KeyRecord? Then)
@@ -13,6 +13,7 @@ internal readonly record struct KeyDifference(ReadOnlyMemory<byte> Key, KeyRecor
     public long Bytes => Key.Length + (Now?.Value.Length ?? 0) + (Then?.Value.Length ?? 0);
 }
 
+/// <summary>The result of comparing a table with an earlier revision or another table: the keys that differ.</summary>
 /// <param name="Now">The revision that was compared.</param>
 /// <param name="Then">The earlier one; 0: the content of another table.</param>
 internal sealed record PastDifference(long Now, long Then, IReadOnlyList<KeyDifference> Keys);
@@ -127,6 +128,7 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
         }
     }
 
+    /// <summary>Collects the keys that differ, and fails the comparison when they exceed the limits on count or size.</summary>
     private sealed class Differences(PastComparison comparison, bool withValues)
     {
         private long _bytes;

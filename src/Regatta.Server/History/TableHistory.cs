@@ -12,11 +12,12 @@ using Regatta.Tables;
 
 namespace Regatta.Server.History;
 
-/// <summary>An earlier state of a table.</summary>
+/// <summary>Names the state that a table is compared with or reverted to: a revision, a time, or the content of another table.</summary>
 internal abstract record EarlierState
 {
     public sealed record AtRevision(long Revision) : EarlierState;
 
+    /// <summary>The table's state at a wall-clock time.</summary>
     /// <param name="Milliseconds">Since 1970.</param>
     public sealed record AtTime(long Milliseconds) : EarlierState;
 

@@ -13,8 +13,8 @@ using Regatta.Server.Writes;
 namespace Regatta.Server.Leases;
 
 /// <summary>
-/// What clients do with leases, from any API and at any site. Granting and revoking are writes. The time of a lease is kept by the
-/// <see cref="Lessor"/> of the node that leads the table at the leader site. Times are in seconds. Thread-safe.
+/// Serves the clients' lease calls (grant, revoke, renew, inspect, list), from any API and at any site. Granting and revoking are writes.
+/// The <see cref="Lessor"/> on the table's Raft leader at the leader site tracks expiry. Times are in seconds. Thread-safe.
 /// </summary>
 internal sealed class LeaseOperations(
     Authorizer access, WritePipeline writes, Sessions sessions, Router router, IForwarder leaderSite, Lessor lessor, SiteRpc rpc,

@@ -9,8 +9,9 @@ using Regatta.Tables;
 namespace Regatta.Server.Leases;
 
 /// <summary>
-/// Ends leases in time. Only the node that leads a table's group does that, by its monotonic clock; after a change of the leader every
-/// lease has its full time again. So a lease may last longer than its holder was told, and never shorter. Thread-safe.
+/// Tracks the remaining time of leases and revokes those that expire. Only a table's Raft leader at the leader site does that, by its
+/// monotonic clock; after a change of the leader every lease has its full TTL again. So a lease may last longer than its holder was told,
+/// but never shorter. Thread-safe.
 /// </summary>
 internal sealed partial class Lessor(
     ServedTables tables, SiteLeadership leadership, ServerOptions options, TimeProvider time, ILogger<Lessor> logger)
@@ -126,7 +127,7 @@ internal sealed partial class Lessor(
     [LoggerMessage(LogLevel.Debug, "Lease {Lease:x} of table {Table} has ended")]
     private partial void LogEnded(string table, long lease);
 
-    /// <summary>When the leases of one table end, in one term of its leader. Thread-safe.</summary>
+    /// <summary>The expiry timers of one table's leases, valid for one Raft term of this node as leader. Thread-safe.</summary>
     private sealed class TableTimes(long term, TimeProvider time)
     {
         private readonly Lock _gate = new();
@@ -209,6 +210,7 @@ internal sealed partial class Lessor(
         }
     }
 
+    /// <summary>The timer of one lease: its TTL, when it was last started, and whether the lease is being revoked.</summary>
     /// <param name="Granted">See <see cref="TableLease"/>.</param>
     /// <param name="Began">A timestamp.</param>
     private readonly record struct LeaseTime(long Granted, TimeSpan Ttl, long Began, bool IsEnding);

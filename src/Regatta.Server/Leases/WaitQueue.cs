@@ -18,8 +18,8 @@ namespace Regatta.Server.Leases;
 internal sealed record QueuePlace(ReadOnlyMemory<byte> Key, long CreateRevision, long Lease);
 
 /// <summary>
-/// The queues behind locks and elections. Each caller has a key with its lease below the queue's name; the key with the lowest create
-/// revision is the first. etcd's client libraries use the same keys. Works at any site. Thread-safe.
+/// The queues of waiters that implement locks and elections. Each caller puts a key with its lease under the queue's name; the key with the
+/// lowest create revision is first and holds the lock. etcd's client libraries use the same keys. Works at any site. Thread-safe.
 /// </summary>
 internal sealed class WaitQueue(
     Authorizer access, WritePipeline writes, ReadPipeline reads, LeaseOperations leases, ServedTables tables, ServerOptions options)

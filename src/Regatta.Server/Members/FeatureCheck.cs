@@ -1,6 +1,9 @@
 namespace Regatta.Server.Members;
 
-/// <summary>Whether all nodes of the site can read what a feature writes. Once they can, it costs nothing. Thread-safe.</summary>
+/// <summary>
+/// Guards a feature during a rolling upgrade: checks that no node of the site that answers is too old to read the feature's data. A
+/// positive result is cached. Thread-safe.
+/// </summary>
 /// <param name="what">The feature, for the error.</param>
 internal sealed class FeatureCheck(SiteNodes nodes, int level, string what)
 {

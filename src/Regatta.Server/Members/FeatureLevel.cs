@@ -1,8 +1,9 @@
 namespace Regatta.Server.Members;
 
 /// <summary>
-/// What a version can read. A node writes what older versions cannot read only after it has asked the other nodes of its site; so they can
-/// be upgraded one by one, and until then one can go back. Each version that adds such a thing has the next level.
+/// Numbers the features that write data which older versions cannot read; each version that adds one has the next level. A node uses such a
+/// feature only after it has asked the other nodes of its site for their levels. So nodes can be upgraded one by one, and downgraded until
+/// the feature is used.
 /// </summary>
 internal static class FeatureLevel
 {

@@ -5,7 +5,8 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Members;
 
 /// <summary>
-/// Requests to the nodes of the site, including this one. Expected failures are results, not exceptions. All members are thread-safe.
+/// Administrative requests to any node of the site, including this one: table hashes, addresses, limits and leadership transfer. Expected
+/// failures are results, not exceptions. All members are thread-safe.
 /// </summary>
 internal interface ISiteCalls
 {

@@ -4,7 +4,9 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Server.Members;
 
-/// <summary>One node's hashes of a table at one revision.</summary>
+/// <summary>
+/// One node's hashes of a table at one revision, for comparing replicas: of its content, and of all its changes so far (the chain hash).
+/// </summary>
 /// <param name="Content">Null if only the chain hash was requested.</param>
 /// <param name="Chain">The chain hash at the revision.</param>
 /// <param name="Failure">Reason why there are no hashes; null if there are.</param>

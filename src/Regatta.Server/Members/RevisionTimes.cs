@@ -2,7 +2,7 @@ using Regatta.Core;
 
 namespace Regatta.Server.Members;
 
-/// <summary>When revisions were written, as far as this node knows.</summary>
+/// <summary>Maps a table's revisions to approximate wall-clock times and back, from the times that this node has recorded.</summary>
 internal static class RevisionTimes
 {
     /// <summary>The last revision that the table certainly had at a time; 0: not known.</summary>

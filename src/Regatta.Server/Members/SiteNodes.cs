@@ -10,7 +10,10 @@ using Regatta.Tables;
 
 namespace Regatta.Server.Members;
 
-/// <summary>The nodes of the site: this one is called directly, the others over the connections between nodes. Thread-safe.</summary>
+/// <summary>
+/// Sends administrative requests (table hashes, addresses, limits, feature levels) to the nodes of the site. This node is called directly,
+/// the others over the connections between nodes. Thread-safe.
+/// </summary>
 internal sealed class SiteNodes(SiteRpc rpc, ISiteLink link, ServerOptions options, NodeAddresses addresses, TableHashing hashing)
     : ISiteCalls
 {

@@ -3,7 +3,8 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Members;
 
 /// <summary>
-/// Whether the site can have another table. Every node has every table, so the node with the lowest limit decides. Thread-safe.
+/// Refuses a new table if a node of the site could not open it within its limit of open files. Every node stores every table, so the node
+/// with the lowest limit decides. Thread-safe.
 /// </summary>
 internal sealed class TableAdmission(ISiteCalls site, ServedTables served)
 {

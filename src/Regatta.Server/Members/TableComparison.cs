@@ -5,8 +5,8 @@ using Regatta.Tables;
 namespace Regatta.Server.Members;
 
 /// <summary>
-/// Lets all nodes hash a table at the same revision, also while it is written to; see decision 0009. Failures of single nodes are in their
-/// results. Thread-safe.
+/// Makes all nodes of the site hash a table at the same revision, to compare the replicas, even while it is written to; see decision 0009.
+/// A node's failure is reported in its result. Thread-safe.
 /// </summary>
 internal sealed class TableComparison(ISiteCalls site, TimeProvider time)
 {

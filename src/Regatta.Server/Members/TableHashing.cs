@@ -6,8 +6,8 @@ using Regatta.Tables;
 namespace Regatta.Server.Members;
 
 /// <summary>
-/// Computes this node's hashes of its tables. Only one table is read at a time; waiting calls already hold their views, because a view of
-/// an exact revision cannot be opened later. Thread-safe.
+/// Hashes this node's replica of a table, for comparison with other nodes. Only one table is read at a time; waiting calls already hold
+/// their views (read snapshots), because a view of an exact revision cannot be opened later. Thread-safe.
 /// </summary>
 internal sealed class TableHashing(ServerOptions options)
 {

@@ -7,8 +7,8 @@ using Regatta.Server.Calls;
 namespace Regatta.Server.Monitoring;
 
 /// <summary>
-/// The keys that have the most calls. Every 32nd call is counted, and of many keys only the frequent ones stay (Misra and Gries, 1982): a
-/// key with more than one in <see cref="Kept"/> of the counted calls is never missed. Thread-safe.
+/// Estimates which keys and tables get the most calls on this node. It samples every 32nd call and keeps only the frequent keys (Misra and
+/// Gries, 1982): a key with more than one in <see cref="Kept"/> of the sampled calls is never missed. Thread-safe.
 /// </summary>
 internal sealed class HotKeys(TimeProvider time)
 {
@@ -114,6 +114,7 @@ internal sealed class HotKeys(TimeProvider time)
         _now = new Counts(time.GetTimestamp());
     }
 
+    /// <summary>The sampled reads and writes of one period, by key and by table.</summary>
     private sealed class Counts(long since)
     {
         private readonly Dictionary<(ByteString Table, ByteString Key), (int Reads, int Writes)> _keys = [];

@@ -16,8 +16,9 @@ using Regatta.Server.Sites;
 namespace Regatta.Server.Monitoring;
 
 /// <summary>
-/// The state of all sites, each as it reports itself. In every site the node that leads the catalogue does it; follower sites report to the
-/// leader site and learn the state of the others. Nothing of this is stored. Thread-safe.
+/// Collects the status of all sites for operators. In each site one node reports: the Raft leader of the catalogue (the list of tables).
+/// Follower sites send their reports to the leader site and get those of the other sites back. Reports are kept only in memory.
+/// Thread-safe.
 /// </summary>
 internal sealed class SiteReports(
     ServerOptions options, SiteLeadership leadership, TableCatalogue catalogue, ServedTables served, SiteFollowing following,
@@ -180,6 +181,7 @@ internal sealed class SiteReports(
     private Task<(long Node, NodeResponse Answer)[]> AskOthersAsync(CancellationToken cancellationToken) =>
         rpc.AskOthersAsync(new NodeRequest { Sites = new SitesRequest() }, PeerTimeout, cancellationToken);
 
+    /// <summary>The latest status report of one site, with its time on this node's clock.</summary>
     /// <param name="At">When it was true; a timestamp.</param>
     private sealed record Report(SiteReport Said, long At);
 }

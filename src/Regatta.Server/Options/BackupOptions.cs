@@ -1,6 +1,6 @@
 namespace Regatta.Server.Options;
 
-/// <summary>Scheduled backups. Immutable.</summary>
+/// <summary>The options for scheduled backups: where, how often, and how many to keep. Immutable.</summary>
 public sealed record BackupOptions
 {
     /// <summary>A directory or <c>s3://BUCKET/PREFIX</c>. Empty: no backups.</summary>

@@ -3,7 +3,7 @@ using Regatta.Server.Calls;
 
 namespace Regatta.Server.Options;
 
-/// <summary>What is served to etcd's clients. Immutable.</summary>
+/// <summary>The options of the etcd-compatible API: its ports, read consistency and transaction limit. Immutable.</summary>
 public sealed record EtcdOptions
 {
     /// <summary>Empty: nothing.</summary>

@@ -4,7 +4,9 @@ using System.Net;
 
 namespace Regatta.Server.Options;
 
-/// <summary>HOST:PORT, as nodes address each other; a numeric IPv6 address stands in brackets.</summary>
+/// <summary>
+/// Parses and classifies the HOST:PORT addresses by which nodes reach each other. A numeric IPv6 address is written in brackets.
+/// </summary>
 internal static class HostPort
 {
     public static bool IsValid(string text) => TrySplit(text, out _, out _);

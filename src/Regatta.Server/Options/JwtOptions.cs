@@ -1,6 +1,6 @@
 namespace Regatta.Server.Options;
 
-/// <summary>Which signed tokens (JWT) of an identity provider identify clients. Immutable.</summary>
+/// <summary>The options for authenticating clients by the signed tokens (JWT) of an identity provider. Immutable.</summary>
 public sealed record JwtOptions
 {
     /// <summary>A file with the provider's public keys (JSON Web Key Set). Empty: such tokens are refused.</summary>

@@ -2,7 +2,7 @@ using System.Diagnostics.CodeAnalysis;
 
 namespace Regatta.Server.Options;
 
-/// <summary>The URL of a node's replication port, as operators write it and as sites tell it to each other.</summary>
+/// <summary>Parses the URL of a node's replication port, as operators configure it and as sites exchange it.</summary>
 internal static class SiteAddress
 {
     /// <summary>Accepts http://HOST:PORT and https://HOST:PORT.</summary>

@@ -2,7 +2,7 @@ using System.Net;
 
 namespace Regatta.Server.Options;
 
-/// <summary>A node of the site.</summary>
+/// <summary>A node of the site: its id and the address at which the other nodes reach it.</summary>
 /// <param name="Address">HOST:PORT, a numeric IPv6 address in brackets.</param>
 public sealed record SiteMember(long NodeId, string Address)
 {

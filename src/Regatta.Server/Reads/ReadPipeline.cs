@@ -11,8 +11,8 @@ using Regatta.Server.Staleness;
 namespace Regatta.Server.Reads;
 
 /// <summary>
-/// The way of every read, from any API and at any site: authorize, validate, wait for the session, route, then read here or at the leader
-/// site. Thread-safe.
+/// The entry point for every read, from any API and at any site: authorize, validate, wait for what the session has seen, route, then read
+/// here or at the leader site. Thread-safe.
 /// </summary>
 internal sealed class ReadPipeline(
     Authorizer access, HotKeys hotKeys, Sessions sessions, Router router, LocalReads local, IForwarder leaderSite, ServedTables tables,

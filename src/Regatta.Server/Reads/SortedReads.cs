@@ -6,7 +6,10 @@ using Regatta.Server.Catalogue;
 
 namespace Regatta.Server.Reads;
 
-/// <summary>Answers a <see cref="Selection"/>, alone or in a transaction, at the newest revision or an earlier one. Thread-safe.</summary>
+/// <summary>
+/// Runs range reads with etcd's sorting and filters (<see cref="Selection"/>), alone or in a transaction, at the newest revision or an
+/// earlier one. Thread-safe.
+/// </summary>
 internal sealed class SortedReads(ReadScheduler scheduler)
 {
     public const string TooSlow = "the range could not be read completely in time; read a smaller range or set a later deadline";

@@ -7,9 +7,9 @@ using Regatta.Server.Sites;
 namespace Regatta.Server.Routing;
 
 /// <summary>
-/// At the leader site: checks that a forwarded write comes from a site with the same history of the table. After the leader site was
-/// restored from an older backup it has not. The check is exact while the changelog reaches back to the follower site's revision. If it
-/// does not, the follower site will catch up from a snapshot, which contains the write.
+/// At the leader site: refuses a forwarded write if the follower site's copy of the table has diverged, as happens after the leader site
+/// was restored from an older backup. The check is exact while the changelog reaches back to the follower site's revision. If it does not,
+/// the follower site will catch up from a snapshot, which contains the write.
 /// </summary>
 internal sealed class FollowerHistoryCheck(
     ServedTables tables, TableCatalogue catalogue, TableReconciler reconciler, SiteLeadership leadership)

@@ -14,8 +14,8 @@ namespace Regatta.Server.Routing;
 internal sealed record ForwardedCall(Call Client, ByteString Table, Guid History, Caller Caller, FollowedState? State);
 
 /// <summary>
-/// Makes the calls of this site's clients at the leader site. A write goes to the next node only if it certainly had no effect; everything
-/// else does until a node answers. Errors are <see cref="ServerException"/>s with the leader site's kind. Thread-safe.
+/// At a follower site: forwards clients' calls to the leader site. A write is retried at another node only if it certainly had no effect;
+/// other calls are retried until a node answers. Errors are <see cref="ServerException"/>s with the leader site's kind. Thread-safe.
 /// </summary>
 internal interface IForwarder
 {

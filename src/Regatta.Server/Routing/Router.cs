@@ -8,8 +8,8 @@ using Regatta.Server.Sites;
 namespace Regatta.Server.Routing;
 
 /// <summary>
-/// Decides where a call runs that only the leader site can answer: here, or forwarded to that site. While the leader site changes, no site
-/// accepts the call; it is then repeated until its deadline. Thread-safe.
+/// Routes calls that only the leader site can answer: runs them here if this is the leader site, and forwards them otherwise. While the
+/// leader site changes, no site accepts the call; it is then retried until its deadline. Thread-safe.
 /// </summary>
 internal sealed class Router(
     SiteLeadership leadership, ServedTables tables, TableCatalogue catalogue, FollowerHistoryCheck historyCheck, Authorizer access,

@@ -6,8 +6,9 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Routing;
 
 /// <summary>
-/// Keeps the promises of sessions (G3, G4): a read waits for the revision that its session has seen, and the session learns what each call
-/// has seen. If the table has another incarnation than the session has seen, the call is refused (G7). Thread-safe.
+/// Gives client sessions read-your-writes and monotonic reads (guarantees G3, G4): a read waits for the revision in the session's token,
+/// and each reply advances the token. If the table was deleted and created again since the session saw it, the call is refused (G7).
+/// Thread-safe.
 /// </summary>
 internal sealed class Sessions(ServedTables tables, TableReconciler reconciler, TableCatalogue catalogue, CallDeadlines deadlines)
 {

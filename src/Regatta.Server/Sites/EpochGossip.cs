@@ -12,8 +12,9 @@ using Regatta.Server.Options;
 namespace Regatta.Server.Sites;
 
 /// <summary>
-/// Tells the nodes of other sites which epoch this node knows, and learns theirs. So a former leader site that returns finds out, and
-/// follower sites find the new one. The leader site keeps the addresses of all nodes in the catalogue. Thread-safe.
+/// Gossips with the nodes of other sites about which site leads, by exchanging the latest epoch (the numbered period of one leader site).
+/// So a former leader site that returns learns that it was replaced, and follower sites find the new one. The leader site keeps the
+/// addresses of all nodes in the catalogue (the replicated system table). Thread-safe.
 /// </summary>
 internal sealed class EpochGossip(
     SiteLeadership leadership, TableCatalogue catalogue, IRemoteSites sites, NodeAddresses own, ServerOptions options, TimeProvider time,

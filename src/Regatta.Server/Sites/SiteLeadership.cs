@@ -8,8 +8,9 @@ using Regatta.Tables;
 namespace Regatta.Server.Sites;
 
 /// <summary>
-/// Which site leads, as this node knows it. The epoch in the catalogue's history counts; a later one that another site has told is followed
-/// until the catalogue has it, too. Thread-safe; cheap enough for every request.
+/// This node's knowledge of which site is the leader site, and so whether this site may accept writes. It uses the epoch (the numbered
+/// period of one leader site) in the catalogue (the replicated system table), or a later one learned by gossip until the catalogue has it,
+/// too. Thread-safe; cheap enough for every request.
 /// </summary>
 /// <param name="site">Id of this site.</param>
 /// <param name="hasFounded">This site has founded the history, and leads in the first epoch.</param>
@@ -105,5 +106,6 @@ internal sealed partial class SiteLeadership(Guid site, bool hasFounded, TableCa
     [LoggerMessage(LogLevel.Warning, "Site {Site:N} leads now, in epoch {Epoch}")]
     private partial void LogHeard(Guid site, long epoch);
 
+    /// <summary>The latest leader site learned by gossip: its epoch and the addresses of its nodes.</summary>
     private sealed record Heard(SiteEpoch Epoch, ImmutableArray<Uri> Addresses);
 }

@@ -7,8 +7,9 @@ using Regatta.Tables;
 namespace Regatta.Server.Sites;
 
 /// <summary>
-/// Begins the catalogue's epoch in each table, if this site has begun it in the catalogue. Each node does so for the tables whose groups it
-/// leads; it can be repeated at any time, also after a crash.
+/// Completes a change of the leader site: writes the marker of the new epoch (the period of one leader site) into each table that lacks it.
+/// The site that began the epoch does so; for a table created since, the new leader site. Each node handles the tables of which it is the
+/// Raft leader. It can be repeated at any time, also after a crash.
 /// </summary>
 internal sealed partial class TableEpochs(SiteLeadership leadership, TableCatalogue catalogue, ServedTables served, ServerOptions options,
     TimeProvider time, ILogger<TableEpochs> logger)

@@ -6,9 +6,9 @@ using Regatta.Tables;
 namespace Regatta.Server.Staleness;
 
 /// <summary>
-/// Waits until this node's state is as recent as a read requires, and reports its staleness. If the table's freshness watermark does not
-/// meet a bound on staleness, it is updated: at the leader site by a read barrier, at a follower site by a probe of the leader site.
-/// Thread-safe.
+/// Waits until this node's state is as recent as a read requires, and reports its staleness. Staleness is the age of the table's freshness
+/// watermark (a time before which all committed writes are visible here). A watermark that is too old for a read is renewed: at the leader
+/// site by a read barrier, at a follower site by asking the leader site. Thread-safe.
 /// </summary>
 /// <param name="accepts">Whether this site accepts writes to a table: then its state has everything that was committed.</param>
 /// <param name="probe">Returns null at the leader site.</param>

@@ -6,8 +6,8 @@ using Regatta.Server.Sites;
 namespace Regatta.Server.Staleness;
 
 /// <summary>
-/// Keeps the freshness watermarks of this node's tables up to date: at the leader site by asking the leaders of the tables' groups, at a
-/// follower site by asking the leader site. Thread-safe.
+/// Periodically renews the freshness watermarks of this node's tables (the revision and time from which staleness is calculated): at the
+/// leader site by asking the tables' Raft leaders, at a follower site by asking the leader site. Thread-safe.
 /// </summary>
 internal sealed class FreshnessProbes(
     SiteLeadership leadership, WatermarkCollector collector, LeaderSiteProbe leader, ProbeMessages messages, ServerOptions options,

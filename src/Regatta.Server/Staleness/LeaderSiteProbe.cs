@@ -7,8 +7,9 @@ using Regatta.Server.Sites;
 namespace Regatta.Server.Staleness;
 
 /// <summary>
-/// At a follower site: requests freshness watermarks from the leader site or, if none of its nodes answers, from the other nodes of this
-/// site. Thread-safe.
+/// At a follower site: asks the leader site for freshness watermarks (the revision and time from which a table's staleness is calculated).
+/// If its one request fails, <c>ProbeAllAsync</c> falls back to the other nodes of this site. <c>TableAsync</c> tries the leader site's
+/// nodes in turn and has no fallback. Thread-safe.
 /// </summary>
 internal sealed class LeaderSiteProbe(IRemoteSites sites, PeerProbe peers, ProbeMessages messages, TimeProvider time)
 {

@@ -4,7 +4,10 @@ using Regatta.Server.Members;
 
 namespace Regatta.Server.Staleness;
 
-/// <summary>Requests the freshness watermarks of the other nodes of this site. Thread-safe.</summary>
+/// <summary>
+/// Asks the other nodes of this site for their freshness watermarks (the revision and time from which a table's staleness is calculated),
+/// and applies them to this node's tables. Thread-safe.
+/// </summary>
 internal sealed class PeerProbe(SiteRpc rpc, ProbeMessages messages, TimeProvider time)
 {
     private static readonly NodeRequest Request = new() { Probe = new ProbeRequest() };

@@ -8,8 +8,8 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Staleness;
 
 /// <summary>
-/// Converts freshness watermarks to messages and back. Messages contain ages instead of times, since the clocks of machines are not
-/// compared.
+/// Converts freshness watermarks (the revision and time from which a table's staleness is calculated) to messages, and applies received
+/// ones. Messages contain ages instead of times, since the clocks of machines are not compared.
 /// </summary>
 internal sealed class ProbeMessages(ServedTables tables, Guid history, TimeProvider time)
 {

@@ -7,8 +7,9 @@ using Regatta.Server.Sites;
 namespace Regatta.Server.Staleness;
 
 /// <summary>
-/// At the leader site: collects the tables' freshness watermarks. For tables whose groups this node leads, they follow from heartbeats; for
-/// the others this asks the leaders. Concurrent requests share one collection. Thread-safe.
+/// At the leader site: collects the tables' freshness watermarks (the revision and time from which staleness is calculated). Where this
+/// node is the Raft leader, they follow from heartbeats; for other tables it asks their leaders. Concurrent requests share one collection.
+/// Thread-safe.
 /// </summary>
 internal sealed class WatermarkCollector(ServedTables tables, SiteLeadership leadership, PeerProbe peers, TimeProvider time)
 {

@@ -6,7 +6,10 @@ using Regatta.Server.Calls;
 
 namespace Regatta.Server.Watches;
 
-/// <summary>The client of a <see cref="WatchStream"/>, as a protocol's translator presents it. One task receives, and one sends.</summary>
+/// <summary>
+/// The connection to the client of a <see cref="WatchStream"/>, independent of the protocol; each API implements it. One task receives, and
+/// one sends.
+/// </summary>
 internal interface IWatchClient
 {
     /// <returns>Null: the client sends no more requests. Its watches go on.</returns>
@@ -18,6 +21,7 @@ internal interface IWatchClient
 /// <summary>A request of a client about one watch of its stream. Immutable.</summary>
 internal abstract record WatchCommand(long Id)
 {
+    /// <summary>Opens a watch on keys of a table.</summary>
     /// <param name="Start">Its revision 0 means the next one.</param>
     /// <param name="WantsProgress">The watch reports its progress every few seconds.</param>
     /// <param name="Known">The incarnation of the table that the client has seen; null: any.</param>
@@ -25,29 +29,32 @@ internal abstract record WatchCommand(long Id)
         long Id, ByteString Table, WatchedKeys Keys, WatchStart Start, bool WantsProgress, Incarnation? Known = null)
         : WatchCommand(Id);
 
-    /// <summary>A malformed request to create a watch. The stream answers it in its turn, and goes on.</summary>
+    /// <summary>
+    /// Stands for a malformed request to create a watch. The stream answers it with the error, in request order, and stays open.
+    /// </summary>
     public sealed record Refuse(long Id, ServerError Error) : WatchCommand(Id);
 
+    /// <summary>Closes a watch.</summary>
     public sealed record Cancel(long Id) : WatchCommand(Id);
 
     /// <summary>Asks up to which revision the watch has sent everything.</summary>
     public sealed record Progress(long Id) : WatchCommand(Id);
 }
 
-/// <summary>A message about one watch. Immutable: watches of the same keys may get the same object.</summary>
+/// <summary>A message from the server to a client about one watch. Immutable: watches of the same keys may get the same object.</summary>
 internal abstract record WatchMessage(long Id)
 {
-    /// <summary>The first message. The watch begins after the header's revision.</summary>
+    /// <summary>Confirms that the watch is open; its first message. The watch begins after the header's revision.</summary>
     /// <param name="Chain">The chain hash at that revision; null: unknown, or the client may not know it.</param>
     public sealed record Created(long Id, ReplyHeader Header, Incarnation Incarnation, ChainHash? Chain) : WatchMessage(Id);
 
-    /// <summary>Everything up to the header's revision was sent with this message. Without events it reports progress.</summary>
+    /// <summary>A batch of events, which brings the watch up to the header's revision. Without events it only reports progress.</summary>
     /// <param name="More">Further events of the header's revision follow.</param>
     /// <param name="Chain">The chain hash at the last complete revision, as for <see cref="Created"/>.</param>
     public sealed record Changes(long Id, ReplyHeader Header, ImmutableArray<WatchEvent> Events, bool More, ChainHash? Chain)
         : WatchMessage(Id);
 
-    /// <summary>The last message; also the only one of a watch that was refused.</summary>
+    /// <summary>Reports why the watch has ended; its last message, and the only one of a watch that was refused.</summary>
     /// <param name="Oldest">After <see cref="ErrorKind.Compacted"/>: the oldest revision that a watch can start at.</param>
     public sealed record Ended(long Id, ServerError Error, long Oldest = 0) : WatchMessage(Id);
 }

@@ -11,7 +11,8 @@ using Regatta.Storage;
 namespace Regatta.Server.Watches;
 
 /// <summary>
-/// Serves the watches of this node, from any API and at any site: opens and authorizes them, and limits their number. Thread-safe.
+/// Serves the watches of this node, from any API and at any site: opens and authorizes them, and limits their number. A watch's events come
+/// from its table's <c>TableWatches</c> (in <c>Regatta.Replication</c>); the hub keeps one per watched table. Thread-safe.
 /// </summary>
 internal sealed class WatchHub(ServedTables tables, Authorizer access, ServerOptions options, TimeProvider time) : IAsyncDisposable
 {

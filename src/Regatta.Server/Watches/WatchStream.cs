@@ -5,8 +5,8 @@ using Regatta.Server.Calls;
 namespace Regatta.Server.Watches;
 
 /// <summary>
-/// A client's stream with its watches. One loop reads the client's requests, another one sends one message at a time from any watch that
-/// has changes. Changes that the client has not received yet stay in the changelog and are not buffered.
+/// Serves one client's stream, which can carry many watches. One loop reads the client's requests, another one sends one message at a time
+/// from any watch that has changes. Changes that the client has not received yet stay in the table's changelog and are not buffered.
 /// </summary>
 internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, Signal rulesChanged, TimeProvider time) : IDisposable
 {
@@ -304,7 +304,7 @@ internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, 
         }
     }
 
-    /// <summary>A message that nobody changes.</summary>
+    /// <summary>Caches the message built for a batch of events, so that watches with the same id on other streams can reuse it.</summary>
     private sealed class SharedMessage(OpenWatch watch, WatchItem.Events events, WatchMessage message)
     {
         private readonly bool _hasHashes = watch.HasHashes;
@@ -318,6 +318,6 @@ internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, 
             && ofOther.Items.AsSpan().SequenceEqual(events.Items.AsSpan());
     }
 
-    /// <summary>A task of the writer: a watch with changes, or an answer to a request.</summary>
+    /// <summary>An item in the queue of the sending loop: a watch with changes, or an answer to a request.</summary>
     private readonly record struct Work(OpenWatch? Watch, WatchMessage? Answer);
 }

@@ -8,7 +8,7 @@ using Regatta.Server.Routing;
 namespace Regatta.Server.Writes;
 
 /// <summary>
-/// The way of every write of a client, from any API and at any site: authorize, validate, route, then propose here
+/// The entry point for every write of a client, from any API and at any site: authorize, validate, route, then propose here
 /// (<see cref="LocalWrites"/>) or forward to the leader site (<see cref="ForwardedWrites"/>). Thread-safe.
 /// </summary>
 internal sealed class WritePipeline(

@@ -12,7 +12,7 @@ public enum NodeRole
     Follower = 2,
 }
 
-/// <summary>State of a node within its site.</summary>
+/// <summary>Whether a node has yet to join its site, is recovering from a lost disk, or is a full member.</summary>
 public enum NodeState
 {
     /// <summary>The node does not belong to a site yet.</summary>
@@ -27,7 +27,9 @@ public enum NodeState
     Member = 3,
 }
 
-/// <summary>The identity of a data directory, as stored in it.</summary>
+/// <summary>
+/// Identifies a data directory: the node and the site that it belongs to, and the node's membership state. Stored in <c>node.json</c>.
+/// </summary>
 /// <param name="NodeId">1 or more; unique within the site.</param>
 /// <param name="History">
 /// Random, generated once when the leader site is created; the same on all nodes of all sites. Empty while the node is new.

@@ -9,7 +9,8 @@ using System.Text.Json;
 namespace Regatta.Storage.DataDirectory;
 
 /// <summary>
-/// <c>node.json</c>: readable text with a checksum over its fields, because an id with a flipped bit would still be valid.
+/// Encodes and decodes <c>node.json</c>, the file that stores a <c>NodeIdentity</c>. It has a checksum over its fields, because an id with
+/// a flipped bit would still parse.
 /// </summary>
 internal static class NodeIdentityFile
 {

@@ -6,9 +6,9 @@ using Regatta.Storage.Stores;
 namespace Regatta.Storage.DataDirectory;
 
 /// <summary>
-/// The states of one table on disk, each in a directory of its own: <c>tables/GROUP/NAME</c>. One of them is the table's; the Raft log's
-/// record of the group names it. The others are staged snapshots, which may become the table's state, and obsolete ones. A directory gets
-/// its name when it is complete and synced, and is renamed before it is deleted.
+/// Manages the copies ("states") of one table on disk, one directory each: <c>tables/GROUP/NAME</c>. The group's record in the Raft log
+/// names the copy in use. The others are obsolete, or staged snapshots (complete, but not installed yet). A directory gets its name when it
+/// is complete and synced, and is renamed before it is deleted.
 /// </summary>
 /// <remarks>
 /// A name is a hexadecimal number: the hash of a staged snapshot's content, or else a small one. <see cref="First"/> is the state that the

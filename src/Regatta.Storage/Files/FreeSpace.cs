@@ -1,6 +1,6 @@
 namespace Regatta.Storage.Files;
 
-/// <summary>Free space on the disk of a path.</summary>
+/// <summary>Measures the free space of the file system that contains a path.</summary>
 public static class FreeSpace
 {
     /// <summary>

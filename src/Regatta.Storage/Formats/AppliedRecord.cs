@@ -5,7 +5,9 @@ using Regatta.Core;
 namespace Regatta.Storage.Formats;
 
 /// <summary>
-/// How far a table has come, as stored in meta with every write and in the table's <c>FLUSHED</c> file:
+/// Binary format of a table's <c>AppliedState</c>: its last applied Raft entry and revision, its incarnation (which tells it from a
+/// re-created table of the same name) and its chain hash (over all changes so far). Stored in the meta column family with every write, and
+/// in the table's <c>FLUSHED</c> file:
 /// <code>
 /// 0   u8    format, 1
 /// 1   i64   Raft index       (integers are little-endian)
@@ -16,13 +18,13 @@ namespace Regatta.Storage.Formats;
 /// 49  u128  chain hash
 /// 65  u64   check over the bytes before it
 /// </code>
-/// In format 2, of a table with a site epoch, the epoch precedes the check:
+/// Format 2 adds the site epoch (the period in which one site is the leader site) before the check:
 /// <code>
 /// 65  i64   number
 /// 73  16 B  site (big-endian)
 /// 89  16 B  by (big-endian)
 /// </code>
-/// In format 3, of a table with the history of its keys, the revision follows up to which it was compacted: 105 i64.
+/// Format 3, for a table that keeps earlier versions of its keys, also adds the compacted revision: 105 i64.
 /// The format number is that of the whole table: another layout of any family means another number here.
 /// </summary>
 internal static class AppliedRecord

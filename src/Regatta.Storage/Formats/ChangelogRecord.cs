@@ -4,7 +4,7 @@ using System.IO.Hashing;
 namespace Regatta.Storage.Formats;
 
 /// <summary>
-/// The changelog's keys and values.
+/// Binary format of the RocksDB keys and values of the changelog (a table's recent changes, read by watches and follower sites).
 /// <code>
 /// key    0  u64  table revision, big-endian: bytewise order is numeric order
 ///        8  u32  part, big-endian

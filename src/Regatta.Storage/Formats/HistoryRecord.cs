@@ -5,8 +5,8 @@ using Regatta.Core;
 namespace Regatta.Storage.Formats;
 
 /// <summary>
-/// The history of keys, in the meta family: which record a revision has replaced. The record's value is in the
-/// changelog. Also leases and their keys.
+/// Binary format of the records in the meta column family that support reads at earlier revisions: each holds the metadata of the key
+/// version that a revision replaced (the value is in the changelog). Also the format of leases and their attached keys.
 /// <code>
 /// key 04 start: 0 u8 format 1, 1 i64 the history is complete after this revision, 9 i64 0, 17 u32 check over key and the bytes before it
 /// key 05, user key, 00 01, u64 revision BE

@@ -3,7 +3,10 @@ using System.IO.Hashing;
 
 namespace Regatta.Storage.Formats;
 
-/// <summary>A position at which the changelog can be compacted. Local to a node, not part of the table's state.</summary>
+/// <summary>
+/// A changelog revision with its write time and cumulative size, so that the changelog can be compacted by age or by bytes. Local to a
+/// node, not part of the table's replicated state.
+/// </summary>
 /// <param name="Revision">The last revision that would be compacted.</param>
 /// <param name="Time">
 /// Upper bound of the time when that revision was written: ms since 1970 UTC, never less than in the previous mark.
@@ -12,7 +15,8 @@ namespace Regatta.Storage.Formats;
 internal readonly record struct ChangelogMark(long Revision, long Time, long Bytes);
 
 /// <summary>
-/// Keys and small records of the meta family.
+/// Binary format of a table's bookkeeping records in the meta column family: the applied state, the changelog's oldest retained revision
+/// (floor), and the marks used to compact the changelog by age or size.
 /// <code>
 /// key 01                  AppliedRecord
 /// key 02                  changelog floor: 0 u8 format 1, 1 i64 first revision kept, 9 u32 check over key and the bytes before it

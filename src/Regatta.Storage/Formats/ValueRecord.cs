@@ -5,7 +5,7 @@ using Regatta.Core;
 namespace Regatta.Storage.Formats;
 
 /// <summary>
-/// What is stored under a user key:
+/// Binary format of the RocksDB value stored under a user key: revisions, version, checksum and the user's value.
 /// <code>
 /// 0   u8   format, 1
 /// 1   i64  create revision   (integers are little-endian)
@@ -14,7 +14,7 @@ namespace Regatta.Storage.Formats;
 /// 25  u32  check over key, the bytes before it, and value
 /// 29  ...  value
 /// </code>
-/// In format 2, of a key with a lease, that is at 25 (i64), and the rest 8 bytes later.
+/// Format 2, for a key with a lease, has the lease id (i64) at 25, and the rest 8 bytes later.
 /// The check goes further than RocksDB's block checksums: it holds from the moment of writing, in write buffers and caches too, and ties
 /// the value to its key.
 /// </summary>

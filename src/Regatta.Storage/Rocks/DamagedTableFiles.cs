@@ -3,8 +3,8 @@ using RocksDbSharp;
 namespace Regatta.Storage.Rocks;
 
 /// <summary>
-/// Finds the damaged table files of a directory. If a file's properties are damaged, RocksDB blames the MANIFEST when it opens the
-/// database. A repair on links to the files tells: it moves unreadable files to <c>lost/</c>.
+/// Finds the damaged SST files of a RocksDB directory, for error messages: if a file's properties are damaged, RocksDB blames the MANIFEST
+/// instead. Runs RocksDB's repair on symbolic links to the files and reports those that it moves to <c>lost/</c>.
 /// </summary>
 internal static class DamagedTableFiles
 {

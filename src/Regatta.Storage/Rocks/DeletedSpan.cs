@@ -1,6 +1,9 @@
 namespace Regatta.Storage.Rocks;
 
-/// <summary>The range from the smallest to the greatest key deleted since the last call of TryTake. Thread-safe.</summary>
+/// <summary>
+/// Tracks the range from the smallest to the greatest key deleted since the last <c>TryTake</c>, so that this range can be compacted to
+/// free disk space. Thread-safe.
+/// </summary>
 internal sealed class DeletedSpan
 {
     private readonly Lock _gate = new();

@@ -4,7 +4,7 @@ using RocksDbSharp;
 namespace Regatta.Storage.Rocks;
 
 /// <summary>
-/// Iterates over a column family from a first key. Owns its read options and the memory of its upper bound, to which RocksDB keeps a
+/// Iterates over a key range of a RocksDB column family. Owns its read options and the memory of its upper bound, to which RocksDB keeps a
 /// pointer: both are freed after the iterator. The database must stay open until it is disposed. Not thread-safe.
 /// </summary>
 internal sealed unsafe class FamilyIterator : IDisposable

@@ -1,8 +1,8 @@
 namespace Regatta.Storage.Rocks;
 
 /// <summary>
-/// Lends open files to the tables that need more than <see cref="OpenFileLimit.DataFilesPerTable"/>. It grants only while
-/// <c>lent &lt;= limit.SpareFiles(open tables)</c>. Thread-safe.
+/// Shares a node's spare file descriptors among the tables that need more than <see cref="OpenFileLimit.DataFilesPerTable"/> open files. It
+/// lends them only while <c>lent &lt;= limit.SpareFiles(open tables)</c>. Thread-safe.
 /// </summary>
 internal sealed class OpenFileBudget(OpenFileLimit limit)
 {

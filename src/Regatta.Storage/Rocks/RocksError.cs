@@ -4,7 +4,7 @@ using RocksDbSharp;
 
 namespace Regatta.Storage.Rocks;
 
-/// <summary>RocksDB's error strings as our exceptions.</summary>
+/// <summary>Converts RocksDB's error strings to the matching <c>StorageException</c>, with advice for the operator.</summary>
 internal static class RocksError
 {
     private const string Damaged =

@@ -4,8 +4,8 @@ using RocksDbSharp;
 namespace Regatta.Storage.Rocks;
 
 /// <summary>
-/// The RocksDB objects of a <see cref="StorageEnvironment"/>. RocksDB counts references itself: open databases keep what they use after
-/// these handles are released.
+/// Owns the native RocksDB objects that all tables of a <see cref="StorageEnvironment"/> share: block cache, write buffer manager and
+/// thread pools. RocksDB counts references itself: open databases keep what they use after these handles are released.
 /// </summary>
 internal sealed class SharedResources : SafeHandle
 {

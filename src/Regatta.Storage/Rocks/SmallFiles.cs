@@ -7,8 +7,8 @@ namespace Regatta.Storage.Rocks;
 internal readonly record struct LiveFile(Family Family, int Level, string Name, long Bytes);
 
 /// <summary>
-/// Picks small files to merge. RocksDB compacts only files whose keys overlap. With ascending keys, as in every changelog, it moves each
-/// flushed file to the last level as it is, so the number of files would follow from the number of flushes. See decision 0033.
+/// Picks small SST files to merge. RocksDB compacts only files whose keys overlap. With ascending keys, as in every changelog, it moves
+/// each flushed file to the last level as it is, so the number of files would grow with the number of flushes. See decision 0033.
 /// </summary>
 internal static class SmallFiles
 {

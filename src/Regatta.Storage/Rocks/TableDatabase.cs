@@ -5,7 +5,7 @@ using RocksDbSharp;
 
 namespace Regatta.Storage.Rocks;
 
-/// <summary>The families of a table's database.</summary>
+/// <summary>The RocksDB column families of a table's database: user keys, recent changes, and metadata.</summary>
 internal enum Family
 {
     Data = 0,
@@ -14,8 +14,8 @@ internal enum Family
 }
 
 /// <summary>
-/// One open RocksDB database with a reference count: after Dispose no new references are given out, and the last one to be released closes
-/// the database. So no native object is used after it is freed. Members marked "needs a reference" must be called under a
+/// The open RocksDB database of one table, with a reference count: after Dispose no new references are given out, and the last one to be
+/// released closes the database. So no native object is used after it is freed. Members marked "needs a reference" must be called under a
 /// <see cref="Lease"/> or a counted reference.
 /// </summary>
 internal sealed unsafe class TableDatabase : SafeHandle
@@ -262,7 +262,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
     }
 }
 
-/// <summary>A counted use of an open database within one method.</summary>
+/// <summary>A reference that keeps a <c>TableDatabase</c> open for the scope of a <c>using</c>. Unrelated to etcd's leases.</summary>
 internal readonly ref struct DatabaseLease(TableDatabase database)
 {
     public void Dispose() => database.DangerousRelease();

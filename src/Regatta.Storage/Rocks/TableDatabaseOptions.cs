@@ -3,7 +3,8 @@ using RocksDbSharp;
 namespace Regatta.Storage.Rocks;
 
 /// <summary>
-/// RocksDB's options for one table: three families, no WAL, flushed together. Disposed as soon as the database is open.
+/// RocksDB's options for one table: three column families that are flushed atomically, and no WAL. Disposed as soon as the database is
+/// open.
 /// </summary>
 internal sealed class TableDatabaseOptions : IDisposable
 {

@@ -5,8 +5,9 @@ using Regatta.Storage.Rocks;
 namespace Regatta.Storage.Stores;
 
 /// <summary>
-/// The start of the changelog (floor), and its compaction. Writers hold the store's gate; <see cref="Floor"/> may be read from any thread.
-/// The floor is stored in the same batch as the deletion, so after a crash they match. Records below the floor are never read.
+/// Compacts a table's changelog (its recent changes) and tracks the floor, the oldest revision that it still has. Writers hold the store's
+/// write lock; <see cref="Floor"/> may be read from any thread. The floor is stored in the same batch as the deletion, so after a crash
+/// they match. Records below the floor are never read.
 /// </summary>
 internal sealed class Changelog
 {

@@ -1,8 +1,8 @@
 namespace Regatta.Storage.Stores;
 
 /// <summary>
-/// How much changelog to keep. Revisions that exceed any limit are compacted; null: no limit. Each node compacts for itself: follower sites
-/// and watchers that need older revisions read another node or start from a snapshot.
+/// Retention limits of a table's changelog (its recent changes). Revisions that exceed any limit are compacted; null: no limit. Each node
+/// compacts for itself: follower sites and watchers that need older revisions read another node or start from a snapshot.
 /// </summary>
 /// <param name="Revisions">Newest revisions to keep; 1 or more. Exact.</param>
 /// <param name="Bytes">

@@ -5,8 +5,8 @@ using Regatta.Storage.Rocks;
 namespace Regatta.Storage.Stores;
 
 /// <summary>
-/// Positions in the changelog with the time and the bytes written so far, in revision order. Kept in memory and in meta. For the writer
-/// only, except <see cref="BytesAfter"/>.
+/// A sparse index from changelog revisions to their write time and cumulative size, used to compact by age or bytes and to estimate a
+/// reader's lag. Kept in memory and in the meta column family. For the writer only, except <see cref="BytesAfter"/> and <c>Times</c>.
 /// </summary>
 internal sealed class ChangelogMarks
 {

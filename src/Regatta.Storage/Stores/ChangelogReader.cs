@@ -7,8 +7,8 @@ using Regatta.Storage.Rocks;
 namespace Regatta.Storage.Stores;
 
 /// <summary>
-/// Reads a table's changelog in revision order, in limited pieces. Holds no resources between reads. Not thread-safe; any number of readers
-/// may run beside the writer and compaction.
+/// Reads a table's changelog (its recent changes) in revision order, in batches of limited size. Holds no resources between reads. Not
+/// thread-safe; any number of readers may run beside the writer and compaction.
 /// </summary>
 /// <param name="from">The first revision to read, 1 or more; may be after the newest one.</param>
 public sealed class ChangelogReader(TableStore store, long from, ChangeParts parts) : IChangeReader

@@ -5,8 +5,8 @@ using Regatta.Storage.Rocks;
 namespace Regatta.Storage.Stores;
 
 /// <summary>
-/// Tracks which state of a table is on disk. After the first failed write or flush all further ones are refused: the data in memory can
-/// never become durable.
+/// Writes to and flushes a table's database, and records which applied state has reached the disk. After the first failed write or flush
+/// all further ones are refused: the data in memory can never become durable.
 /// </summary>
 internal sealed class Durability
 {

@@ -4,8 +4,9 @@ using Regatta.Storage.Rocks;
 namespace Regatta.Storage.Stores;
 
 /// <summary>
-/// The history of a table's keys: says which record a change has replaced, so that earlier revisions can be read. The values are in the
-/// changelog, which keeps them for its newer half. Writers hold the store's gate; <see cref="Start"/> may be read from any thread.
+/// Maintains the index of replaced key versions that serves reads at earlier revisions: tracks the oldest readable revision and deletes
+/// older entries. The values are in the changelog, which keeps them for the newer half of its revisions. Writers hold the store's write
+/// lock; <see cref="Start"/> may be read from any thread.
 /// </summary>
 internal sealed class KeyHistoryIndex(TableDatabase database)
 {

@@ -3,7 +3,8 @@ using Regatta.Storage.Rocks;
 namespace Regatta.Storage.Stores;
 
 /// <summary>
-/// The newest state, for the writer. Each read takes its own reference on the database, so the store can be closed safely.
+/// Lets the table's writer read the newest state without a RocksDB snapshot. Each read takes its own reference on the database, so the
+/// store can be closed safely.
 /// </summary>
 internal sealed class LatestView(TableDatabase database, TableStore store) : TableView(database)
 {

@@ -2,7 +2,7 @@ using Regatta.Core;
 
 namespace Regatta.Storage.Stores;
 
-/// <summary>A range of one key or none: looked up as a point, which the filters make cheaper than a seek.</summary>
+/// <summary>A cursor over one key, or over an empty range. Uses a point lookup, which Bloom filters make cheaper than a seek.</summary>
 internal sealed class PointCursor : ITableCursor
 {
     private readonly ReadOnlyMemory<byte> _key;

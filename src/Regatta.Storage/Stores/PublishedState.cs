@@ -2,7 +2,9 @@ using Regatta.Core;
 
 namespace Regatta.Storage.Stores;
 
-/// <summary>A state that is replaced atomically, so that readers on other threads never see a part of it.</summary>
+/// <summary>
+/// Wraps the <c>AppliedState</c> struct in an object, so that it can be replaced atomically and other threads never see a torn value.
+/// </summary>
 internal sealed class PublishedState(in AppliedState state)
 {
     internal AppliedState State { get; } = state;

@@ -5,7 +5,10 @@ using Regatta.Storage.Rocks;
 
 namespace Regatta.Storage.Stores;
 
-/// <summary>For each key of a range the record that its first change after a revision has replaced, see <see cref="PastView"/>.</summary>
+/// <summary>
+/// A cursor for reads at an earlier revision (see <see cref="PastView"/>): for each key of a range that has changed since that revision, it
+/// returns the version that the first such change replaced.
+/// </summary>
 internal sealed class ReplacedCursor : ITableCursor
 {
     private readonly TableView _view;

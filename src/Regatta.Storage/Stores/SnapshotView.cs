@@ -4,7 +4,8 @@ using RocksDbSharp;
 namespace Regatta.Storage.Stores;
 
 /// <summary>
-/// The state of a table at one revision. Keeps the database open until it is disposed, even if the store is closed meanwhile.
+/// A read-only view of a table at one revision, backed by a RocksDB snapshot. Keeps the database open until it is disposed, even if the
+/// store is closed meanwhile.
 /// </summary>
 internal sealed class SnapshotView : TableView
 {

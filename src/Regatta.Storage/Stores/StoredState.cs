@@ -4,7 +4,10 @@ using Regatta.Storage.Rocks;
 
 namespace Regatta.Storage.Stores;
 
-/// <summary>The applied state in a table's meta family. Written when the table is created and with every batch.</summary>
+/// <summary>
+/// Reads and writes a table's <c>AppliedState</c> (last applied Raft entry and revision) in its meta column family. Written when the table
+/// is created and with every batch.
+/// </summary>
 internal static class StoredState
 {
     /// <param name="hasHistory">The table has one, which versions that do not know it must not damage.</param>

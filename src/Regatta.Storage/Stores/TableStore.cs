@@ -8,7 +8,7 @@ using Regatta.Storage.Rocks;
 namespace Regatta.Storage.Stores;
 
 /// <summary>
-/// One table's state: a RocksDB database with the column families data, changelog and meta. It has no WAL, because the Raft log is one:
+/// Stores one table on this node: a RocksDB database with the column families data, changelog and meta. The Raft log serves as its WAL:
 /// unflushed writes are applied again from there after a restart. One writer; reads, flushes, checkpoints and compaction from any thread.
 /// </summary>
 /// <remarks>

@@ -4,7 +4,7 @@ using Regatta.Storage.Rocks;
 
 namespace Regatta.Storage.Stores;
 
-/// <summary>Reads of one open database, through a snapshot or without one.</summary>
+/// <summary>Base class for point and range reads of a table's database, with or without a RocksDB snapshot.</summary>
 internal abstract class TableView(TableDatabase database) : ITableView
 {
     private int _cursors;

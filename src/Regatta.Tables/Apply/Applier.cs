@@ -10,7 +10,7 @@ using Regatta.Tables.State;
 namespace Regatta.Tables.Apply;
 
 /// <summary>
-/// Applies committed entries to the table: as many as fit into one atomic write. Then readers see them, then the proposers get their
+/// Applies committed Raft entries to the table, as many as fit into one atomic write. Readers see a batch before its proposers get their
 /// results. Runs on one pool thread at a time, and only while there are entries.
 /// </summary>
 internal sealed class Applier : IThreadPoolWorkItem

@@ -2,7 +2,7 @@ using Regatta.Core;
 
 namespace Regatta.Tables.Disks;
 
-/// <summary>Decides which commands are accepted while only the disk's reserve is left.</summary>
+/// <summary>Decides which commands are still accepted when free disk space is below the low-water mark.</summary>
 internal static class DiskReserve
 {
     /// <summary>

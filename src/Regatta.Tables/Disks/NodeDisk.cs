@@ -16,6 +16,6 @@ public enum DiskLevel : byte
     Full = 2,
 }
 
-/// <summary>The disk of one node of the site.</summary>
+/// <summary>The free disk space of one node of the site.</summary>
 /// <param name="FreeBytes">On the file system of the data directory.</param>
 public readonly record struct NodeDisk(long NodeId, DiskLevel Level, long FreeBytes);

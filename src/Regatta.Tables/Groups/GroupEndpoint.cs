@@ -8,7 +8,10 @@ using Regatta.Transport;
 
 namespace Regatta.Tables.Groups;
 
-/// <summary>Serves the calls of other nodes to a group on this node. Thread-safe.</summary>
+/// <summary>
+/// Handles the RPCs of other nodes for one Raft group: forwarded writes, ReadIndex, leadership transfer, history comparison and Raft's own
+/// messages. Thread-safe.
+/// </summary>
 /// <param name="propose">Hands a command to the batcher if this node leads.</param>
 /// <param name="barrier">Confirms that this node leads; never asks another node.</param>
 internal sealed class GroupEndpoint(

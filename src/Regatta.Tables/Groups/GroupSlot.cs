@@ -2,7 +2,10 @@ using Regatta.Tables.State;
 
 namespace Regatta.Tables.Groups;
 
-/// <summary>The state of one group id. Its lock serializes starts, drops, restarts and stops of the group.</summary>
+/// <summary>
+/// What a node holds for one Raft group across restarts of that group: the running instance, its storage and its locks. <c>Lock</c>
+/// serializes starts, drops, restarts and stops.
+/// </summary>
 internal sealed class GroupSlot
 {
     private volatile HostedGroup? _group;

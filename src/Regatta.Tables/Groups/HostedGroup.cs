@@ -4,8 +4,8 @@ using Regatta.RaftLog;
 namespace Regatta.Tables.Groups;
 
 /// <summary>
-/// A stable reference to a table's group. The group behind it is replaced when its state is replaced by a snapshot or its consensus has
-/// failed. Requests that had no effect, and waits for a revision, continue at the new group.
+/// A handle to a table's Raft group that stays valid when the group is restarted, after a snapshot was installed or its consensus failed.
+/// Requests that had no effect, and waits for a revision, continue on the new instance.
 /// </summary>
 internal sealed class HostedGroup(TableGroup group) : ITableGroup
 {

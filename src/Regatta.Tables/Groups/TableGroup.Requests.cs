@@ -3,7 +3,7 @@ using Regatta.RaftLog;
 
 namespace Regatta.Tables.Groups;
 
-/// <summary>Serves writes, linearizable reads and exact views. The first two are forwarded if another node leads.</summary>
+// Serves writes, linearizable reads and exact views. The first two are forwarded if another node leads.
 internal sealed partial class TableGroup
 {
     public ValueTask<ExactView?> OpenViewAsync(long revision, CancellationToken cancellationToken) =>

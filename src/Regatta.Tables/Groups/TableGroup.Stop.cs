@@ -4,7 +4,7 @@ using Regatta.Storage;
 
 namespace Regatta.Tables.Groups;
 
-/// <summary>Stops a group.</summary>
+// Stops a group.
 internal sealed partial class TableGroup
 {
     /// <summary>Enough for a checkpoint or a count on a slow disk.</summary>

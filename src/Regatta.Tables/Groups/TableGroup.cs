@@ -12,7 +12,8 @@ using Regatta.Tables.State;
 namespace Regatta.Tables.Groups;
 
 /// <summary>
-/// One table's group on this node: batcher, consensus, log, applier and state, and how they start, stop and fail together.
+/// A running instance of one table's Raft group on this node. Connects the write batcher, consensus, log, applier and storage, and starts
+/// and stops them together.
 /// </summary>
 internal sealed partial class TableGroup : ITableGroup
 {

@@ -8,10 +8,9 @@ using Regatta.Transport;
 namespace Regatta.Tables.Histories;
 
 /// <summary>
-/// The follower's part of comparing histories. Raft keeps the nodes of a group equal as long as disks keep synced data. After an older copy
-/// of a data directory was restored, nodes may have different histories. So a node compares its applied state with its leader's: after its
-/// start, with every new leader, and periodically. If it differs, the node does not serve the table and acknowledges no entries until it
-/// has the leader's state. Thread-safe.
+/// Detects that this node's copy of a table has diverged from the Raft leader's, which can happen after an older copy of a data directory
+/// was restored. Compares the applied state with the leader's after the start, with every new leader, and periodically. If they differ, the
+/// node does not serve the table and acknowledges no entries until it has the leader's state. Thread-safe.
 /// </summary>
 /// <remarks>See docs/design/decisions/0017.</remarks>
 /// <param name="leads">Whether this node is the group's leader; then its history is the group's.</param>
@@ -193,6 +192,7 @@ internal sealed partial class HistoryCheck(
             + "was restored on some node. This node does not serve the table until it has fetched the leader's state")]
     private partial void LogDifferent(string table, long group, long leader);
 
+    /// <summary>The result of one comparison with the Raft leader, and the leader, connection and term for which it is valid.</summary>
     /// <param name="Leader">The leader.</param>
     /// <param name="Connection">The connection that was used; null: this node was the leader.</param>
     /// <param name="Index">This node's applied index.</param>

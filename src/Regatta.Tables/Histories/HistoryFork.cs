@@ -4,7 +4,8 @@ using Regatta.Transport;
 namespace Regatta.Tables.Histories;
 
 /// <summary>
-/// Finds the first revision at which two nodes' histories of a table differ, using the chain hashes that both changelogs still have.
+/// Finds the first revision at which two nodes' copies of a table diverge. A binary search over the chain hashes (hashes of all changes up
+/// to a revision) that both nodes still have.
 /// </summary>
 internal static class HistoryFork
 {

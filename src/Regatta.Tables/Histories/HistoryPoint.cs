@@ -4,7 +4,10 @@ using Regatta.RaftLog.Engines;
 
 namespace Regatta.Tables.Histories;
 
-/// <summary>A node's applied index of a group and its chain hash. Nodes compare these.</summary>
+/// <summary>
+/// A position in a table's history that one node sends to another to detect divergence: applied index, revision and chain hash (the hash of
+/// all changes up to that revision).
+/// </summary>
 /// <param name="Term">Term of the asking node; 0: compare only the hash, the answering node need not lead.</param>
 /// <param name="Index">Raft index of the last entry applied.</param>
 internal readonly record struct HistoryPoint(long Term, long Index, long Revision, ChainHash Chain)
@@ -44,7 +47,10 @@ internal readonly record struct HistoryPoint(long Term, long Index, long Revisio
     };
 }
 
-/// <summary>The answer to a <see cref="HistoryPoint"/>. Numbers are on the wire and never change.</summary>
+/// <summary>
+/// A node's answer to whether a <see cref="HistoryPoint"/> is part of its own history of the table. Numbers are on the wire and never
+/// change.
+/// </summary>
 internal enum HistoryVerdict : byte
 {
     /// <summary>

@@ -4,7 +4,8 @@ using Regatta.Tables.Proposals;
 namespace Regatta.Tables.Histories;
 
 /// <summary>
-/// The leader's part of comparing histories: checks whether another node's applied state is part of this node's history. Thread-safe.
+/// Answers another node's divergence check, normally on the Raft leader: is that node's applied state of a table part of this node's
+/// history? Thread-safe.
 /// </summary>
 /// <param name="leads">Whether this node was elected in that term.</param>
 /// <param name="barrier">Confirms leadership with a quorum, and completes when everything committed before is applied here.</param>

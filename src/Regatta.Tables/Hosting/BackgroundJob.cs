@@ -3,8 +3,8 @@ using Microsoft.Extensions.Logging;
 namespace Regatta.Tables.Hosting;
 
 /// <summary>
-/// Work that runs one delay after it was scheduled, and again as long as it asks for that. Runs never overlap. While it is not scheduled
-/// it has no timer, so it causes no wake-up. Thread-safe.
+/// A background task that runs after a fixed delay once it is scheduled, and repeats as long as it returns true. Runs never overlap. An
+/// unscheduled job causes no timer wake-ups. Thread-safe.
 /// </summary>
 internal sealed partial class BackgroundJob : IAsyncDisposable
 {

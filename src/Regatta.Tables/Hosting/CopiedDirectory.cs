@@ -5,8 +5,8 @@ using Regatta.Tables.Site;
 namespace Regatta.Tables.Hosting;
 
 /// <summary>
-/// Decides what becomes of a data directory that is a copy. It may be older than what its node has acknowledged, and the other nodes may
-/// count on that: if they have everything, the node begins as with a new disk.
+/// Handles a start from a copied data directory, such as a restored backup, which may lack writes that the node has acknowledged. If the
+/// other nodes have all data, the node discards the copy and recovers as with an empty disk; otherwise it uses the copy.
 /// </summary>
 /// <remarks>See docs/design/decisions/0017.</remarks>
 internal static partial class CopiedDirectory

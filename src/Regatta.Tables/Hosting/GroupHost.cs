@@ -15,7 +15,10 @@ using Regatta.Tables.State;
 
 namespace Regatta.Tables.Hosting;
 
-/// <summary>All groups of one node, over one log and one storage environment. Owns the parts that do the work, and connects them.</summary>
+/// <summary>
+/// Runs all Raft groups of one node over one shared log store and storage environment. Creates and owns the components for their lifecycle,
+/// maintenance, snapshots and membership.
+/// </summary>
 public sealed class GroupHost : IGroupHost
 {
     /// <summary>Of the only timer of an idle node: for disk reports, and for what has no signal.</summary>

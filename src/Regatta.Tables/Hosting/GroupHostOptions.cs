@@ -6,7 +6,7 @@ using Regatta.Tables.Site;
 
 namespace Regatta.Tables.Hosting;
 
-/// <summary>How a node keeps its groups.</summary>
+/// <summary>Options for all Raft groups of a node: log, storage, site, disk space limits and maintenance intervals.</summary>
 public sealed record GroupHostOptions
 {
     public RaftLogOptions Log { get; init; } = new();

@@ -14,7 +14,9 @@ using Regatta.Tables.State;
 
 namespace Regatta.Tables.Hosting;
 
-/// <summary>Starts, restarts, stops, drops and quarantines groups. Thread-safe.</summary>
+/// <summary>
+/// Starts, restarts, stops and deletes the Raft groups of a node, or moves their data to the quarantine directory. Thread-safe.
+/// </summary>
 /// <param name="network">Null: a site of one node.</param>
 internal sealed partial class GroupLifecycle(
     NodeDirectory directory, GroupHostOptions options, StorageEnvironment environment, GroupContext context, GroupSet groups,

@@ -7,8 +7,8 @@ using Regatta.Tables.Groups;
 namespace Regatta.Tables.Hosting;
 
 /// <summary>
-/// Flushes, compacts and checks the groups in a dirty set. A group is dirty for a while after a commit or a change of its leader. Idle
-/// groups share one pass a minute, for what depends on their age. Thread-safe.
+/// Runs the periodic flushes, compactions and health checks of a node's Raft groups. A group is visited often for a while after a commit or
+/// a leader change (it is "dirty"); idle groups about once a minute. Thread-safe.
 /// </summary>
 internal sealed class GroupMaintenance : IAsyncDisposable
 {

@@ -5,7 +5,7 @@ using Regatta.Tables.Site;
 
 namespace Regatta.Tables.Hosting;
 
-/// <summary>Routes what other nodes ask of this node's groups.</summary>
+/// <summary>Routes the requests of other nodes to this node's Raft groups, site membership and snapshot staging.</summary>
 internal sealed class GroupRequests(GroupContext context, GroupSet groups, SiteMembership membership, SnapshotStaging staging) : ISiteGroups
 {
     public SiteDisks Disks => context.Disks;

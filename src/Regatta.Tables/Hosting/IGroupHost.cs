@@ -9,7 +9,9 @@ using Regatta.Tables.State;
 
 namespace Regatta.Tables.Hosting;
 
-/// <summary>All groups of one node: starts, stops and drops them, and reports when the node must stop.</summary>
+/// <summary>
+/// Manages the Raft groups of one node, one per table: starts, stops and deletes them, and reports failures that must stop the node.
+/// </summary>
 public interface IGroupHost : IAsyncDisposable
 {
     /// <summary>

@@ -3,7 +3,9 @@ using Regatta.Tables.Snapshots;
 
 namespace Regatta.Tables.Hosting;
 
-/// <summary>Limits the snapshots that this node fetches at a time, for catch-up and for staging together. Thread-safe.</summary>
+/// <summary>
+/// Limits how many snapshots this node fetches concurrently, from its own site and from other sites together. Thread-safe.
+/// </summary>
 internal sealed class SnapshotFetches(GroupContext context, int limit) : IDisposable
 {
     private readonly SemaphoreSlim _free = new(limit);

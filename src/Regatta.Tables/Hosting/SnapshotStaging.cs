@@ -16,8 +16,9 @@ using Regatta.Transport;
 namespace Regatta.Tables.Hosting;
 
 /// <summary>
-/// Stages snapshots of another site: fetches one to this node, then copies it to a majority of the site. Only then may its installation be
-/// proposed. A node that has confirmed a staged snapshot keeps it until its table has reached that revision. Thread-safe.
+/// Stages a snapshot of another site (stores it on disk without using it yet): fetches it to this node, then copies it to a majority of the
+/// site. Only then may its installation be proposed. A node that has confirmed a staged snapshot keeps it until its table has reached that
+/// revision. Thread-safe.
 /// </summary>
 internal sealed partial class SnapshotStaging(
     NodeDirectory directory, StorageEnvironment environment, GroupContext context, GroupSet groups, SnapshotFetches fetches,

@@ -3,7 +3,7 @@ using Regatta.Core;
 
 namespace Regatta.Tables.Proposals;
 
-/// <summary>Where a caller's command is.</summary>
+/// <summary>How far a proposed write has progressed from the queue to its outcome. Determines whether it can still be withdrawn.</summary>
 internal enum ProposalStage : byte
 {
     /// <summary>Queued: it can still be withdrawn.</summary>

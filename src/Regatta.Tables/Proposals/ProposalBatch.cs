@@ -4,7 +4,9 @@ using Regatta.RaftLog.Log;
 
 namespace Regatta.Tables.Proposals;
 
-/// <summary>The callers of one entry, in the order of its commands.</summary>
+/// <summary>
+/// The proposals that share one Raft log entry, in the order of its commands. Completes them when the entry is applied or fails.
+/// </summary>
 internal sealed class ProposalBatch(Batcher owner, Proposal[] callers) : IProposalWaiters
 {
     private readonly TaskCompletionSource _done = new(TaskCreationOptions.RunContinuationsAsynchronously);

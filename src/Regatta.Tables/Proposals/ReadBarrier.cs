@@ -70,7 +70,8 @@ internal sealed class ReadBarrier(Func<Task<BarrierOutcome>> confirm)
     }
 
     /// <summary>
-    /// The reads that share a check. Some of them at a time continue on one thread: one each would cost more than the reads do.
+    /// The reads that share one leadership check. They resume in batches, because one thread-pool work item per read would cost more than
+    /// the read.
     /// </summary>
     private sealed class Waiters
     {

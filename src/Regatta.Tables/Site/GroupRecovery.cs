@@ -11,10 +11,10 @@ using Regatta.Transport;
 namespace Regatta.Tables.Site;
 
 /// <summary>
-/// Brings a group to a node whose disk was lost. The disk may have promised things: it may have voted in a term, and its acknowledgement
-/// may be what an entry was committed by. So the node first learns the highest term that the others know, all of them, for one that does
-/// not answer may be a candidate with the vote of that disk; then a leader whose term is not below it confirms that it leads, and what that
-/// leader has applied after that is the least that this node must have before it takes part again. It has voted for that leader.
+/// Restores a Raft group on a node that lost its disk, and with it the record of its votes and acknowledged entries. The node first asks
+/// all other nodes for their terms, because any of them may be a candidate that holds its lost vote. It then fetches a snapshot from a
+/// confirmed leader of at least the highest term, with all that this leader has applied. It records a vote for that leader, and only then
+/// takes part again.
 /// </summary>
 /// <param name="meet">Connects to the nodes in these lists.</param>
 /// <remarks>See docs/design/decisions/0007.</remarks>
@@ -161,6 +161,7 @@ internal sealed partial class GroupRecovery(
         }
     }
 
+    /// <summary>Another node's reply, or the lack of one, when asked for its current Raft term of a group.</summary>
     /// <param name="Term">Null: there is no answer, or that node's disk was lost, too.</param>
     private readonly record struct TermAnswer(long NodeId, bool HasCome, long? Term);
 

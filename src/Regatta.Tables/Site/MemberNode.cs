@@ -1,6 +1,6 @@
 namespace Regatta.Tables.Site;
 
-/// <summary>Whether a node takes part in the site.</summary>
+/// <summary>Whether a node is a full member of the site, is joining it, or is leaving it.</summary>
 public enum MemberState
 {
     /// <summary>It votes in all groups.</summary>
@@ -13,7 +13,7 @@ public enum MemberState
     Leaving,
 }
 
-/// <summary>A node of the site as another one knows it.</summary>
+/// <summary>The membership status of one node of the site, as the reporting node sees it.</summary>
 /// <param name="Address">HOST:PORT for the other nodes.</param>
 /// <param name="Votes">Number of groups in which it votes.</param>
 /// <param name="Groups">Number of all groups.</param>

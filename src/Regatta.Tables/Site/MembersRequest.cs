@@ -5,8 +5,8 @@ using Regatta.Transport;
 namespace Regatta.Tables.Site;
 
 /// <summary>
-/// Asks another node who the members of a group are, as its committed entries say: <see cref="PeerMethod.Site"/> with an index. A node that
-/// has fetched a snapshot needs them. They may be newer than the snapshot: that is as if the node had heard of a committed entry early.
+/// The RPC that asks another node for the committed membership of a Raft group: <see cref="PeerMethod.Site"/> with an index. A node needs
+/// it after fetching a snapshot. The answer may be newer than the snapshot, which is like learning of a committed entry early.
 /// </summary>
 internal static class MembersRequest
 {

@@ -10,7 +10,8 @@ using Regatta.Transport;
 namespace Regatta.Tables.Site;
 
 /// <summary>
-/// Makes connections and groups follow the site's list of nodes. Each pass goes one step; the next leader repeats a step that is lost.
+/// Reconciles this node's connections, and the members of the Raft groups that it leads, with the site's list of nodes. Each pass makes one
+/// change per group; the next leader repeats a change that was lost.
 /// </summary>
 internal sealed partial class MembershipReconciler(GroupContext context, SiteMembership site, SiteNetwork network, GroupSet groups)
 {

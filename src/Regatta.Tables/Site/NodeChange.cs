@@ -2,7 +2,10 @@ using System.Text;
 
 namespace Regatta.Tables.Site;
 
-/// <summary>A change of the site's nodes, as one node asks another for it: <c>[format u8 = 1][id u8][address]</c>.</summary>
+/// <summary>
+/// A request to add a node to the site, change its address or remove it, as forwarded between nodes. Layout:
+/// <c>[format u8 = 1][id u8][address]</c>.
+/// </summary>
 /// <param name="Address">Empty: the node is to be removed.</param>
 internal sealed record NodeChange(int Id, string Address)
 {

@@ -8,8 +8,8 @@ using Regatta.Transport;
 namespace Regatta.Tables.Site;
 
 /// <summary>
-/// The site's nodes, since an operator has changed them for the first time. The catalogue's group has the list in its log: a note of the
-/// entries that change its members. What a group's members are is a matter of its own log; it follows this list.
+/// The desired set of the site's nodes, towards which every Raft group changes its own membership. It exists once an operator has changed
+/// the nodes, and is stored in the Raft configuration entries of the catalogue (the system table that lists all tables).
 /// </summary>
 /// <param name="Former">Ids of nodes that were removed. They are never used again: the disk of such a node may return.</param>
 /// <param name="LastGroup">
@@ -102,6 +102,7 @@ internal sealed record NodeList(ImmutableArray<ListedNode> Nodes, NodeSet Former
     }
 }
 
+/// <summary>One node in a <c>NodeList</c>: its id, its address and the id of the disk with which it joined.</summary>
 /// <param name="Address">HOST:PORT for the other nodes.</param>
 /// <param name="Store">
 /// The id of the disk with which the node has joined, which has promised nothing before. Empty: a founder, of which that is not known.

@@ -8,9 +8,9 @@ using Regatta.Transport;
 namespace Regatta.Tables.Site;
 
 /// <summary>
-/// How a node gets to know its site. A site is founded once, by the node with the lowest id, when a majority of the others say that they
-/// know of none; the stores of those are its founders. Whoever comes later, or with another disk, joins what is there and recovers first. A
-/// node with an empty disk that hears neither of a site nor from enough others waits.
+/// Makes a node with an empty disk create a new site or join the existing one. The node with the lowest id creates the site, once, when a
+/// majority of the others report that they know of none; their disks and its own are recorded as the founders. A node with any other disk
+/// joins and first fetches all tables. A node that hears neither of a site nor from enough others waits.
 /// </summary>
 /// <param name="newHistory">
 /// The history of a site that is founded; may take long. Null: the node is to join a site, and founds none.

@@ -3,8 +3,9 @@ using System.Collections.Immutable;
 namespace Regatta.Tables.Site;
 
 /// <summary>
-/// What a node knows of its site, as nodes tell each other: <c>[format u8 = 2][is whole u8][history][own
-/// store][founders]</c>, ids of 16 bytes.
+/// The message in which nodes tell each other which site they belong to: the history id (a random id made when the leader site was
+/// created), the sender's disk id, and the ids of the disks that the site was created with. Layout:
+/// <c>[format u8 = 2][has all data u8][history][own store][founders]</c>, ids of 16 bytes.
 /// </summary>
 /// <param name="History">Empty: none.</param>
 /// <param name="HasAllData">The node has all that it ever promised: its disk was not lost, and is no older copy.</param>

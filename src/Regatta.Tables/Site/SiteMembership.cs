@@ -9,9 +9,9 @@ using Regatta.Transport;
 namespace Regatta.Tables.Site;
 
 /// <summary>
-/// Which nodes the site has, and how that changes while it runs. An operator changes a list in the log of the catalogue's group; then the
-/// leader of each group brings its members to that list, one voter at a time: a new node gets the log first, and votes when it has caught
-/// up. The catalogue's group comes last, because new tables begin with its members. Thread-safe.
+/// Adds and removes the nodes of a running site. An operator changes the list of nodes in the Raft log of the catalogue (the system table
+/// that lists all tables). Each group's leader then changes its members to match, one voter at a time: a new node is a learner until it has
+/// caught up. The catalogue's group comes last, because new tables start with its members. Thread-safe.
 /// </summary>
 /// <remarks>See docs/design/decisions/0028.</remarks>
 public sealed class SiteMembership
@@ -315,6 +315,7 @@ public sealed class SiteMembership
 
     internal bool IsConnected(int id) => _context.Members.Peer(id) is not { } peer || peer.IsConnected;
 
+    /// <summary>The reason why a change of the site's nodes was refused.</summary>
     /// <param name="MayPass">Trying again may help.</param>
     internal sealed record Refusal(string Reason, bool MayPass = false);
 }

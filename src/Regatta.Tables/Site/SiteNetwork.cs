@@ -14,8 +14,8 @@ using Regatta.Transport;
 namespace Regatta.Tables.Site;
 
 /// <summary>
-/// What a node has to do with the others of its site: connections, the founding, recovery, snapshots. Hands their calls
-/// to whom they concern.
+/// A node's networking within its site: owns the connections to the other nodes, runs the site's bootstrap, and dispatches incoming RPCs to
+/// the Raft groups, recovery and the snapshot source.
 /// </summary>
 internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
 {
@@ -219,6 +219,7 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
             GroupFailure.NoLeader, "The table's group does not run on the expected leader; nothing was written.", [])
         : throw new IOException($"group {group} does not run on this node");
 
+    /// <summary>The placeholder for a node's groups while it is starting: it has none and rejects requests.</summary>
     private sealed class NoGroups : ISiteGroups
     {
         public static readonly NoGroups Instance = new();
@@ -241,7 +242,9 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
     }
 }
 
-/// <summary>The groups of this node, for what other nodes ask of them. Thread-safe.</summary>
+/// <summary>
+/// The operations on this node's Raft groups that <c>SiteNetwork</c> needs to serve the RPCs of other nodes. Thread-safe.
+/// </summary>
 internal interface ISiteGroups
 {
     /// <summary>Null: it does not run here.</summary>

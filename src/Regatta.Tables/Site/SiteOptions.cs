@@ -3,7 +3,9 @@ using Regatta.Transport;
 
 namespace Regatta.Tables.Site;
 
-/// <summary>The other nodes of the site, and how this one talks with them.</summary>
+/// <summary>
+/// Options for a node's place in its site: the site's name, the addresses of all nodes, and TLS for the connections between them.
+/// </summary>
 public sealed record SiteOptions
 {
     /// <summary>The site's name: nodes of other names are refused.</summary>

@@ -3,7 +3,8 @@ using Regatta.Transport;
 namespace Regatta.Tables.Snapshots;
 
 /// <summary>
-/// Files that are not on a node, such as those of a backup, as <see cref="Hosting.IGroupHost.StageAsync"/> can fetch them.
+/// Serves files from outside the cluster, such as a backup, through the snapshot protocol, so that
+/// <see cref="Hosting.IGroupHost.StageAsync"/> can fetch them as if from another site.
 /// </summary>
 /// <param name="manifest">Describes them.</param>
 /// <param name="read">Reads a part: file, offset, count. Called by several at a time.</param>

@@ -7,7 +7,10 @@ namespace Regatta.Tables.Snapshots;
 /// <returns>The other node's reply.</returns>
 public delegate Task<ReadOnlyMemory<byte>> RemoteSiteCall(byte call, ReadOnlyMemory<byte> request, CancellationToken cancellationToken);
 
-/// <summary>A node of another site, as a source of snapshots.</summary>
+/// <summary>
+/// Adapts a <c>RemoteSiteCall</c> to <c>IPeer</c>, so that a snapshot is fetched from another site in the same way as from a node of this
+/// site.
+/// </summary>
 internal sealed class RemoteSitePeer(RemoteSiteCall call) : IPeer
 {
     public long NodeId => 0;

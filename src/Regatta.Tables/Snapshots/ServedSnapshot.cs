@@ -4,7 +4,8 @@ using Regatta.Storage;
 namespace Regatta.Tables.Snapshots;
 
 /// <summary>
-/// A snapshot that this node serves. Its users and times belong to <see cref="SnapshotSource"/> and are guarded by its lock.
+/// A snapshot on this node's disk that other nodes are downloading. The lock of <see cref="SnapshotSource"/> guards its readers and
+/// timestamps.
 /// </summary>
 internal sealed class ServedSnapshot(Guid id, long group, UInt128 staged, string directory)
 {

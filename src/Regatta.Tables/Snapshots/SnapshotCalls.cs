@@ -3,7 +3,9 @@ using Regatta.Transport;
 
 namespace Regatta.Tables.Snapshots;
 
-/// <summary>One group's snapshots on another node: the calls, with their deadlines. Thread-safe.</summary>
+/// <summary>
+/// The client for the snapshot RPCs (open, read, close) of one Raft group on another node. Each call has a timeout. Thread-safe.
+/// </summary>
 internal sealed class SnapshotCalls(IPeer peer, long group, SnapshotFetchOptions options, TimeProvider time)
 {
     public async Task<SnapshotOpenReply> OpenAsync(SnapshotOpenRequest least, CancellationToken cancellationToken)

@@ -1,7 +1,8 @@
 namespace Regatta.Tables.Snapshots;
 
 /// <summary>
-/// The requesting node no longer needs the snapshot: <c>[format u8 = 1][id, 16 bytes]</c>. The reply is <c>[format u8 = 1]</c>.
+/// Tells the serving node that the sender no longer needs a snapshot. Layout: <c>[format u8 = 1][id, 16 bytes]</c>; the reply is
+/// <c>[format u8 = 1]</c>.
 /// </summary>
 internal readonly record struct SnapshotCloseRequest(Guid Id)
 {

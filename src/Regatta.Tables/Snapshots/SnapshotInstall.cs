@@ -5,7 +5,7 @@ using Regatta.Tables.State;
 
 namespace Regatta.Tables.Snapshots;
 
-/// <summary>Makes a fetched snapshot the state of a table whose group does not run.</summary>
+/// <summary>Installs a fetched snapshot as a table's state, crash-safely, while the table's Raft group is stopped.</summary>
 /// <remarks>
 /// Each step is durable before the next one begins:
 /// <code>

@@ -3,7 +3,10 @@ using System.Text;
 
 namespace Regatta.Tables.Snapshots;
 
-/// <summary>Parses a message, little-endian. Throws <see cref="InvalidDataException"/> with the message's name and the position.</summary>
+/// <summary>
+/// Reads the fields of a snapshot protocol message, little-endian. A malformed message causes an <see cref="InvalidDataException"/> with
+/// its name and the position.
+/// </summary>
 internal ref struct SnapshotMessageReader
 {
     private readonly ReadOnlySpan<byte> _message;

@@ -59,8 +59,8 @@ internal enum SnapshotOpenStatus : byte
 }
 
 /// <summary>
-/// <c>[format u8 = 2][XXH3 over the rest u64][status u8]</c>; if the status is <see cref="SnapshotOpenStatus.Ready"/>, the manifest
-/// follows. A node that fetches keeps the reply as it is: what it believes of every file comes from it.
+/// The reply to a request for a snapshot. The fetching node stores it unchanged and checks every file against its manifest. Layout:
+/// <c>[format u8 = 2][XXH3 over the rest u64][status u8]</c>, then the manifest if the status is <see cref="SnapshotOpenStatus.Ready"/>.
 /// </summary>
 /// <param name="Manifest">Null unless the snapshot is ready.</param>
 internal readonly record struct SnapshotOpenReply(SnapshotOpenStatus Status, SnapshotManifest? Manifest)

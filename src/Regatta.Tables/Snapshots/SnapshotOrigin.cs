@@ -2,7 +2,7 @@ using Regatta.Core;
 
 namespace Regatta.Tables.Snapshots;
 
-/// <summary>Creates the snapshots of a group on this node.</summary>
+/// <summary>The callbacks with which <c>SnapshotSource</c> creates a snapshot of one table on this node.</summary>
 /// <param name="Checkpoint">
 /// Creates a copy of the table in a new directory, with the state at the call or a later one: <c>TableStore.Checkpoint</c>.
 /// </param>

@@ -40,8 +40,9 @@ internal readonly record struct SnapshotReadRequest(Guid Id, int File, long Offs
 }
 
 /// <summary>
-/// <c>[format u8 = 1][status u8 = 1][XXH3 over the bytes u64][bytes]</c>; or <c>[format u8 = 1][status u8 = 2]</c>: the
-/// snapshot is not here (any more).
+/// Encodes and decodes the reply that carries a piece of a snapshot file:
+/// <c>[format u8 = 1][status u8 = 1][XXH3 over the bytes u64][bytes]</c>, or <c>[format u8 = 1][status u8 = 2]</c> if the node does not
+/// have the snapshot.
 /// </summary>
 internal static class SnapshotReadReply
 {

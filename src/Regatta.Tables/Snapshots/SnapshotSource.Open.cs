@@ -1,6 +1,6 @@
 namespace Regatta.Tables.Snapshots;
 
-/// <summary>Selects or creates the snapshot for a request.</summary>
+// Selects or creates the snapshot for a request.
 internal sealed partial class SnapshotSource
 {
     private async Task<byte[]> OpenAsync(long node, long group, SnapshotOpenRequest request, CancellationToken cancellationToken)

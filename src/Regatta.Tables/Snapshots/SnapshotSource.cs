@@ -157,6 +157,7 @@ internal sealed partial class SnapshotSource(
         }
     }
 
+    /// <summary>Prevents a snapshot from expiring as idle until this is disposed.</summary>
     private sealed class Kept(SnapshotSource source, ServedSnapshot snapshot) : IDisposable
     {
         private ServedSnapshot? _snapshot = snapshot;

@@ -1,6 +1,6 @@
 namespace Regatta.Tables.Snapshots;
 
-/// <summary>How a node serves snapshots.</summary>
+/// <summary>Options for serving snapshots: reuse, idle timeout, and limits on their number and bandwidth.</summary>
 internal sealed record SnapshotSourceOptions
 {
     /// <summary>A snapshot up to this age is reused for the next request; an older one only if no further one may be created.</summary>

@@ -1,6 +1,6 @@
 namespace Regatta.Tables.Snapshots;
 
-/// <summary>The reason why a node has no snapshot now.</summary>
+/// <summary>The reason why another node cannot provide a snapshot now.</summary>
 internal enum SnapshotRefusal
 {
     /// <summary>The node serves its maximum number of snapshots.</summary>

@@ -3,8 +3,8 @@ using System.IO.Hashing;
 namespace Regatta.Tables.Snapshots;
 
 /// <summary>
-/// A snapshot of the leader site that is complete on this node's disk and may become the table's state. Named after the
-/// hash of its content.
+/// Computes the content hash that identifies a staged snapshot: one from the leader site that is complete on this node's disk but not
+/// installed yet.
 /// </summary>
 internal static class StagedSnapshot
 {

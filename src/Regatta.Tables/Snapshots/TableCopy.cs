@@ -1,6 +1,8 @@
 namespace Regatta.Tables.Snapshots;
 
-/// <summary>The files of a table at one revision, which stay as they are until this is disposed. Thread-safe.</summary>
+/// <summary>
+/// A point-in-time copy of a table's files, such as for a backup. It stays readable and unchanged until it is disposed. Thread-safe.
+/// </summary>
 public sealed class TableCopy : IAsyncDisposable
 {
     private readonly SnapshotCalls _calls;

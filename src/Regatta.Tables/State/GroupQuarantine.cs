@@ -6,8 +6,8 @@ using Regatta.Storage.Files;
 namespace Regatta.Tables.State;
 
 /// <summary>
-/// Moves a group to quarantine: <c>tables/GROUP</c> to <c>quarantine/GROUP/states</c>, its log to <c>quarantine/GROUP/log</c>, a log store
-/// that holds nothing else. The group can be restored from there, or opened by another node.
+/// Moves a Raft group's data to the quarantine directory instead of deleting it: <c>tables/GROUP</c> to <c>quarantine/GROUP/states</c>, its
+/// log to a separate log store in <c>quarantine/GROUP/log</c>. The group can be restored from there, or opened by another node.
 /// </summary>
 /// <remarks>
 /// The log is copied and synced before the original is deleted; then the states are moved. A crash leaves one or two copies of the log,

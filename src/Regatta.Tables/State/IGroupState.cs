@@ -3,7 +3,10 @@ using Regatta.Storage.Stores;
 
 namespace Regatta.Tables.State;
 
-/// <summary>The state of a table as its Raft group sees it. Tests use one in memory, to simulate crashes.</summary>
+/// <summary>
+/// The storage of a table as its Raft group uses it: writes, flushes and snapshot installation. Tests use one in memory, to simulate
+/// crashes.
+/// </summary>
 /// <remarks>Disposal cancels its readers.</remarks>
 internal interface IGroupState : IDisposable
 {

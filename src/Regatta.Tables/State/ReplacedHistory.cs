@@ -6,8 +6,8 @@ using Regatta.Storage.Files;
 namespace Regatta.Tables.State;
 
 /// <summary>
-/// Describes a state of a table that was replaced by one of another history: that of the group's leader or, after a change of the leader
-/// site, that of the new one. The former state is quarantined, together with this record, until an operator deletes it.
+/// Records which revisions a node gave up when its diverged copy of a table was replaced by that of the Raft leader or of a new leader
+/// site. The old copy stays in the quarantine directory with this record until an operator deletes it.
 /// </summary>
 /// <param name="Table">The table's name at that time.</param>
 /// <param name="FirstRevision">
@@ -96,7 +96,9 @@ public sealed record ReplacedHistory(string Table, long FirstRevision, long Last
     }
 }
 
-/// <summary>A former state of a table, in quarantine.</summary>
+/// <summary>
+/// An old copy of a table that was replaced because it had diverged, and is kept in the quarantine directory for the operator.
+/// </summary>
 /// <param name="GroupId">Id of its group, which may belong to another table now.</param>
 /// <param name="Directory">What an operator deletes when nobody needs the state any more.</param>
 /// <param name="Path">The state's own directory in it.</param>

@@ -8,7 +8,7 @@ using Regatta.Storage.Stores;
 
 namespace Regatta.Tables.State;
 
-/// <summary>A table in RocksDB. Its state can be replaced by another one while it is being read.</summary>
+/// <summary>The RocksDB storage of one table's Raft group. It can be replaced by a snapshot while it is being read.</summary>
 internal sealed class StoredGroupState : IGroupState
 {
     private static readonly TimeSpan ReleaseInterval = TimeSpan.FromSeconds(5);

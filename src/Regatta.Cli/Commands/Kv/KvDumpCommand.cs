@@ -10,6 +10,7 @@ using KeyValue = Regatta.Protocol.Mvcc.KeyValue;
 
 namespace Regatta.Cli.Commands.Kv;
 
+/// <summary><c>regatta kv dump</c>: exports a table at one revision as JSON lines, which <c>kv load</c> reads.</summary>
 internal static class KvDumpCommand
 {
     public static Command Create(CommonOptions common)
@@ -56,6 +57,7 @@ internal static class KvDumpCommand
         target.Commit();
     }
 
+    /// <summary>One run of the export: writes the pairs to a stream and counts them.</summary>
     private sealed class Dump(RegattaClient client, RangeRequest request)
     {
         private long _records;

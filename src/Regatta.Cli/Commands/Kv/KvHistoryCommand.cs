@@ -7,6 +7,7 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands.Kv;
 
+/// <summary><c>regatta kv history</c>: shows who changed a key and when.</summary>
 internal static class KvHistoryCommand
 {
     public static Command Create(CommonOptions common)

@@ -6,6 +6,7 @@ using Regatta.Client;
 
 namespace Regatta.Cli.Commands.Kv;
 
+/// <summary><c>regatta kv load</c>: imports keys and values from JSON lines, one put per record.</summary>
 internal static class KvLoadCommand
 {
     public static Command Create(CommonOptions common)
