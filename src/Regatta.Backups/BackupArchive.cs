@@ -5,8 +5,8 @@ using Regatta.Protocol.V1Ext;
 namespace Regatta.Backups;
 
 /// <summary>
-/// A backup of one table as a tar archive. Unpacked it is a directory that <see cref="BackupSet"/> reads. For one caller at a time;
-/// disposing deletes the copy of the table.
+/// Streams a backup of one table as a tar archive. Once unpacked, it is a backup directory that <see cref="BackupSet"/> can read. For one
+/// caller at a time. Disposing deletes the temporary snapshot of the table.
 /// </summary>
 public sealed class BackupArchive : IAsyncDisposable
 {

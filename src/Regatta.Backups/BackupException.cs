@@ -1,4 +1,4 @@
 namespace Regatta.Backups;
 
-/// <summary>A backup is missing, damaged or of another format. The message names it.</summary>
+/// <summary>Thrown when a backup is missing, damaged or in an unsupported format. The message names the backup or file.</summary>
 public sealed class BackupException(string message, Exception? cause = null) : Exception(message, cause);

@@ -6,9 +6,9 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Backups;
 
-/// <summary>The content of a backup: tables, each at one revision, and the files that hold them.</summary>
-/// <param name="Format">Version of this record; 1.</param>
-/// <param name="Node">Name of the node that made it by itself; null: a command has made it.</param>
+/// <summary>Describes one backup: its tables, each at one revision, and the files that hold them. Stored as JSON.</summary>
+/// <param name="Format">Version of the manifest's format; currently 1.</param>
+/// <param name="Node">Name of the node that made this backup automatically; null if a user requested the backup.</param>
 public sealed record BackupManifest(int Format, DateTimeOffset Created, string? Node, ImmutableArray<BackedUpTable> Tables)
 {
     public const int CurrentFormat = 1;
@@ -36,9 +36,10 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
 }
 
 /// <summary>A table's entry in a backup manifest: its identity, its revision and its files.</summary>
-/// <param name="HistoryId">Random id of the leader site, chosen when it was founded. Hexadecimal, like the hashes.</param>
+/// <param name="HistoryId">Random id that the leader site chose when it was founded. Hexadecimal, like the hashes.</param>
 /// <param name="Incarnation">The table's creation number: it changes when a table is deleted and created again.</param>
-/// <param name="LogIndex">Position in the Raft log of the site that it was copied from.</param>
+/// <param name="ChainHash">Hash over all of the table's changes up to <c>Revision</c>.</param>
+/// <param name="LogIndex">The snapshot's index in the table's Raft log, at the site that was backed up.</param>
 public sealed record BackedUpTable(
     string Name, string HistoryId, ulong Incarnation, ulong Revision, string ChainHash, ulong LogIndex, ulong LogTerm,
     ImmutableArray<BackedUpFile> Files)
@@ -73,9 +74,9 @@ public sealed record BackedUpTable(
 }
 
 /// <summary>A file's entry in a backup manifest: its size, its hash and where it is stored.</summary>
-/// <param name="Name">In the table's directory.</param>
-/// <param name="Hash">XXH3 with 128 bits.</param>
-/// <param name="Stored">The name in the storage.</param>
+/// <param name="Name">The file's name in the table's directory on a node.</param>
+/// <param name="Hash">The 128-bit XXH3 hash of the file's content, in hexadecimal.</param>
+/// <param name="Stored">The file's name in the backup storage.</param>
 public sealed record BackedUpFile(string Name, long Bytes, string Hash, string Stored);
 
 /// <summary>Source-generated JSON serialization for backup manifests.</summary>

@@ -6,11 +6,11 @@ using Regatta.Protocol.V1Ext;
 namespace Regatta.Backups;
 
 /// <summary>A completed backup in the storage: its id and its manifest.</summary>
-/// <param name="Id">Names a backup: the time when it was begun.</param>
+/// <param name="Id">The backup's start time in UTC, as text; it identifies the backup.</param>
 public sealed record StoredBackup(string Id, BackupManifest Manifest);
 
 /// <summary>The result of creating a backup: the backup, and how many bytes were uploaded.</summary>
-/// <param name="Sent">Bytes of the files that the storage did not have before.</param>
+/// <param name="Sent">Bytes uploaded; files that the storage already had do not count.</param>
 public sealed record CreatedBackup(StoredBackup Backup, long Sent);
 
 /// <summary>The result of pruning: how many backups were deleted, and how many bytes that freed.</summary>
@@ -19,11 +19,14 @@ public sealed record CreatedBackup(StoredBackup Backup, long Sent);
 public sealed record DeletedBackups(int Backups, long Bytes);
 
 /// <summary>
-/// Creates, lists, verifies, restores and prunes the incremental backups in one storage (a directory or an S3 bucket). <c>files/HASH-ID</c>
-/// are table files, which several backups may share; ID is the backup that uploaded the file. <c>backups/ID-HASH.json</c> is a backup's
-/// manifest and is written last, so an interrupted backup does not count. Until then the manifest is in <c>pending/</c>: pruning keeps its
-/// files, but other backups do not rely on it yet. Several processes may use a storage, but only one site.
+/// Creates, lists, verifies, restores and prunes the incremental backups in one storage (a directory or an S3 bucket). Several processes
+/// may share a storage, but all its backups must be of the same site.
 /// </summary>
+/// <remarks>
+/// <c>files/HASH-ID</c> are table files, which several backups may share; ID is the backup that uploaded the file.
+/// <c>backups/ID-HASH.json</c> is a backup's manifest and is written last, so an interrupted backup does not count. Until then the manifest
+/// is in <c>pending/</c>: pruning keeps its files, but other backups do not rely on it yet.
+/// </remarks>
 public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
 {
     private const int PartBytes = 1 << 20;

@@ -2,8 +2,8 @@ using Regatta.Storage.Files;
 
 namespace Regatta.Backups;
 
-/// <summary>Backups in a directory.</summary>
-/// <param name="root">Created with the first file.</param>
+/// <summary>Stores backups in a directory of the file system.</summary>
+/// <param name="root">The path of the directory, which is created when the first file is written.</param>
 internal sealed class DirectoryStorage(string root, TimeProvider time) : IBackupStorage
 {
     private static readonly TimeSpan LongestWrite = TimeSpan.FromDays(1);

@@ -27,7 +27,7 @@ public interface ICopiedTable : IAsyncDisposable
     Task<ReadOnlyMemory<byte>> ReadAsync(FilePart part, CancellationToken cancellationToken);
 }
 
-/// <summary>The source of a backup cannot be read now; another attempt may succeed.</summary>
+/// <summary>Thrown when the site that is being backed up is temporarily unreadable; a retry may succeed.</summary>
 public sealed class TryAgainException(string message, Exception? cause = null) : IOException(message, cause);
 
 /// <summary>Creates a table from files, which it reads part by part.</summary>

@@ -9,7 +9,7 @@ namespace Regatta.Backups;
 /// <c>AWS_ENDPOINT_URL</c>, <c>AWS_REGION</c>, <c>AWS_ACCESS_KEY_ID</c>, <c>AWS_SECRET_ACCESS_KEY</c>, the files in <c>~/.aws</c>, or from
 /// the machine's role.
 /// </summary>
-/// <param name="prefix">Before all names; may be empty.</param>
+/// <param name="prefix">The prefix of all object keys in the bucket; may be empty.</param>
 internal sealed class S3Storage(string bucket, string prefix) : IBackupStorage
 {
     // Made at the first use: it throws if it finds no region.

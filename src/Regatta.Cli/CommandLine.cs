@@ -10,7 +10,9 @@ using Regatta.Cli.Running;
 
 namespace Regatta.Cli;
 
-/// <summary>Builds the command tree and runs it.</summary>
+/// <summary>
+/// The entry point of the <c>regatta</c> program: defines all commands, parses the arguments and runs the chosen command.
+/// </summary>
 internal static class CommandLine
 {
     /// <returns>The process's exit code, see <see cref="ExitCode"/>.</returns>

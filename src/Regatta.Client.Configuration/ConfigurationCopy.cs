@@ -6,7 +6,7 @@ namespace Regatta.Client.Configuration;
 /// The configuration from a table, cached in a local JSON file so that the application can start when no site is reachable. Avoids
 /// <c>JsonSerializer</c>, whose first use would add 60 ms to startup.
 /// </summary>
-/// <param name="Values">By the names of the settings.</param>
+/// <param name="Values">The configuration values, by setting name.</param>
 internal sealed record ConfigurationCopy(
     string Table, string Prefix, long Revision, DateTimeOffset? CurrentAt, Dictionary<string, string?> Values)
 {

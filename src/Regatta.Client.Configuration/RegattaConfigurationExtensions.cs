@@ -33,12 +33,12 @@ public static class RegattaConfigurationExtensions
 }
 
 /// <summary>How fresh the configuration values loaded from one table are, and the current error, if any.</summary>
-/// <param name="Revision">The table's revision that the values reflect; 0: there are none yet.</param>
+/// <param name="Revision">The table revision that the values reflect; 0 if no values have been loaded yet.</param>
 /// <param name="CurrentAt">
-/// They have all writes that any site has acknowledged before this time. It advances every ten seconds, while the node can be reached and
-/// its site is up to date. Null: not known.
+/// The values include all writes that any site acknowledged before this time; null if unknown. The time advances every ten seconds while
+/// the node is reachable and its site is up to date.
 /// </param>
 /// <param name="Problem">
-/// Why the table cannot be read, the copy cannot be written, or the application has refused a value; null: none is known.
+/// Why the table cannot be read, the local cache file cannot be written, or the application rejected a value; null if there is no error.
 /// </param>
 public sealed record RegattaConfigurationStatus(string Table, long Revision, DateTimeOffset? CurrentAt, string? Problem);

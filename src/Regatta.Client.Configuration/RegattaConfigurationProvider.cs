@@ -194,8 +194,10 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
     private static bool AreEqual(IDictionary<string, string?> one, Dictionary<string, string?> other) =>
         one.Count == other.Count && other.All(value => one.TryGetValue(value.Key, out string? same) && same == value.Value);
 
-    /// <summary>A freshness watermark: <paramref name="Revision"/> has all writes acknowledged before <paramref name="Time"/>.</summary>
-    /// <param name="Time">Null: the node does not know its staleness.</param>
+    /// <summary>
+    /// Says how fresh a revision is: <paramref name="Revision"/> includes all writes acknowledged before <paramref name="Time"/>.
+    /// </summary>
+    /// <param name="Time">Null if the node does not know how stale its data is.</param>
     private readonly record struct Watermark(ulong Revision, DateTimeOffset? Time)
     {
         /// <summary>Until when a revision was the latest, at least; null: this watermark does not say.</summary>

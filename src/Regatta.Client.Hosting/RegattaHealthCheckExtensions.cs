@@ -4,6 +4,7 @@ using Regatta.Protocol.V1;
 
 namespace Regatta.Client.Hosting;
 
+/// <summary>Registers a health check that tests whether the application's Regatta client can reach a node.</summary>
 public static class RegattaHealthCheckExtensions
 {
     /// <summary>Adds a check that asks the nodes of the application's client whether one of them answers.</summary>

@@ -5,10 +5,10 @@ using Medallion.Threading;
 namespace Regatta.Client.Hosting;
 
 /// <summary>
-/// Implements the DistributedLock library's provider on one table. Its locks are shared with <c>regatta lock</c> and etcd's API.
-/// Thread-safe.
+/// Provides distributed locks, stored in one table, for the DistributedLock library (Medallion.Threading). They are the same locks that
+/// <c>regatta lock</c> and etcd's API use. Thread-safe.
 /// </summary>
-/// <param name="ttl">If a holder fails, others get its locks after this time, in seconds. At least 2.</param>
+/// <param name="ttl">The TTL of a lock's lease in seconds, at least 2: the lock of a crashed holder is released after this time.</param>
 public sealed class RegattaLockProvider(RegattaClient client, string table, long ttl = 30) : IDistributedLockProvider
 {
     public IDistributedLock CreateLock(string name) => new TableLock(client, table, name, ttl);

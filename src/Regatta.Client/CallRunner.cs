@@ -16,11 +16,13 @@ internal delegate AsyncUnaryCall<TReply> UnaryCall<TReply>(CallInvoker invoker, 
 internal delegate AsyncServerStreamingCall<TReply> StreamingCall<TReply>(CallInvoker invoker, CallOptions options);
 
 /// <summary>
-/// Runs calls with deadline and failover. If a node is unavailable, a read is sent to the next endpoint; a write only if it certainly was
-/// not applied. Every failure is a <see cref="RegattaException"/>. Cancellation by the caller is an
-/// <see cref="OperationCanceledException"/>; that of a write contains a <see cref="RegattaException"/>, which says that the write may have
-/// been applied.
+/// Runs the client's gRPC calls with a deadline and failover. If a node is unavailable, a read is retried at the next endpoint; a write is
+/// retried only if it certainly was not applied.
 /// </summary>
+/// <remarks>
+/// Every failure is a <see cref="RegattaException"/>. Cancellation by the caller is an <see cref="OperationCanceledException"/>; for a
+/// write, its inner <see cref="RegattaException"/> says that the write may have been applied.
+/// </remarks>
 internal sealed partial class CallRunner(ClientOptions options) : IDisposable
 {
     private readonly ChannelSet _endpoints = new(
@@ -193,8 +195,8 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
         Failure.Of(e, options.Endpoints[attempt.Node.Index], isWrite);
 
     /// <summary>One attempt of a call, sent to one node.</summary>
-    /// <param name="Sent">The session's token.</param>
-    /// <param name="Observed">Null without a telemetry listener.</param>
+    /// <param name="Sent">The session token (the revisions seen so far) sent with this attempt; null if there is none.</param>
+    /// <param name="Observed">Records the call's trace span and duration; null if no telemetry listener is attached.</param>
     private readonly record struct Attempt(ChannelRoute Node, Session? Session, string? Sent, CallTelemetry? Observed)
     {
         public CallInvoker Invoker => Observed?.Through(Node) ?? Node.Invoker;

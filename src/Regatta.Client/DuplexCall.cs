@@ -3,7 +3,9 @@ using Grpc.Core;
 namespace Regatta.Client;
 
 /// <summary>A bidirectional gRPC stream used for request and reply, one request at a time. For one caller at a time.</summary>
-/// <param name="failed">Converts an error, and chooses another endpoint for the next call if this one is at fault.</param>
+/// <param name="failed">
+/// Converts a gRPC error to the exception to throw. If the node is at fault, it also switches the client to another endpoint.
+/// </param>
 internal sealed class DuplexCall<TRequest, TReply>(
     AsyncDuplexStreamingCall<TRequest, TReply> call, Func<RpcException, CancellationToken, Exception> failed) : IDisposable
     where TReply : class

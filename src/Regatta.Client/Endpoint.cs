@@ -4,7 +4,7 @@ using System.Net;
 
 namespace Regatta.Client;
 
-/// <summary>The address of a node for clients.</summary>
+/// <summary>The host and port at which clients connect to a node.</summary>
 /// <param name="Host">Name or numeric address; IPv6 addresses without brackets.</param>
 /// <param name="Port">1 to 65535.</param>
 public sealed record Endpoint(string Host, int Port)

@@ -3,7 +3,7 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Client;
 
-/// <summary>A lease that is renewed until this is disposed, which ends it and deletes its keys. Thread-safe.</summary>
+/// <summary>A lease that the client renews in the background. Disposing revokes the lease, which deletes its keys. Thread-safe.</summary>
 public sealed class KeptLease : IAsyncDisposable
 {
     /// <summary>Then two attempts may fail.</summary>

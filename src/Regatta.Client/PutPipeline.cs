@@ -4,10 +4,10 @@ using Regatta.Protocol.V1;
 namespace Regatta.Client;
 
 /// <summary>
-/// Writes many records with a limited number of concurrent puts and of bytes in flight. Records of one key are written in order: the next
-/// one waits for the one before. Use an instance for one run.
+/// Writes many records to a table with concurrent puts, limiting the number and bytes in flight. Records with the same key are written one
+/// after another, in order. Each instance runs once.
 /// </summary>
-/// <param name="client">Not disposed.</param>
+/// <param name="client">Sends the puts; the pipeline does not dispose it.</param>
 /// <param name="table">The table's name.</param>
 /// <param name="window">Maximum number of puts in flight, at least 1.</param>
 public sealed class PutPipeline(RegattaClient client, string table, int window)
@@ -123,13 +123,15 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
 public readonly record struct PutRecord(long Position, ByteString Key, ByteString Value);
 
 /// <summary>A record whose put failed in a <c>PutPipeline</c>, and the error.</summary>
-/// <param name="Position">Position of the record that was not written, or whose outcome is unknown.</param>
-/// <param name="Error">A <see cref="RegattaException"/>, unless something is broken.</param>
+/// <param name="Position">The <c>PutRecord.Position</c> of the record, which was not written or whose outcome is unknown.</param>
+/// <param name="Error">Normally a <see cref="RegattaException"/>; any other type is an unexpected error.</param>
 public sealed record PutFailure(long Position, Exception Error);
 
 /// <summary>The outcome of a <c>PutPipeline</c> run: how many records were written, and which failed.</summary>
-/// <param name="Written">Records that were acknowledged.</param>
-/// <param name="Failed">Records that were not acknowledged.</param>
-/// <param name="Failures">Sorted by position; the first 100 of skipped records, and all that ended the run.</param>
+/// <param name="Written">Number of records that were acknowledged.</param>
+/// <param name="Failed">Number of records whose put failed.</param>
+/// <param name="Failures">
+/// The failures, sorted by position: all that ended the run, and up to 100 of records that a node refused and the run skipped.
+/// </param>
 /// <param name="Cancelled">The caller cancelled the run before all records were written.</param>
 public sealed record PutPipelineResult(long Written, long Failed, IReadOnlyList<PutFailure> Failures, bool Cancelled);

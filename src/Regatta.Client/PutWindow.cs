@@ -1,8 +1,8 @@
 namespace Regatta.Client;
 
 /// <summary>
-/// Limits the number and bytes of puts in flight. A put that is larger than the limit is sent alone. One caller at a time may enter; any
-/// may leave.
+/// Limits the number and bytes of the puts that a <c>PutPipeline</c> has in flight. A put above the byte limit is sent alone. Only one
+/// caller at a time may call <c>EnterAsync</c>; any thread may call <c>Leave</c>.
 /// </summary>
 /// <param name="puts">Maximum number of puts, at least 1.</param>
 /// <param name="bytes">Maximum bytes of keys and values.</param>

@@ -4,10 +4,13 @@ using Regatta.Protocol.Sessions;
 namespace Regatta.Client;
 
 /// <summary>
-/// Remembers the revisions that the calls of a session have seen and written: later reads never return an older state, at any node of any
-/// site (guarantees G3 and G4). A client does that by itself. Create a session to use it with several clients, or to give its token to
-/// another process, which then continues it. A token has room for about 40 tables. Thread-safe.
+/// Provides read-your-writes and monotonic reads at any node of any site, by remembering the newest revision read or written in each table.
+/// Thread-safe.
 /// </summary>
+/// <remarks>
+/// By default a client has one session per table. Create a session to share it between clients, or to pass its token to another process
+/// that continues it. A token has room for about 40 tables. See G3 and G4 in docs/reference/guarantees.md.
+/// </remarks>
 public sealed class Session
 {
     private readonly Lock _gate = new();

@@ -5,8 +5,8 @@ using System.Text.Json.Serialization.Metadata;
 
 namespace Regatta.Client;
 
-/// <summary>A key with its value.</summary>
-/// <param name="Revision">The table's revision that wrote it.</param>
+/// <summary>A key and its value, as read from an <c>IKeyValueTable</c>.</summary>
+/// <param name="Revision">The table revision at which the key was last written (etcd's mod revision).</param>
 public sealed record TableEntry(string Key, ReadOnlyMemory<byte> Value, long Revision)
 {
     public string Text => Encoding.UTF8.GetString(Value.Span);
@@ -18,7 +18,7 @@ public sealed record TableEntry(string Key, ReadOnlyMemory<byte> Value, long Rev
 }
 
 /// <summary>A watch event of an <c>IKeyValueTable</c>: one key was written or deleted.</summary>
-/// <param name="Entry">What it is now; null: it was deleted.</param>
+/// <param name="Entry">The key with its new value; null if the key was deleted.</param>
 public sealed record TableChange(string Key, TableEntry? Entry, long Revision);
 
 /// <summary>Extension methods that write text and JSON values to an <c>IKeyValueTable</c>.</summary>

@@ -7,8 +7,8 @@ namespace Regatta.Core;
 /// <param name="Index">Raft index of the last entry applied; 0 before the first.</param>
 /// <param name="Term">Raft term of that entry.</param>
 /// <param name="Revision">Table revision of the last command applied; 0 before the first.</param>
-/// <param name="Incarnation">The incarnation that <paramref name="Revision"/> belongs to.</param>
-/// <param name="Chain">Chain hash at <paramref name="Revision"/>.</param>
+/// <param name="Incarnation">The table's incarnation (its identity, which changes when it is deleted and created again).</param>
+/// <param name="Chain">The chain hash (running hash of the table's history) at <paramref name="Revision"/>.</param>
 public readonly record struct AppliedState(long Index, long Term, long Revision, Incarnation Incarnation, ChainHash Chain)
 {
     /// <summary>The last site epoch that began up to <see cref="Revision"/>. Derived from the history, so it is not compared.</summary>

@@ -1,6 +1,8 @@
 namespace Regatta.Core;
 
-/// <summary>Which parts of each changelog record to read.</summary>
+/// <summary>
+/// Selects how much of each revision a changelog reader returns: only the changes, or also details such as the keys of range deletes.
+/// </summary>
 public enum ChangeParts
 {
     /// <summary>Its effects, in one record.</summary>

@@ -3,12 +3,14 @@ using System.Collections.Immutable;
 namespace Regatta.Core;
 
 /// <summary>The result of a command, for its caller.</summary>
-/// <param name="Revision">The command's table revision (for a read-only transaction the revision of its view).</param>
+/// <param name="Revision">The table revision that the command got; for a read-only transaction, the revision that it read.</param>
 public abstract record CommandResult(long Revision);
 
+/// <summary>The result of a put.</summary>
 /// <param name="Previous">The replaced record, if one existed and was requested.</param>
 public sealed record PutResult(long Revision, KeyRecord? Previous) : CommandResult(Revision);
 
+/// <summary>The result of deleting a key or a range.</summary>
 /// <param name="Deleted">Number of deleted keys; 0 unless the count or the previous records were requested.</param>
 public sealed record DeleteRangeResult(long Revision, long Deleted, ImmutableArray<KeyRecord> Previous) : CommandResult(Revision);
 
@@ -17,7 +19,7 @@ public sealed record TxnResult(long Revision, bool Succeeded, ImmutableArray<Txn
 /// <summary>
 /// The result of a successful <see cref="CompactCommand"/>, <see cref="GrantLeaseCommand"/> or <see cref="RevokeLeaseCommand"/>.
 /// </summary>
-/// <param name="Revision">The table's revision after it.</param>
+/// <param name="Revision">The table's revision after the command.</param>
 public sealed record AcceptedResult(long Revision) : CommandResult(Revision);
 
 /// <summary>
@@ -40,7 +42,9 @@ public sealed record NotLeadingResult(long Revision) : CommandResult(Revision);
 /// applied or skipped.
 /// </summary>
 /// <param name="Revision">The table's revision after the command.</param>
-/// <param name="IsApplied">False: the table has another revision, incarnation or site epoch, so the command was skipped.</param>
+/// <param name="IsApplied">
+/// False: the command was skipped, because the table's revision, identity (incarnation) or leader site is not what it requires.
+/// </param>
 public sealed record ReplicatedResult(long Revision, bool IsApplied) : CommandResult(Revision);
 
 /// <summary>The result of one operation of a transaction, in the order of the executed branch.</summary>

@@ -16,8 +16,11 @@ public interface IChangeReader
     ChangelogRead Read(int maxBytes);
 }
 
-/// <summary>One record of the changelog, as <see cref="Changes.ChangeCodec"/> encoded it.</summary>
-/// <param name="Part">0: the effects of the revision; from 1 up: as <see cref="Changes.ChangeCodec"/> says.</param>
+/// <summary>One still encoded record of a table's changelog. A revision is stored as one or more such records, its parts.</summary>
+/// <param name="Part">
+/// 0: the changes of the revision. From 1 up: keys removed by range deletes, replaced records or the author; see
+/// <see cref="Changes.ChangeCodec"/>.
+/// </param>
 public readonly record struct StoredChange(long Revision, int Part, ReadOnlyMemory<byte> Record);
 
 /// <summary>The result of one read of the changelog: records, caught up, or compacted.</summary>

@@ -72,8 +72,8 @@ public interface ITableReader
 public readonly record struct PointRead(long Revision, bool Found, RecordHeader Header, ReadOnlyMemory<byte> Value);
 
 /// <summary>A stored lease, as in etcd, with the keys that are attached to it.</summary>
-/// <param name="Ttl">See <see cref="GrantLeaseCommand"/>.</param>
-/// <param name="Granted">Index of the entry that has granted it: an id may be used again.</param>
+/// <param name="Ttl">Time to live, in seconds.</param>
+/// <param name="Granted">Index of the Raft entry that granted the lease. Distinguishes leases that had the same id.</param>
 public sealed record TableLease(long Id, long Ttl, long Granted, IReadOnlyList<ReadOnlyMemory<byte>> Keys);
 
 /// <summary>A revision and its wall-clock time, used to map times to revisions.</summary>
@@ -82,7 +82,7 @@ public readonly record struct RevisionTime(long Revision, DateTimeOffset Time);
 
 /// <summary>The result of looking up the chain hash (running hash of a table's history) at a revision.</summary>
 /// <param name="Found">False: the revision was compacted, and the hash is default.</param>
-/// <param name="Chain">Also default at revision 0, because there is no history before the first command.</param>
+/// <param name="Chain">The hash. Default at revision 0, because there is no history before the first command.</param>
 /// <param name="Oldest">The oldest revision, at least 1, that has a hash; 0 while the table is at revision 0.</param>
 public readonly record struct ChainRead(bool Found, ChainHash Chain, long Oldest);
 

@@ -4,9 +4,11 @@ namespace Regatta.Core;
 /// The period in which one site is the leader site and alone accepts writes; like a Raft term, but for sites. It begins at a revision of
 /// each table, and the table's writes from there on come from that site. Later epochs compare as greater.
 /// </summary>
-/// <param name="Number">0: the first epoch, of the site that has founded the history. Grows with each change.</param>
+/// <param name="Number">0 for the original leader site; increases with each change of the leader site.</param>
 /// <param name="Site">Id of the site that leads; empty for the first epoch.</param>
-/// <param name="By">The site that began the epoch: the former leader site, or <paramref name="Site"/> if that was lost.</param>
+/// <param name="By">
+/// Id of the site that started the epoch: the old leader site in a planned handover, <paramref name="Site"/> itself in a forced takeover.
+/// </param>
 public readonly record struct SiteEpoch(long Number, Guid Site, Guid By) : IComparable<SiteEpoch>
 {
     /// <summary>The site has begun the epoch itself, perhaps without some writes of the former leader site.</summary>

@@ -4,11 +4,14 @@ using System.Diagnostics;
 namespace Regatta.Core;
 
 /// <summary>
-/// A mutating request in the Raft log. Every applied command gets exactly one table revision, also if it changes nothing. The exceptions
-/// are <see cref="ReplicatedBatch"/>, which contains several commands, <see cref="InstallCommand"/>, which replaces the state, transactions
-/// of etcd's API (<see cref="TxnCommand.IsEtcd"/>), <see cref="CompactCommand"/>, <see cref="GrantLeaseCommand"/>, and commands that are
-/// skipped because another site leads. Limits are checked before a command is proposed, never at apply: everything in the log is applied.
+/// A write request, as stored in a table's Raft log. As a rule, each applied command gets exactly one table revision, even if it changes
+/// nothing. Limits are checked before a command is proposed, never when it is applied.
 /// </summary>
+/// <remarks>
+/// Exceptions to that rule: <see cref="ReplicatedBatch"/> contains several commands. <see cref="InstallCommand"/> replaces the state.
+/// Transactions of etcd's API (<see cref="TxnCommand.IsEtcd"/>) and <c>RevokeLeaseCommand</c> take a revision only if they change a key.
+/// <see cref="CompactCommand"/>, <see cref="GrantLeaseCommand"/> and commands that are skipped because another site leads take none.
+/// </remarks>
 public abstract record TableCommand
 {
     /// <summary>Who has written it and when; null: not known.</summary>
@@ -72,20 +75,26 @@ public sealed record DummyCommand : TableCommand;
 public sealed record CompactCommand(long Revision) : TableCommand;
 
 /// <summary>Grants a lease: keys that are put with it are deleted when it ends. Takes no revision.</summary>
-/// <param name="Id">Not 0, and not in use.</param>
-/// <param name="Ttl">How long it lasts unless it is renewed, in seconds.</param>
+/// <param name="Id">The lease's id: not 0, and not in use.</param>
+/// <param name="Ttl">Time to live unless the lease is renewed, in seconds.</param>
 public sealed record GrantLeaseCommand(long Id, long Ttl) : TableCommand;
 
-/// <summary>Ends a lease and deletes its keys. Takes a revision if there are some.</summary>
-/// <param name="Term">Only if the entry has this Raft term: the leader of another one may have renewed the lease. 0: in any case.</param>
-/// <param name="Granted">Only if the entry with this index has granted it: a client may have used the id again. 0: in any case.</param>
+/// <summary>Revokes a lease and deletes its keys. Takes a revision only if the lease has keys.</summary>
+/// <param name="Term">
+/// Revoke only if this command's Raft entry has this term, because a leader of another term may have renewed the lease. 0: no condition.
+/// </param>
+/// <param name="Granted">
+/// Revoke only if the Raft entry with this index granted the lease, because a client may have reused the id. 0: no condition.
+/// </param>
 public sealed record RevokeLeaseCommand(long Id, long Term, long Granted) : TableCommand;
 
 /// <summary>
 /// Changes the table's leader site by starting a new site epoch (the period in which one site leads): from this command's revision on, only
 /// that site accepts writes. Skipped if the table is already in that epoch or a later one.
 /// </summary>
-/// <param name="Incarnation">The table's. A table that was made from a copy ignores the epochs of the copied one.</param>
+/// <param name="Incarnation">
+/// Identifies the table that the command applies to, so that a copy of a table ignores the epochs of the original.
+/// </param>
 public sealed record EpochCommand(SiteEpoch Epoch, Incarnation Incarnation) : TableCommand;
 
 /// <summary>
@@ -95,7 +104,7 @@ public sealed record EpochCommand(SiteEpoch Epoch, Incarnation Incarnation) : Ta
 /// </summary>
 /// <param name="Incarnation">The incarnation that the revisions belong to.</param>
 /// <param name="Before">The revision before the first command, 0 or more. The commands have the next revisions, without a gap.</param>
-/// <param name="Commands">None of them is a batch.</param>
+/// <param name="Commands">The commands in revision order; batches cannot be nested.</param>
 public sealed record ReplicatedBatch(Incarnation Incarnation, long Before, ImmutableArray<TableCommand> Commands) : TableCommand
 {
     /// <summary>Whether a table with that incarnation and revision applies the batch.</summary>
@@ -107,9 +116,9 @@ public sealed record ReplicatedBatch(Incarnation Incarnation, long Before, Immut
 /// only command of its Raft entry. Skipped if the table is another incarnation (was recreated) or already has that revision. A snapshot of
 /// a later site epoch (after a change of the leader site) counts as newer, whatever its revision is.
 /// </summary>
-/// <param name="Revision">Of the state, 1 or more.</param>
-/// <param name="Chain">The chain hash at that revision.</param>
-/// <param name="Files">Hash over the files: equal hashes mean equal state.</param>
+/// <param name="Revision">The snapshot's revision, 1 or more.</param>
+/// <param name="Chain">The chain hash (running hash of the table's history) at that revision.</param>
+/// <param name="Files">Hash of the snapshot's files: equal hashes mean equal state.</param>
 public sealed record InstallCommand(Incarnation Incarnation, long Revision, ChainHash Chain, UInt128 Files) : TableCommand
 {
     /// <summary>The site epoch of the state.</summary>
@@ -151,6 +160,6 @@ public abstract record TxnOp
     public sealed record Select(Selection Selection) : TxnOp;
 
     /// <summary>A nested transaction; only in etcd's API.</summary>
-    /// <param name="Command">With the rules of etcd's API.</param>
+    /// <param name="Command">The nested transaction, which follows the rules of etcd's API.</param>
     public sealed record Txn(TxnCommand Command) : TxnOp;
 }

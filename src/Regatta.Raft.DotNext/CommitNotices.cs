@@ -110,5 +110,5 @@ internal sealed class CommitNotices
 }
 
 /// <summary>A leader's notice to its followers that a group's log is committed up to <c>Index</c>.</summary>
-/// <param name="Term">In which the sender leads.</param>
+/// <param name="Term">The sender's term as leader.</param>
 internal readonly record struct CommitNotice(long Group, long Term, long Index);

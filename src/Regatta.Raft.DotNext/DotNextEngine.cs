@@ -4,7 +4,10 @@ using Regatta.Transport;
 
 namespace Regatta.Raft.DotNext;
 
-/// <summary>Raft as DotNext.Net.Cluster implements it, with our log and transport: a second implementation to compare with.</summary>
+/// <summary>
+/// The alternative Raft engine: the DotNext.Net.Cluster library with Regatta's log and transport, kept for comparison with Regatta's own
+/// engine.
+/// </summary>
 /// <remarks>docs/design/decisions/0007-appendix.md lists what had to be worked around.</remarks>
 public sealed class DotNextEngine : ConsensusEngine
 {

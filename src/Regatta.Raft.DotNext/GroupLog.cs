@@ -9,13 +9,14 @@ using Regatta.RaftLog.Log;
 
 namespace Regatta.Raft.DotNext;
 
-/// <summary>
-/// Adapts a group's log to DotNext. <see cref="IPersistentState"/> has a member with an internal setter, so it can only be implemented by
-/// deriving from DotNext's own log and implementing every member again. The base is an empty log in the scratch directory, closed before
-/// the group starts: it acknowledges entries before they are on disk.
-/// </summary>
+/// <summary>Adapts a Raft group's <c>EntryLog</c> to the DotNext library's log interface.</summary>
+/// <remarks>
+/// <see cref="IPersistentState"/> has a member with an internal setter, so it can only be implemented by deriving from DotNext's own log
+/// and implementing every member again. That base log acknowledges entries before they are on disk, so it is not used: it stays empty in
+/// the scratch directory and is closed before the group starts.
+/// </remarks>
 /// <param name="shellDirectory">Directory of the empty base log; may be deleted between runs.</param>
-/// <param name="flushed">The flushed index of the table's state, read back from disk.</param>
+/// <param name="flushed">Reads from disk the index of the last entry that the table's files contain.</param>
 internal sealed class GroupLog(string shellDirectory, EntryLog entries, AppliedProgress progress, Func<long> flushed)
     : WriteAheadLog(new Options { Location = shellDirectory }, NoStateMachine.Instance), IPersistentState
 {
@@ -174,7 +175,7 @@ internal sealed class GroupLog(string shellDirectory, EntryLog entries, AppliedP
         return LogRecord.New(entry.Term, entry.IsConfiguration, copy.Span);
     }
 
-    /// <summary>For the unused base log. The applier feeds the table.</summary>
+    /// <summary>A state machine that does nothing, required by the unused base log. Regatta applies entries to the table itself.</summary>
     private sealed class NoStateMachine : IStateMachine
     {
         public static readonly NoStateMachine Instance = new();

@@ -155,18 +155,21 @@ internal sealed partial class GroupMember
             : result;
 
     /// <summary>A follower's reply to one AppendEntries, with what the leader must know about the request to count the reply.</summary>
-    /// <param name="IsShort">The log has more of what the message was about.</param>
-    /// <param name="LastTerm">Of the last entry that the member has if it accepted the message.</param>
+    /// <param name="IsShort">The request carried only part of the entries that DotNext asked for, because of the size limit.</param>
+    /// <param name="LastTerm">Term of the request's last entry; its prevLogTerm if it had no entries.</param>
     private readonly record struct Appended(AppendReply Reply, bool IsShort, long LastTerm)
     {
         public bool IsRefused(long term) => Reply.Result == HeartbeatResult.Rejected && Reply.Term <= term;
     }
 
     /// <summary>
-    /// A follower's last acknowledgement of entries that end in the leader's term, cached to answer DotNext's queued broadcasts without
-    /// sending them. That is safe for a broadcast that ends before <c>Last</c>: it began before the acknowledged request was sent, so the
-    /// reply confirms both its entries and the leadership. Otherwise empty requests would make a slower follower lag ever more.
+    /// A follower's latest successful AppendEntries reply, cached so that the leader can answer DotNext's queued, empty requests without
+    /// sending them. Sending them would make a slow follower lag ever more.
     /// </summary>
+    /// <remarks>
+    /// Only replies to entries that end in the leader's term are cached. Reuse is safe for a broadcast that ends before <c>Last</c>: it
+    /// began before the acknowledged request was sent, so the reply confirms both its entries and the leadership.
+    /// </remarks>
     private sealed record Acknowledgement(long Term, long Last, Result<ReplicationStatus> Answer)
     {
         public bool Answers(long term, long previous, EntryBatch broadcast) =>

@@ -15,7 +15,7 @@ namespace Regatta.Raft.DotNext;
 /// DotNext's proxy for one member of a Raft group. It sends Raft requests to a remote member with a deadline, and reports a failed call as
 /// "unavailable". The local member grants its own vote and is never sent anything.
 /// </summary>
-/// <param name="peer">The node of the member; null: this node.</param>
+/// <param name="peer">The connection to the member's node; null for the local member.</param>
 internal sealed partial class GroupMember(long groupId, long nodeId, IPeer? peer, MemberContext context) : IRaftClusterMember, IDisposable
 {
     private static readonly IReadOnlyDictionary<string, string> NoMetadata = new Dictionary<string, string>();
@@ -171,10 +171,10 @@ internal sealed partial class GroupMember(long groupId, long nodeId, IPeer? peer
 /// <summary>
 /// The log, options, vote tallies and callbacks of one Raft group, shared by all its <c>GroupMember</c> proxies on this node.
 /// </summary>
-/// <param name="Log">This node's.</param>
+/// <param name="Log">The group's log on this node.</param>
 /// <param name="MembersCount">Members of the group, this node included.</param>
-/// <param name="IsTransfer">This node stands for election because the leader has asked it to.</param>
-/// <param name="Lags">A member has answered and does not have all of the log yet.</param>
+/// <param name="IsTransfer">Returns true while this node runs an election that the leader requested (leadership transfer).</param>
+/// <param name="Lags">Called when a follower's reply shows that it still lacks entries; starts another AppendEntries broadcast.</param>
 internal sealed record MemberContext(
     GroupLog Log, int MembersCount, Func<GroupMember?> Leader, Func<bool> IsTransfer, Action Lags, GroupOptions Options, TimeProvider Time)
 {

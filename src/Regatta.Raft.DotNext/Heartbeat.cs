@@ -8,7 +8,7 @@ namespace Regatta.Raft.DotNext;
 /// One group's part of a batched heartbeat message. It stands for an empty AppendEntries: term, prevLogIndex, leaderCommit. prevLogTerm
 /// equals the term, because a leader's log ends with an entry of its own term.
 /// </summary>
-/// <param name="Last">The leader's last entry.</param>
+/// <param name="Last">Index of the leader's last entry (prevLogIndex).</param>
 internal readonly record struct Heartbeat(long Group, long Term, long Last, long Commit)
 {
     private const int Fields = 4;
@@ -25,8 +25,8 @@ internal readonly record struct Heartbeat(long Group, long Term, long Last, long
 }
 
 /// <summary>A follower's answer to one group's <c>Heartbeat</c>.</summary>
-/// <param name="Term">The member's; 0: it says nothing, as the group does not run there, is stopping, or is at work.</param>
-/// <param name="IsAccepted">It follows, and has the leader's last entry.</param>
+/// <param name="Term">The follower's term; 0: no answer, because the group is not running on that node, is stopping, or is busy.</param>
+/// <param name="IsAccepted">The follower accepts the sender as leader and has the leader's last entry.</param>
 internal readonly record struct HeartbeatReply(long Term, bool IsAccepted)
 {
     private const int Fields = 2;

@@ -31,7 +31,7 @@ internal readonly struct LoggedEntry(in StoredEntry entry) : IRaftLogEntry
 
 /// <summary>The entries of one log read, as a list for DotNext. It may hold fewer or more entries than were requested.</summary>
 /// <param name="from">Index of the first entry.</param>
-/// <param name="to">The last requested index; below the first if the range was empty.</param>
+/// <param name="to">The last requested index; less than <c>from</c> if the requested range was empty.</param>
 internal sealed class EntryBatch(List<StoredEntry> entries, long from, long to) : IReadOnlyList<LoggedEntry>
 {
     public long End => to;
@@ -48,7 +48,9 @@ internal sealed class EntryBatch(List<StoredEntry> entries, long from, long to) 
     IEnumerator IEnumerable.GetEnumerator() => GetEnumerator();
 }
 
-/// <summary>Stands for all compacted entries when a follower needs them. The snapshot itself is transferred separately.</summary>
+/// <summary>
+/// An empty placeholder that DotNext gets when it reads compacted entries for a follower. The snapshot itself is transferred separately.
+/// </summary>
 /// <param name="term">Term of the last compacted entry.</param>
 internal readonly struct SnapshotEntry(long term) : IRaftLogEntry
 {
@@ -71,7 +73,7 @@ internal readonly struct SnapshotEntry(long term) : IRaftLogEntry
 }
 
 /// <summary>A batch of client writes that this node proposes to DotNext as one log entry, with a link to the waiting callers.</summary>
-/// <param name="term">The term in which this node assumes to lead.</param>
+/// <param name="term">The term in which this node believes that it is the leader.</param>
 internal sealed class CallersEntry(long term, ReadOnlyMemory<byte> payload, ProposedEntry proposal) : IRaftLogEntry
 {
     public long Term => term;

@@ -7,7 +7,9 @@ using Regatta.RaftLog.Log;
 namespace Regatta.Raft.DotNext;
 
 /// <summary>Raft's RequestVote, also used for pre-votes: term, lastLogIndex, lastLogTerm.</summary>
-/// <param name="IsTransfer">The leader has asked for this election, so nodes that still hear from it vote, too.</param>
+/// <param name="IsTransfer">
+/// The leader requested this election (leadership transfer), so nodes vote even if they still hear from the leader.
+/// </param>
 internal readonly record struct VoteRequest(long Term, long LastIndex, long LastTerm, bool IsTransfer);
 
 /// <summary>Raft's AppendEntries request: term, prevLogIndex, prevLogTerm, leaderCommit, and the entries, if any.</summary>
@@ -20,14 +22,17 @@ internal readonly record struct AppendRequest(long Term, long PreviousIndex, lon
 internal readonly record struct SnapshotNotice(long Term, long Index, long IndexTerm);
 
 /// <summary>A follower's reply to an <c>AppendRequest</c> or a <c>SnapshotNotice</c>.</summary>
-/// <param name="LastIndex">Last index that the member has and the leader need not send; for a refusal where it may try.</param>
+/// <param name="LastIndex">
+/// If accepted: the last index that the follower has. If refused: a hint for the index after which to retry.
+/// </param>
 internal readonly record struct AppendReply(long Term, HeartbeatResult Result, long LastIndex);
 
-/// <summary>
-/// Encodes and decodes the DotNext engine's Raft messages: <c>[format u8 = 1]</c>, then the fields as i64 LE in declaration order. An
-/// <c>AppendRequest</c> ends with <c>[entry count i64 LE]</c> and, per entry, <c>[length u32 LE][record without its checksum]</c>. The
-/// receiver computes the checksum itself, see <see cref="LogRecord"/>. Malformed bytes cause an <see cref="InvalidDataException"/>.
-/// </summary>
+/// <summary>Encodes and decodes the DotNext engine's Raft messages. Malformed bytes cause an <see cref="InvalidDataException"/>.</summary>
+/// <remarks>
+/// Layout: <c>[format u8 = 1]</c>, then the fields as i64 LE in declaration order. An <c>AppendRequest</c> ends with
+/// <c>[entry count i64 LE]</c> and, per entry, <c>[length u32 LE][record without its checksum]</c>. The receiver computes the checksum
+/// itself, see <see cref="LogRecord"/>.
+/// </remarks>
 internal static class RaftMessages
 {
     private const byte Format = 1;

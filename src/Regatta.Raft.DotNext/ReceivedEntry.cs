@@ -6,7 +6,7 @@ using Regatta.RaftLog.Log;
 namespace Regatta.Raft.DotNext;
 
 /// <summary>A log entry from a leader's AppendEntries request, adapted to DotNext's entry interface.</summary>
-/// <param name="record">A <see cref="LogRecord"/> without its checksum; the message's own bytes.</param>
+/// <param name="record">A <see cref="LogRecord"/> without its checksum; a slice of the received message, not a copy.</param>
 internal readonly struct ReceivedEntry(ReadOnlyMemory<byte> record) : IRaftLogEntry
 {
     public long Term => LogRecord.TermWithoutChecksum(record.Span);
@@ -32,7 +32,7 @@ internal readonly struct ReceivedEntry(ReadOnlyMemory<byte> record) : IRaftLogEn
         where TWriter : IAsyncBinaryWriter => writer.Invoke(Payload, token);
 }
 
-/// <summary>Entries of one message, in the form that DotNext takes them.</summary>
+/// <summary>The entries of one received AppendEntries request, as the enumerator from which DotNext appends them to the log.</summary>
 internal sealed class ReceivedEntries(ReceivedEntry[] entries) : ILogEntryProducer<ReceivedEntry>
 {
     private int _next;

@@ -4,7 +4,10 @@ using System.Security.Cryptography.X509Certificates;
 
 namespace Regatta.Security;
 
-/// <summary>A CA with its key, which issues certificates for nodes and clients. For trials and small sites; not thread-safe.</summary>
+/// <summary>
+/// A simple certificate authority (CA) that issues TLS certificates for nodes and clients. Meant for evaluation and small sites. Not
+/// thread-safe.
+/// </summary>
 public sealed class CertificateAuthority : IDisposable
 {
     internal const string ServerAuthentication = "1.3.6.1.5.5.7.3.1";

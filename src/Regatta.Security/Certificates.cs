@@ -5,7 +5,10 @@ using System.Security.Cryptography.X509Certificates;
 
 namespace Regatta.Security;
 
-/// <summary>A certificate with its key, and the CA certificates to trust, as read from files. Immutable and thread-safe.</summary>
+/// <summary>
+/// The TLS credentials of a process, as loaded from files: its certificate and key, and the CAs that it trusts. Builds the TLS options for
+/// servers and clients. Immutable and thread-safe.
+/// </summary>
 public sealed class Certificates
 {
     private const SslProtocols Protocols = SslProtocols.Tls12 | SslProtocols.Tls13;

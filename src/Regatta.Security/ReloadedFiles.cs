@@ -6,7 +6,7 @@ namespace Regatta.Security;
 /// Caches a value loaded from files and reloads it when they change. Checks on access, at most once a second. If the changed files are
 /// invalid, it reports that and keeps the previous value. Thread-safe.
 /// </summary>
-/// <typeparam name="T">Immutable.</typeparam>
+/// <typeparam name="T">The type of the loaded value; must be immutable.</typeparam>
 public sealed class ReloadedFiles<T>
     where T : class
 {

@@ -1,11 +1,13 @@
 namespace Regatta.Server;
 
 /// <summary>
-/// Creates and recognizes the history id (the id of the leader site's data set) of a site that follows a Go Regatta leader site. Go Regatta
-/// has no such id, so the node that founds the follower site generates one. It is a UUID of version 8, while leader sites generate version
-/// 4, so the id shows which kind of leader site is followed. It is written once, with the node's identity, and is part of every table's
-/// identity.
+/// Generates and recognizes the history id of a site that follows Go Regatta. A history id identifies the leader site's data set; Go
+/// Regatta has none, so the node that founds the follower site generates one.
 /// </summary>
+/// <remarks>
+/// The id is a UUID of version 8, while leader sites generate version 4, so it shows which kind of leader site is followed. It is written
+/// once, with the node's identity, and is part of every table's identity.
+/// </remarks>
 internal static class GoHistory
 {
     private const int Version = 8;

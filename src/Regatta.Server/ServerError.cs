@@ -53,7 +53,7 @@ internal sealed record ServerError(ErrorKind Kind, string Message)
 }
 
 /// <summary>Ends a call with a <see cref="ServerError"/>.</summary>
-/// <param name="outcome">What became of the call's write, if that is known.</param>
+/// <param name="outcome">Whether the call's write was applied, if that is known.</param>
 internal sealed class ServerException(ErrorKind kind, string message, WriteOutcome outcome = WriteOutcome.Unknown) : Exception(message)
 {
     public ServerError Error { get; } = new(kind, message);

@@ -5,7 +5,7 @@ namespace Regatta.Server;
 
 /// <summary>
 /// Rules for table names: 1 to 128 characters of A-Z a-z 0-9 . _ -, the first one a letter or digit. Such names can be used unchanged in
-/// metrics, file names, URLs and key prefixes, and do not contain the catalogue's separator (/).
+/// metrics, file names, URLs and key prefixes, and never contain /, the separator in the keys of the system table that lists the tables.
 /// </summary>
 internal static class TableName
 {

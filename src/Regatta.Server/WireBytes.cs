@@ -4,7 +4,10 @@ using Regatta.Core;
 
 namespace Regatta.Server;
 
-/// <summary>Converts bytes and hashes to fields of messages and back. A hash has 16 bytes, big endian, as it is printed.</summary>
+/// <summary>
+/// Converts bytes and hashes to fields of protobuf messages and back. A hash is encoded as 16 bytes, big endian, the order in which it is
+/// printed.
+/// </summary>
 internal static class WireBytes
 {
     /// <summary>Wraps the memory without copying it.</summary>

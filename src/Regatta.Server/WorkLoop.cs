@@ -2,7 +2,7 @@ using Microsoft.Extensions.Logging;
 
 namespace Regatta.Server;
 
-/// <summary>Runs the background work of a node: at once, then whenever a signal is raised or the work is due again.</summary>
+/// <summary>Runs a background task in a loop: once at the start, then whenever a signal is raised or a delay has passed.</summary>
 internal static partial class WorkLoop
 {
     private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);

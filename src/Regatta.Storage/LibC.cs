@@ -84,6 +84,7 @@ internal static partial class LibC
         return new IOException($"{call} of {path} failed: {Marshal.GetPInvokeErrorMessage(errno)} (errno {errno}). {consequence}");
     }
 
+    /// <summary>C's <c>struct rlimit</c>: the soft and hard limit that <c>getrlimit</c> returns.</summary>
     [StructLayout(LayoutKind.Sequential)]
     private readonly struct ResourceLimit
     {

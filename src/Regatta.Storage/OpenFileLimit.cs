@@ -1,10 +1,12 @@
 namespace Regatta.Storage;
 
 /// <summary>
-/// Divides the process's limit of open files between tables and connections. At that limit every write to disk would fail, and so would the
-/// next start.
+/// Budgets a node's file descriptors between tables and connections, so that the process stays below its limit of open files. At that limit
+/// every write to disk would fail, and so would the next start.
 /// </summary>
-/// <param name="Files">The limit of this node.</param>
+/// <param name="Files">
+/// The number of files that this node may have open: the process's limit, or a share of it if the process runs several nodes.
+/// </param>
 public sealed record OpenFileLimit(long Files)
 {
     /// <summary>Data files that every table may keep open. RocksDB's minimum.</summary>

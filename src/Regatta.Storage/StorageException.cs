@@ -1,8 +1,8 @@
 namespace Regatta.Storage;
 
 /// <summary>
-/// The storage has failed or refused access. Callers must not handle it: everything that depends on it must stop. The message names the
-/// file or directory and says what to do.
+/// Base class of fatal storage errors: a disk operation failed, or files are damaged or cannot be used. Callers must not retry; everything
+/// that depends on this storage must stop. The message names the file or directory and says what to do.
 /// </summary>
 public class StorageException : Exception
 {
@@ -11,7 +11,7 @@ public class StorageException : Exception
     public StorageException(string message, Exception cause) : base(message, cause) { }
 }
 
-/// <summary>Data on disk is damaged, missing or mixed up. Nothing was changed.</summary>
+/// <summary>Data on disk is damaged, missing or inconsistent. The operation that found this has left the files unchanged.</summary>
 public sealed class StorageCorruptionException : StorageException
 {
     public StorageCorruptionException(string message) : base(message) { }

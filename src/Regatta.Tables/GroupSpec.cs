@@ -3,10 +3,11 @@ using Regatta.Tables.Disks;
 
 namespace Regatta.Tables;
 
-/// <summary>Identifies and configures the Raft group of a table that a node is to start.</summary>
-/// <param name="Name">The table's name, for logs and directories' metadata only.</param>
+/// <summary>Identifies and configures the Raft group that a node is to start for a table.</summary>
+/// <param name="Name">The table's name; used only in log messages and directory metadata.</param>
 /// <param name="Incarnation">
-/// The table's incarnation. A new state is created with it; an existing state with another one is refused.
+/// Distinguishes the table from a deleted or recreated one of the same name. New storage is created with this value; existing storage with
+/// a different value is refused.
 /// </param>
 public sealed record GroupSpec(long GroupId, string Name, Incarnation Incarnation)
 {

@@ -2,7 +2,7 @@ using System.Collections.Immutable;
 
 namespace Regatta.Tables;
 
-/// <summary>Connections to the other nodes of the site, for the layers above groups. All members are thread-safe.</summary>
+/// <summary>Lets the layers above the Raft groups send requests to the other nodes of the site. Thread-safe.</summary>
 public interface ISiteLink
 {
     /// <summary>All nodes' ids, this one's included, ascending.</summary>

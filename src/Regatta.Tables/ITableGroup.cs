@@ -87,14 +87,14 @@ public readonly record struct BarrierOutcome(GroupFailure Failure, string? Reaso
     public bool Succeeded => Failure == GroupFailure.None;
 }
 
-/// <summary>A group's status from this node's view.</summary>
+/// <summary>The status of a table's Raft group as this node sees it: leader, log positions and sizes.</summary>
 /// <param name="LeaderNodeId">0: no leader known.</param>
 /// <param name="FirstIndex">First entry that is still in the log.</param>
-/// <param name="FlushedIndex">Last entry that the state on disk contains. The log may be compacted up to it.</param>
+/// <param name="FlushedIndex">Last entry whose changes are flushed to the table's files. The log may be compacted up to it.</param>
 /// <param name="LogBytes">Payload bytes of the entries in the log.</param>
 /// <param name="StoreBytes">Estimated bytes of the table's state on disk and in write buffers, changelog included.</param>
-/// <param name="OldestRevision">Oldest revision still in the changelog; 0 when it is empty.</param>
-/// <param name="Fault">Why the group is not working; null while it is.</param>
+/// <param name="OldestRevision">Oldest revision still in the changelog (the table's stored recent changes); 0 when it is empty.</param>
+/// <param name="Fault">Why the group is not working; null if it is healthy.</param>
 public sealed record GroupStatus(
     long GroupId,
     long LeaderNodeId,

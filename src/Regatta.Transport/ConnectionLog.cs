@@ -3,8 +3,8 @@ using Microsoft.Extensions.Logging;
 namespace Regatta.Transport;
 
 /// <summary>
-/// Logs for the operator when connections to other nodes open, close or fail. Dialling is retried for ever, so the reason for a failure is
-/// logged only when it changes, and at most <see cref="LinesPerMinute"/> times a minute, because unknown clients can influence it.
+/// Logs for the operator when connections to other nodes open, close or fail. A failure is logged only when its reason changes, because
+/// dialling is retried for ever, and at most <c>LinesPerMinute</c> times a minute, so that unknown clients cannot flood the log.
 /// Thread-safe.
 /// </summary>
 internal sealed partial class ConnectionLog(ILogger logger, TimeProvider time)

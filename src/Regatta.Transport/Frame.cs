@@ -27,12 +27,15 @@ internal enum FrameKind : byte
 }
 
 /// <summary>
-/// The header of a frame, the unit in which messages between nodes are split and multiplexed on one connection:
-/// [length u32][group i64][call u32][kind u8][method u8], little-endian.
+/// The header of a frame. Messages between nodes are split into frames, so that all Raft groups can share one connection.
 /// </summary>
-/// <param name="Length">Bytes of the message in this frame.</param>
-/// <param name="Call">Chosen by the caller; the reply repeats it.</param>
-/// <param name="HasMore">Not the message's last frame; the highest bit of the kind.</param>
+/// <remarks>
+/// Layout, little-endian: [length u32][group i64][call u32][kind u8][method u8]. <c>HasMore</c> is the highest bit of the kind byte.
+/// </remarks>
+/// <param name="Length">Payload bytes in this frame.</param>
+/// <param name="Group">The id of the Raft group that the message belongs to.</param>
+/// <param name="Call">The call id, chosen by the caller; the reply repeats it.</param>
+/// <param name="HasMore">More frames of the same message follow.</param>
 internal readonly record struct Frame(int Length, long Group, uint Call, FrameKind Kind, bool HasMore, PeerMethod Method)
 {
     public const int HeaderBytes = 18;
@@ -88,6 +91,8 @@ internal readonly record struct Frame(int Length, long Group, uint Call, FrameKi
     }
 }
 
-/// <summary>The connection delivered invalid data: nothing after it can be trusted.</summary>
-/// <param name="reason">The other side's error, as "it sent ...".</param>
+/// <summary>
+/// Another node has violated the wire protocol, for example with an invalid or oversized frame. The connection must be closed.
+/// </summary>
+/// <param name="reason">What the peer did wrong, worded as "it sent ...".</param>
 internal sealed class MalformedFrameException(string reason) : IOException(reason);

@@ -7,10 +7,11 @@ using Regatta.Security;
 
 namespace Regatta.Transport;
 
-/// <summary>The result of a handshake.</summary>
-/// <param name="NodeId">The other node, or the id that it claims; null: unknown.</param>
-/// <param name="Reason">Null: both sides have accepted each other. Otherwise a predicate to "the other side", such as "is refused:
-/// ...".</param>
+/// <summary>The result of the handshake on a new connection between two nodes: who the peer is and, if the handshake failed, why.</summary>
+/// <param name="NodeId">The peer's node id, or the id that it claims; null if unknown.</param>
+/// <param name="Reason">
+/// Why the handshake failed, worded to follow the peer's name in a log line ("is refused: ..."); null if it succeeded.
+/// </param>
 internal sealed record HandshakeOutcome(long? NodeId, string? Reason);
 
 /// <summary>

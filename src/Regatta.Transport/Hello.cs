@@ -4,14 +4,18 @@ using System.Text;
 
 namespace Regatta.Transport;
 
-/// <summary>
-/// The first handshake message, in which the dialling node identifies itself and its site:
-/// [magic u32][version u16][site, 0 and engine u16 + UTF-8][own id i64][expected id i64][nonce 16][has proof u8][proof 32]. Magic and
-/// version stay in front in all versions.
-/// </summary>
-/// <param name="Expected">The node that the sender expects at this address.</param>
-/// <param name="Engine">See <see cref="PeerNetworkOptions.Engine"/>.</param>
-/// <param name="HasProof">The sender claims to know the <see cref="SiteKey"/>. A node with an empty disk cannot.</param>
+/// <summary>The first handshake message between two nodes, in which the dialling node identifies itself and its site.</summary>
+/// <remarks>
+/// Layout: [magic u32][version u16][length u16][site name, a zero byte, engine name: UTF-8][own id i64][expected id i64][nonce 16][has
+/// proof u8][proof 32]. Magic and version come first in all protocol versions.
+/// </remarks>
+/// <param name="Site">The name of the sender's site.</param>
+/// <param name="NodeId">The sender's node id.</param>
+/// <param name="Expected">The id of the node that the sender expects at the dialled address.</param>
+/// <param name="Engine">The name of the sender's Raft implementation; both nodes must use the same one.</param>
+/// <param name="HasProof">
+/// The message carries an HMAC made with the site's shared secret (<c>SiteKey</c>). A node with an empty disk does not have that secret.
+/// </param>
 internal sealed record Hello(string Site, long NodeId, long Expected, string Engine, bool HasProof)
 {
     public const uint Magic = 0x41544752; // "RGTA"

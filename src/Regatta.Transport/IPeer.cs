@@ -38,7 +38,8 @@ internal interface IPeer
 }
 
 /// <summary>
-/// Serves the calls of other nodes. May be called concurrently; calls of one group are started in the order in which they were sent.
+/// Handles the RPCs that other nodes of the site send to this node. May be called concurrently; calls of one Raft group are started in the
+/// order in which they were sent.
 /// </summary>
 internal interface IPeerHandler
 {
@@ -113,7 +114,7 @@ internal enum PeerMethod : byte
     Removed = 29,
 }
 
-/// <summary>No connection to the node, or it broke before the reply.</summary>
+/// <summary>A call to another node failed because there is no connection to it, or the connection broke before the reply arrived.</summary>
 /// <param name="wasSent">The request had been handed to a connection: the other node may have acted on it.</param>
 internal sealed class PeerUnavailableException(long nodeId, bool wasSent, string reason, Exception? cause = null)
     : IOException($"Node {nodeId} is not reachable: {reason}", cause)

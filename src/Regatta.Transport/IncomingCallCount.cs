@@ -1,6 +1,8 @@
 namespace Regatta.Transport;
 
-/// <summary>Counts the incoming calls in progress, so that a closing network can wait for them. Thread-safe.</summary>
+/// <summary>
+/// Counts the calls from other nodes that are being handled, so that <c>PeerNetwork</c> can wait for them at shutdown. Thread-safe.
+/// </summary>
 internal sealed class IncomingCallCount
 {
     private readonly TaskCompletionSource _ended = new(TaskCreationOptions.RunContinuationsAsynchronously);

@@ -1,7 +1,8 @@
 namespace Regatta.Transport;
 
-/// <summary>A request that another node has sent.</summary>
-/// <param name="Id">The other side's number for it.</param>
+/// <summary>A complete RPC request received from another node of the site.</summary>
+/// <param name="Group">The id of the Raft group that it is addressed to.</param>
+/// <param name="Id">The call id that the sender chose; the reply repeats it.</param>
 internal readonly record struct IncomingRequest(long Group, uint Id, PeerMethod Method, byte[] Body)
 {
     public long Cost => PeerNetworkOptions.CostOf(Body.Length);
@@ -10,7 +11,7 @@ internal readonly record struct IncomingRequest(long Group, uint Id, PeerMethod 
 /// <summary>
 /// Queues the incoming requests of one Raft group and starts them in order on the thread pool; they then run concurrently. Thread-safe.
 /// </summary>
-/// <param name="start">Starts a request and returns when its handler waits for the first time; does not throw.</param>
+/// <param name="start">Starts handling a request and returns without waiting for its completion. Must not throw.</param>
 internal sealed class IncomingGroup(Action<IncomingRequest> start) : IThreadPoolWorkItem
 {
     private readonly Lock _gate = new();

@@ -2,7 +2,9 @@ using System.Buffers;
 
 namespace Regatta.Transport;
 
-/// <summary>A partly received message. Not thread-safe: used by the connection's reader.</summary>
+/// <summary>
+/// Collects the frames of a message from another node until it is complete. Not thread-safe: used by the connection's read loop.
+/// </summary>
 internal sealed class IncomingMessage(Frame first) : IDisposable
 {
     private readonly List<(byte[] Buffer, int Length)> _pieces = [];

@@ -1,7 +1,8 @@
 namespace Regatta.Transport;
 
 /// <summary>
-/// A call that waits for its reply. The task belongs to the caller; all else is guarded by the lock of its <see cref="Outbox"/>.
+/// An RPC to another node that awaits its reply. The caller awaits its <c>Task</c>; all other state is guarded by the lock of its
+/// <c>Outbox</c>.
 /// </summary>
 internal sealed class OutgoingCall : TaskCompletionSource<ReadOnlyMemory<byte>>
 {

@@ -1,9 +1,9 @@
 namespace Regatta.Transport;
 
 /// <summary>
-/// A queued request, reply or one-way message, which is sent frame by frame. Guarded by the lock of its <see cref="Outbox"/>.
+/// A request, reply or one-way message that is queued for another node and sent frame by frame. Guarded by the lock of its <c>Outbox</c>.
 /// </summary>
-/// <param name="call">Of a request.</param>
+/// <param name="call">For a request, the call that awaits the reply; otherwise null.</param>
 internal sealed class OutgoingMessage(FrameKind kind, long group, uint id, PeerMethod method, ReadOnlyMemory<byte> body, OutgoingCall? call)
 {
     private ReadOnlyMemory<byte> _body = body;

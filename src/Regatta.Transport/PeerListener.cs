@@ -61,7 +61,7 @@ internal sealed class PeerListener : IAsyncDisposable
         await _services.DisposeAsync().ConfigureAwait(false);
     }
 
-    /// <summary>Kestrel requires an application for HTTP requests, which never arrive here.</summary>
+    /// <summary>A stub HTTP application. Kestrel needs one to start, although this listener never serves HTTP.</summary>
     private sealed class NoRequests : IHttpApplication<object>
     {
         public object CreateContext(IFeatureCollection contextFeatures) => throw new NotSupportedException();

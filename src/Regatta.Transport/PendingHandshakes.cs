@@ -1,8 +1,8 @@
 namespace Regatta.Transport;
 
 /// <summary>
-/// Limits the number of incoming connections that are still in the handshake, by closing the oldest. A handshake between nodes takes only a
-/// few round trips, so idle connections cannot keep a member out. Thread-safe.
+/// Limits the number of incoming connections that are still in the handshake, by closing the oldest. A real node completes its handshake in
+/// a few round trips, so idle connections cannot lock it out. Thread-safe.
 /// </summary>
 internal sealed class PendingHandshakes(int most)
 {

@@ -3,7 +3,9 @@ using System.IO.Pipelines;
 
 namespace Regatta.Transport;
 
-/// <summary>The two pipes of a connection as one stream, which the TLS library requires. One reader and one writer at a time.</summary>
+/// <summary>
+/// Adapts a connection's input and output pipes to the <c>Stream</c> that <c>SslStream</c> needs. One reader and one writer at a time.
+/// </summary>
 internal sealed class PipeStream(IDuplexPipe pipe) : Stream
 {
     public override bool CanRead => true;

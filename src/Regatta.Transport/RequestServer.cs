@@ -3,8 +3,8 @@ using System.Text;
 namespace Regatta.Transport;
 
 /// <summary>
-/// Passes the requests of one connection to the <c>IPeerHandler</c> and queues the replies. Only the connection's reader may call
-/// <see cref="Check"/> and <see cref="Add"/>.
+/// Serves the requests that another node sends over one connection: passes them to the <c>IPeerHandler</c> and queues the replies. Only the
+/// connection's read loop may call <c>Check</c> and <c>Add</c>.
 /// </summary>
 /// <param name="down">Cancelled when the connection is closed.</param>
 internal sealed class RequestServer(

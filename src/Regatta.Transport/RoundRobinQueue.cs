@@ -3,8 +3,9 @@ using System.Buffers;
 namespace Regatta.Transport;
 
 /// <summary>
-/// Outgoing messages, sent round-robin over the groups frame by frame: a large message of one group delays another group's small one by one
-/// frame. Messages of one group keep their order. Not thread-safe: guarded by the lock of its <see cref="Outbox"/>.
+/// The send queue of a connection between nodes. Raft groups take turns, one frame (piece of a message) each, so a large message of one
+/// group delays another group's small one by only one frame. Messages of one group keep their order. Not thread-safe: guarded by the lock
+/// of its <c>Outbox</c>.
 /// </summary>
 internal sealed class RoundRobinQueue(int frameBytes)
 {

@@ -4,8 +4,8 @@ using System.Security.Cryptography;
 namespace Regatta.Transport;
 
 /// <summary>
-/// The handshake step that a proof (an HMAC with the <c>SiteKey</c>) is for, so that it cannot be reused in another step. Numbers are part
-/// of the proof and never change.
+/// The handshake step that a proof (an HMAC with the site's shared secret) is for, so that it cannot be replayed in another step. The
+/// numeric values are input to the HMAC and must never change.
 /// </summary>
 internal enum ProofPurpose : byte
 {

@@ -4,8 +4,9 @@ using System.Net.Sockets;
 namespace Regatta.Transport;
 
 /// <summary>
-/// Decides whether to accept a node that cannot be authenticated with the <c>SiteKey</c>, because its disk or this node's is empty. It must
-/// connect from its configured address, and must not be connected already, so that it cannot replace a working member.
+/// Decides whether to accept a connecting node that cannot be authenticated with the site's shared secret (<c>SiteKey</c>), because one of
+/// the two nodes has an empty disk and so lacks the secret. The peer must connect from its configured address, and no node with its id may
+/// be connected already, so that an impostor cannot displace a working member.
 /// </summary>
 internal sealed class UnprovenMembers(PeerNetworkOptions options, IReadOnlyDictionary<long, PeerLink> links)
 {

@@ -3,9 +3,10 @@ using System.Security.Cryptography;
 namespace Regatta.Transport;
 
 /// <summary>
-/// The second handshake message, with which the listening node accepts a <see cref="Hello"/> and proves its own membership:
-/// [nonce 16][has proof u8][proof 32]. It reveals nothing about the site: only members can distinguish the proof from random bytes.
+/// The second handshake message, with which the listening node accepts a <c>Hello</c> and proves that it knows the site's shared secret. It
+/// reveals nothing about the site: without the secret, the proof (an HMAC) looks like random bytes.
 /// </summary>
+/// <remarks>Layout: [nonce 16][has proof u8][proof 32].</remarks>
 internal static class Welcome
 {
     private const int NonceBytes = 16;

@@ -14,7 +14,10 @@ namespace Regatta.Api.Http;
 /// Serves the client API as JSON over HTTP, for browsers and curl: <c>POST /SERVICE/METHOD</c>, using the Connect protocol
 /// (connectrpc.com). Access rules, limits and metrics apply as they do to gRPC calls.
 /// </summary>
-/// <param name="needsName">Clients of the API need a certificate. This port asks for none, so its callers need a token.</param>
+/// <param name="needsName">
+/// True if anonymous calls must be refused, because the gRPC port for clients requires a client certificate. This HTTP port asks for no
+/// certificate by default, so its callers then need a token.
+/// </param>
 internal sealed class JsonApi(Port port, Authorizer access, bool needsName, TimeProvider time) : ServiceBinderBase, IServicePort
 {
     private static readonly ServerError NoName = new(

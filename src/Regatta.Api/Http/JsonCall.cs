@@ -5,8 +5,8 @@ using Microsoft.AspNetCore.Http;
 namespace Regatta.Api.Http;
 
 /// <summary>
-/// Presents an HTTP request to <see cref="JsonApi"/> as a gRPC call context, so that the gRPC services can handle it. They read metadata
-/// from the HTTP headers.
+/// Adapts an HTTP request of the JSON API (<see cref="JsonApi"/>) to a gRPC call context, so that the gRPC services can handle it. The HTTP
+/// headers serve as gRPC metadata.
 /// </summary>
 internal sealed class JsonCall(HttpContext http, string method, DateTimeOffset now) : ServerCallContext
 {

@@ -16,7 +16,8 @@ namespace Regatta.Api.Http;
 /// The handlers of the HTTP port for operators (readiness, metrics, JSON API), which exist only once the node has started.
 /// </summary>
 /// <param name="Stalest">
-/// Lines about a follower site's stalest tables for /readyz. The node stays ready: it serves reads however stale.
+/// Returns the staleness of the most stale tables as text, which /readyz appends at a follower site. For information only: staleness does
+/// not affect readiness.
 /// </param>
 /// <param name="Metrics">Answers /metrics.</param>
 internal sealed record RestHandlers(Readiness Readiness, Func<string> Stalest, RequestDelegate Metrics, JsonApi Json);

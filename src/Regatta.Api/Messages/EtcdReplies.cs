@@ -6,7 +6,10 @@ using Regatta.Server;
 
 namespace Regatta.Api.Messages;
 
-/// <summary>Converts results to the replies of etcd's API, and the leader site's replies back. Keys and values are not copied.</summary>
+/// <summary>
+/// Converts the server's results to the replies of etcd's API. For calls forwarded to the leader site, also converts its replies back to
+/// results. Keys and values are not copied.
+/// </summary>
 internal static class EtcdReplies
 {
     public static RangeResponse Range(RangePage page, ResponseHeader header)

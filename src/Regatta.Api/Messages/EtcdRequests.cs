@@ -14,8 +14,8 @@ using WireTarget = Regatta.Protocol.Etcd.Compare.Types.CompareTarget;
 namespace Regatta.Api.Messages;
 
 /// <summary>
-/// Converts the checked requests of etcd's API to commands and queries, and those back to requests for the leader site. Keys and values are
-/// not copied. Pure.
+/// Converts validated requests of etcd's API to the server's commands (writes) and queries (reads), and converts these back to requests
+/// when they are forwarded to the leader site. Keys and values are not copied. No side effects.
 /// </summary>
 internal static class EtcdRequests
 {

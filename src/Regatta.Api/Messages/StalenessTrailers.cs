@@ -7,7 +7,8 @@ using Regatta.Server.Staleness;
 namespace Regatta.Api.Messages;
 
 /// <summary>
-/// Adds gRPC trailers to the reads of the native API (regatta.v1): the maximum staleness of the data, and the site that answered.
+/// Adds gRPC trailers to the read replies of the native API (regatta.v1): an upper bound on the staleness of the data, and the site that
+/// answered.
 /// </summary>
 internal sealed class StalenessTrailers(ServerOptions options)
 {

@@ -11,7 +11,8 @@ using Regatta.Server.Calls;
 namespace Regatta.Api.Messages;
 
 /// <summary>
-/// Converts results to the replies of regatta.v1, and the leader site's replies back. Keys and values are not copied. Pure.
+/// Converts the server's results to the replies of the native API (regatta.v1). For calls forwarded to the leader site, also converts its
+/// replies back to results. Keys and values are not copied. No side effects.
 /// </summary>
 internal static class V1Replies
 {

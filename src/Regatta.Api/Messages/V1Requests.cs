@@ -14,8 +14,9 @@ using WireTarget = Regatta.Protocol.Mvcc.Compare.Types.CompareTarget;
 namespace Regatta.Api.Messages;
 
 /// <summary>
-/// Converts the requests of regatta.v1 to commands and queries, and those back to requests for the leader site. It refuses what a command
-/// cannot express. Keys and values are not copied. Pure.
+/// Converts requests of the native API (regatta.v1) to the server's commands (writes) and queries (reads), and converts these back to
+/// requests when they are forwarded to the leader site. Rejects requests that cannot be converted. Keys and values are not copied. No side
+/// effects.
 /// </summary>
 internal static class V1Requests
 {

@@ -24,8 +24,8 @@ namespace Regatta.Api.RemoteSites;
 /// The gRPC client for replication between sites: pulls changes and snapshots from the leader site, reports to it, and gossips with other
 /// sites. Thread-safe.
 /// </summary>
-/// <param name="endpoints">The nodes of the leader site.</param>
-/// <param name="certificates">For https:// addresses.</param>
+/// <param name="endpoints">The gRPC channels to the nodes of the leader site.</param>
+/// <param name="certificates">The TLS certificates for connections to https:// addresses.</param>
 internal sealed class GrpcRemoteSites(ChannelSet endpoints, CertificateStore certificates, ServerOptions options, TimeProvider time)
     : IRemoteSites, IDisposable
 {

@@ -9,12 +9,14 @@ using Regatta.Server.Routing;
 namespace Regatta.Api.RemoteSites;
 
 /// <summary>
-/// Sends a forwarded call to the leader site, with failover between its nodes. A write is retried only if it certainly had no effect; a
-/// read is retried until a node answers. Every call carries a session token with the history id (the identity of the leader site's data)
-/// that this site follows and, if the client's session has seen the table, its incarnation (which changes when a table is recreated). So an
-/// unrelated leader site, or another table of that name, refuses the call before it has any effect (guarantee G7). Go Regatta ignores the
-/// token. Thread-safe.
+/// Sends the calls that a follower site forwards to the leader site, with failover between that site's nodes. A write is retried only if it
+/// certainly had no effect; a read is retried on the next node if one is unavailable. Thread-safe.
 /// </summary>
+/// <remarks>
+/// Every call carries a session token that identifies the expected data: the history id (the identity of the leader site's data) and, if
+/// the client's session has seen the table, the table's incarnation (which changes when a table is recreated). If they do not match, the
+/// leader site refuses the call before it has any effect (guarantee G7 in docs/reference/guarantees.md). Go Regatta ignores the token.
+/// </remarks>
 internal sealed class LeaderSiteCalls(ChannelSet leader)
 {
     private const string HereInstead = "a local read is answered here";

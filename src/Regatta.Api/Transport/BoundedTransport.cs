@@ -6,10 +6,13 @@ using Microsoft.AspNetCore.Http.Features;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Limits the number of open sockets. Further connections wait in the system's accept queue, where they need no file descriptor. Without
-/// this, a burst of connections uses up all file descriptors, because the web server accepts at once and checks its limits later; a library
-/// that .NET cannot load at that moment stays unloadable until the process ends.
+/// Limits the number of sockets that a port's web server has open. Further connections wait in the kernel's accept queue, where they need
+/// no file descriptor.
 /// </summary>
+/// <remarks>
+/// The web server accepts connections at once and checks its own limits later, so a burst could use up all file descriptors. If .NET fails
+/// to load a library at that moment, it cannot load that library until the process restarts.
+/// </remarks>
 internal sealed class BoundedTransport(IConnectionListenerFactory inner, int most) : IConnectionListenerFactory
 {
     public async ValueTask<IConnectionListener> BindAsync(EndPoint endpoint, CancellationToken cancellationToken = default) =>

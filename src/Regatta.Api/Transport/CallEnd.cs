@@ -3,8 +3,8 @@ using Grpc.Core;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Detects that a call has ended by its deadline or its client, so that the gRPC library's refusal to send is treated as a cancellation and
-/// not as a bug.
+/// Detects that a gRPC call has already ended, because its deadline passed or its client cancelled it. The exception that the gRPC library
+/// throws on a later send can then be treated as a cancellation instead of a bug.
 /// </summary>
 internal static class CallEnd
 {

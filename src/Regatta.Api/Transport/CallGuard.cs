@@ -6,8 +6,8 @@ using Regatta.Server;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Converts every exception of a call to an error with a message. Damaged data is reported to client and operator. Anything unexpected is a
-/// bug: it is logged and answered with INTERNAL, and the node goes on.
+/// Translates any exception of an API call to an error for the client. Data corruption is also logged for the operator. An unexpected
+/// exception is a bug: it is logged and answered with INTERNAL, and the node keeps running.
 /// </summary>
 internal sealed partial class CallGuard(CallStatistics statistics, ILogger<CallGuard> logger)
 {

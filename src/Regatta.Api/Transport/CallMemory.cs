@@ -12,10 +12,10 @@ using ReadResult = System.IO.Pipelines.ReadResult;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Charges the memory of one call to the budgets of its connection and port: <see cref="Least"/> bytes while the call is pending, plus its
-/// large messages. The request is read through this class, so that a large one is received only when there is memory for all of it. Used by
-/// one thread at a time, except for <see cref="Held"/>, <see cref="Since"/> and <see cref="WaitsForOthers"/>.
+/// Counts the memory of one API call against the limits of its connection and port: a fixed amount (<see cref="Least"/>) while the call is
+/// pending, plus its large messages. Also wraps the request body, so that a large request is read only when there is memory for all of it.
 /// </summary>
+/// <remarks>Used by one thread at a time, except for <see cref="Held"/>, <see cref="Since"/> and <see cref="WaitsForOthers"/>.</remarks>
 internal sealed class CallMemory(ClientConnection connection, HttpContext context, PipeReader body)
     : PipeReader, IRequestBodyPipeFeature, IReplyMemory
 {

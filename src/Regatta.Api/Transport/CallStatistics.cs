@@ -6,9 +6,11 @@ using Grpc.Core;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// The metrics of gRPC calls (counts and durations), with the names and buckets of Go Regatta (jamf/regatta). The counters are read only on
-/// collection, so that a call pays for tags only once, in the histogram. Thread-safe.
+/// The metrics of gRPC calls (counts and durations), with the same names and histogram buckets as Go Regatta (jamf/regatta). Thread-safe.
 /// </summary>
+/// <remarks>
+/// The counts are plain integers that are read when metrics are collected, so only the duration histogram processes labels on each call.
+/// </remarks>
 internal sealed class CallStatistics
 {
     public const string MeterName = "Regatta.Api";

@@ -5,9 +5,9 @@ using Microsoft.Extensions.Logging;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// The connections of one port and the memory of their calls. Both are limited, and no client can keep others out. If there are too many
-/// connections, one that was not used lately is closed. If memory is short, the connection that has held the most for more than a second is
-/// closed. Thread-safe.
+/// Limits the number of connections of a port and the memory of their calls, so that no client can starve the others. At the connection
+/// limit, it closes a connection that was not used recently. At the memory limit, it closes the connection that has held the most memory
+/// for more than a second. Thread-safe.
 /// </summary>
 internal sealed partial class ClientConnections(ConnectionLimits limits, TimeProvider time, ILogger<ClientConnections> logger)
 {

@@ -1,10 +1,10 @@
 namespace Regatta.Api.Transport;
 
-/// <summary>Limits for the clients of one port.</summary>
+/// <summary>The limits on the connections, calls and memory of one listening port.</summary>
 /// <param name="Connections">Maximum number of open connections.</param>
-/// <param name="Bytes">About the most memory that their calls take: see <see cref="CallMemory"/>.</param>
+/// <param name="Bytes">Approximate limit on the total memory of all pending calls, as <see cref="CallMemory"/> counts it.</param>
 /// <param name="Streams">Maximum number of concurrent calls on one connection.</param>
-/// <param name="RequestBytes">The largest request.</param>
+/// <param name="RequestBytes">Maximum size of a request, in bytes.</param>
 internal sealed record ConnectionLimits(int Connections, long Bytes, int Streams, long RequestBytes)
 {
     /// <summary>Memory of a connection without calls; measured: 25 KB.</summary>

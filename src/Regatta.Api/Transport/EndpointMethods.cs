@@ -4,8 +4,11 @@ using Grpc.Core;
 
 namespace Regatta.Api.Transport;
 
-/// <summary>Registers the methods of a service with the gRPC library. The service exists once per node.</summary>
-/// <param name="bind">The generated <c>BindService</c> with its implementation.</param>
+/// <summary>
+/// Registers the methods of one gRPC service with the gRPC library, so that one instance of the service handles all calls instead of a new
+/// instance per call.
+/// </summary>
+/// <param name="bind">Calls the service's generated <c>BindService</c> method with that instance.</param>
 internal sealed class EndpointMethods<TService>(Action<ServiceBinderBase> bind, Port port)
     : IServiceMethodProvider<GrpcEndpoint<TService>>, IGrpcServiceActivator<GrpcEndpoint<TService>>
 {

@@ -1,8 +1,8 @@
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// The service class that the gRPC library requires for <typeparamref name="TService"/>. It has no methods of its own:
-/// <see cref="EndpointMethods{TService}"/> binds them, so that each call goes through <see cref="CallGuard"/> without the cost of an
-/// interceptor.
+/// An empty placeholder for <typeparamref name="TService"/>, because the gRPC library requires a class for each service. <see
+/// cref="EndpointMethods{TService}"/> binds the real methods, so that each call gets the error handling of <see cref="CallGuard"/> without
+/// the cost of an interceptor.
 /// </summary>
 internal sealed class GrpcEndpoint<TService>;

@@ -5,8 +5,8 @@ using Regatta.Server.Monitoring;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Implements the standard gRPC health check (grpc.health.v1). The empty name or a service's name checks the node; a table's name checks
-/// that table.
+/// Implements the standard gRPC health check (grpc.health.v1). If the request's <c>service</c> field is a table name, it reports that
+/// table's readiness; if it is empty or names a gRPC service, the node's.
 /// </summary>
 internal sealed class HealthService(Readiness readiness, TimeProvider time) : Health.HealthBase
 {

@@ -5,8 +5,9 @@ using Microsoft.AspNetCore.Connections.Features;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Lets the client close an HTTP/2 connection first. The web server's last frame, GOAWAY, says which calls it has not begun. If the socket
-/// were closed right after it, a call on its way would reset the connection, and its client would not learn that it can repeat the call.
+/// Delays the closing of an HTTP/2 connection so that the client can close it first and reliably receives the GOAWAY frame, which tells it
+/// which calls are safe to retry. If the server closed the socket at once, a request in flight would cause a TCP reset, and the client
+/// could lose that frame.
 /// </summary>
 /// <remarks>RFC 9113, section 6.8; RFC 9112, section 9.6.</remarks>
 internal sealed class LingeringClose(IDuplexPipe socket) : PipeReader, IDuplexPipe

@@ -6,8 +6,8 @@ using Microsoft.AspNetCore.Http;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Answers malformed gRPC frames with INVALID_ARGUMENT. The library throws exceptions for them that elsewhere mean a damaged file or a
-/// broken connection, and answers UNKNOWN, which means for a write that it may have been done.
+/// Answers malformed gRPC frames with INVALID_ARGUMENT. Without it, their exceptions would be mistaken for a damaged file or a broken
+/// connection, or the gRPC library would answer UNKNOWN, which tells a client that its write may have been applied.
 /// </summary>
 internal static class MalformedFrames
 {

@@ -7,7 +7,7 @@ namespace Regatta.Api.Transport;
 /// <summary>
 /// The settings that all calls on one listening port share: error handling, and whether it serves other sites or etcd's clients.
 /// </summary>
-/// <param name="StatusOf">The protocol's table of errors.</param>
+/// <param name="StatusOf">Maps a server error to the gRPC status that this port's API (native or etcd) uses for it.</param>
 internal sealed record Port(CallGuard Guard, Func<ServerError, Status> StatusOf)
 {
     /// <summary>The port is for the nodes of other sites, which name the clients that they call for.</summary>

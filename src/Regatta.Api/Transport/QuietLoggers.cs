@@ -3,11 +3,12 @@ using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Regatta.Api.Transport;
 
-/// <summary>
-/// A logger factory that lets only warnings and errors of libraries through. Their messages about single requests and connections are
-/// dropped completely: client mistakes do not belong in the node's log, and merely checking the log level costs each call a scope and an
-/// activity. Messages about a failed start are dropped, too, since the caller gets an exception.
-/// </summary>
+/// <summary>A logger factory that reduces the logging of libraries (ASP.NET Core, gRPC) to warnings and errors.</summary>
+/// <remarks>
+/// Messages about single requests and connections are dropped at every level: client mistakes do not belong in the node's log, and ASP.NET
+/// Core creates a logging scope and an <c>Activity</c> for each call if its request logger is enabled. Messages about a failed start are
+/// dropped, too, since the caller gets an exception.
+/// </remarks>
 internal sealed class QuietLoggers(ILoggerFactory loggers) : ILoggerFactory
 {
     private static readonly string[] Silent =

@@ -15,7 +15,7 @@ using Regatta.Transport;
 namespace Regatta.Api.Transport;
 
 /// <summary>An HTTP server on one port. All settings come from the node's options, none from the environment or files.</summary>
-/// <param name="option">The option that contains the address, for error messages.</param>
+/// <param name="option">The name of the option that sets the address, such as <c>api.address</c>, for error messages.</param>
 internal sealed class WebServer(string option, ListenAddress address, WebApplication application) : IAsyncDisposable
 {
     /// <summary>The address with the port that the system chose, and https if it has TLS. Valid after <see cref="StartAsync"/>.</summary>

@@ -9,8 +9,8 @@ using Regatta.Server.Options;
 
 namespace Regatta.Api.V1;
 
-/// <summary>An option of the node, with its effective value. Secrets are masked.</summary>
-/// <param name="Type">Such as "flag" or "number".</param>
+/// <summary>One configuration option of this node with its effective value as text, for the status reply. Secrets are masked.</summary>
+/// <param name="Type">The type of the value, such as "flag" or "number".</param>
 internal sealed record OptionValue(string Name, string Type, string Text);
 
 /// <summary>Implements the gRPC service regatta.v1.Cluster: the member list of the site, and the status of this node.</summary>

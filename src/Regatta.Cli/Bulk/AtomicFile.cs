@@ -7,8 +7,8 @@ using Regatta.Cli.Running;
 namespace Regatta.Cli.Bulk;
 
 /// <summary>
-/// Replaces a file atomically and durably: writes to another name in its directory, syncs and renames. Dispose without <see cref="Commit"/>
-/// deletes the new file. Devices and pipes are written directly.
+/// Replaces a file atomically and durably: writes a temporary file in the same directory, syncs it and renames it. Disposing without
+/// <see cref="Commit"/> deletes the temporary file. Devices and pipes are written directly.
 /// </summary>
 internal sealed partial class AtomicFile : IDisposable
 {

@@ -12,8 +12,8 @@ namespace Regatta.Cli.Bulk;
 /// thread.
 /// </summary>
 /// <param name="input">JSON lines.</param>
-/// <param name="fromLine">Lines before it are skipped unread; counted from 1.</param>
-/// <param name="skipMalformed">Skip lines that are not records.</param>
+/// <param name="fromLine">The first line to parse, counted from 1; earlier lines are skipped.</param>
+/// <param name="skipMalformed">Skip malformed lines instead of stopping at the first one.</param>
 internal sealed class RecordReader(Stream input, long fromLine, bool skipMalformed)
 {
     // Much longer than the largest value with every byte escaped as \u00NN. Without a limit, a file without line breaks would fill the

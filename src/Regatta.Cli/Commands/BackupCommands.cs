@@ -157,7 +157,7 @@ internal static class BackupCommands
         return ProgressDisplay.RunAsync(context, LatestProgress.Scale, latest.Share, latest.Describe, () => run(latest));
     }
 
-    /// <summary>The last progress that was reported. Thread-safe.</summary>
+    /// <summary>Holds the latest progress report of a backup operation, for the progress bar to read. Thread-safe.</summary>
     private sealed class LatestProgress : IProgress<BackupProgress>
     {
         public const long Scale = 1000;

@@ -7,7 +7,7 @@ using Regatta.Security;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta certs create</c>: a CA and certificates for nodes and clients, as files.</summary>
+/// <summary><c>regatta certs create</c>: generates the files of a CA and of TLS certificates for nodes and clients.</summary>
 internal static class CertsCommand
 {
     private const string Authority = "ca";

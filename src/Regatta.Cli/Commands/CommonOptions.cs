@@ -9,7 +9,7 @@ using Regatta.Security;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary>Options that several commands share, and the client that they configure.</summary>
+/// <summary>Defines the command-line options that several commands share, and creates a <c>RegattaClient</c> from their values.</summary>
 internal sealed class CommonOptions(CommandContext context)
 {
     private static readonly string[] Formats = ["table", "json", "jsonl", "simple"];

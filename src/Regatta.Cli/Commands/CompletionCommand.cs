@@ -3,7 +3,7 @@ using Regatta.Cli.Running;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta completion</c>: prints scripts with which the shell gets completions from this program.</summary>
+/// <summary><c>regatta completion</c>: prints a shell script that enables tab completion for <c>regatta</c>.</summary>
 internal static class CompletionCommand
 {
     private const string Bash = """

@@ -37,7 +37,7 @@ internal sealed class SiteBackupSource(RegattaClient client) : ITableSource
         }
     }
 
-    /// <summary>Adapts the client's <c>CopiedTable</c> to the backup library's interface.</summary>
+    /// <summary>Adapts the client's handle for a table snapshot (<c>CopiedTable</c>) to the backup library's <c>ICopiedTable</c>.</summary>
     private sealed class Copy(CopiedTable copied) : ICopiedTable
     {
         public TableFiles Files => copied.Files;

@@ -4,7 +4,9 @@ using Regatta.Cli.Running;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta version</c>: the version of this program; for that of a node use <c>regatta cluster status -o json</c>.</summary>
+/// <summary>
+/// <c>regatta version</c>: prints the version of this program. <c>regatta cluster status -o json</c> shows a node's version.
+/// </summary>
 internal static class VersionCommand
 {
     public static string Version { get; } =

@@ -4,7 +4,7 @@ using Regatta.Cli.Settings;
 
 namespace Regatta.Cli.Docs;
 
-/// <summary>The chapters of docs/reference/cli.md besides the commands.</summary>
+/// <summary>The text of the general chapters of the CLI reference (docs/reference/cli.md), which describe no single command.</summary>
 internal static class ReferenceSections
 {
     public static string Before { get; } = $"""

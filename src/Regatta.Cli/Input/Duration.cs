@@ -3,10 +3,10 @@ using Regatta.Cli.Running;
 
 namespace Regatta.Cli.Input;
 
-/// <summary>
-/// Parses durations in client options: a number and ms, s, m or h. (Node options have their own parser; loading the node's code for it
-/// would slow the start of every command.)
-/// </summary>
+/// <summary>Parses a duration on the command line of a client command: a number followed by ms, s, m or h.</summary>
+/// <remarks>
+/// Node options have their own parser. It is not used here because loading the node's code would slow the start of every command.
+/// </remarks>
 internal static class Duration
 {
     private static readonly (string Suffix, double Seconds)[] Units = [("ms", 0.001), ("s", 1), ("m", 60), ("h", 3600)];

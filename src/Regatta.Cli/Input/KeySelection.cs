@@ -4,7 +4,7 @@ using Regatta.Cli.Running;
 
 namespace Regatta.Cli.Input;
 
-/// <summary>The keys that a command selects: a key and a range end as in the protocol.</summary>
+/// <summary>The key or range of keys that a command operates on: [Key, RangeEnd) as in etcd. An empty RangeEnd selects only Key.</summary>
 internal readonly record struct KeySelection(ByteString Key, ByteString RangeEnd)
 {
     private static readonly ByteString Zero = ByteString.CopyFrom(0);

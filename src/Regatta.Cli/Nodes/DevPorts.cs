@@ -4,12 +4,13 @@ using Regatta.Cli.Running;
 
 namespace Regatta.Cli.Nodes;
 
-/// <summary>
-/// Assigns the ports of <c>regatta dev</c>, all on 127.0.0.1. With a base port P, node n of site s has port P + 100 s + 10 (n - 1) for
-/// clients, and the next four for replication, peers, REST and etcd's API. With the default base port, the etcd ports start at 2379 if they
-/// are free. Without a base port the system chooses the ports, except those that other nodes must know before the first one starts: peers
-/// in a site of several nodes, and replication if there are follower sites.
-/// </summary>
+/// <summary>Assigns the ports of the nodes that <c>regatta dev</c> runs, all on 127.0.0.1.</summary>
+/// <remarks>
+/// With a base port P, node n of site s has port P + 100 s + 10 (n - 1) for clients, and the next four for replication, peers, REST and
+/// etcd's API. With the default base port, the etcd ports start at 2379 if they are free. Without a base port the system chooses the ports,
+/// except those that other nodes must know before the first one starts: peers in a site of several nodes, and replication if there are
+/// follower sites.
+/// </remarks>
 internal sealed class DevPorts
 {
     public const int Default = 8443;
@@ -110,7 +111,7 @@ internal sealed class DevPorts
     }
 }
 
-/// <summary>The sites and nodes of <c>regatta dev</c>.</summary>
+/// <summary>How many sites and nodes <c>regatta dev</c> runs.</summary>
 /// <param name="Nodes">Number of nodes of the leader site; a follower site has one.</param>
 /// <param name="Sites">Number of sites, including the leader site.</param>
 internal sealed record DevTopology(int Nodes, int Sites)

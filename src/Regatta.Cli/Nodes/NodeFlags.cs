@@ -5,7 +5,7 @@ using Regatta.Node.Options;
 
 namespace Regatta.Cli.Nodes;
 
-/// <summary>The node's options as flags of a command.</summary>
+/// <summary>Adds a command-line flag for each node option to a command, and reads the flags that the user has set.</summary>
 internal sealed class NodeFlags
 {
     private readonly (OptionDefinition Definition, Option<string?> Flag)[] _flags;

@@ -5,8 +5,8 @@ using System.Text;
 namespace Regatta.Cli.Output;
 
 /// <summary>
-/// Converts bytes to one line of readable text and back. UTF-8 is unchanged. \n \t \r \\ and \xNN represent bytes that are not UTF-8, break
-/// the line or control terminals. Every byte string has exactly one such text, which --escaped and transactions can parse.
+/// Converts bytes to one line of readable text and back. Printable UTF-8 stays as it is; backslashes, control characters and invalid UTF-8
+/// are escaped as \\, \n, \t, \r or \xNN. Each byte string has exactly one such text, which <c>--escaped</c> and <c>kv txn</c> accept.
 /// </summary>
 internal static class EscapedText
 {

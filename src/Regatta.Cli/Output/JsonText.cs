@@ -6,9 +6,12 @@ using System.Text.Unicode;
 namespace Regatta.Cli.Output;
 
 /// <summary>
-/// Writes bytes as JSON strings. UTF-8 becomes a string with only the escapes that JSON requires (plus DEL and C1 controls, which control
-/// terminals), so that other tools write the same text. Other bytes become base64, with a suffix in the field's name.
+/// Writes a key or value as a JSON string: as text if it is valid UTF-8, otherwise as base64 in a field whose name ends in <c>_b64</c>.
 /// </summary>
+/// <remarks>
+/// To match the output of other tools, it escapes only what JSON requires, plus DEL and the C1 control characters, which terminals
+/// interpret.
+/// </remarks>
 internal static class JsonText
 {
     /// <summary>Writes <c>"name":"text"</c> or <c>"name_b64":"..."</c>.</summary>

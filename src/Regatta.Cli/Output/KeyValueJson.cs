@@ -4,7 +4,9 @@ using Regatta.Protocol.Mvcc;
 
 namespace Regatta.Cli.Output;
 
-/// <summary>Writes a key and its value as a JSON object, for -o json, jsonl and dump; load reads it.</summary>
+/// <summary>
+/// Writes a key and its value as a JSON object, for <c>-o json</c>, <c>-o jsonl</c> and <c>kv dump</c>. <c>kv load</c> reads this format.
+/// </summary>
 internal static class KeyValueJson
 {
     /// <param name="output">The output.</param>

@@ -7,8 +7,8 @@ using Google.Protobuf;
 namespace Regatta.Cli.Output;
 
 /// <summary>
-/// Prints rows of plain values (text, integers, lists of text, null for unknown) in the chosen format. A column is named as its
-/// JSON field; its heading is that name in upper case.
+/// Prints a command's result rows in the output format chosen with <c>-o</c>. A cell is text, an integer, a list of texts, or null
+/// (unknown). A column's name is its JSON field name and, in upper case, its heading.
 /// </summary>
 internal static class Records
 {

@@ -3,7 +3,9 @@ using Regatta.Cli.Output;
 
 namespace Regatta.Cli.Running;
 
-/// <summary>The environment of a command: streams, variables, clock and so on. Tests replace it.</summary>
+/// <summary>
+/// A command's access to the outside world: standard streams, environment variables, clock and so on. Tests substitute their own.
+/// </summary>
 internal sealed record CommandContext
 {
     public required Stream Input { get; init; }

@@ -4,10 +4,13 @@ using System.Runtime.InteropServices;
 namespace Regatta.Cli.Running;
 
 /// <summary>
-/// Standard output that reports a closed pipe. .NET's own stream ignores that error, so a command whose output goes to <c>head</c> would
-/// continue to read a whole table. A FileStream would use its own position and overwrite what other processes write to the same file. Not
-/// thread-safe.
+/// A stream for standard output that throws when the pipe is closed, so that a command piped into <c>head</c> stops instead of reading a
+/// whole table. Not thread-safe.
 /// </summary>
+/// <remarks>
+/// .NET's console stream ignores a closed pipe. A FileStream would keep its own position and overwrite what other processes write to the
+/// same file.
+/// </remarks>
 internal sealed partial class StandardOutput : Stream
 {
     private const int OutputHandle = 1;

@@ -1,6 +1,6 @@
 namespace Regatta.Cli.Settings;
 
-/// <summary>The environment variables that the commands read, besides the options of a node.</summary>
+/// <summary>The environment variables that configure the CLI itself, as opposed to those that set node options.</summary>
 internal static class ClientVariables
 {
     public static readonly IReadOnlyList<(string Variable, string Meaning)> All =

@@ -6,7 +6,7 @@ namespace Regatta.Cli.Settings;
 
 /// <summary>
 /// Reads a node's configuration file. Options have their full names (<c>api.address: ...</c>) or are nested (<c>api: {address: ...}</c>).
-/// Lists may be lists, and raft.initial-members a map. Unknown keys are errors.
+/// An option with several values can be written as a list, and <c>raft.initial-members</c> as a map. Unknown keys are errors.
 /// </summary>
 internal sealed class ConfigFile
 {

@@ -4,7 +4,7 @@ using YamlDotNet.RepresentationModel;
 
 namespace Regatta.Cli.Settings;
 
-/// <summary>Reads YAML and JSON into <see cref="ConfigNode"/>.</summary>
+/// <summary>Parses a YAML or JSON configuration file into a tree of <see cref="ConfigNode"/>.</summary>
 internal static class ConfigSyntax
 {
     /// <exception cref="FormatException">

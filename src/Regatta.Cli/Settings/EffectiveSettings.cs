@@ -3,9 +3,9 @@ using Regatta.Node.Options;
 namespace Regatta.Cli.Settings;
 
 /// <summary>A node's options after merging all sources. Priority: flag, environment, file, default.</summary>
-/// <param name="Options">The resulting options, without invalid values.</param>
+/// <param name="Options">The merged options; invalid values are ignored.</param>
 /// <param name="Sources">The source of each value that is not a default, by option name.</param>
-/// <param name="Errors">All errors, also of values that are overridden.</param>
+/// <param name="Errors">The error messages of all sources, even for values that another source overrides.</param>
 internal sealed record EffectiveSettings(NodeOptions Options, IReadOnlyDictionary<string, string> Sources, IReadOnlyList<string> Errors)
 {
     public const string Default = "default";

@@ -29,7 +29,7 @@ internal sealed record SavedContext
 /// All of a user's contexts (named connection options), stored in <c>regatta/contexts.json</c> under XDG_CONFIG_HOME or ~/.config.
 /// Immutable.
 /// </summary>
-/// <param name="Current">The one in use; empty: none.</param>
+/// <param name="Current">The name of the context in use; empty if there is none.</param>
 internal sealed record SavedContexts(string Current, SortedDictionary<string, SavedContext> All)
 {
     public const string Variable = "REGATTA_CONTEXT";

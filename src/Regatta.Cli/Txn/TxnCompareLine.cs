@@ -5,8 +5,8 @@ using Regatta.Protocol.Mvcc;
 namespace Regatta.Cli.Txn;
 
 /// <summary>
-/// Parses one compare of <c>kv txn</c>: <c>TARGET(KEY [, RANGE_END]) SIGN VALUE</c> with value, version, create or mod as target;
-/// <c>exists(KEY)</c> and <c>missing(KEY)</c> have no operand.
+/// Parses one compare (condition) of <c>kv txn</c> input: <c>TARGET(KEY [, RANGE_END]) OPERATOR VALUE</c>, <c>exists(KEY)</c> or
+/// <c>missing(KEY)</c>. TARGET is value, version, create or mod.
 /// </summary>
 internal static class TxnCompareLine
 {

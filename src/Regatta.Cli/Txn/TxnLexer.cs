@@ -4,8 +4,8 @@ using Regatta.Cli.Output;
 namespace Regatta.Cli.Txn;
 
 /// <summary>
-/// Splits a line into words. In "..." the escapes of <see cref="EscapedText"/> are allowed, '...' is literal; both may contain anything but
-/// line breaks.
+/// Splits a line of <c>kv txn</c> input into tokens. Double-quoted text may use the escapes of <see cref="EscapedText"/>; single-quoted
+/// text is literal. Neither may contain a line break.
 /// </summary>
 internal static class TxnLexer
 {

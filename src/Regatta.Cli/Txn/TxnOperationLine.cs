@@ -5,10 +5,11 @@ using Regatta.Protocol.Mvcc;
 
 namespace Regatta.Cli.Txn;
 
-/// <summary>
-/// Parses an operation: <c>put KEY VALUE [--prev-kv]</c>, <c>get KEY [RANGE_END] [--prefix] [--limit N] [--keys-only] [--count-only]</c> or
-/// <c>del KEY [RANGE_END] [--prefix] [--prev-kv] [--count]</c>.
-/// </summary>
+/// <summary>Parses one operation of <c>kv txn</c> input: a put, a get or a del.</summary>
+/// <remarks>
+/// The syntax is <c>put KEY VALUE [--prev-kv]</c>, <c>get KEY [RANGE_END] [--prefix] [--limit N] [--keys-only] [--count-only]</c> or <c>del
+/// KEY [RANGE_END] [--prefix] [--prev-kv] [--count]</c>.
+/// </remarks>
 internal static class TxnOperationLine
 {
     /// <exception cref="FormatException">The line is invalid; the message says why.</exception>

@@ -3,10 +3,11 @@ using Regatta.Protocol.V1;
 
 namespace Regatta.Cli.Txn;
 
-/// <summary>
-/// Parses transactions in text form. The lines compares:, success: and failure: start the sections, in any order; without them the sections
-/// follow in this order, separated by one empty line, as in etcdctl. Lines that start with # are comments.
-/// </summary>
+/// <summary>Parses the input of <c>kv txn</c> into a transaction request.</summary>
+/// <remarks>
+/// The headings <c>compares:</c>, <c>success:</c> and <c>failure:</c> start the three sections, in any order. Without headings, the
+/// sections come in that order, separated by one empty line, as in etcdctl. Lines that start with # are comments.
+/// </remarks>
 internal static class TxnText
 {
     private static readonly string[] Headings = ["compares:", "success:", "failure:"];

@@ -3,10 +3,12 @@ using System.Collections.Immutable;
 namespace Regatta.Core.Admission;
 
 /// <summary>
-/// Validates a client request before it is executed or proposed; null means valid. Pure and thread-safe. It has three steps, because the
-/// server's own checks come in between and their order decides which error a client gets: options, (is a table named?), keys are present,
-/// (does the table exist?), limits. For a transaction, all checks are in the last step.
+/// Validates a client request before it is executed or proposed. A check returns null if the request is valid. Pure and thread-safe.
 /// </summary>
+/// <remarks>
+/// The order of the checks decides which error a client gets: 1. options, 2. keys are present, 3. limits. The steps are separate because
+/// the server checks after 1 that a table is named, and after 2 that it exists. For a transaction, all checks are in step 3.
+/// </remarks>
 public static class CommandValidation
 {
     private static readonly Violation KeyMissing = new(ViolationKind.KeyMissing, "key must be set");

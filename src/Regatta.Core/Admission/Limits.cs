@@ -7,7 +7,7 @@ namespace Regatta.Core.Admission;
 /// <param name="KeyBytes">Longest key or range end, in bytes; at least 1.</param>
 /// <param name="ValueBytes">Longest value, in bytes; at least 0.</param>
 /// <param name="RequestBytes">Largest request message, in bytes; the transport refuses larger ones before they are decoded.</param>
-/// <param name="TxnOperations">Most compares, and most operations of either branch, of one transaction; at least 1.</param>
+/// <param name="TxnOperations">Maximum number of compares in a transaction, and of operations in each of its branches; at least 1.</param>
 public sealed record Limits(int KeyBytes, int ValueBytes, int RequestBytes, int TxnOperations)
 {
     /// <summary>

@@ -5,7 +5,9 @@ namespace Regatta.Core.Apply;
 /// <param name="Results">Receives the results of the entry's commands, in order; null if no caller on this node waits for them.</param>
 public readonly record struct CommittedEntry(long Index, long Term, ReadOnlyMemory<byte> Payload, ICommandResults? Results);
 
-/// <summary>Receives results while an entry is applied. Callers may only see them after the store's write has succeeded.</summary>
+/// <summary>
+/// Collects command results while a Raft entry is applied. They must not reach the callers before the write to the store has succeeded.
+/// </summary>
 public interface ICommandResults
 {
     /// <param name="position">Position of the command in its entry, from 0.</param>

@@ -10,7 +10,7 @@ namespace Regatta.Core.Apply;
 /// </summary>
 /// <param name="store">Must have no other writer, because the machine caches what it has written.</param>
 /// <param name="pageBytes">Maximum bytes of records in the answer to one transaction; never influences the state.</param>
-/// <param name="site">Id of this site, the same on all its nodes: the table accepts writes in the epochs of this site.</param>
+/// <param name="site">Id of this node's site. The table accepts client writes only while this site is the leader site.</param>
 public sealed class TableMachine(ITableStore store, int pageBytes, Guid site)
 {
     private readonly TableStep _step = new(new StepView(), pageBytes, site);

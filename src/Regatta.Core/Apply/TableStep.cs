@@ -12,7 +12,7 @@ namespace Regatta.Core.Apply;
 /// Each command sees the changes of earlier ones. It gets the next revision and extends the hash of the history, even if it changes nothing
 /// (exceptions: see <c>TableCommand</c>). Results are only created if a caller waits for them, and never influence the state.
 /// </summary>
-/// <param name="site">Id of this site.</param>
+/// <param name="site">Id of this node's site. Client writes are rejected unless this site is the leader site.</param>
 internal sealed class TableStep(StepView view, int pageBytes, Guid site)
 {
     /// <summary>Up to this many keys of a range are deleted individually, because every range tombstone slows the store down.</summary>

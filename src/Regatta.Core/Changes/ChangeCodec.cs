@@ -4,8 +4,10 @@ using Regatta.Core.Codecs;
 namespace Regatta.Core.Changes;
 
 /// <summary>
-/// Defines and decodes the storage format of the changelog (a table's recent changes, read by watches and follower sites). A revision is
-/// stored in numbered parts. Part 0 is
+/// Defines and decodes the storage format of the changelog (a table's recent changes, read by watches and follower sites).
+/// </summary>
+/// <remarks>
+/// A revision is stored in numbered parts. Part 0 is
 /// <code>
 /// [format 2] [chain hash, 16 bytes] then one after the other, to the end:
 ///   put          1 [key] [value] [create revision] [version] and, of a version above 1, [mod revision of what it replaced]
@@ -18,13 +20,12 @@ namespace Regatta.Core.Changes;
 /// <code>
 /// [format 2] [position of the change], then [key] [mod revision] ...: keys that a range delete removed
 /// [format 3], then [key] [value] [create revision] [mod revision] [version] ...: records that were replaced or deleted, see
-/// <see cref="ITableStore.SavesBefore"/> [format 4] [author] [time]: who has written the revision, if it is known
+///   <see cref="ITableStore.SavesBefore"/>
+/// [format 4] [author] [time]: who has written the revision, if it is known
 /// </code>
 /// Lengths and numbers are varints; ranges as in Raft entries. The chain hash covers only the changes: the rest may differ between nodes.
-/// </summary>
-/// <remarks>
-/// The result has slices of the record. Throws <see cref="InvalidDataException"/> if the record is truncated, damaged or of an unknown
-/// format.
+/// Decoded keys and values are slices of the record. Throws <see cref="InvalidDataException"/> if the record is truncated, damaged
+/// or of an unknown format.
 /// </remarks>
 public static class ChangeCodec
 {

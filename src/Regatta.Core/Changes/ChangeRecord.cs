@@ -3,7 +3,7 @@ using System.Collections.Immutable;
 namespace Regatta.Core.Changes;
 
 /// <summary>The effects of one command, as stored in the changelog: without compares, reads and operations that had no effect.</summary>
-/// <param name="Chain">The chain hash including this record.</param>
+/// <param name="Chain">The chain hash (running hash of the table's history) after these changes.</param>
 /// <param name="Changes">In order; empty for a command that changed nothing.</param>
 public sealed record ChangeRecord(ChainHash Chain, ImmutableArray<Change> Changes)
 {
@@ -33,8 +33,9 @@ public abstract record Change
 {
     private Change() { }
 
-    /// <param name="CreateRevision">The value after the put; equal to the record's revision for a new key.</param>
-    /// <param name="Version">The value after the put.</param>
+    /// <summary>A key was created or overwritten.</summary>
+    /// <param name="CreateRevision">The key's create revision after the put; for a new key, the revision of this change.</param>
+    /// <param name="Version">The key's version after the put.</param>
     /// <param name="Replaced">Mod revision of the replaced record; 0 for a new key.</param>
     public sealed record Put(ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte> Value, long CreateRevision, long Version, long Replaced)
         : Change
@@ -47,22 +48,26 @@ public abstract record Change
     }
 
     /// <summary>An existing key was deleted individually.</summary>
-    /// <param name="Replaced">Mod revision of what was deleted.</param>
+    /// <param name="Replaced">Mod revision of the deleted record.</param>
     public sealed record Delete(ReadOnlyMemory<byte> Key, long Replaced) : Change;
 
-    /// <summary>A non-empty range was deleted; its keys are in the record's further parts.</summary>
+    /// <summary>
+    /// A non-empty range was deleted. The deleted keys are stored separately, as <c>RemovedKeys</c> of the same revision.
+    /// </summary>
     /// <param name="Removed">Number of deleted keys.</param>
     public sealed record DeleteRange(KeyRange Range, long Removed) : Change;
 
     /// <summary>A new site epoch (the period in which one site is the leader site) begins. The only change of its revision.</summary>
-    /// <param name="Incarnation">The incarnation that it concerns, see <see cref="EpochCommand"/>.</param>
+    /// <param name="Incarnation">Identifies the table that the epoch applies to; a copy of that table ignores it.</param>
     public sealed record Epoch(SiteEpoch Begun, Incarnation Incarnation) : Change;
 }
 
-/// <summary>Some of the keys that a range delete removed, in key order; one delete may need several parts.</summary>
-/// <param name="Position">Index of the change that removed them, from 0.</param>
+/// <summary>
+/// Some of the keys that a range delete removed, in key order. The changelog splits a long list of keys into several such parts.
+/// </summary>
+/// <param name="Position">Index of the range delete among the changes of its revision, from 0.</param>
 public sealed record RemovedKeys(int Position, ImmutableArray<RemovedKey> Keys);
 
 /// <summary>One key that a range delete removed.</summary>
-/// <param name="Replaced">Mod revision of what was deleted.</param>
+/// <param name="Replaced">Mod revision of the deleted record.</param>
 public readonly record struct RemovedKey(ReadOnlyMemory<byte> Key, long Replaced);

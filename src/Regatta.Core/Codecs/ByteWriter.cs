@@ -2,7 +2,7 @@ using System.Buffers.Binary;
 
 namespace Regatta.Core.Codecs;
 
-/// <summary>A growing, reusable byte buffer. Not thread-safe.</summary>
+/// <summary>A growing, reusable buffer into which the encoders write bytes, varints and byte strings. Not thread-safe.</summary>
 internal sealed class ByteWriter(int initialCapacity)
 {
     /// <summary>Larger buffers, left by a huge value, are not kept for reuse.</summary>

@@ -50,8 +50,9 @@ internal enum OperationKind : byte
     Txn = 6,
 }
 
-/// <summary>
-/// Encodes and decodes the commands in a Raft entry. Lengths, counts and numbers are varints, signed ones zigzag:
+/// <summary>Encodes and decodes the commands in a Raft entry.</summary>
+/// <remarks>
+/// Lengths, counts and numbers are varints, signed ones zigzag:
 /// <code>
 /// put          1 [flags: 1 previous]           [key] [value]
 /// delete range 2 [flags: 1 previous, 2 count]  [range]
@@ -66,6 +67,7 @@ internal enum OperationKind : byte
 /// compact      11 [revision]
 /// lease        12 [id] [TTL in seconds]: granted | 13 [id] [term]: revoked
 /// origin       14 as 7, then [trace, 16 bytes] [span, 8 bytes]
+/// expire lease 15 as 13, then [index of the Raft entry that granted the lease]
 /// compare      [range] [operator] [target] [value] [number]
 /// operation    1 as put | 2 as delete range | 3 [flags: 1 keys only, 2 count only] [limit] [range]
 ///              4 [flags: 1 previous, 2 keeps the lease, 4 keeps the value] [key] [value] [lease] [its TTL] | 6 as txn
@@ -73,7 +75,7 @@ internal enum OperationKind : byte
 ///                [least and most mod revision, least and most create revision] [range]
 /// range        0 [key] | 1 [start] | 2 [start] [end]
 /// </code>
-/// </summary>
+/// </remarks>
 internal static class CommandEncoding
 {
     private const byte Previous = 1;

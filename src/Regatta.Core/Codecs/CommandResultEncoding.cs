@@ -4,8 +4,10 @@ using System.Runtime.InteropServices;
 namespace Regatta.Core.Codecs;
 
 /// <summary>
-/// Encodes and decodes a command's result, which the Raft leader returns to the node that forwarded the command. Numbers are varints,
-/// records in key order; kinds are those of <see cref="CommandEncoding"/>:
+/// Encodes and decodes a command's result, which the Raft leader returns to the node that forwarded the command. Pure and thread-safe.
+/// </summary>
+/// <remarks>
+/// Numbers are varints, records are in key order; kinds are those of <see cref="CommandEncoding"/>:
 /// <code>
 /// result       [format 1] [kind] [revision] then
 /// put          1 [previous]
@@ -21,8 +23,8 @@ namespace Regatta.Core.Codecs;
 /// previous     [flags: 1 there is one] [record]
 /// record       [key] [create revision] [mod revision] [version, see RecordHeaderEncoding] [value]
 /// </code>
-/// Nodes of one site may run different versions for as long as an upgrade takes: a change is a new format. Pure and thread-safe.
-/// </summary>
+/// Any change of the layout needs a new format number, because the nodes of a site run different versions during an upgrade.
+/// </remarks>
 public static class CommandResultEncoding
 {
     internal const byte Format = 1;

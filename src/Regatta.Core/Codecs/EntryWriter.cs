@@ -2,10 +2,8 @@ using System.Buffers.Binary;
 
 namespace Regatta.Core.Codecs;
 
-/// <summary>
-/// Builds the payload of a Raft entry from its commands: <c>[format 1][count u32 LE]</c>, then the commands (layout:
-/// <c>CommandEncoding</c>). Reused by the batcher of one group; not thread-safe.
-/// </summary>
+/// <summary>Builds the payload of a Raft entry from a batch of commands. Each Raft group reuses one instance; not thread-safe.</summary>
+/// <remarks>Layout: <c>[format 1][count u32 LE]</c>, then the commands (see <c>CommandEncoding</c>).</remarks>
 public sealed class EntryWriter
 {
     internal const byte Format = 1;

@@ -1,6 +1,6 @@
 namespace Regatta.Core.Codecs;
 
-/// <summary>Encoding of a range: kind, start, and the end if there is one. Shared by Raft entries and changelog records.</summary>
+/// <summary>Encodes and decodes a key range for Raft entries and changelog records: kind, start, and the end if there is one.</summary>
 internal static class KeyRangeEncoding
 {
     public static void Write(ByteWriter writer, KeyRange range)

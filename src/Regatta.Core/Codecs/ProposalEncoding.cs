@@ -1,9 +1,9 @@
 namespace Regatta.Core.Codecs;
 
-/// <summary>
-/// Encodes and decodes a command that a node forwards to the Raft leader: <c>[format 1]</c>, then the command as in an entry (layout:
-/// <c>CommandEncoding</c>), without the header of an entry. Pure and thread-safe.
-/// </summary>
+/// <summary>Encodes and decodes a command that a node forwards to the Raft leader. Pure and thread-safe.</summary>
+/// <remarks>
+/// Layout: <c>[format 1]</c>, then the command as in a Raft entry (see <c>CommandEncoding</c>), without the entry's header.
+/// </remarks>
 public static class ProposalEncoding
 {
     internal const byte Format = 1;

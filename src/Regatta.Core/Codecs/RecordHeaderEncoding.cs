@@ -1,9 +1,12 @@
 namespace Regatta.Core.Codecs;
 
 /// <summary>
-/// Encodes a key's version and lease, and decodes whole record headers, for the changelog and for command results. Layout:
-/// <c>[version]</c>, or with a lease <c>[0] [lease] [version]</c> (no record has version 0). Older releases know only the first form.
+/// Encodes a key's version and lease, and decodes a key's whole metadata (<c>RecordHeader</c>), for the changelog and command results.
 /// </summary>
+/// <remarks>
+/// Layout: <c>[version]</c>, or with a lease <c>[0] [lease] [version]</c> (no record has version 0). Older releases know only the first
+/// form.
+/// </remarks>
 internal static class RecordHeaderEncoding
 {
     public static void WriteVersion(ByteWriter writer, in RecordHeader header)

@@ -4,7 +4,7 @@ using Regatta.Core.Changes;
 namespace Regatta.Core.Queries;
 
 /// <summary>Finds the revisions in the changelog that have changed one key. Not thread-safe.</summary>
-/// <param name="from">The first revision to look at; if it was compacted, the oldest that is there.</param>
+/// <param name="from">The first revision to search; if it was compacted, the search starts at the oldest remaining one.</param>
 public sealed class KeyHistory(ITableReader table, ReadOnlyMemory<byte> key, long from)
 {
     private IChangeReader _changes = table.OpenChanges(from, ChangeParts.All);
@@ -95,5 +95,5 @@ public sealed class KeyHistory(ITableReader table, ReadOnlyMemory<byte> key, lon
 
 /// <summary>One entry in a key's history: a put or delete, with its revision and author.</summary>
 /// <param name="Record">The key after the change; null: it was deleted.</param>
-/// <param name="Origin">Who has made it; null: not known.</param>
+/// <param name="Origin">Who made the change, and when; null: unknown.</param>
 public sealed record KeyChange(long Revision, KeyRecord? Record, CommandOrigin? Origin);

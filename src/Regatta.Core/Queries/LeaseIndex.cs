@@ -65,6 +65,7 @@ internal sealed class LeaseIndex
             batch.SetLeaseKey(to, key.Span, hasLease: true);
     }
 
+    /// <summary>One lease: its TTL in seconds, the index of the Raft entry that granted it, and its keys.</summary>
     private sealed class Lease(long ttl, long granted)
     {
         public long Ttl => ttl;

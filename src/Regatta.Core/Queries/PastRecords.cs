@@ -7,7 +7,7 @@ namespace Regatta.Core.Queries;
 /// Reconstructs from the changelog which keys have changed since an earlier revision, and what their records were at that revision. Not
 /// thread-safe.
 /// </summary>
-/// <param name="table">Its state may be replaced meanwhile; then the reads fail.</param>
+/// <param name="table">The table to read. If a snapshot replaces its state meanwhile, the reads fail.</param>
 /// <param name="revision">The earlier revision, 0 or more.</param>
 /// <param name="until">The last revision to look at.</param>
 public sealed class PastRecords(ITableReader table, long revision, long until)
@@ -140,8 +140,8 @@ public sealed class PastRecords(ITableReader table, long revision, long until)
     }
 
     /// <summary>The first change of a key after the earlier revision: it identifies the record that the key had then.</summary>
-    /// <param name="Position">Within the revision.</param>
-    /// <param name="Replaced">Mod revision that the key had; 0: it did not exist.</param>
+    /// <param name="Position">Index of the change within its revision.</param>
+    /// <param name="Replaced">The key's mod revision before the change; 0: the key did not exist.</param>
     private readonly record struct FirstChange(long Revision, int Position, long Replaced);
 }
 

@@ -8,7 +8,7 @@ namespace Regatta.Core.Queries;
 /// the copy saved by the revision that replaced it (see <see cref="ITableStore.SavesBefore"/>). Caches the revisions read last, because
 /// many keys often share them. Not thread-safe.
 /// </summary>
-/// <param name="open">The changelog from a revision on.</param>
+/// <param name="open">Opens a changelog reader that starts at the given revision.</param>
 public sealed class PastValues(Func<long, ChangeParts, IChangeReader> open)
 {
     private const int PageBytes = 64 << 10;

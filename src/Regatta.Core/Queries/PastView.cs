@@ -4,10 +4,10 @@ namespace Regatta.Core.Queries;
 /// A view of a table at an earlier revision: unchanged records come from a current view, overwritten and deleted ones from the table's
 /// history. Not thread-safe.
 /// </summary>
-/// <param name="present">A later view. It is disposed with this one.</param>
+/// <param name="present">A view at a later revision. It is disposed with this one.</param>
 /// <param name="replaced">
-/// Scans the history: for each key of a range, in order, the record that its first change after the revision has replaced. It may be a
-/// record of a later revision; then the key did not exist.
+/// Scans a key range in the history. For each key, in order, it returns the record that the key's first change after
+/// <paramref name="revision"/> replaced. If that record is itself newer than the revision, the key did not exist then.
 /// </param>
 public sealed class PastView(ITableView present, long revision, Func<KeyRange, ITableCursor> replaced) : ITableView
 {

@@ -1,6 +1,6 @@
 namespace Regatta.Core.Queries;
 
-/// <summary>A view of a single key that was already read.</summary>
+/// <summary>Presents the result of a single-key read as a table view, so that query code can run on it. Cannot scan ranges.</summary>
 internal sealed class PointView(PointRead read) : ITableView
 {
     public long Revision => read.Revision;

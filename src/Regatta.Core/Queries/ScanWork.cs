@@ -1,8 +1,8 @@
 namespace Regatta.Core.Queries;
 
 /// <summary>
-/// The remaining budget of a read before it pauses or ends. The unit is the time to read one byte, about a nanosecond. A record costs its
-/// bytes plus <see cref="Record"/>, whether it is in the answer or not.
+/// The work that a read may still do before it must pause or end. One unit is the time to read one byte, about a nanosecond. Each scanned
+/// record costs its bytes plus a fixed amount (<see cref="Record"/>), whether it is returned or not.
 /// </summary>
 internal struct ScanWork(long units)
 {

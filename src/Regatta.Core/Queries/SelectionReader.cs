@@ -4,7 +4,7 @@ namespace Regatta.Core.Queries;
 /// Executes a range request of etcd's API (a <see cref="Selection"/>): scans, filters, sorts and limits. Not thread-safe; the view must
 /// stay open while the reader is used.
 /// </summary>
-/// <param name="view">Shows the revision that is wanted.</param>
+/// <param name="view">The table at the requested revision.</param>
 /// <param name="most">Maximum bytes of keys and values in the answer.</param>
 public sealed class SelectionReader(ITableView view, Selection selection, long most) : IAnswerReader<RangePage>
 {

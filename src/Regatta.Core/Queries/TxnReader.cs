@@ -3,8 +3,8 @@ using System.Collections.Immutable;
 namespace Regatta.Core.Queries;
 
 /// <summary>
-/// Answers a read-only transaction at the view's revision. All its pages together fit into one reply. Not thread-safe; the view must stay
-/// open while the reader is used.
+/// Executes a read-only transaction on a table view. The results of all its ranges share the size limit of one reply. Not thread-safe; the
+/// view must stay open while the reader is used.
 /// </summary>
 public sealed class TxnReader : IAnswerReader<TxnResult>
 {

@@ -7,8 +7,8 @@ using Regatta.Server.FollowerSite;
 namespace Regatta.Node.Metrics;
 
 /// <summary>
-/// Replication metrics (lag and state) of the tables that this node pulls from the leader site. Only the node that pulls a table reports
-/// it, so it appears at most once per site. Measured on request.
+/// A follower site's replication metrics (lag and state) for each table. Only the node that pulls a table from the leader site reports that
+/// table, so it appears at most once per site. Computed when metrics are collected.
 /// </summary>
 internal sealed class FollowingMetrics
 {

@@ -6,10 +6,12 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Node.Metrics;
 
 /// <summary>
-/// Answers /metrics with the instruments of this node's meters, and of the meter <c>Regatta</c>, which belongs to the process. An exporter
-/// allocates all series in advance and never frees one. So observable instruments get a new exporter for each scrape, sized for the tables
-/// that exist then. Thread-safe.
+/// Serves /metrics in Prometheus format: this node's metrics and the process-wide ones (the meter <c>Regatta</c>). Thread-safe.
 /// </summary>
+/// <remarks>
+/// An OpenTelemetry exporter allocates all its time series in advance and never frees one. So each scrape creates a new exporter for the
+/// observable instruments (those read on demand), sized for the current number of tables.
+/// </remarks>
 internal sealed class MetricsEndpoint(
     PrometheusExport recorded, IMeterFactory meters, NodeMetrics node, FollowingMetrics following, ServedTables served)
 {

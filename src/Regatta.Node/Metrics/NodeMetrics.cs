@@ -16,8 +16,8 @@ using Regatta.Tables.Disks;
 namespace Regatta.Node.Metrics;
 
 /// <summary>
-/// The node's metrics. They are measured on request, by /metrics or by OpenTelemetry, and cost nothing in between. Names are the same as Go
-/// Regatta's where they mean the same.
+/// Defines the node's metrics. They are computed only when /metrics or OpenTelemetry collects them, and cost nothing in between. Metrics
+/// that Go Regatta also has use the same names.
 /// </summary>
 internal sealed class NodeMetrics
 {

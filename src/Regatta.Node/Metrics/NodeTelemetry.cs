@@ -5,7 +5,7 @@ using Regatta.Tables;
 namespace Regatta.Node.Metrics;
 
 /// <summary>
-/// The names of the trace sources and meters, and the version, that a program which runs nodes needs to set up OpenTelemetry.
+/// The values that a program which hosts nodes needs to set up OpenTelemetry: trace source names, meter names and Regatta's version.
 /// </summary>
 public static class NodeTelemetry
 {

@@ -8,7 +8,9 @@ using OpenTelemetry.Metrics;
 
 namespace Regatta.Node.Metrics;
 
-/// <summary>OpenTelemetry's exporter for Prometheus. It listens to some of Regatta's instruments until it is disposed.</summary>
+/// <summary>
+/// Writes a selected set of metrics in Prometheus' text format, using OpenTelemetry's exporter. Collects them until it is disposed.
+/// </summary>
 internal sealed class PrometheusExport : IDisposable
 {
     private static readonly ServiceProvider NoServices = new ServiceCollection().BuildServiceProvider();

@@ -6,7 +6,8 @@ using Regatta.Server.Staleness;
 namespace Regatta.Node.Metrics;
 
 /// <summary>
-/// The metric of each table's maximum staleness on this node, the same value as in the trailer of its reads. Thread-safe.
+/// The gauge <c>regatta_staleness_seconds</c>: for each table, an upper bound on how stale this node's copy is. Read replies report the
+/// same bound in a gRPC trailer. Thread-safe.
 /// </summary>
 internal sealed class StalenessGauge(ServedTables served, Freshness freshness)
 {

@@ -3,7 +3,7 @@ using System.Text;
 
 namespace Regatta.Node.Options;
 
-/// <summary>Durations in Go's notation, as in Go Regatta's options: 100ms, 5s, 1m30s, 12h; also d for days.</summary>
+/// <summary>Parses and formats durations in Go's notation (100ms, 5s, 1m30s, 12h), extended by the unit d for days.</summary>
 internal static class DurationText
 {
     private static readonly (string Suffix, long Ticks)[] Units =

@@ -10,9 +10,9 @@ using Regatta.Storage.DataDirectory;
 namespace Regatta.Node.Options;
 
 /// <summary>
-/// All options of a node: those of the server, and those of its files and ports. The values here are the defaults;
-/// <see cref="OptionCatalog"/> describes each, with unit, range and external name. Immutable, so one set of options can
-/// start several nodes.
+/// The complete configuration of a node: <c>ServerOptions</c> plus the settings of its storage and ports. The initial property values are
+/// the defaults; <see cref="OptionCatalog"/> has the unit, range and external name of each. Immutable, so one instance can start several
+/// nodes.
 /// </summary>
 public sealed record NodeOptions : ServerOptions
 {

@@ -3,8 +3,8 @@ using System.Collections.Immutable;
 namespace Regatta.Node.Options;
 
 /// <summary>
-/// The table of all options. Flags, environment variables, configuration files, Cluster.Status and the documentation are generated from it.
-/// Names are the same as Go Regatta's where they mean the same.
+/// The definitions of all configuration options of a node. Command-line flags, environment variables, configuration file keys, the options
+/// in the Cluster.Status reply and the documentation are derived from them. Options that Go Regatta also has use the same names.
 /// </summary>
 public static partial class OptionCatalog
 {

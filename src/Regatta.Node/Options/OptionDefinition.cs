@@ -23,7 +23,7 @@ public abstract class OptionDefinition
     /// <summary>Flag without dashes and key in files, such as <c>api.address</c>.</summary>
     public string Name { get; }
 
-    /// <summary>text, flag, number, bytes, duration, address, level, list or members.</summary>
+    /// <summary>The type of the value: text, flag, number, bytes, duration, address, ports, url, urls, level, list or members.</summary>
     public string Type { get; }
 
     /// <summary>Unit of a plain number; empty if the type implies it.</summary>

@@ -5,10 +5,10 @@ using Regatta.Server.Options;
 
 namespace Regatta.Node.Options;
 
-/// <summary>Parses and formats the values of one type of options.</summary>
-/// <param name="Label">The type as the documents name it.</param>
-/// <param name="Read">Parses a value, or returns what is allowed: "must be ...".</param>
-/// <param name="Write">Text that <paramref name="Read"/> reads back as the same value.</param>
+/// <summary>A value type of configuration options, such as duration or address, with its parser and formatter.</summary>
+/// <param name="Label">The name of the type in the documentation, such as "duration".</param>
+/// <param name="Read">Parses a value; on failure, gives an error text such as "must be a whole number".</param>
+/// <param name="Write">Formats a value as text that <paramref name="Read"/> parses to the same value.</param>
 internal sealed record OptionKind<T>(string Label, OptionReader<T> Read, Func<T, string> Write);
 
 /// <summary>Parses the text of an option's value.</summary>

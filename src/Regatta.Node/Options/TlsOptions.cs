@@ -2,7 +2,7 @@ using Regatta.Security;
 
 namespace Regatta.Node.Options;
 
-/// <summary>TLS of the node's ports and of its connections to other nodes. Immutable.</summary>
+/// <summary>The TLS settings for the node's ports and for its connections to other nodes. Immutable.</summary>
 public sealed record TlsOptions
 {
     /// <summary>For all ports, as far as a port has no files of its own.</summary>

@@ -6,8 +6,8 @@ using Regatta.Tables;
 namespace Regatta.Node.Startup;
 
 /// <summary>
-/// Fetches the leader site's history id (the random id of the data that it replicates) for a new follower site, or generates one if the
-/// leader site runs Go Regatta, which has none. Only the site's first start does this, and therefore waits for the leader site.
+/// Asks the leader site for its history id (a random id that identifies that site's data) when a follower site starts for the first time,
+/// and retries until it answers. Generates an id if the leader site runs Go Regatta, which has none.
 /// </summary>
 internal sealed partial class LeaderSiteHistory(
     ILeaderSite leader, StartProgress progress, TimeProvider time, ILogger<LeaderSiteHistory> logger)

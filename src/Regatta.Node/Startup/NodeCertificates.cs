@@ -6,7 +6,8 @@ using Regatta.Security;
 namespace Regatta.Node.Startup;
 
 /// <summary>
-/// Loads the TLS certificates of a node's ports and outgoing connections. Those that use the same files share one store. Thread-safe.
+/// Loads the TLS certificates for a node's ports and outgoing connections. Ports and connections that are configured with the same files
+/// share one <c>CertificateStore</c>. Thread-safe.
 /// </summary>
 internal sealed class NodeCertificates
 {

@@ -11,7 +11,10 @@ using Regatta.Tables.Site;
 
 namespace Regatta.Node.Startup;
 
-/// <summary>Opens the tables when a node starts, and creates those of <c>tables.names</c>.</summary>
+/// <summary>
+/// The startup step that opens the site's tables on this node. At the leader site it also creates the tables that the options
+/// <c>tables.names</c> and <c>etcd.listen</c> name, if they do not exist.
+/// </summary>
 internal sealed partial class TablesStart(
     NodeDirectory directory, IGroupHost groups, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served,
     SiteLeadership leadership,

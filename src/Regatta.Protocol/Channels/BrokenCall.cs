@@ -4,7 +4,10 @@ using Regatta.Security;
 
 namespace Regatta.Protocol.Channels;
 
-/// <summary>Classifies gRPC errors: was the call sent, did the connection break? Pure and thread-safe.</summary>
+/// <summary>
+/// Classifies a failed gRPC call, so that the caller can decide whether to retry: was the request never sent, or did the connection break?
+/// Pure and thread-safe.
+/// </summary>
 public static class BrokenCall
 {
     /// <summary>The request was not sent, or the node says that it did not begin it: even a write may go to another node.</summary>

@@ -3,8 +3,8 @@ using Regatta.Security;
 namespace Regatta.Protocol.Channels;
 
 /// <summary>
-/// Sends requests over connections that were made with the newest certificates. After the certificates changed, requests under way end on
-/// their former connections, which then close because they are idle. Thread-safe.
+/// An HTTP handler that switches to new connections when the TLS certificates are reloaded. Requests in flight finish on the old
+/// connections, which close once they are idle. Thread-safe.
 /// </summary>
 internal sealed class CertificateRenewalHandler(CertificateStore store, Func<Certificates, SocketsHttpHandler> open) : HttpMessageHandler
 {

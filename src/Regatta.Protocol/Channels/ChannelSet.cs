@@ -147,7 +147,7 @@ public sealed class ChannelSet : IDisposable
 }
 
 /// <summary>The node that a <c>ChannelSet</c> has selected for a call, with the gRPC invoker that reaches it.</summary>
-/// <param name="Index">Index of its address.</param>
+/// <param name="Index">The node's position in <c>ChannelSet.Addresses</c>.</param>
 public sealed record ChannelRoute(int Index, Uri Address, CallInvoker Invoker);
 
 /// <summary>Timeouts, limits and certificates of the gRPC channels in a <c>ChannelSet</c>.</summary>

@@ -3,8 +3,8 @@ using System.Net.Sockets;
 namespace Regatta.Protocol.Channels;
 
 /// <summary>
-/// A socket stream whose first read has a timeout, to detect a paused server: it accepts connections but never answers. With TLS that read
-/// is part of the handshake, which has no timeout of its own.
+/// A socket stream whose first read has a timeout, to detect a frozen server whose kernel still accepts connections. With TLS that read is
+/// part of the handshake, which has no timeout of its own.
 /// </summary>
 internal sealed class FirstReadTimeoutStream(Socket socket, TimeSpan limit, TimeProvider time) : NetworkStream(socket, ownsSocket: true)
 {

@@ -3,8 +3,8 @@ using System.Net;
 namespace Regatta.Protocol.Channels;
 
 /// <summary>
-/// An HTTP handler that reports a request that failed before its body was written as a connection error, which is safe to retry. .NET does
-/// not distinguish this case, which occurs when a stopping node closes a new connection. See <see cref="BrokenCall.NeverSent"/>.
+/// An HTTP handler that marks requests as safe to retry if they failed before their body was sent: it reports them as connection errors.
+/// .NET does not distinguish this case, which occurs when a stopping node closes a new connection. See <c>BrokenCall.NeverSent</c>.
 /// Thread-safe.
 /// </summary>
 internal sealed class UnsentRequests(HttpMessageHandler inner) : DelegatingHandler(inner)

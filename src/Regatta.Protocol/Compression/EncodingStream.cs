@@ -6,8 +6,8 @@ namespace Regatta.Protocol.Compression;
 internal delegate void MessageEncoder(ReadOnlySpan<byte> message, Stream target);
 
 /// <summary>
-/// Buffers a gRPC message and compresses it when disposed. This compresses better, because the encoder knows the size. It also encodes
-/// empty messages correctly, for which the library's streams write nothing, which peers refuse.
+/// Buffers a gRPC message and compresses it as a whole when disposed. Knowing the size lets the encoder compress better. It also gives an
+/// empty message a valid encoding: the compression libraries' streams would write no bytes, and peers refuse that.
 /// </summary>
 internal sealed class EncodingStream(Stream target, MessageEncoder encode) : SequentialStream
 {

@@ -1,6 +1,8 @@
 namespace Regatta.Protocol.Compression;
 
-/// <summary>Decodes one compressed message. For one thread and one use.</summary>
+/// <summary>
+/// Base class of the decompressors (gzip, snappy, zstd) for gRPC messages. An instance decodes one message. Not thread-safe.
+/// </summary>
 internal abstract class MessageDecoder : IDisposable
 {
     /// <summary>Decodes the next bytes of the message into a buffer that is not empty.</summary>

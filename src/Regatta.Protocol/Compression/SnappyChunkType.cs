@@ -1,6 +1,8 @@
 namespace Regatta.Protocol.Compression;
 
-/// <summary>The first byte of a chunk of the snappy framing format. Others are refused.</summary>
+/// <summary>
+/// The type of a chunk in the snappy framing format, stored in its first byte. The decoder refuses types that are not listed here.
+/// </summary>
 internal enum SnappyChunkType : byte
 {
     Compressed = 0x00,

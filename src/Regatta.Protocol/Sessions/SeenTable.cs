@@ -1,13 +1,13 @@
 namespace Regatta.Protocol.Sessions;
 
 /// <summary>
-/// One table's entry in a <c>SessionToken</c>: the highest revision that the client has seen, and the table's incarnation (which tells it
-/// from a re-created table of the same name).
+/// One table's entry in a <c>SessionToken</c>: the highest revision that the client has seen, and the table's incarnation (<c>History</c>
+/// and <c>Number</c>), which distinguishes it from a re-created table of the same name.
 /// </summary>
-/// <param name="History">The history id of the leader site.</param>
+/// <param name="History">The history id: the random id that the leader site got when it was founded.</param>
 /// <param name="Number">
-/// The incarnation's number; within one history a newer incarnation has a larger one. <see cref="NoIncarnation"/>: the history is known,
-/// but no incarnation was seen.
+/// The table's creation number; with the same history id, a re-created table has a larger one. <c>NoIncarnation</c> if the client has seen
+/// only the history id, but not the table.
 /// </param>
 public readonly record struct SeenTable(Guid History, long Number, long Revision)
 {

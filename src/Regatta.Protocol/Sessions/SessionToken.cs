@@ -8,14 +8,14 @@ namespace Regatta.Protocol.Sessions;
 
 /// <summary>
 /// A token that clients pass from call to call to get read-your-writes and monotonic reads at any node. For each table it holds the highest
-/// revision seen and the incarnation (which tells the table from a re-created one of the same name). Immutable and thread-safe. Clients
-/// treat its text as opaque; nodes parse it. Merging is commutative, associative and idempotent: the result is the smallest token that
-/// covers both.
+/// revision seen and the incarnation (which distinguishes the table from a re-created one of the same name). Immutable and thread-safe.
+/// Clients treat its text as opaque; nodes parse it. Merging two tokens keeps the newer entry of each table, and is commutative,
+/// associative and idempotent.
 /// </summary>
 /// <remarks>
-/// The text is base64url without padding, of: a byte 1, then for each history its id (16 bytes, big endian), the number
-/// of its tables (varint), and for each table, sorted, XXH3-64 of its name (8 bytes, big endian), the incarnation's
-/// number (varint) and the revision (varint).
+/// The text is base64url without padding. Its bytes: the version (1); then for each history id (random id of the leader site) that id (16
+/// bytes, big endian) and the number of its tables (varint); then for each of these tables, sorted, XXH3-64 of its name (8 bytes, big
+/// endian), the incarnation's number (varint) and the revision (varint).
 /// </remarks>
 public sealed class SessionToken
 {

@@ -3,5 +3,5 @@ namespace Regatta.Raft.Core;
 /// <summary>
 /// Raft's persistent state: current term and vote. It must be on disk before the node sends a message that depends on it.
 /// </summary>
-/// <param name="Vote">Whom it has voted for in this term, or whose leadership it has accepted; 0: nobody.</param>
+/// <param name="Vote">Id of the node that this node voted for, or accepted as leader, in this term; 0: none.</param>
 public readonly record struct HardState(long Term, int Vote);

@@ -17,9 +17,12 @@ public enum ProgressState
 }
 
 /// <summary>A leader's record of one follower's replication progress in the current term (Raft's matchIndex and nextIndex).</summary>
-/// <param name="Match">The member's log is durable and equal to the leader's up to here.</param>
+/// <param name="Match">The follower's log is durable and equal to the leader's up to this index.</param>
 /// <param name="Next">Index of the next entry to send.</param>
-/// <param name="Told">The commit index that the member was told.</param>
-/// <param name="IsFollowing">It has answered in this term, over the present connection.</param>
-/// <param name="IsMember">It is a member by its own log, see <see cref="Message.IsMember"/>; only then does its log count.</param>
+/// <param name="Told">The commit index last sent to the follower.</param>
+/// <param name="IsFollowing">The follower has replied in this term, over the current connection.</param>
+/// <param name="IsMember">
+/// The follower's own log lists it as a member, see <see cref="Message.IsMember"/>. Only then do its acknowledgements count towards a
+/// commit.
+/// </param>
 public readonly record struct Progress(int Node, long Match, long Next, ProgressState State, long Told, bool IsFollowing, bool IsMember);

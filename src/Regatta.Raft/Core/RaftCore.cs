@@ -12,14 +12,15 @@ public enum Role
 }
 
 /// <summary>
-/// One group's Raft on one node as a deterministic state machine: no I/O, clock, thread or random number. An input is a call; the outputs
-/// are <see cref="TakeMessages"/>, what the call returns, and the properties that have changed. The rules are those of Ongaro's
-/// dissertation, with pre-votes, learners and changes of one member at a time. tla/RaftCore.tla specifies the same steps. Not thread-safe.
+/// The Raft algorithm for one group on one node, as a deterministic state machine: no I/O, clock, threads or random numbers. Inputs are
+/// method calls; outputs are their return values, <see cref="TakeMessages"/> and the properties. It follows Ongaro's dissertation, with
+/// pre-votes, learners and single-member changes. tla/RaftCore.tla specifies the same steps. Not thread-safe.
 /// </summary>
 /// <remarks>
-/// The caller keeps the order on disk: <see cref="HardState"/> is durable before entries of its term are, and before any message leaves; a
-/// leader's <see cref="MessageKind.Append"/> need not wait for its own entries. It applies entries up to the lower of <see cref="Commit"/>
-/// and <see cref="Durable"/>. The invariants are <c>Log.Start &lt;= Commit &lt;= Log.Last</c> and <c>Durable &lt;= Log.Last</c>.
+/// The caller must make <see cref="HardState"/> durable before the entries of its term, and before it sends any message. A leader may send
+/// <see cref="MessageKind.Append"/> before its own copy of the entries is durable. The caller applies entries up to the lower of
+/// <see cref="Commit"/> and <see cref="Durable"/>. Invariants: <c>Log.Start &lt;= Commit &lt;= Log.Last</c> and
+/// <c>Durable &lt;= Log.Last</c>.
 /// </remarks>
 public sealed partial class RaftCore
 {

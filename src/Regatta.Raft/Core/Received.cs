@@ -11,7 +11,7 @@ namespace Regatta.Raft.Core;
 /// Fetch a snapshot of this index or a later one from the sender, then call <see cref="RaftCore.Restore"/>. 0: none is needed.
 /// </param>
 /// <param name="IsContradiction">
-/// The leader lacks an entry that is committed here, or has another one at its index. No message can cause that; a disk that was put back
-/// to an older state can.
+/// The logs have diverged: the leader lacks an entry that is committed on this node, or has a different one at its index. Raft rules this
+/// out, unless a disk was restored to an older state.
 /// </param>
 public readonly record struct Received(long AppendFrom = 0, long SnapshotIndex = 0, bool IsContradiction = false);

@@ -9,9 +9,9 @@ namespace Regatta.Raft.Loop;
 /// messages) to each node, and one set of heartbeats. All other public members are thread-safe.
 /// </summary>
 /// <remarks>
-/// A node answers frames only after it has processed them, and says that it leaves a leader before it answers anything later. So an answer
-/// to a frame proves, for all groups at once, that the node still followed this one when the frame was sent: that is all that read barriers
-/// and check-quorum need.
+/// A node acknowledges a frame only after processing it. If it stops following a leader, it reports that before it acknowledges any later
+/// frame. So one acknowledgement proves, for all groups at once, that the node still followed this leader when the frame was sent.
+/// Linearizable reads (ReadIndex) and the leader's quorum check need no more than that.
 /// </remarks>
 public sealed partial class ConsensusLoop
 {

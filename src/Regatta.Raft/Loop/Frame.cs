@@ -5,7 +5,7 @@ using Regatta.Raft.Core;
 
 namespace Regatta.Raft.Loop;
 
-/// <summary>Flags in a frame's header: they request an immediate answer, or report lost frames.</summary>
+/// <summary>Flags in the header of a frame (a batch of Raft messages): they request an immediate answer, or report lost frames.</summary>
 [Flags]
 internal enum FrameFlags : byte
 {
@@ -19,12 +19,15 @@ internal enum FrameFlags : byte
 }
 
 /// <summary>
-/// The header of a <c>Frame</c>: a sequence number and an acknowledgement, by which nodes detect lost frames and restarts.
+/// The header of a <c>Frame</c> (a batch of Raft messages): a sequence number and an acknowledgement, by which nodes detect lost frames and
+/// restarts.
 /// </summary>
-/// <param name="Session">Identifies the run of the sender's process.</param>
-/// <param name="Number">Ascending by one, so that the receiver notices lost frames.</param>
-/// <param name="AnsweredSession">The receiver's session, as the sender knows it; 0: it has heard nothing of the receiver yet.</param>
-/// <param name="Answered">The last frame of the receiver that the sender has processed.</param>
+/// <param name="Session">A random id that changes when the sender restarts.</param>
+/// <param name="Number">The frame's sequence number; it increases by one, so a gap shows lost frames.</param>
+/// <param name="AnsweredSession">
+/// The receiver's <c>Session</c> as last seen by the sender; 0: the sender has had no frame from it yet.
+/// </param>
+/// <param name="Answered">The acknowledgement: <c>Number</c> of the last frame from the receiver that the sender has processed.</param>
 internal readonly record struct FrameHeader(FrameFlags Flags, ulong Session, long Number, ulong AnsweredSession, long Answered)
 {
     public const int Bytes = 2 + (4 * sizeof(long));
@@ -33,16 +36,17 @@ internal readonly record struct FrameHeader(FrameFlags Flags, ulong Session, lon
 /// <summary>
 /// One group's part of a <c>Frame</c>: a Raft message with the contents of its entries, or a notice that the group has started.
 /// </summary>
-/// <param name="Message">Null: the group has started on the sender, and messages that it got before are lost.</param>
-/// <param name="NeedsReply">False: the leader tells only what is committed, and knows how far the receiver is.</param>
+/// <param name="Message">Null for a start notice: the group has just started on the sender, so earlier messages to it were lost.</param>
+/// <param name="NeedsReply">False if the message only updates the commit index and the leader needs no acknowledgement.</param>
 internal readonly record struct FrameItem(long Group, Message? Message, ReadOnlyMemory<byte>[] Contents, bool NeedsReply);
 
-/// <summary>
-/// A batch of Raft messages from one node to another, for any number of groups. Layout: <c>[format u8 = 1][flags u8][4 numbers]</c>, then
-/// the items as <c>[group][kind u8]</c> and, except in a start notice, <c>[flags u8][term][index][log term][commit][count u32]</c> with
-/// <c>[term][length u32][content]</c> per entry. An entry with a membership has the highest bit of its length set, and the sets of voters
-/// and learners before its content. Numbers are little-endian, and 64 bits unless stated otherwise.
-/// </summary>
+/// <summary>A batch of Raft messages from one node to another, for any number of groups.</summary>
+/// <remarks>
+/// Layout: <c>[format u8 = 1][flags u8][the 4 numbers of FrameHeader]</c>, then the items as <c>[group][kind u8]</c> and, except in a start
+/// notice, <c>[flags u8][term][index][log term][commit][count u32]</c> with <c>[term][length u32][content]</c> per entry. An entry with a
+/// membership has the highest bit of its length set, and the sets of voters and learners before its content. Numbers are little-endian, and
+/// 64 bits unless stated otherwise.
+/// </remarks>
 internal sealed record Frame(FrameHeader Header, FrameItem[] Items)
 {
     private const byte Format = 1;

@@ -1,8 +1,8 @@
 namespace Regatta.RaftLog.Engines;
 
 /// <summary>
-/// Applied index and revision of a table on this node, and the callers that wait for them to advance: by Raft index (DotNext, barriers) or
-/// by revision (readers). Only the applier advances it; thread-safe. The number of waiters is bounded by the node's admission of requests.
+/// Tracks a table's applied Raft index and revision on this node, and lets callers wait until either reaches a given value. Only the code
+/// that applies entries advances it; thread-safe. The node's limit on concurrent requests bounds the number of waiters.
 /// </summary>
 internal sealed class AppliedProgress
 {

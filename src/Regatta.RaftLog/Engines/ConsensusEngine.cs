@@ -61,7 +61,7 @@ internal sealed record EngineContext(
     TimeProvider Time);
 
 /// <summary>This node's replica of one Raft group, as passed to a consensus engine: its log, its applied index, and callbacks.</summary>
-/// <param name="Log">Opened.</param>
+/// <param name="Log">The group's Raft log, already opened.</param>
 internal sealed record GroupReplica(long GroupId, EntryLog Log, AppliedProgress Progress)
 {
     /// <summary>The flushed index of the table's state, read back from disk.</summary>

@@ -4,9 +4,10 @@ using Regatta.Transport;
 namespace Regatta.RaftLog.Engines;
 
 /// <summary>
-/// The consensus of one table's group on this node: the interface between tables and the engines that replicate their logs. Thread-safe.
+/// The interface through which a table uses its Raft group on this node, whichever engine runs it: replicates entries, confirms and
+/// transfers leadership, and changes members. Thread-safe.
 /// </summary>
-/// <remarks>After its disposal the engine calls nothing of the group any more.</remarks>
+/// <remarks>After disposal, the engine makes no more calls to the group's log or callbacks.</remarks>
 internal interface IConsensus : IAsyncDisposable
 {
     /// <summary>Called with the new leader's node id, or 0 if none is known.</summary>

@@ -4,9 +4,10 @@ using System.Text;
 namespace Regatta.RaftLog.Engines;
 
 /// <summary>
-/// Encodes and decodes small messages between nodes: lists of numbers (<c>[format u8 = 1]</c>, then each as i64 LE), and outcomes of calls.
+/// Encodes and decodes small messages between nodes: lists of numbers, and call results (an answer, or a failure with its reason).
 /// Malformed bytes cause an <see cref="InvalidDataException"/>.
 /// </summary>
+/// <remarks>Layout of a list: <c>[format u8 = 1]</c>, then each number as i64 LE.</remarks>
 internal static class PeerMessages
 {
     private const byte Format = 1;

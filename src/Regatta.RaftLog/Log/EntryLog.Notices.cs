@@ -43,7 +43,9 @@ internal sealed partial class EntryLog
     private async ValueTask FinishAsync(long end, long term, Task durable) =>
         await CommitDurableAsync(end, term, durable, CancellationToken.None).ConfigureAwait(false);
 
-    /// <summary>A log index with the term of the leader that it refers to. Ordered by term, then by index.</summary>
+    /// <summary>
+    /// A commit or match index, with the term of the leader that it applies to (not the entry's term). Ordered by term, then by index.
+    /// </summary>
     private readonly record struct Position(long Term, long Index)
     {
         public int CompareTo(Position other) => Term != other.Term ? Term.CompareTo(other.Term) : Index.CompareTo(other.Index);

@@ -169,8 +169,8 @@ internal sealed partial class EntryLog
     }
 }
 
-/// <summary>The result of one read of a log.</summary>
+/// <summary>The result of reading a range of a Raft log: the entries, or the point up to which the log was compacted.</summary>
 /// <param name="Entries">Null: the first requested entry was compacted.</param>
-/// <param name="SnapshotIndex">Last compacted entry.</param>
+/// <param name="SnapshotIndex">Index of the last compacted entry.</param>
 /// <param name="SnapshotTerm">Term of that entry.</param>
 internal readonly record struct LogRead(List<StoredEntry>? Entries, long SnapshotIndex, long SnapshotTerm);

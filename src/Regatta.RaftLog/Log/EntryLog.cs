@@ -268,6 +268,6 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
 }
 
 /// <summary>The first, last and commit index of a group's Raft log, and its size.</summary>
-/// <param name="First">First entry still in the log.</param>
-/// <param name="Bytes">Bytes of records in the log, within 64 KiB.</param>
+/// <param name="First">Index of the first entry that is not compacted.</param>
+/// <param name="Bytes">Size of the log's entries, accurate to about 64 KiB.</param>
 internal readonly record struct LogBounds(long First, long Last, long Commit, long Bytes);

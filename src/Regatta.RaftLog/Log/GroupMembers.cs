@@ -3,12 +3,12 @@ using Regatta.Raft.Core;
 
 namespace Regatta.RaftLog.Log;
 
-/// <summary>
-/// The payload of a membership change in the Raft log: the group's voters and learners, and a note that the log does not interpret. Layout:
-/// <c>[format u8 = 1][voters u64 LE][learners u64 LE][note]</c>.
-/// </summary>
-/// <param name="Membership">Empty: this node has to learn it from a leader.</param>
-/// <param name="Note">Of the layer above. Every later entry with members repeats or replaces it.</param>
+/// <summary>The payload of a membership change in the Raft log: the group's voters and learners, and an opaque note.</summary>
+/// <remarks>Layout: <c>[format u8 = 1][voters u64 LE][learners u64 LE][note]</c>.</remarks>
+/// <param name="Membership">The voters and learners; empty if this node has yet to learn them from a leader.</param>
+/// <param name="Note">
+/// Bytes that the log stores for its caller and does not interpret. Each later membership change repeats or replaces them.
+/// </param>
 internal sealed record GroupMembers(Membership Membership, ReadOnlyMemory<byte> Note)
 {
     private const byte Format = 1;

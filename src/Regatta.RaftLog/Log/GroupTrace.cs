@@ -7,14 +7,16 @@ using Regatta.Raft.Loop;
 namespace Regatta.RaftLog.Log;
 
 /// <summary>
-/// Writes the events of a node's groups to a trace, to check them against the specification (spec/Regatta.Spec/RaftTrace.fs explains the
-/// events). One line per event: <c>[time] [node] [number] [event] [group] [numbers]</c>. Times are of the machine's monotonic clock in
-/// nanoseconds, so traces of several processes can be merged; numbers count the lines since the node's start. A line is written before
-/// other nodes can see the event; only readers of a table may see it slightly earlier. The last line may be incomplete after a kill.
-/// Thread-safe.
+/// Writes a node's Raft events to a text trace, so that a run can be checked against the specification (spec/Regatta.Spec/RaftTrace.fs
+/// explains the events). Thread-safe.
 /// </summary>
-/// <param name="members">Nodes of the site, this one included.</param>
-/// <param name="output">Writes a line, including its line end.</param>
+/// <remarks>
+/// One line per event: <c>[time] [node] [number] [event] [group] [numbers]</c>. The time is the machine's monotonic clock in nanoseconds,
+/// so traces of several processes can be merged; <c>[number]</c> counts the lines since the node's start. A line is written before other
+/// nodes can see the event; only readers of a table may see it slightly earlier. The last line may be incomplete after a kill.
+/// </remarks>
+/// <param name="members">Number of nodes in the site, this one included.</param>
+/// <param name="output">The stream that receives the trace, one write per line.</param>
 internal sealed class GroupTrace(long node, int members, Stream output) : IConsensusTrace, IDisposable
 {
     private readonly Lock _gate = new();

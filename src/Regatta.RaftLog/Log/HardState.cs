@@ -3,11 +3,14 @@ using System.Buffers.Binary;
 namespace Regatta.RaftLog.Log;
 
 /// <summary>
-/// A Raft group's persistent metadata: term, vote, last compacted entry, and the name of the table's current state on disk. It is one
-/// record, so it changes atomically. Stored under index 0 as
+/// A Raft group's persistent metadata: term, vote, last compacted entry, and the id of the table's current database on disk. It is one
+/// record, so it changes atomically.
+/// </summary>
+/// <remarks>
+/// Stored under index 0 as
 /// <c>[checksum u64 LE][format u8 = 2][term i64 LE][snapshot index i64 LE][snapshot term i64 LE][state u128 LE][vote i64 LE]</c>, in format
 /// 3 followed by <see cref="Members"/>.
-/// </summary>
+/// </remarks>
 /// <param name="Term">Raft's currentTerm.</param>
 /// <param name="Vote">Raft's votedFor in that term, a node id; 0: none.</param>
 /// <param name="SnapshotIndex">Last compacted entry: the log starts after it. 0: nothing was compacted.</param>

@@ -2,10 +2,10 @@ using System.Buffers.Binary;
 
 namespace Regatta.RaftLog.Log;
 
-/// <summary>
-/// Keys of the log database: <c>[group i64 BE][index i64 BE]</c>, so that a group's records lie together and in order.
-/// Index 0 is its hard state.
-/// </summary>
+/// <summary>Builds and parses the RocksDB keys of Raft log records, which sort by group and then by index.</summary>
+/// <remarks>
+/// Layout: <c>[group i64 BE][index i64 BE]</c>. Index 0 holds the group's <c>HardState</c> (term, vote and snapshot index).
+/// </remarks>
 internal static class LogKey
 {
     public const int Bytes = 16;

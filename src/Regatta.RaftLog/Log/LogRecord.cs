@@ -3,10 +3,11 @@ using System.IO.Hashing;
 
 namespace Regatta.RaftLog.Log;
 
-/// <summary>
-/// Encodes and verifies Raft log entries as stored on disk: <c>[checksum u64 LE][format u8 = 1][flags u8][term i64 LE][payload]</c>. The
-/// checksum (XXH3) covers all following bytes and the key, so that misplaced records are detected, too.
-/// </summary>
+/// <summary>Encodes Raft log entries for the disk, and verifies their checksums.</summary>
+/// <remarks>
+/// Layout: <c>[checksum u64 LE][format u8 = 1][flags u8][term i64 LE][payload]</c>. The checksum (XXH3) covers all following bytes and the
+/// key, so that misplaced records are detected, too.
+/// </remarks>
 internal static class LogRecord
 {
     public const int HeaderBytes = FlagsAt + 1 + sizeof(long);

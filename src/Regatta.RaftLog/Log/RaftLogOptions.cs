@@ -4,9 +4,8 @@ namespace Regatta.RaftLog.Log;
 public sealed record RaftLogOptions
 {
     /// <summary>
-    /// Bytes of one write buffer; up to <see cref="WriteBuffers"/> of them exist while flushes are behind. Allocated as it fills. 64 MiB
-    /// keeps memory low under load. 256 MiB writes less, because fewer entries are flushed before they are compacted. 16 MiB doubles p99
-    /// latency and the bytes written.
+    /// Bytes of one write buffer; up to <see cref="WriteBuffers"/> of them exist while flushes are behind. Allocated as it fills.
+    /// In a site of three nodes, 64 MiB was no faster than the default, and used 15 to 30 MB more memory a node (decision 0006).
     /// </summary>
     public long WriteBufferBytes { get; init; } = 16L << 20;
 

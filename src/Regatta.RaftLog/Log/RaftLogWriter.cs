@@ -11,7 +11,7 @@ namespace Regatta.RaftLog.Log;
 /// commit), and completes their tasks. After the first failure all pending and later writes fail, and the node stops. The same thread steps
 /// the groups' consensus before each group commit and after it, see <see cref="ConsensusLoop"/>.
 /// </summary>
-/// <param name="beforeWrite">Tests delay or fail a group commit here; null in production.</param>
+/// <param name="beforeWrite">A hook with which tests delay or fail a group commit; null in production.</param>
 internal sealed class RaftLogWriter(
     RocksDb database, string directory, SyncCounter syncCounter, ByteBudget budget, FailStop failStop, Action? beforeWrite,
     GroupTrace? trace) : IDisposable

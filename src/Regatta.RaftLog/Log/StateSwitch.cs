@@ -1,10 +1,11 @@
 namespace Regatta.RaftLog.Log;
 
 /// <summary>
-/// Describes the installation of a snapshot to the Raft log: the table's new state, and the entry after which the log continues.
+/// The arguments for installing a snapshot in a Raft log: which database on disk now holds the table, and the entry after which the log
+/// continues.
 /// </summary>
-/// <param name="State">The new state's name, see <see cref="Storage.DataDirectory.TableStates"/>; null: the same as before.</param>
-/// <param name="Index">The last entry that the snapshot contains.</param>
+/// <param name="State">Id of the table's new database, see <see cref="Storage.DataDirectory.TableStates"/>; null: unchanged.</param>
+/// <param name="Index">Index of the last entry that the snapshot contains.</param>
 /// <param name="Term">The term of that entry.</param>
 internal readonly record struct StateSwitch(UInt128? State, long Index, long Term)
 {

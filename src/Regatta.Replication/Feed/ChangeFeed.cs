@@ -9,10 +9,10 @@ namespace Regatta.Replication.Feed;
 
 /// <summary>
 /// Streams a table's changes to a follower site, starting at a given revision. Holds only a position and one batch, so a slow follower
-/// delays no one; if the changelog was compacted past its position, it must fetch a snapshot. Call after a read barrier: otherwise a
-/// lagging node would report that the follower is ahead.
+/// delays no one. If the follower's next revision was compacted, the feed tells it to fetch a snapshot.
 /// </summary>
-/// <param name="incarnation">The table's.</param>
+/// <remarks>Call after a read barrier (Raft's ReadIndex): otherwise a lagging node would report that the follower is ahead.</remarks>
+/// <param name="incarnation">The table's incarnation (its identity, which changes when it is deleted and created again).</param>
 /// <param name="batchBytes">
 /// Approximate bytes of changes in one <see cref="FeedItem.Commands"/>; a larger single revision is sent alone.
 /// </param>

@@ -19,7 +19,8 @@ public abstract record FeedItem
     public sealed record Commands(ImmutableArray<RevisedCommand> Items) : FeedItem;
 
     /// <summary>
-    /// The follower has caught up. A feed that waits for new revisions sends this once, and then periodically while idle.
+    /// Marks the current end of the changelog: the follower has caught up. A feed that waits for new revisions stays open and repeats this
+    /// as a heartbeat while idle; any other feed ends here.
     /// </summary>
     public sealed record End : FeedItem;
 
@@ -38,7 +39,9 @@ public abstract record FeedItem
 }
 
 /// <summary>A replicated command together with its revision at the leader site.</summary>
-/// <param name="Command">From a Regatta leader site these are the effects of the original command: no compares, no reads.</param>
+/// <param name="Command">
+/// The command to apply. A Regatta leader site sends only the original command's effects, without compares and reads.
+/// </param>
 public readonly record struct RevisedCommand(long Revision, TableCommand Command)
 {
     /// <summary>Its client's trace; null: there is none.</summary>

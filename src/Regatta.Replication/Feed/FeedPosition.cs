@@ -6,9 +6,11 @@ namespace Regatta.Replication.Feed;
 /// Where a follower site asks a table's change feed to start, with the data that lets the leader site detect a diverged history.
 /// </summary>
 /// <param name="Next">The first requested revision, 1 or more.</param>
-/// <param name="Incarnation">Null: the follower is Go Regatta, which has no incarnations; nothing is compared.</param>
+/// <param name="Incarnation">
+/// Identity of the follower's table, which changes when a table is recreated. Null: the follower runs Go Regatta; nothing is compared.
+/// </param>
 /// <param name="Chain">
-/// The chain hash at the revision before <paramref name="Next"/>; null: not compared. Not looked at without an
-/// incarnation, nor before the first revision.
+/// The follower's chain hash (running hash of the table's history) at the revision before <paramref name="Next"/>; null: not compared.
+/// Ignored if <paramref name="Incarnation"/> is null or <paramref name="Next"/> is 1.
 /// </param>
 public readonly record struct FeedPosition(long Next, Incarnation? Incarnation, ChainHash? Chain);

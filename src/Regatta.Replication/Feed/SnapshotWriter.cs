@@ -8,10 +8,12 @@ using Snappier;
 namespace Regatta.Replication.Feed;
 
 /// <summary>
-/// Serializes a table for the <c>Snapshot.Stream</c> RPC, in Go Regatta's format: a framed snappy stream of records, each a length and a
-/// command. First a PUT for every key, in order, then a DUMMY with the revision, which marks the end. Not thread-safe; the caller disposes
-/// the view.
+/// Serializes a table for the <c>Snapshot.Stream</c> RPC, in Go Regatta's format. Not thread-safe; the caller disposes the view.
 /// </summary>
+/// <remarks>
+/// Format: a framed snappy stream of records, each a length and a command. First a PUT for every key, in order, then a DUMMY with the
+/// revision, which marks the end.
+/// </remarks>
 public sealed class SnapshotWriter : IDisposable
 {
     private readonly ByteString _table;

@@ -6,8 +6,8 @@ namespace Regatta.Replication.Freshness;
 /// States that all writes to a table that the leader site committed before a given time are included in a given revision. Nodes calculate
 /// the staleness of reads from it.
 /// </summary>
-/// <param name="Chain">The chain hash at the revision, which identifies the history.</param>
-/// <param name="Timestamp">Timestamp of this node's clock.</param>
+/// <param name="Chain">The chain hash (running hash of the table's history) at that revision.</param>
+/// <param name="Timestamp">That time, as a timestamp of this node's clock.</param>
 public readonly record struct FreshnessWatermark(long Revision, ChainHash Chain, long Timestamp)
 {
     /// <summary>The watermark of this node's own state, which contains everything committed before <paramref name="timestamp"/>.</summary>

@@ -20,9 +20,11 @@ public interface ILeaderSite
 }
 
 /// <summary>The leader site's table names and its history id (a random id from when the first leader site was created).</summary>
-/// <param name="History">Null: the leader site runs Go Regatta, which has none.</param>
+/// <param name="History">The history id; null: the leader site runs Go Regatta, which has none.</param>
 /// <param name="Names">The names of its tables.</param>
-/// <param name="IsCatalogueEmpty">Its catalogue has nothing to pull: neither tables nor access rules.</param>
+/// <param name="IsCatalogueEmpty">
+/// The leader site's catalogue (the system table that lists tables and access rules) has nothing to replicate.
+/// </param>
 public sealed record LeaderSiteTables(Guid? History, IReadOnlyList<string> Names, bool IsCatalogueEmpty)
 {
     /// <summary>The name under which a leader site serves its catalogue to follower sites. No table can have it.</summary>
@@ -30,9 +32,10 @@ public sealed record LeaderSiteTables(Guid? History, IReadOnlyList<string> Names
 }
 
 /// <summary>A change feed message as a follower site receives it, with the current revision of the leader site's table.</summary>
-/// <param name="LeaderSiteRevision">The table's revision at the leader site when it was sent.</param>
+/// <param name="LeaderSiteRevision">The table's revision at the leader site when the message was sent.</param>
 /// <param name="Incarnation">
-/// Incarnation of the leader site's table; null: not sent, because it runs Go Regatta or this site sent none.
+/// Identity of the leader site's table, which changes when a table is recreated. Null: the leader site runs Go Regatta, or the request
+/// contained no incarnation.
 /// </param>
 public readonly record struct PulledItem(FeedItem Item, long LeaderSiteRevision, Incarnation? Incarnation)
 {

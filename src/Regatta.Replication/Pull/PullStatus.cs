@@ -28,7 +28,7 @@ public enum PullState
 }
 
 /// <summary>Replication status of a table, from the node that pulls it. Immutable.</summary>
-/// <param name="Reason">Tells the operator why the table does not follow, and what it waits for. Empty while it follows.</param>
+/// <param name="Reason">Tells the operator why replication is interrupted and what it waits for. Empty while replication works.</param>
 /// <param name="LeaderSiteRevision">The last known revision of the table at the leader site; 0: unknown.</param>
 /// <param name="BehindBytes">
 /// Lag in bytes: approximate size of the changes that the leader site had and this site lacked at the last message.

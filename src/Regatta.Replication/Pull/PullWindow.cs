@@ -7,12 +7,14 @@ namespace Regatta.Replication.Pull;
 
 /// <summary>
 /// Buffers changes pulled from the leader site and proposes them to the table's Raft group, one batch at a time. Changes that arrive
-/// meanwhile form the next batch. Batches are not pipelined: a batch identifies its base state only by revision, and another puller may
-/// have reached that revision with different changes, from a leader site that was restored from a backup and written to again. Stops after
-/// the first failed batch. Used by one puller.
+/// meanwhile form the next batch. Stops after the first failed batch. Used by one <c>TablePuller</c>.
 /// </summary>
+/// <remarks>
+/// Batches are not pipelined, because a batch identifies its base state only by revision. Another puller may have reached that revision
+/// with different changes, from a leader site that was restored from a backup and written to again.
+/// </remarks>
 /// <param name="mostBytes">Approximate bytes of commands that may wait; a single larger batch waits alone.</param>
-/// <param name="failed">Cancelled with the first failure.</param>
+/// <param name="failed">The window cancels this when a batch fails.</param>
 /// <param name="stopping">Cancelled when the puller stops.</param>
 internal sealed class PullWindow(ITableGroup group, long mostBytes, CancellationTokenSource failed, CancellationToken stopping)
 {

@@ -6,10 +6,10 @@ using Regatta.Tables;
 namespace Regatta.Replication.Pull;
 
 /// <summary>
-/// Turns the changes of a leader site into consecutive batches. A Regatta leader site sends every revision; Go Regatta may skip some, which
-/// are filled with empty commands. Not thread-safe.
+/// Converts the commands received from the leader site into batches with consecutive revisions. A Regatta leader site sends every revision;
+/// Go Regatta may skip some, and these gaps are filled with no-op commands. Not thread-safe.
 /// </summary>
-/// <param name="revision">The table's before the first batch.</param>
+/// <param name="revision">The local table's revision before the first batch.</param>
 /// <param name="largestGap">Maximum number of consecutive missing revisions.</param>
 internal sealed class PulledHistory(Incarnation incarnation, long revision, int largestGap)
 {

@@ -6,8 +6,8 @@ using Regatta.Tables;
 namespace Regatta.Replication.Pull;
 
 /// <summary>A table that a follower site replicates from the leader site, with its local Raft group.</summary>
-/// <param name="Name">As the leader site knows it.</param>
-/// <param name="Incarnation">Incarnation of the table.</param>
+/// <param name="Name">The table's name at the leader site.</param>
+/// <param name="Incarnation">The table's incarnation (its identity, which changes when it is deleted and created again).</param>
 public sealed record PullTarget(string Name, Incarnation Incarnation, ITableGroup Group)
 {
     /// <summary>The site epoch that this site follows. When it changes, another site is followed.</summary>
@@ -18,12 +18,12 @@ public sealed record PullTarget(string Name, Incarnation Incarnation, ITableGrou
 }
 
 /// <summary>
-/// Runs a <c>TablePuller</c> for each table whose Raft group this node of a follower site leads, and starts and stops them as leaders and
-/// tables change. It needs no lease: two pullers of one table do no harm. Thread-safe.
+/// Replicates tables from the leader site on one node of a follower site: runs a <c>TablePuller</c> for each table whose Raft group this
+/// node leads, and starts and stops them as leaders and tables change. Two nodes may safely pull the same table at once. Thread-safe.
 /// </summary>
-/// <param name="targets">Returns the current tables.</param>
-/// <param name="nodeId">This node's.</param>
-/// <param name="snapshots">As <see cref="TablePuller"/> has it.</param>
+/// <param name="targets">Returns the tables that are currently to be replicated.</param>
+/// <param name="nodeId">Id of this node.</param>
+/// <param name="snapshots">Fetches snapshots from the leader site. Null: a table that needs one stops replicating and reports that.</param>
 public sealed partial class SitePuller(
     Func<IEnumerable<PullTarget>> targets, long nodeId, bool comparesHistory, ILeaderSite site, PullOptions options, Random random,
     TimeProvider time, ILogger<SitePuller> logger,

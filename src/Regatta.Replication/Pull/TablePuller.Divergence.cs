@@ -110,6 +110,6 @@ public sealed partial class TablePuller
     }
 
     /// <summary>Why the change stream from the leader site cannot continue, and the state to report for it.</summary>
-    /// <param name="IsFork">It is the same incarnation of the table, with other changes.</param>
+    /// <param name="IsFork">Both sites have the same table (it was not recreated), but their histories have diverged.</param>
     private readonly record struct Interruption(PullState State, string Reason, bool IsFork = false);
 }

@@ -11,10 +11,12 @@ namespace Regatta.Replication.Pull;
 /// Several nodes may do this at the same time, and any may stop at any time: a batch is applied only if it starts right after the table's
 /// revision.
 /// </summary>
-/// <param name="group">The table's group, which this node leads or has just led.</param>
-/// <param name="name">As the leader site knows the table.</param>
-/// <param name="incarnation">Incarnation of the table.</param>
-/// <param name="comparesHistory">False: the leader site runs Go Regatta, which has neither incarnations nor hashes.</param>
+/// <param name="group">The table's Raft group, which this node leads or led until just now.</param>
+/// <param name="name">The table's name at the leader site.</param>
+/// <param name="incarnation">The table's incarnation (its identity, which changes when it is deleted and created again).</param>
+/// <param name="comparesHistory">
+/// Whether to check that both sites have the same history of the table. False if the leader site runs Go Regatta, which cannot.
+/// </param>
 /// <param name="snapshots">Null: snapshots are not available; a table that needs one stops and reports that.</param>
 public sealed partial class TablePuller(
     ITableGroup group, string name, Incarnation incarnation, bool comparesHistory, ILeaderSite site, PullOptions options, Random random,
@@ -238,8 +240,11 @@ public sealed partial class TablePuller(
             LogWaits(name, group.GroupId, state, reason);
     }
 
-    /// <summary>The puller's last recorded state, from which its <c>PullStatus</c> is calculated.</summary>
-    /// <param name="Bytes">Lag in bytes at the last message.</param>
+    /// <summary>
+    /// The table's replication state, the reason for any interruption, and the leader site's last reported revision. Immutable, so that
+    /// other threads read them together.
+    /// </summary>
+    /// <param name="Bytes">Lag in bytes, as of the leader site's last message.</param>
     private sealed record PullerState(PullState State, string Reason, long LeaderSiteRevision, long Bytes);
 
     [LoggerMessage(

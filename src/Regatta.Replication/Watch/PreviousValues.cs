@@ -10,7 +10,7 @@ namespace Regatta.Replication.Watch;
 /// <see cref="PastValues"/>. Reads the current state, so the caller must check afterwards that it still has the watched history. Not
 /// thread-safe.
 /// </summary>
-/// <param name="open">The changelog from a revision on.</param>
+/// <param name="open">Opens a changelog reader that starts at the given revision.</param>
 internal sealed class PreviousValues(Func<long, ChangeParts, IChangeReader> open)
 {
     private readonly PastValues _past = new(open);

@@ -8,7 +8,9 @@ namespace Regatta.Replication.Watch;
 /// Converts changelog records to watch events, in the order of the changes. The keys removed by a range delete follow in separate parts,
 /// and later events of the transaction wait for them. So a revision of any size is processed in pieces. Not thread-safe.
 /// </summary>
-/// <param name="before">The chain hash at the revision before the first one that is read; null: it is not known.</param>
+/// <param name="before">
+/// The chain hash (running hash of the table's history) just before the first revision that is read; null: unknown.
+/// </param>
 internal sealed class RevisionEvents(ChainHash? before)
 {
     private ImmutableArray<Change> _changes = [];

@@ -3,8 +3,8 @@ using Regatta.Core;
 namespace Regatta.Replication.Watch;
 
 /// <summary>
-/// Reads surplus writes for the operator: those that a site gave up because the new leader site did not have them. They come from the
-/// table's former state, which is no longer written to.
+/// Lets the operator read surplus writes: those that a site discarded after a change of the leader site, because the new leader site did
+/// not have them. They are read from the table's old state, which is kept read-only.
 /// </summary>
 public static class SurplusChanges
 {

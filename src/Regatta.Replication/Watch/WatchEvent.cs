@@ -3,11 +3,11 @@ using Regatta.Core;
 namespace Regatta.Replication.Watch;
 
 /// <summary>A put or delete of one key, as a watch reports it.</summary>
-/// <param name="In">The revision.</param>
+/// <param name="In">The revision in which the change was made.</param>
 /// <param name="Position">Index of the change within the revision, from 0; a range delete is one change.</param>
 /// <param name="Value">Empty for a key that was deleted.</param>
-/// <param name="CreateRevision">The value after the change; 0: the key was deleted.</param>
-/// <param name="Version">The value after the change; 0: the key was deleted.</param>
+/// <param name="CreateRevision">The key's create revision after the change; 0: the key was deleted.</param>
+/// <param name="Version">The key's version after the change; 0: the key was deleted.</param>
 /// <param name="Replaced">Mod revision of the previous record; 0: there was none.</param>
 public readonly record struct WatchEvent(
     WatchedRevision In, int Position, ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte> Value, long CreateRevision, long Version,

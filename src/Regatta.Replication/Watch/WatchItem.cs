@@ -8,13 +8,20 @@ public abstract record WatchItem
 {
     private WatchItem() { }
 
-    /// <summary>Events of the watch's keys, in order. Everything up to <paramref name="Revision"/> was sent with it.</summary>
+    /// <summary>
+    /// A batch of events for the watched keys, in order. With this batch, all events up to <paramref name="Revision"/> have been sent,
+    /// unless <paramref name="IsComplete"/> is false.
+    /// </summary>
     /// <param name="IsComplete">False: further events of <paramref name="Revision"/> follow.</param>
-    /// <param name="Chain">The chain hash at the last completely sent revision; null: unknown.</param>
+    /// <param name="Chain">
+    /// The chain hash (running hash of the table's history) at the last completely sent revision; null: unknown.
+    /// </param>
     public sealed record Events(ImmutableArray<WatchEvent> Items, long Revision, bool IsComplete, ChainHash? Chain) : WatchItem;
 
     /// <summary>A progress notification: all events up to <paramref name="Revision"/> have been sent.</summary>
-    /// <param name="Chain">As of <see cref="Events"/>.</param>
+    /// <param name="Chain">
+    /// The chain hash (running hash of the table's history) at the last completely sent revision; null: unknown.
+    /// </param>
     public sealed record Progress(long Revision, ChainHash? Chain) : WatchItem;
 
     /// <summary>The last message of a watch, with the reason why it ended.</summary>
@@ -26,12 +33,12 @@ public abstract record WatchEnd
 {
     private WatchEnd() { }
 
-    /// <summary>Its next revision was compacted.</summary>
+    /// <summary>The next revision that the watch needs was compacted.</summary>
     /// <param name="Oldest">The oldest revision that a watch can start at.</param>
     public sealed record Compacted(long Oldest) : WatchEnd;
 
     /// <summary>
-    /// The table's state on this node was replaced by a snapshot, or the table was closed. A new watch shows whether it can continue.
+    /// The table's state on this node was replaced by a snapshot, or the table was closed. The client can try to resume with a new watch.
     /// </summary>
     public sealed record Replaced : WatchEnd;
 

@@ -3,9 +3,11 @@ using Regatta.Core;
 namespace Regatta.Replication.Watch;
 
 /// <summary>How far a watch has read the changelog, with the hash that identifies the history up to there.</summary>
-/// <param name="Next">The next revision.</param>
-/// <param name="Before">The chain hash at the revision before; null: it is not known.</param>
-/// <param name="IsProven">False: the hash comes from the client and was not compared yet.</param>
+/// <param name="Next">The next revision to read.</param>
+/// <param name="Before">
+/// The chain hash (running hash of the table's history) at the revision before <paramref name="Next"/>; null: unknown.
+/// </param>
+/// <param name="IsProven">False: the hash comes from the client and has not yet been compared with the table's.</param>
 internal readonly record struct WatchPosition(long Next, ChainHash? Before, bool IsProven);
 
 /// <summary>The result of a watch's attempt to join the changelog reader that all caught-up watches of a table share.</summary>

@@ -10,8 +10,10 @@ namespace Regatta.Server.Access;
 /// This node's cache of the access rules and tokens, reloaded after every change of the catalogue (the system table that stores them). A
 /// follower site that is cut off keeps using the last known rules. Thread-safe.
 /// </summary>
-/// <param name="webTokens">Null: tokens of identity providers are refused.</param>
-/// <param name="isReceived">Whether the rules in the catalogue can be trusted to be complete; asked until it says yes.</param>
+/// <param name="webTokens">Verifies JWTs of an identity provider; null: JWTs are refused.</param>
+/// <param name="isReceived">
+/// Whether this node has the catalogue yet; a new follower site must replicate it first. Called until it returns true.
+/// </param>
 internal sealed partial class AccessControl(
     TableCatalogue catalogue, WebTokens? webTokens, Func<bool> isReceived, ILogger<AccessControl> logger)
 {

@@ -10,7 +10,7 @@ namespace Regatta.Server.Access;
 /// The access rules and tokens at one revision; decides whether a caller has a right. While there are no rules, every client that can
 /// connect may do everything. Immutable and thread-safe.
 /// </summary>
-/// <param name="Tokens">Identities by the hash of their tokens.</param>
+/// <param name="Tokens">Maps the hash of each bearer token to the name of its owner.</param>
 internal sealed record AccessPolicy(long Revision, ImmutableArray<AccessRule> Rules, FrozenDictionary<string, string> Tokens)
 {
     private static readonly ServerError NotReceived =

@@ -6,8 +6,8 @@ namespace Regatta.Server.Access;
 
 /// <summary>Grants an identity or a group rights on one or more tables, optionally only for a key prefix. Immutable.</summary>
 /// <param name="Who">An identity, <c>group:NAME</c>, or <see cref="Everybody"/>.</param>
-/// <param name="Tables">A table's name; with a * at the end all tables whose names begin so.</param>
-/// <param name="Prefix">The keys that begin so; empty: all keys.</param>
+/// <param name="Tables">A table name, or a name prefix followed by * for all tables with that prefix.</param>
+/// <param name="Prefix">The rule covers only keys with this prefix; empty: all keys.</param>
 internal sealed record AccessRule(string Who, string Tables, ByteString Prefix, AccessRights Rights)
 {
     public const string GroupPrefix = "group:";

@@ -2,15 +2,15 @@ using System.Text.Json.Serialization;
 
 namespace Regatta.Server.Access;
 
-/// <summary>A line of the audit log. It never has keys, values or secrets.</summary>
+/// <summary>One line of the audit log: who made which call, with what result. It never contains keys, values or secrets.</summary>
 /// <param name="Who">The caller; empty: unknown.</param>
 /// <param name="From">The caller's address.</param>
 /// <param name="Call">Service and method, such as <c>Tables.Delete</c>.</param>
 /// <param name="Table">The table; <c>*</c>: all of them; empty: none.</param>
 /// <param name="Result"><c>OK</c>, or a general kind of error such as <c>PermissionDenied</c>.</param>
-/// <param name="Reason">Why it failed.</param>
-/// <param name="Access">For calls that change access: the rule, or whose tokens.</param>
-/// <param name="Omitted">Refused calls since the last line that have no line: there were too many.</param>
+/// <param name="Reason">Why the call failed.</param>
+/// <param name="Access">For calls that change access: the rule that is changed, or the owner of the tokens.</param>
+/// <param name="Omitted">How many refused calls since the previous line were not logged, because there were too many.</param>
 internal sealed record AuditEntry(
     DateTimeOffset Time, string Node, string Who, string From, string Call, string Table, string Result, string? Reason, string? Access,
     int? Omitted = null)

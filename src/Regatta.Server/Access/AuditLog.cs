@@ -5,8 +5,8 @@ using Microsoft.Extensions.Logging;
 namespace Regatta.Server.Access;
 
 /// <summary>
-/// Writes who did what, one JSON object a line. At <see cref="MaxBytes"/> the file is renamed to FILE.1, which replaces the former one. If
-/// it cannot be written, calls go on, and the node's log says so. Thread-safe.
+/// Writes the audit log (who made which call) to a file, one JSON object per line. At <see cref="MaxBytes"/> the file is rotated to FILE.1.
+/// If writing fails, the node logs the failure and keeps serving calls. Thread-safe.
 /// </summary>
 internal sealed partial class AuditLog : IAsyncDisposable
 {

@@ -4,7 +4,7 @@ using Regatta.Server.Calls;
 namespace Regatta.Server.Access;
 
 /// <summary>A permission that a call needs: one right on a key range of a table. It is checked against the access rules.</summary>
-/// <param name="Right">One right.</param>
+/// <param name="Right">A single right, not a combination of flags.</param>
 /// <param name="Table">The table's name; <see cref="AccessRule.AllTables"/>: all of them.</param>
 internal readonly record struct RequiredAccess(AccessRights Right, string Table, KeyRange Keys)
 {

@@ -9,9 +9,9 @@ using Regatta.Tables.Site;
 
 namespace Regatta.Server.Admin;
 
-/// <summary>Adds and removes nodes of the site, and lists them.</summary>
+/// <summary>Serves the operators' calls that add, remove and list the nodes of this site.</summary>
 /// <param name="exposedPort">
-/// Why this node's options would be unsafe in a site of these nodes (HOST:PORT by id); null: they are safe.
+/// Checks this node's security options against a proposed list of nodes (HOST:PORT by node id). Returns why they would be unsafe, or null.
 /// </param>
 internal sealed class NodeChanges(
     Authorizer access, ServedTables tables, SiteMembership membership, SiteNodes nodes, CallDeadlines deadlines,

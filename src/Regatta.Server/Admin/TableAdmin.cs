@@ -11,8 +11,8 @@ using Regatta.Tables;
 namespace Regatta.Server.Admin;
 
 /// <summary>
-/// Creates, deletes and lists tables. A change is made at the leader site, and completes when this node has started or removed the table.
-/// The errors are those of Go Regatta. Thread-safe.
+/// Creates, deletes and lists tables. A change is made at the leader site, and completes when this node has opened or removed the table.
+/// Its errors match those of Go Regatta, for compatibility. Thread-safe.
 /// </summary>
 internal sealed class TableAdmin(
     Authorizer access, TableCatalogue catalogue, TableReconciler reconciler, TableAdmission admission, ServedTables served,

@@ -9,7 +9,7 @@ using Regatta.Tables.Snapshots;
 
 namespace Regatta.Server.Backups;
 
-/// <summary>This node's tables, as the source of backups.</summary>
+/// <summary>Gives the backup code access to this node's tables: lists them and takes their snapshots.</summary>
 internal sealed class NodeTables(ServerOptions options, ServedTables served, IGroupHost groups) : ITableSource
 {
     public string? Node => options.EffectiveNodeName;

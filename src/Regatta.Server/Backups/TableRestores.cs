@@ -17,9 +17,9 @@ using Regatta.Tables.Snapshots;
 namespace Regatta.Server.Backups;
 
 /// <summary>
-/// Restores tables from backups, at the leader site. The files are installed in a new, hidden table; then one transaction of the catalogue
-/// (the site's list of tables) gives it its name. So a restore that fails changes nothing, and a table that is replaced works until then.
-/// Thread-safe.
+/// Restores tables from backups, at the leader site. The files are installed in a new, hidden table; then one transaction on the catalogue
+/// (the site's list of tables) gives that table its final name. So a failed restore changes nothing, and a table that is being replaced
+/// stays usable until that transaction. Thread-safe.
 /// </summary>
 internal sealed partial class TableRestores(
     TableCatalogue catalogue, TableReconciler reconciler, TableAdmission admission, IGroupHost groups, Authorizer access,

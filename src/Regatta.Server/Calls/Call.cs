@@ -3,8 +3,8 @@ using Regatta.Protocol.Sessions;
 namespace Regatta.Server.Calls;
 
 /// <summary>
-/// One call to the server, whatever protocol has carried it: who makes it, until when, and in which session. The transport implements it.
-/// Owned by the task that serves the call.
+/// The context of one client request, independent of the protocol: its caller, deadline and session. Each transport implements it. Owned by
+/// the task that serves the call.
 /// </summary>
 internal abstract class Call
 {

@@ -3,8 +3,10 @@ using System.Collections.Immutable;
 namespace Regatta.Server.Calls;
 
 /// <summary>The identity of the client that makes a call: its name and groups. Immutable.</summary>
-/// <param name="Name">The common name of the client's certificate, or the name that its token was created for; empty: unknown.</param>
-/// <param name="Groups">The organizations in the certificate.</param>
+/// <param name="Name">
+/// The common name of the client's certificate, the owner of its bearer token, or the <c>sub</c> claim of its JWT; empty: unknown.
+/// </param>
+/// <param name="Groups">The organizations in the client's certificate, or the <c>groups</c> claim of its JWT.</param>
 internal sealed record Caller(string Name, ImmutableArray<string> Groups)
 {
     /// <summary>Neither a certificate nor a token was sent.</summary>

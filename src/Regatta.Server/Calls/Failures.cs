@@ -5,7 +5,7 @@ using Regatta.Tables;
 
 namespace Regatta.Server.Calls;
 
-/// <summary>Converts the outcomes of a table's Raft group to errors of a call.</summary>
+/// <summary>Converts failed Raft proposals and read barriers, and refused transactions, to the errors that clients receive.</summary>
 internal static class Failures
 {
     public const string NothingHappened = "nothing was written, trying again is safe";

@@ -13,7 +13,7 @@ internal abstract record Query
     public abstract long Revision { get; }
 
     /// <summary>A range read in key order, answered one page at a time.</summary>
-    /// <param name="At">The revision, which the node waits for; 0: the newest.</param>
+    /// <param name="At">The revision to read at; the node waits until it has applied it. 0: the newest.</param>
     public sealed record Paged(RangeQuery Range, long At) : Query
     {
         public override long Revision => At;
@@ -35,11 +35,13 @@ internal abstract record Query
 }
 
 /// <summary>The freshness that a read requires: consistency level, minimum revision and maximum staleness.</summary>
-/// <param name="MinRevision">0: any.</param>
-/// <param name="MaxStalenessMs">In milliseconds; 0: any.</param>
+/// <param name="MinRevision">The read must see at least this revision; 0: no minimum.</param>
+/// <param name="MaxStalenessMs">The read must see every write acknowledged more than this many milliseconds ago; 0: no limit.</param>
 internal readonly record struct Recency(ReadConsistency Consistency, long MinRevision = 0, ulong MaxStalenessMs = 0);
 
-/// <summary>Which earlier writes a read sees. The numbers equal those of regatta.v1.</summary>
+/// <summary>
+/// The consistency level of a read: which earlier writes it must see. The numbers match those of the gRPC API (regatta.v1).
+/// </summary>
 internal enum ReadConsistency
 {
     /// <summary>Those that this node has applied (serializable).</summary>

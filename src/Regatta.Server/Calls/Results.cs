@@ -2,8 +2,10 @@ using Regatta.Core;
 
 namespace Regatta.Server.Calls;
 
-/// <summary>Which table a reply shows at which revision, and which node has answered.</summary>
-/// <param name="GroupId">The table's Raft group; it tells the table's incarnation.</param>
+/// <summary>
+/// The header of a reply: the table and revision that the reply reflects, the node that answered, and the Raft term and leader.
+/// </summary>
+/// <param name="GroupId">The id of the table's Raft group. A table that is deleted and created again gets a new one.</param>
 /// <param name="LeaderNodeId">The group's leader; 0: none is known.</param>
 internal readonly record struct ReplyHeader(long GroupId, long NodeId, long Revision, long Term, long LeaderNodeId);
 
@@ -16,15 +18,15 @@ internal readonly record struct ReadResult(ReplyHeader Header, RangePage? Page, 
     public ReadOrigin Origin { get; init; }
 }
 
-/// <summary>How stale an answer is, and where it comes from.</summary>
-/// <param name="Staleness">Upper bound at the time of the read; null: unknown.</param>
+/// <summary>The staleness of a read's result, and the site that served the read.</summary>
+/// <param name="Staleness">Upper bound of the data's age at the time of the read; null: unknown.</param>
 /// <param name="Site">The name of the site that has answered; null: this one; empty: unknown.</param>
 internal readonly record struct ReadOrigin(TimeSpan? Staleness, string? Site = null);
 
 /// <summary>The answer to a request that renews or inspects a lease: its TTL, remaining time and keys.</summary>
-/// <param name="Ttl">Its full time in seconds; 0: there is no such lease.</param>
-/// <param name="Left">Seconds until it ends.</param>
-/// <param name="Keys">Its keys, if they were requested.</param>
+/// <param name="Ttl">The lease's full TTL in seconds; 0: there is no such lease.</param>
+/// <param name="Left">Seconds until the lease expires.</param>
+/// <param name="Keys">The keys attached to the lease, if they were requested.</param>
 internal sealed record LeaseResult(ReplyHeader Header, long Ttl, long Left, IReadOnlyList<ReadOnlyMemory<byte>> Keys);
 
 /// <summary>The ids of a table's leases.</summary>

@@ -6,8 +6,8 @@ using Regatta.Core.Admission;
 namespace Regatta.Server.Calls;
 
 /// <summary>
-/// Rejects invalid commands and queries before they run; a command that is in the Raft log is no longer validated. The order of the checks
-/// is visible to clients and matches Go Regatta: the form of the request, whether the table exists, the limits.
+/// Rejects invalid commands and queries before they run or enter the Raft log. The order of the checks decides which error a client sees,
+/// and matches Go Regatta: first the form of the request, then whether the table exists, then the limits.
 /// </summary>
 internal static class Validation
 {

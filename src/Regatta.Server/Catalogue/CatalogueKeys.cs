@@ -7,10 +7,12 @@ namespace Regatta.Server.Catalogue;
 
 /// <summary>
 /// The key layout of the catalogue (the system table that lists the site's tables), and the numbering of tables and their Raft groups.
+/// </summary>
+/// <remarks>
 /// <c>table/NAME</c>: the table of that name, while it exists. <c>tombstone/GROUP</c>: the group's table was deleted, so its data must be
 /// deleted wherever it is found. Tombstones are never removed, because a node may have been offline for any time. <c>restore/NAME</c>: a
 /// table that is being restored from a backup, and will get that name. <c>site/SITE/NODE</c>: a node that serves other sites.
-/// </summary>
+/// </remarks>
 internal static class CatalogueKeys
 {
     /// <summary>The catalogue's own Raft group.</summary>

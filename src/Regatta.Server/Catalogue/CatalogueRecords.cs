@@ -6,11 +6,12 @@ namespace Regatta.Server.Catalogue;
 
 /// <summary>The stored record of a table in the catalogue (the site's list of tables), at the key <c>table/NAME</c>.</summary>
 /// <param name="Format">Version of this record; 1.</param>
-/// <param name="Created">By the clock of the node that took the request; for people.</param>
+/// <param name="Created">When the table was created, by the clock of the node that took the request; for display only.</param>
 /// <param name="Incarnation">
-/// The number of the table's incarnation, if it was restored from a backup; 0: it follows from the revision that created the key.
+/// Distinguishes the table from others that had the same name. Stored only for a table restored from a backup; 0: it is derived from
+/// <c>Epoch</c> and the key's create revision.
 /// </param>
-/// <param name="Epoch">Number of the site epoch in which the table was created.</param>
+/// <param name="Epoch">The epoch (the numbered period of one leader site) in which the table was created.</param>
 internal sealed record TableRecord(
     int Format, string Name, DateTimeOffset Created,
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long Incarnation = 0,
@@ -20,8 +21,8 @@ internal sealed record TableRecord(
 /// The stored record of a restore in progress, at the key <c>restore/NAME</c> of the catalogue (the site's list of tables).
 /// </summary>
 /// <param name="Format">Version of this record; 1.</param>
-/// <param name="NodeId">The node that does it. At its next start it gives the restore up.</param>
-/// <param name="Epoch">As for <see cref="TableRecord"/>.</param>
+/// <param name="NodeId">The node that runs the restore. If that node restarts, it aborts the restore.</param>
+/// <param name="Epoch">The epoch (the numbered period of one leader site) in which the restore began.</param>
 internal sealed record RestoreRecord(
     int Format, string Name, long NodeId, DateTimeOffset Begun,
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long Epoch = 0);
@@ -30,16 +31,16 @@ internal sealed record RestoreRecord(
 /// The address at which other sites reach a node, as stored in the catalogue (the system table that all sites replicate).
 /// </summary>
 /// <param name="Format">Version of this record; 1.</param>
-/// <param name="Site">Id of its site.</param>
-/// <param name="SiteName">Name of its site, for people.</param>
-/// <param name="Address">Its URL for other sites.</param>
+/// <param name="Site">The id of the node's site.</param>
+/// <param name="SiteName">The name of the node's site, for display.</param>
+/// <param name="Address">The URL that other sites connect to.</param>
 internal sealed record SiteNodeRecord(int Format, Guid Site, long NodeId, string SiteName, string Address);
 
 /// <summary>
 /// The record of a deleted table in the catalogue (the site's list of tables). It tells every node to delete the table's data.
 /// </summary>
 /// <param name="Format">Version of this record; 1.</param>
-/// <param name="Deleted">By the clock of the node that took the request; for people.</param>
+/// <param name="Deleted">When the table was deleted, by the clock of the node that took the request; for display only.</param>
 internal sealed record TombstoneRecord(int Format, string Name, long GroupId, DateTimeOffset Deleted);
 
 /// <summary>

@@ -5,8 +5,13 @@ using Regatta.Core;
 namespace Regatta.Server.Catalogue;
 
 /// <summary>A table as the catalogue (the site's list of tables) lists it, whether or not this node has opened it.</summary>
-/// <param name="Number">The number of its incarnation, see <see cref="CatalogueKeys.NumberOf"/>.</param>
-/// <param name="Written">Catalogue revision that wrote its record. A table that was restored from a backup has got its name later.</param>
+/// <param name="Number">
+/// The table's incarnation number, which distinguishes it from other tables that had the same name; see <see
+/// cref="CatalogueKeys.NumberOf"/>.
+/// </param>
+/// <param name="Written">
+/// The catalogue revision that wrote the table's record; for a restored table, the revision that completed the restore.
+/// </param>
 internal sealed record CatalogueTable(string Name, long Number, long Written, DateTimeOffset Created)
 {
     private const string Restored = "restore/";
@@ -29,9 +34,9 @@ internal sealed record CatalogueTable(string Name, long Number, long Written, Da
 }
 
 /// <summary>A table that is being restored from a backup. It already has a Raft group, but clients cannot use it yet.</summary>
-/// <param name="Name">The name that it will get.</param>
-/// <param name="Number">As for <see cref="CatalogueTable"/>.</param>
-/// <param name="NodeId">The node that does it.</param>
+/// <param name="Name">The name that the table gets when the restore completes.</param>
+/// <param name="Number">The table's incarnation number, which distinguishes it from other tables that had the same name.</param>
+/// <param name="NodeId">The node that runs the restore.</param>
 internal sealed record CatalogueRestore(string Name, long Number, long NodeId)
 {
     /// <summary>The catalogue revision that has begun it.</summary>
@@ -43,9 +48,9 @@ internal sealed record CatalogueRestore(string Name, long Number, long NodeId)
 /// <summary>
 /// The decoded content of the catalogue (the site's list of tables) at one revision: tables, restores and deleted tables.
 /// </summary>
-/// <param name="Tables">Sorted by name.</param>
+/// <param name="Tables">The existing tables, sorted by name.</param>
 /// <param name="Restores">Tables that are being restored.</param>
-/// <param name="Dropped">Groups with a tombstone.</param>
+/// <param name="Dropped">The Raft group ids of deleted tables.</param>
 internal sealed record CatalogueState(
     long Revision, ImmutableArray<CatalogueTable> Tables, ImmutableArray<CatalogueRestore> Restores, ImmutableHashSet<long> Dropped)
 {

@@ -1,7 +1,8 @@
 namespace Regatta.Server.Catalogue;
 
 /// <summary>
-/// Lets callers wait until a revision is reached. The revision only decreases if the state was replaced by another one. Thread-safe.
+/// Publishes a revision number, and lets callers wait until it reaches a given value. The revision decreases only if the underlying state
+/// is replaced. Thread-safe.
 /// </summary>
 internal sealed class RevisionSignal
 {

@@ -196,7 +196,8 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
 }
 
 /// <summary>
-/// The version of the catalogue (the site's list of tables) that a reader has seen, so that it can wait for the next change. Read the epoch
-/// (the period of one leader site) before the revision: then a change in between is noticed.
+/// The version of the catalogue (the site's list of tables) that a reader has seen, so that it can wait for the next change.
 /// </summary>
+/// <remarks>Read <c>Epoch</c> before <c>Revision</c>, so that a change between the two reads is not missed.</remarks>
+/// <param name="Epoch">The catalogue's epoch: the numbered period of one leader site.</param>
 internal readonly record struct CataloguePlace(SiteEpoch Epoch, long Revision);

@@ -3,7 +3,7 @@ using Regatta.Storage;
 
 namespace Regatta.Server.Catalogue;
 
-/// <summary>How many tables a node can open within its limit of open files, and the errors when there are more.</summary>
+/// <summary>Derives the maximum number of tables on a node from its limit of open files, and builds the errors for exceeding it.</summary>
 internal sealed class TableLimit(long nodeId, OpenFileLimit files)
 {
     public long Files => files.Files;

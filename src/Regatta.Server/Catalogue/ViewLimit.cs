@@ -4,7 +4,7 @@ namespace Regatta.Server.Catalogue;
 /// Limits how many calls of one kind hold a view (a consistent read snapshot of a table) open, and signals when none does. Thread-safe.
 /// </summary>
 /// <param name="most">Maximum number of open views.</param>
-/// <param name="calls">Name of the calls, for error messages.</param>
+/// <param name="calls">The name of this kind of call, for error messages.</param>
 internal sealed class ViewLimit(int most, string calls)
 {
     private readonly Lock _gate = new();

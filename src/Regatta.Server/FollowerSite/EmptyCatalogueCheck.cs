@@ -7,7 +7,7 @@ namespace Regatta.Server.FollowerSite;
 /// because it has not been replicated yet. Both have revision 0, so this polls the leader site until the first revision has arrived.
 /// Thread-safe.
 /// </summary>
-/// <param name="revision">Of the catalogue on this node.</param>
+/// <param name="revision">Returns the catalogue's revision on this node.</param>
 internal sealed class EmptyCatalogueCheck(ILeaderSite leader, Func<long> revision, TimeProvider time)
 {
     private static readonly TimeSpan AskAgain = TimeSpan.FromMilliseconds(500);

@@ -11,8 +11,10 @@ namespace Regatta.Server.FollowerSite;
 /// At a follower site: moves a table's Raft leadership from a node that has been unable to reach the leader site for a while to one that
 /// can. Replication then resumes, because the Raft leader is the node that pulls the table's changes.
 /// </summary>
-/// <param name="targets">The replicated tables.</param>
-/// <param name="status">Returns the status of this node's puller of a group; null: it has none.</param>
+/// <param name="targets">Returns the tables that are replicated from the leader site.</param>
+/// <param name="status">
+/// Given a Raft group id, returns the status of this node's pulling of that table; null: this node does not pull it.
+/// </param>
 internal sealed partial class PullHandover(
     SiteRpc rpc, Func<IEnumerable<PullTarget>> targets, Func<long, PullStatus?> status, TimeProvider time, ILogger<PullHandover> logger)
 {

@@ -6,16 +6,16 @@ using Regatta.Server.Reads;
 namespace Regatta.Server.History;
 
 /// <summary>A key that differs between a table's current state and an earlier one, with its record in each.</summary>
-/// <param name="Now">Null: it does not exist. Its value is empty unless it was asked for.</param>
-/// <param name="Then">Null: it did not exist.</param>
+/// <param name="Now">The current record; null: the key does not exist now. Its value is empty unless values were requested.</param>
+/// <param name="Then">The earlier record; null: the key did not exist then.</param>
 internal readonly record struct KeyDifference(ReadOnlyMemory<byte> Key, KeyRecord? Now, KeyRecord? Then)
 {
     public long Bytes => Key.Length + (Now?.Value.Length ?? 0) + (Then?.Value.Length ?? 0);
 }
 
 /// <summary>The result of comparing a table with an earlier revision or another table: the keys that differ.</summary>
-/// <param name="Now">The revision that was compared.</param>
-/// <param name="Then">The earlier one; 0: the content of another table.</param>
+/// <param name="Now">The table's revision at the time of the comparison.</param>
+/// <param name="Then">The earlier revision; 0: the table was compared with another table.</param>
 internal sealed record PastDifference(long Now, long Then, IReadOnlyList<KeyDifference> Keys);
 
 /// <summary>Compares a table with its earlier state, or with another table. Thread-safe.</summary>

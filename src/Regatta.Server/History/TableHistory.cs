@@ -18,7 +18,7 @@ internal abstract record EarlierState
     public sealed record AtRevision(long Revision) : EarlierState;
 
     /// <summary>The table's state at a wall-clock time.</summary>
-    /// <param name="Milliseconds">Since 1970.</param>
+    /// <param name="Milliseconds">Unix time in milliseconds.</param>
     public sealed record AtTime(long Milliseconds) : EarlierState;
 
     /// <summary>The content of another table, such as one that was restored from a backup.</summary>

@@ -15,8 +15,8 @@ using Regatta.Server.Staleness;
 namespace Regatta.Server.LeaderSite;
 
 /// <summary>
-/// Answers the control requests of other sites: the list of tables, freshness watermarks (from which they calculate staleness), which site
-/// leads, status reports, and the handover to a new leader site. <c>TableFeeds</c> sends the data. Thread-safe.
+/// Answers the control requests of other sites: the list of tables, freshness watermarks (the revision and time from which staleness is
+/// calculated), which site leads, status reports, and the handover to a new leader site. <c>TableFeeds</c> sends the data. Thread-safe.
 /// </summary>
 internal sealed class FollowerRequests(
     Authorizer access, Sessions sessions, TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, EpochGossip gossip,

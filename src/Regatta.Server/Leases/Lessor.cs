@@ -211,7 +211,7 @@ internal sealed partial class Lessor(
     }
 
     /// <summary>The timer of one lease: its TTL, when it was last started, and whether the lease is being revoked.</summary>
-    /// <param name="Granted">See <see cref="TableLease"/>.</param>
-    /// <param name="Began">A timestamp.</param>
+    /// <param name="Granted">The index of the Raft entry that granted the lease; it distinguishes leases that reuse an id.</param>
+    /// <param name="Began">When the TTL last started to run, as a timestamp of the monotonic clock.</param>
     private readonly record struct LeaseTime(long Granted, TimeSpan Ttl, long Began, bool IsEnding);
 }

@@ -13,8 +13,8 @@ using Regatta.Tables;
 
 namespace Regatta.Server.Leases;
 
-/// <summary>A caller's place in a <see cref="WaitQueue"/>.</summary>
-/// <param name="CreateRevision">Of the key. It grows from holder to holder, so it can serve as a fencing token.</param>
+/// <summary>A caller's position in the queue of a lock or election (<see cref="WaitQueue"/>): its key and lease.</summary>
+/// <param name="CreateRevision">The key's create revision. It grows from holder to holder, so it can serve as a fencing token.</param>
 internal sealed record QueuePlace(ReadOnlyMemory<byte> Key, long CreateRevision, long Lease);
 
 /// <summary>

@@ -1,10 +1,11 @@
 namespace Regatta.Server.Members;
 
 /// <summary>
-/// Guards a feature during a rolling upgrade: checks that no node of the site that answers is too old to read the feature's data. A
+/// Guards a feature during a rolling upgrade: checks that every reachable node of the site is new enough to read the feature's data. A
 /// positive result is cached. Thread-safe.
 /// </summary>
-/// <param name="what">The feature, for the error.</param>
+/// <param name="level">The <c>FeatureLevel</c> that the nodes must support.</param>
+/// <param name="what">The feature's name, for the error message.</param>
 internal sealed class FeatureCheck(SiteNodes nodes, int level, string what)
 {
     private volatile bool _isDone;

@@ -1,9 +1,9 @@
 namespace Regatta.Server.Members;
 
 /// <summary>
-/// Numbers the features that write data which older versions cannot read; each version that adds one has the next level. A node uses such a
-/// feature only after it has asked the other nodes of its site for their levels. So nodes can be upgraded one by one, and downgraded until
-/// the feature is used.
+/// Version numbers for features that write data which older releases cannot read; each release that adds one has the next level. A node
+/// uses such a feature only after it has asked the other nodes of its site for their levels. So nodes can be upgraded one by one, and
+/// downgraded until the feature is used.
 /// </summary>
 internal static class FeatureLevel
 {

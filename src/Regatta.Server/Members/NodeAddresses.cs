@@ -5,9 +5,9 @@ using Regatta.Tables;
 namespace Regatta.Server.Members;
 
 /// <summary>
-/// The addresses that the node listens on, with the ports that the system chose. Known before the first call is served. Thread-safe.
+/// The addresses that this node listens on and advertises, with the ports actually bound. Set before the first call is served. Thread-safe.
 /// </summary>
-/// <param name="site">Knows the node's host if the site has others.</param>
+/// <param name="site">Provides the host name by which the site's other nodes, if any, reach this node.</param>
 internal sealed class NodeAddresses(ServerOptions options, ISiteLink site)
 {
     /// <summary>The port for clients.</summary>

@@ -7,9 +7,9 @@ namespace Regatta.Server.Members;
 /// <summary>
 /// One node's hashes of a table at one revision, for comparing replicas: of its content, and of all its changes so far (the chain hash).
 /// </summary>
-/// <param name="Content">Null if only the chain hash was requested.</param>
+/// <param name="Content">The hash of the table's content; null if only the chain hash was requested.</param>
 /// <param name="Chain">The chain hash at the revision.</param>
-/// <param name="Failure">Reason why there are no hashes; null if there are.</param>
+/// <param name="Failure">Why the node could not compute the hashes; null on success.</param>
 internal sealed record NodeHashes(long NodeId, long Revision, TableHash? Content, ChainHash Chain, ServerError? Failure)
 {
     /// <summary>The node had already applied later revisions: try a newer one.</summary>

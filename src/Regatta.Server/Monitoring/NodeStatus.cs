@@ -21,7 +21,7 @@ using HotKeysResponse = Regatta.Protocol.V1Ext.HotKeysResponse;
 
 namespace Regatta.Server.Monitoring;
 
-/// <summary>What this node tells operators about itself and its tables. Thread-safe.</summary>
+/// <summary>Serves the operators' status calls about this node and its tables. Thread-safe.</summary>
 internal sealed class NodeStatus(
     Authorizer access, NodeDirectory directory, IGroupHost groups, ServedTables served, SiteLeadership leadership, SiteFollowing following,
     Readiness readiness, HotKeys hot, SiteRpc rpc, ServerOptions options, TimeProvider time)

@@ -6,7 +6,9 @@ using Regatta.Tables.Hosting;
 
 namespace Regatta.Server.Monitoring;
 
-/// <summary>Whether the node can serve reads and writes, by table. Thread-safe; cheap enough to be called several times a second.</summary>
+/// <summary>
+/// Reports, per table, whether this node can serve reads and writes. Thread-safe; cheap enough to be called several times a second.
+/// </summary>
 internal sealed class Readiness(ServedTables served, IGroupHost groups, SiteFollower follower)
 {
     private const int MostNames = 10;

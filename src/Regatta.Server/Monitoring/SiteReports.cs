@@ -182,6 +182,7 @@ internal sealed class SiteReports(
         rpc.AskOthersAsync(new NodeRequest { Sites = new SitesRequest() }, PeerTimeout, cancellationToken);
 
     /// <summary>The latest status report of one site, with its time on this node's clock.</summary>
-    /// <param name="At">When it was true; a timestamp.</param>
+    /// <param name="Said">The report as the site sent it.</param>
+    /// <param name="At">When the report was made: the time of its arrival minus its age, as a monotonic timestamp.</param>
     private sealed record Report(SiteReport Said, long At);
 }

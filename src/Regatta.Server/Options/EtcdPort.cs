@@ -4,7 +4,7 @@ using System.Globalization;
 namespace Regatta.Server.Options;
 
 /// <summary>A port that serves one table to etcd's clients, on the interface of <c>api.address</c>.</summary>
-/// <param name="Number">0: the system chooses.</param>
+/// <param name="Number">The port number; 0: the operating system chooses a free port.</param>
 /// <param name="Table">The table's name.</param>
 public sealed record EtcdPort(int Number, string Table)
 {

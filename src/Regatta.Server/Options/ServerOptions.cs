@@ -6,7 +6,7 @@ using Regatta.Storage.DataDirectory;
 
 namespace Regatta.Server.Options;
 
-/// <summary>The options of a node that decide what the server does. The values here are the defaults. Immutable.</summary>
+/// <summary>The part of a node's configuration that the server's logic reads. The initial values are the defaults. Immutable.</summary>
 public record ServerOptions
 {
     public string ClusterName { get; init; } = DefaultClusterName;

@@ -11,7 +11,7 @@ using Regatta.Server.Staleness;
 
 namespace Regatta.Server.Peers;
 
-/// <summary>Answers what the other nodes of this site send by <see cref="SiteRpc"/>. Thread-safe.</summary>
+/// <summary>Answers the requests that the other nodes of this site send through <see cref="SiteRpc"/>. Thread-safe.</summary>
 internal sealed class PeerRequests(
     SiteNodes nodes, NodeAddresses addresses, ServedTables tables, TableHashing hashing, SiteFollower follower, SiteFollowing following,
     FreshnessProbes probes, Lessor lessor, SiteReports reports, HotKeys hotKeys, ServerOptions options)

@@ -3,7 +3,7 @@ using Google.Protobuf;
 
 namespace Regatta.Server.Peers;
 
-/// <summary>Requests of other nodes that this one is working on, so that they can be cancelled. Thread-safe.</summary>
+/// <summary>Tracks the requests from other nodes that are in progress on this node, so that they can be cancelled. Thread-safe.</summary>
 internal sealed class PendingRequests
 {
     private readonly ConcurrentDictionary<ByteString, CancellationTokenSource> _open = new();

@@ -11,7 +11,9 @@ using Regatta.Server.Staleness;
 
 namespace Regatta.Server.Reads;
 
-/// <summary>Answers reads from this node's state, as soon as that is recent enough. Thread-safe.</summary>
+/// <summary>
+/// Answers reads from this node's replica of a table, after waiting until it is as recent as the read requires. Thread-safe.
+/// </summary>
 internal sealed class LocalReads(
     ServedTables tables, SiteLeadership leadership, Freshness freshness, ReadScheduler scheduler, SortedReads sorted, TxnCost cost,
     CallDeadlines deadlines, ServerOptions options, TimeProvider time)

@@ -5,7 +5,9 @@ using Regatta.Server.Options;
 
 namespace Regatta.Server.Reads;
 
-/// <summary>Refuses transactions that read too much. Applying one blocks its table on every node, so it must not reach the log.</summary>
+/// <summary>
+/// Refuses a transaction that would read too much data, before it enters the Raft log: applying it would block its table on every node.
+/// </summary>
 internal sealed class TxnCost(ReadScheduler scheduler, ServerOptions options)
 {
     private const int ManyParts = 500;

@@ -4,18 +4,22 @@ using Regatta.Server.Calls;
 
 namespace Regatta.Server.Routing;
 
-/// <summary>A client's call on its way to the leader site.</summary>
-/// <param name="Client">The call at this site. Its session learns if the leader site has a newer table of that name.</param>
+/// <summary>A client's call that a follower site forwards, with the context that the leader site needs to check it.</summary>
+/// <param name="Client">The original call at this site. Its session is updated if the leader site has recreated the table.</param>
 /// <param name="History">
-/// The history that this site follows. A leader site with another one refuses the call before it has any effect.
+/// The history id: identifies the data set that this site replicates. A leader site with a different id refuses the call before it has any
+/// effect.
 /// </param>
-/// <param name="Caller">Whom the leader site's rules judge. It may have rules that this site does not know yet.</param>
-/// <param name="State">This site's state of the table; null: unknown, or the leader site need not compare it.</param>
+/// <param name="Caller">
+/// The client's identity. The leader site checks it against its own access rules, which may be newer than this site's.
+/// </param>
+/// <param name="State">This site's position in the table's history, to detect divergence; null: unknown, or no check is needed.</param>
 internal sealed record ForwardedCall(Call Client, ByteString Table, Guid History, Caller Caller, FollowedState? State);
 
 /// <summary>
 /// At a follower site: forwards clients' calls to the leader site. A write is retried at another node only if it certainly had no effect;
-/// other calls are retried until a node answers. Errors are <see cref="ServerException"/>s with the leader site's kind. Thread-safe.
+/// other calls are retried until a node answers. The leader site's errors are thrown as <see cref="ServerException"/>s of the same
+/// <c>ErrorKind</c>. Thread-safe.
 /// </summary>
 internal interface IForwarder
 {

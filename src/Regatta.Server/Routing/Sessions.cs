@@ -6,10 +6,10 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Routing;
 
 /// <summary>
-/// Gives client sessions read-your-writes and monotonic reads (guarantees G3, G4): a read waits for the revision in the session's token,
-/// and each reply advances the token. If the table was deleted and created again since the session saw it, the call is refused (G7).
-/// Thread-safe.
+/// Gives client sessions read-your-writes and monotonic reads: a read waits for the revision in the session's token, and each reply
+/// advances the token. If the table was deleted and created again since the session saw it, the call is refused. Thread-safe.
 /// </summary>
+/// <remarks>These are G3, G4 and G7 in docs/reference/guarantees.md.</remarks>
 internal sealed class Sessions(ServedTables tables, TableReconciler reconciler, TableCatalogue catalogue, CallDeadlines deadlines)
 {
     private readonly Guid _history = catalogue.History;

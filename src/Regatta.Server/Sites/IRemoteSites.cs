@@ -7,8 +7,8 @@ using Regatta.Server.Calls;
 namespace Regatta.Server.Sites;
 
 /// <summary>
-/// The node's connections to other sites, for everything but forwarded calls of clients. Without an answer, the methods throw a
-/// <see cref="LeaderSiteException"/>. Thread-safe.
+/// This node's client for requests to other sites, except for forwarded client calls (see <c>IForwarder</c>). If a site does not answer,
+/// the methods throw a <see cref="LeaderSiteException"/>. Thread-safe.
 /// </summary>
 internal interface IRemoteSites : ILeaderSite
 {

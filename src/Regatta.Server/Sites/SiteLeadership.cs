@@ -8,12 +8,14 @@ using Regatta.Tables;
 namespace Regatta.Server.Sites;
 
 /// <summary>
-/// This node's knowledge of which site is the leader site, and so whether this site may accept writes. It uses the epoch (the numbered
-/// period of one leader site) in the catalogue (the replicated system table), or a later one learned by gossip until the catalogue has it,
-/// too. Thread-safe; cheap enough for every request.
+/// Tracks which site is the leader site, and so whether this site may accept writes. Thread-safe; cheap enough for every request.
 /// </summary>
+/// <remarks>
+/// The newest known epoch (the numbered period of one leader site) decides. It comes from the catalogue (the replicated system table), or
+/// from gossip if the catalogue does not have it yet.
+/// </remarks>
 /// <param name="site">Id of this site.</param>
-/// <param name="hasFounded">This site has founded the history, and leads in the first epoch.</param>
+/// <param name="hasFounded">Whether this site is the original leader site, which leads until another site is promoted.</param>
 internal sealed partial class SiteLeadership(Guid site, bool hasFounded, TableCatalogue catalogue, ILogger<SiteLeadership> logger)
 {
     /// <summary>

@@ -7,10 +7,13 @@ using Regatta.Tables;
 namespace Regatta.Server.Sites;
 
 /// <summary>
-/// Completes a change of the leader site: writes the marker of the new epoch (the period of one leader site) into each table that lacks it.
-/// The site that began the epoch does so; for a table created since, the new leader site. Each node handles the tables of which it is the
-/// Raft leader. It can be repeated at any time, also after a crash.
+/// Completes a change of the leader site: writes the marker that starts the new epoch (the period of one leader site) into each table that
+/// lacks it. Idempotent, so it can be repeated after a crash.
 /// </summary>
+/// <remarks>
+/// In a planned handover the old leader site writes the markers. The new leader site writes them in a forced promotion, and for tables
+/// created in the new epoch. Each node handles the tables of which it is the Raft leader.
+/// </remarks>
 internal sealed partial class TableEpochs(SiteLeadership leadership, TableCatalogue catalogue, ServedTables served, ServerOptions options,
     TimeProvider time, ILogger<TableEpochs> logger)
 {

@@ -10,9 +10,9 @@ namespace Regatta.Server.Staleness;
 /// watermark (a time before which all committed writes are visible here). A watermark that is too old for a read is renewed: at the leader
 /// site by a read barrier, at a follower site by asking the leader site. Thread-safe.
 /// </summary>
-/// <param name="accepts">Whether this site accepts writes to a table: then its state has everything that was committed.</param>
-/// <param name="probe">Returns null at the leader site.</param>
-/// <param name="isKnown">As <see cref="IsKnown"/>.</param>
+/// <param name="accepts">Whether this site accepts writes to the given table. If it does, no other site has newer writes.</param>
+/// <param name="probe">Returns the client that asks the leader site for watermarks; null while this site is the leader site.</param>
+/// <param name="isKnown">False if the leader site runs Go Regatta, which reports no staleness.</param>
 internal sealed class Freshness(Func<ServedTable, bool> accepts, Func<LeaderSiteProbe?> probe, bool isKnown, TimeProvider time)
 {
     private static readonly ServerError NotKnown = new(

@@ -8,9 +8,12 @@ namespace Regatta.Server.Staleness;
 
 /// <summary>
 /// At a follower site: asks the leader site for freshness watermarks (the revision and time from which a table's staleness is calculated).
-/// If its one request fails, <c>ProbeAllAsync</c> falls back to the other nodes of this site. <c>TableAsync</c> tries the leader site's
-/// nodes in turn and has no fallback. Thread-safe.
+/// Thread-safe.
 /// </summary>
+/// <remarks>
+/// <c>ProbeAllAsync</c> sends one request, and asks the other nodes of this site if that fails. <c>TableAsync</c> tries the leader site's
+/// nodes in turn and has no fallback.
+/// </remarks>
 internal sealed class LeaderSiteProbe(IRemoteSites sites, PeerProbe peers, ProbeMessages messages, TimeProvider time)
 {
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(1);

@@ -22,9 +22,9 @@ internal interface IWatchClient
 internal abstract record WatchCommand(long Id)
 {
     /// <summary>Opens a watch on keys of a table.</summary>
-    /// <param name="Start">Its revision 0 means the next one.</param>
+    /// <param name="Start">Where the watch starts; revision 0 means the table's next revision.</param>
     /// <param name="WantsProgress">The watch reports its progress every few seconds.</param>
-    /// <param name="Known">The incarnation of the table that the client has seen; null: any.</param>
+    /// <param name="Known">The table's incarnation (its id, which changes when it is recreated) that the client expects; null: any.</param>
     public sealed record Create(
         long Id, ByteString Table, WatchedKeys Keys, WatchStart Start, bool WantsProgress, Incarnation? Known = null)
         : WatchCommand(Id);
@@ -45,12 +45,19 @@ internal abstract record WatchCommand(long Id)
 internal abstract record WatchMessage(long Id)
 {
     /// <summary>Confirms that the watch is open; its first message. The watch begins after the header's revision.</summary>
-    /// <param name="Chain">The chain hash at that revision; null: unknown, or the client may not know it.</param>
+    /// <param name="Incarnation">The table's id, which changes when the table is deleted and created again.</param>
+    /// <param name="Chain">
+    /// The hash over all of the table's changes up to the header's revision, with which a resumed watch detects a diverged history; null:
+    /// unknown, or the client is not allowed to see it.
+    /// </param>
     public sealed record Created(long Id, ReplyHeader Header, Incarnation Incarnation, ChainHash? Chain) : WatchMessage(Id);
 
     /// <summary>A batch of events, which brings the watch up to the header's revision. Without events it only reports progress.</summary>
     /// <param name="More">Further events of the header's revision follow.</param>
-    /// <param name="Chain">The chain hash at the last complete revision, as for <see cref="Created"/>.</param>
+    /// <param name="Chain">
+    /// The hash over all of the table's changes up to the last revision that was sent completely; null: unknown, or the client is not
+    /// allowed to see it.
+    /// </param>
     public sealed record Changes(long Id, ReplyHeader Header, ImmutableArray<WatchEvent> Events, bool More, ChainHash? Chain)
         : WatchMessage(Id);
 

@@ -3,7 +3,10 @@ using Regatta.Server.Catalogue;
 
 namespace Regatta.Server.Watches;
 
-/// <summary>A watch of a <see cref="WatchStream"/>. It gets its events from the table's <see cref="TableWatches"/>.</summary>
+/// <summary>
+/// The server's state of one active watch in a client's <see cref="WatchStream"/>. Its events come from the table's <see
+/// cref="TableWatches"/>.
+/// </summary>
 internal sealed class OpenWatch
 {
     /// <summary>The client has been told that it is open.</summary>

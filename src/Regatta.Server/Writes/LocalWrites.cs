@@ -13,7 +13,7 @@ using Regatta.Tables;
 namespace Regatta.Server.Writes;
 
 /// <summary>At the leader site: checks a write against the limits, and proposes it to the table's Raft group. Thread-safe.</summary>
-/// <param name="features">Whether all nodes can apply commands with etcd's rules.</param>
+/// <param name="features">Checks that the site's nodes are new enough to apply the commands of the etcd API.</param>
 internal sealed class LocalWrites(
     ServedTables tables, SiteLeadership leadership, FeatureCheck features, TxnCost cost, SortedReads sorted, WriteOrigins origins,
     ServerOptions options)

@@ -5,8 +5,8 @@ using Regatta.Server.Calls;
 namespace Regatta.Server.Writes;
 
 /// <summary>
-/// Measures the previous records that a write will return, before the write is proposed: a write whose reply could not be sent is refused.
-/// Concurrent writes may still make the reply larger than measured.
+/// Measures the size of the previous key-value pairs that a write will return (etcd's <c>prev_kv</c>), so that a write whose reply would be
+/// too large is refused before it is proposed. Concurrent writes may still make the reply larger than measured.
 /// </summary>
 internal static class PreviousRecords
 {

@@ -7,7 +7,9 @@ using Regatta.Server.Options;
 
 namespace Regatta.Server.Writes;
 
-/// <summary>Adds the author to a write, for the table's history, and passes on the caller's trace. Thread-safe.</summary>
+/// <summary>
+/// Stamps a write with the caller's name and the time, for the table's change history, and with the caller's trace context. Thread-safe.
+/// </summary>
 internal sealed class WriteOrigins(Authorizer access, SiteNodes nodes, ServerOptions options, TimeProvider time)
 {
     private readonly FeatureCheck _traces = new(nodes, FeatureLevel.Traces, "traces of writes");

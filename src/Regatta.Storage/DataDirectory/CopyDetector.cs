@@ -6,9 +6,9 @@ using Regatta.Storage.Files;
 namespace Regatta.Storage.DataDirectory;
 
 /// <summary>
-/// Detects that a data directory is a copy: the file <c>place</c> contains its own inode and creation time, which differ in a copy. A
-/// restored copy may lack what its node has acknowledged since. Clones below the file system are not detected, nor are copies on systems
-/// that do not report creation times.
+/// Detects that a data directory is a copy, such as a restored backup, which may lack writes that the node acknowledged after it was made.
+/// The file <c>place</c> stores its own inode number and creation time, and these differ in a copy. Block-level clones are not detected,
+/// nor are copies on systems that do not report creation times.
 /// </summary>
 internal static class CopyDetector
 {

@@ -6,7 +6,10 @@ using Regatta.Storage.Stores;
 namespace Regatta.Storage.DataDirectory;
 
 /// <summary>
-/// A node's data directory, locked while this object lives.
+/// A node's data directory: provides its paths and the node's stored identity, and locks it against other processes until disposed. Opening
+/// it cleans up directories whose creation or deletion a crash interrupted.
+/// </summary>
+/// <remarks>
 /// <code>
 /// node.json              identity and state of the node
 /// place                  inode and creation time, to detect a copy
@@ -14,11 +17,10 @@ namespace Regatta.Storage.DataDirectory;
 /// log/                   RaftLogStore
 /// tables/GROUP/NAME/     TableStore; see TableStates
 /// snapshots/GROUP/       a snapshot while it is being fetched
-/// quarantine/GROUP/      a group that is not in the catalogue, or a state that differed from the leader's history
+/// quarantine/GROUP/      data of a Raft group that is not in the site's list of tables, or that diverged from the leader's
 /// scratch/               emptied at every start
 /// </code>
-/// Opening it completes what a crash interrupted (drops and creations of directories).
-/// </summary>
+/// </remarks>
 public sealed class NodeDirectory : IDisposable
 {
     private readonly DirectoryLock _lock;

@@ -2,7 +2,7 @@ using System.Collections.Immutable;
 
 namespace Regatta.Storage.DataDirectory;
 
-/// <summary>The kind of site that a node belongs to; fixed at the first start of its data directory.</summary>
+/// <summary>Whether a node was set up for the leader site or a follower site; fixed at the first start of its data directory.</summary>
 public enum NodeRole
 {
     /// <summary>A node of the leader site.</summary>
@@ -32,10 +32,11 @@ public enum NodeState
 /// </summary>
 /// <param name="NodeId">1 or more; unique within the site.</param>
 /// <param name="History">
-/// Random, generated once when the leader site is created; the same on all nodes of all sites. Empty while the node is new.
+/// The history id: a random id, generated when the leader site is created, that all nodes of all sites share. Empty until the node has
+/// joined a site.
 /// </param>
-/// <param name="Store">Random id of this directory. A recreated directory has another one.</param>
-/// <param name="State">The node's state within its site.</param>
+/// <param name="Store">The store id: a random id of this data directory. A recreated directory gets a new one.</param>
+/// <param name="State">Whether the node is new, recovering from a lost disk, or a full member.</param>
 /// <param name="Founders">Store ids of the nodes that founded the site; empty for a site of one node.</param>
 public sealed record NodeIdentity(NodeRole Role, long NodeId, Guid History, Guid Store, NodeState State, ImmutableArray<Guid> Founders)
 {

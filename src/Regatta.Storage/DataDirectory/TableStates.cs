@@ -6,15 +6,15 @@ using Regatta.Storage.Stores;
 namespace Regatta.Storage.DataDirectory;
 
 /// <summary>
-/// Manages the copies ("states") of one table on disk, one directory each: <c>tables/GROUP/NAME</c>. The group's record in the Raft log
-/// names the copy in use. The others are obsolete, or staged snapshots (complete, but not installed yet). A directory gets its name when it
-/// is complete and synced, and is renamed before it is deleted.
+/// Manages the on-disk copies ("states") of one table, each in a directory <c>tables/GROUP/NAME</c>, where GROUP is the id of its Raft
+/// group. One copy is in use; the Raft log records which. The others are obsolete, or staged snapshots (complete, but not installed yet). A
+/// directory gets its final name only when it is complete and synced, and is renamed before it is deleted.
 /// </summary>
 /// <remarks>
-/// A name is a hexadecimal number: the hash of a staged snapshot's content, or else a small one. <see cref="First"/> is the state that the
-/// table was created with. Members that change anything must not run concurrently, except <see cref="Stage"/>. All others from any thread.
+/// A name is a hexadecimal number: the hash of a staged snapshot's content, or else a counter. <see cref="First"/> is the state that the
+/// table was created with. Methods that change files must not run concurrently, except <see cref="Stage"/>. All others are thread-safe.
 /// </remarks>
-/// <param name="root"><c>tables/GROUP</c>; need not exist.</param>
+/// <param name="root">The path of <c>tables/GROUP</c>; the directory need not exist.</param>
 public sealed class TableStates(string root)
 {
     /// <summary>The state of a new table.</summary>

@@ -5,9 +5,11 @@ using Regatta.Core;
 namespace Regatta.Storage.Formats;
 
 /// <summary>
-/// Binary format of a table's <c>AppliedState</c>: its last applied Raft entry and revision, its incarnation (which tells it from a
-/// re-created table of the same name) and its chain hash (over all changes so far). Stored in the meta column family with every write, and
-/// in the table's <c>FLUSHED</c> file:
+/// Binary format of a table's <c>AppliedState</c>: its last applied Raft entry and revision, its incarnation (which distinguishes it from a
+/// re-created table of the same name) and its chain hash (a running hash of all its changes). Stored in the meta column family with every
+/// write, and in the table's <c>FLUSHED</c> file.
+/// </summary>
+/// <remarks>
 /// <code>
 /// 0   u8    format, 1
 /// 1   i64   Raft index       (integers are little-endian)
@@ -16,17 +18,17 @@ namespace Regatta.Storage.Formats;
 /// 25  16 B  incarnation: history id (big-endian, as it is printed)
 /// 41  i64   incarnation: number
 /// 49  u128  chain hash
-/// 65  u64   check over the bytes before it
+/// 65  u64   checksum of the bytes before it
 /// </code>
-/// Format 2 adds the site epoch (the period in which one site is the leader site) before the check:
+/// Format 2 adds the site epoch (the period in which one site is the leader site) before the checksum:
 /// <code>
-/// 65  i64   number
-/// 73  16 B  site (big-endian)
-/// 89  16 B  by (big-endian)
+/// 65  i64   Epoch.Number
+/// 73  16 B  Epoch.Site (big-endian)
+/// 89  16 B  Epoch.By (big-endian)
 /// </code>
 /// Format 3, for a table that keeps earlier versions of its keys, also adds the compacted revision: 105 i64.
-/// The format number is that of the whole table: another layout of any family means another number here.
-/// </summary>
+/// The format number versions the whole table: a layout change in any column family needs a new number here.
+/// </remarks>
 internal static class AppliedRecord
 {
     internal const int MaxBytes = CompactedCheckOffset + sizeof(ulong);

@@ -5,14 +5,16 @@ namespace Regatta.Storage.Formats;
 
 /// <summary>
 /// Binary format of the RocksDB keys and values of the changelog (a table's recent changes, read by watches and follower sites).
+/// </summary>
+/// <remarks>
 /// <code>
 /// key    0  u64  table revision, big-endian: bytewise order is numeric order
-///        8  u32  part, big-endian
+///        8  u32  part (number of the record within its revision), big-endian
 /// value  0  u8   format, 1
-///        1  u32  check over key, format byte and record (little-endian)
-///        5  ...  record, as encoded by Core
+///        1  u32  checksum of key, format byte and record (little-endian)
+///        5  ...  record, as encoded by ChangeCodec
 /// </code>
-/// </summary>
+/// </remarks>
 internal static class ChangelogRecord
 {
     internal const int KeyBytes = 12;

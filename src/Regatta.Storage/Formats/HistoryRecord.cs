@@ -5,18 +5,20 @@ using Regatta.Core;
 namespace Regatta.Storage.Formats;
 
 /// <summary>
-/// Binary format of the records in the meta column family that support reads at earlier revisions: each holds the metadata of the key
-/// version that a revision replaced (the value is in the changelog). Also the format of leases and their attached keys.
+/// Binary format of the records in the meta column family that serve reads at earlier revisions: each holds the metadata of an overwritten
+/// or deleted version of a key (its value is in the changelog). Also the format of etcd leases and their attached keys.
+/// </summary>
+/// <remarks>
 /// <code>
 /// key 04 start: 0 u8 format 1, 1 i64 the history is complete after this revision, 9 i64 0, 17 u32 check over key and the bytes before it
 /// key 05, user key, 00 01, u64 revision BE
 ///                               0 u8 format 1, 1 i64 create revision, 9 i64 mod revision, 17 i64 version, 25 i64 lease,
 ///                               33 u32 check likewise
 /// key 06, i64 lease             0 u8 format 1, 1 i64 TTL in seconds, 9 i64 index of the entry that has granted it, 17 u32 check likewise
-/// key 07, i64 lease, user key   nothing: the key has the lease
+/// key 07, i64 lease, user key   empty value: the key is attached to the lease
 /// </code>
 /// A zero byte within the user key is written as 00 FF, so that keys have the same order as without the history.
-/// </summary>
+/// </remarks>
 internal static class HistoryRecord
 {
     internal const int NumberBytes = 21;

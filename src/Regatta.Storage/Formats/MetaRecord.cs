@@ -4,25 +4,27 @@ using System.IO.Hashing;
 namespace Regatta.Storage.Formats;
 
 /// <summary>
-/// A changelog revision with its write time and cumulative size, so that the changelog can be compacted by age or by bytes. Local to a
-/// node, not part of the table's replicated state.
+/// An entry of the sparse index over a table's changelog (its recent changes): a revision with its write time and the cumulative size, so
+/// that the changelog can be compacted by age or by bytes. Local to a node, not replicated.
 /// </summary>
-/// <param name="Revision">The last revision that would be compacted.</param>
+/// <param name="Revision">The marked revision. Compacting at this mark deletes it and all earlier ones.</param>
 /// <param name="Time">
 /// Upper bound of the time when that revision was written: ms since 1970 UTC, never less than in the previous mark.
 /// </param>
-/// <param name="Bytes">Bytes of changelog ever written up to and with that revision.</param>
+/// <param name="Bytes">Total bytes ever written to the changelog, up to and including that revision.</param>
 internal readonly record struct ChangelogMark(long Revision, long Time, long Bytes);
 
 /// <summary>
-/// Binary format of a table's bookkeeping records in the meta column family: the applied state, the changelog's oldest retained revision
-/// (floor), and the marks used to compact the changelog by age or size.
+/// Binary format of a table's bookkeeping records in the meta column family: the last applied Raft entry and revision, the oldest revision
+/// that the changelog retains (its floor), and the index entries (marks) used to compact the changelog by age or size.
+/// </summary>
+/// <remarks>
 /// <code>
 /// key 01                  AppliedRecord
 /// key 02                  changelog floor: 0 u8 format 1, 1 i64 first revision kept, 9 u32 check over key and the bytes before it
 /// key 03, u64 revision BE changelog mark:  0 u8 format 1, 1 i64 time, 9 i64 bytes, 17 u32 check likewise
 /// </code>
-/// </summary>
+/// </remarks>
 internal static class MetaRecord
 {
     internal const int FloorBytes = 13;

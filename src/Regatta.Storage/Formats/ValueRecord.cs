@@ -4,20 +4,20 @@ using Regatta.Core;
 
 namespace Regatta.Storage.Formats;
 
-/// <summary>
-/// Binary format of the RocksDB value stored under a user key: revisions, version, checksum and the user's value.
+/// <summary>Binary format of the RocksDB value stored under a user key: revisions, version, checksum and the user's value.</summary>
+/// <remarks>
 /// <code>
 /// 0   u8   format, 1
 /// 1   i64  create revision   (integers are little-endian)
 /// 9   i64  mod revision
 /// 17  i64  version
-/// 25  u32  check over key, the bytes before it, and value
+/// 25  u32  checksum of key, the bytes before it, and value
 /// 29  ...  value
 /// </code>
 /// Format 2, for a key with a lease, has the lease id (i64) at 25, and the rest 8 bytes later.
-/// The check goes further than RocksDB's block checksums: it holds from the moment of writing, in write buffers and caches too, and ties
+/// Unlike RocksDB's block checksums, this checksum also protects the record in write buffers and caches, and ties
 /// the value to its key.
-/// </summary>
+/// </remarks>
 internal static class ValueRecord
 {
     private const byte Format = 1;

@@ -2,7 +2,10 @@ using RocksDbSharp;
 
 namespace Regatta.Storage.Rocks;
 
-/// <summary>Frees the disk space of deleted keys. By itself RocksDB does so only after enough further writes.</summary>
+/// <summary>
+/// Triggers a RocksDB compaction of a key range to free the disk space of deleted keys. By itself RocksDB would compact only after enough
+/// further writes.
+/// </summary>
 public static unsafe class DeletedKeys
 {
     private const int Levels = 7;

@@ -1,8 +1,8 @@
 namespace Regatta.Storage.Rocks;
 
 /// <summary>
-/// Shares a node's spare file descriptors among the tables that need more than <see cref="OpenFileLimit.DataFilesPerTable"/> open files. It
-/// lends them only while <c>lent &lt;= limit.SpareFiles(open tables)</c>. Thread-safe.
+/// Lends a node's spare file descriptors to tables that need more open SST files than the number reserved for each table
+/// (<c>OpenFileLimit.DataFilesPerTable</c>). It lends only while <c>lent &lt;= limit.SpareFiles(open tables)</c>. Thread-safe.
 /// </summary>
 internal sealed class OpenFileBudget(OpenFileLimit limit)
 {

@@ -2,7 +2,10 @@ using RocksDbSharp;
 
 namespace Regatta.Storage.Rocks;
 
-/// <summary>A value in RocksDB's memory (a block or write buffer). Valid until disposed; the database must stay open meanwhile.</summary>
+/// <summary>
+/// The result of a RocksDB point lookup, read in place from RocksDB's memory instead of being copied. Valid until disposed; the database
+/// must stay open meanwhile.
+/// </summary>
 internal readonly unsafe ref struct PinnedValue
 {
     private readonly nint _slice;

@@ -3,11 +3,12 @@ using System.Buffers.Binary;
 namespace Regatta.Storage.Rocks;
 
 /// <summary>
-/// Checks the record headers of a database's MANIFEST and write-ahead logs before RocksDB reads them. RocksDB 11.12 looks at a record's
-/// type before its checksum, and never returns if the type is that of a recycled file (facebook/rocksdb#13333). We recycle no files, so
-/// such a type is damage. One flipped bit is enough. All other damage is left to RocksDB.
+/// Checks the record headers of RocksDB's MANIFEST and write-ahead logs before a database is opened, because one kind of damage makes
+/// RocksDB 11.12 hang (facebook/rocksdb#13333): a record type that is meant for recycled log files. We recycle no files, so such a type is
+/// damage; one flipped bit can cause it. All other damage is left to RocksDB.
 /// </summary>
 /// <remarks>
+/// RocksDB looks at a record's type before its checksum.
 /// A file consists of blocks of 32 KiB, and each block begins with a record: <c>[checksum u32][length u16][type u8][data]</c>
 /// (RocksDB's <c>db/log_format.h</c>).
 /// </remarks>

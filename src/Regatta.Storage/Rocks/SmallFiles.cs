@@ -3,7 +3,7 @@ using RocksDbSharp;
 
 namespace Regatta.Storage.Rocks;
 
-/// <summary>A table file of RocksDB (<c>.sst</c>).</summary>
+/// <summary>Describes an SST file that a RocksDB database currently uses: its column family, LSM level, name and size.</summary>
 internal readonly record struct LiveFile(Family Family, int Level, string Name, long Bytes);
 
 /// <summary>

@@ -14,9 +14,9 @@ internal enum Family
 }
 
 /// <summary>
-/// The open RocksDB database of one table, with a reference count: after Dispose no new references are given out, and the last one to be
-/// released closes the database. So no native object is used after it is freed. Members marked "needs a reference" must be called under a
-/// <see cref="Lease"/> or a counted reference.
+/// The open RocksDB database of one table, reference-counted so that no native object is used after it is freed. After Dispose no new
+/// references are given out, and releasing the last one closes the database. Call members marked "needs a reference" only while holding
+/// one, from <c>Lease</c> or <c>AddReference</c>.
 /// </summary>
 internal sealed unsafe class TableDatabase : SafeHandle
 {

@@ -3,8 +3,8 @@ using RocksDbSharp;
 namespace Regatta.Storage.Rocks;
 
 /// <summary>
-/// RocksDB's options for one table: three column families that are flushed atomically, and no WAL. Disposed as soon as the database is
-/// open.
+/// Builds and owns the native RocksDB options for opening one table's database: three column families that are flushed atomically, and no
+/// WAL. Disposed as soon as the database is open.
 /// </summary>
 internal sealed class TableDatabaseOptions : IDisposable
 {

@@ -1,12 +1,12 @@
 namespace Regatta.Storage.Stores;
 
 /// <summary>
-/// Retention limits of a table's changelog (its recent changes). Revisions that exceed any limit are compacted; null: no limit. Each node
-/// compacts for itself: follower sites and watchers that need older revisions read another node or start from a snapshot.
+/// Retention limits of a table's changelog (its recent changes). Revisions that exceed any limit are compacted; null means no limit. Each
+/// node compacts independently: follower sites and watchers that need older revisions read another node or start from a snapshot.
 /// </summary>
-/// <param name="Revisions">Newest revisions to keep; 1 or more. Exact.</param>
+/// <param name="Revisions">Exact number of the newest revisions to keep; 1 or more.</param>
 /// <param name="Bytes">
-/// Bytes of keys and records to keep; 0 or more. Up to one mark (<see cref="StorageOptions.ChangelogMarkBytes"/>) more may stay.
+/// Bytes of changelog to keep; 0 or more. May be exceeded by up to <c>StorageOptions.ChangelogMarkBytes</c>, the granularity of compaction.
 /// </param>
 /// <param name="Age">
 /// How long to keep a revision after this node has written it, by the wall clock. May be exceeded by the interval between two compactions,

@@ -5,8 +5,9 @@ using Regatta.Storage.Rocks;
 namespace Regatta.Storage.Stores;
 
 /// <summary>
-/// A sparse index from changelog revisions to their write time and cumulative size, used to compact by age or bytes and to estimate a
-/// reader's lag. Kept in memory and in the meta column family. For the writer only, except <see cref="BytesAfter"/> and <c>Times</c>.
+/// A sparse index from revisions of a table's changelog (its recent changes) to their write time and cumulative size, used to compact by
+/// age or bytes and to estimate a reader's lag. Kept in memory and in the meta column family. Only the table's writer may use it, except
+/// for <c>BytesAfter</c> and <c>Times</c>, which are thread-safe.
 /// </summary>
 internal sealed class ChangelogMarks
 {

@@ -5,8 +5,8 @@ using Regatta.Storage.Rocks;
 namespace Regatta.Storage.Stores;
 
 /// <summary>
-/// Writes to and flushes a table's database, and records which applied state has reached the disk. After the first failed write or flush
-/// all further ones are refused: the data in memory can never become durable.
+/// Performs the writes and flushes of a table's RocksDB database, and records up to which Raft entry and revision the table is on disk.
+/// After one write or flush has failed it refuses all further ones, because the data in memory can no longer become durable.
 /// </summary>
 internal sealed class Durability
 {

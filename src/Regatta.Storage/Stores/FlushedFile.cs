@@ -6,9 +6,9 @@ using Regatta.Storage.Rocks;
 namespace Regatta.Storage.Stores;
 
 /// <summary>
-/// Reads and writes the file <c>FLUSHED</c> beside a table's RocksDB files, which records the last applied state known to be on disk.
-/// RocksDB may mistake a damaged end of its MANIFEST for an interrupted write and open an older state, although the Raft log after it may
-/// be compacted. Every flushed state is recorded here before it is relied on, so that such an older state is refused.
+/// Reads and writes the file <c>FLUSHED</c> beside a table's RocksDB files, which records the last Raft entry and revision known to be on
+/// disk. It detects silent data loss: RocksDB may mistake a damaged end of its MANIFEST for an interrupted write and open an older state,
+/// when the Raft log needed to catch up is already compacted. A table that opens with an older state than this file's is refused.
 /// </summary>
 internal static class FlushedFile
 {

@@ -4,9 +4,9 @@ using Regatta.Storage.Rocks;
 namespace Regatta.Storage.Stores;
 
 /// <summary>
-/// Maintains the index of replaced key versions that serves reads at earlier revisions: tracks the oldest readable revision and deletes
-/// older entries. The values are in the changelog, which keeps them for the newer half of its revisions. Writers hold the store's write
-/// lock; <see cref="Start"/> may be read from any thread.
+/// Maintains the index of overwritten and deleted key versions that serves reads at earlier revisions: tracks the oldest readable revision
+/// and deletes older entries. The index holds only metadata; the values are in the changelog (the table's recent changes), which keeps them
+/// for the newer half of its revisions. Writers hold the store's write lock; <c>Start</c> may be read from any thread.
 /// </summary>
 internal sealed class KeyHistoryIndex(TableDatabase database)
 {

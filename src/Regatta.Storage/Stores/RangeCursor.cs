@@ -4,7 +4,9 @@ using Regatta.Storage.Rocks;
 
 namespace Regatta.Storage.Stores;
 
-/// <summary>Reads a range of user keys. Keys and values are not copied from RocksDB's memory.</summary>
+/// <summary>
+/// Iterates over a range of a table's keys in key order. Keys and values are read in place from RocksDB's memory, not copied.
+/// </summary>
 internal sealed unsafe class RangeCursor : ITableCursor
 {
     private readonly TableView _view;

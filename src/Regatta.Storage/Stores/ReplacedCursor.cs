@@ -1,13 +1,12 @@
 using Regatta.Core;
-using Regatta.Core.Queries;
 using Regatta.Storage.Formats;
 using Regatta.Storage.Rocks;
 
 namespace Regatta.Storage.Stores;
 
 /// <summary>
-/// A cursor for reads at an earlier revision (see <see cref="PastView"/>): for each key of a range that has changed since that revision, it
-/// returns the version that the first such change replaced.
+/// Iterates over the keys of a range that were overwritten or deleted after a given revision, and returns for each the version that the
+/// first such change replaced. <c>PastView</c> combines these with the current data to serve reads at that revision.
 /// </summary>
 internal sealed class ReplacedCursor : ITableCursor
 {

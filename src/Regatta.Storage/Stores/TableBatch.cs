@@ -5,7 +5,10 @@ using RocksDbSharp;
 
 namespace Regatta.Storage.Stores;
 
-/// <summary>The writes of one atomic batch, collected in a native batch. Returned to the store for reuse when it is disposed.</summary>
+/// <summary>
+/// Collects changes to one table in a RocksDB write batch, which the <c>TableStore</c> writes atomically. Disposing it returns it to the
+/// store for reuse.
+/// </summary>
 internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatch> giveBack) : ITableBatch
 {
     private const int KeepBytes = 1 << 20;

@@ -5,8 +5,8 @@ using Regatta.Storage.Rocks;
 namespace Regatta.Storage.Stores;
 
 /// <summary>
-/// Creates and deletes a table's directory atomically: it is created as <c>NAME.creating</c> and renamed, and renamed to
-/// <c>NAME.dropped</c> before it is deleted.
+/// Creates and deletes a table's directory atomically. It is built as <c>NAME.creating</c> and then renamed to <c>NAME</c>; to delete it,
+/// it is first renamed to <c>NAME.dropped</c>.
 /// </summary>
 internal static class TableDirectory
 {

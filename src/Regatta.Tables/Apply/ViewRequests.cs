@@ -5,10 +5,13 @@ using Regatta.RaftLog.Log;
 namespace Regatta.Tables.Apply;
 
 /// <summary>
-/// Requests for a view of the table at the end of the first log entry whose revision is at or after a given one. The applier ends a batch
-/// there, so that the view matches exactly. The number of waiters is bounded by the node's admission of requests. <see cref="OpenAsync"/>,
-/// <see cref="Shorten"/> and <see cref="Serve"/> must not run concurrently; all other members from any thread.
+/// Holds the pending requests for a read-only view of a table at a given revision. The applier ends its batch after the first Raft entry
+/// that reaches the revision and opens the view there, so that all nodes return the same content.
 /// </summary>
+/// <remarks>
+/// The node's limit on concurrent requests bounds the number of waiters. <see cref="OpenAsync"/>, <see cref="Shorten"/> and
+/// <see cref="Serve"/> must not run concurrently; all other members may be called from any thread.
+/// </remarks>
 internal sealed class ViewRequests(ITableStore store)
 {
     private readonly Lock _gate = new();

@@ -3,8 +3,8 @@ using Regatta.RaftLog.Engines;
 namespace Regatta.Tables.Disks;
 
 /// <summary>
-/// Delays the elections of a node whose disk is low, so that nodes with more space can win first. Only a delay: if no other node wins, this
-/// one may be the only one that has all entries. Thread-safe.
+/// Makes a node that is low on disk space wait before it starts a Raft election, so that a node with more space can win first. The wait is
+/// limited, because this node may be the only one with a complete log. Thread-safe.
 /// </summary>
 internal sealed class CandidacyDelay(SiteDisks disks, GroupOptions options, TimeProvider time)
 {

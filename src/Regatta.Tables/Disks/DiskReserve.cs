@@ -2,7 +2,9 @@ using Regatta.Core;
 
 namespace Regatta.Tables.Disks;
 
-/// <summary>Decides which commands are still accepted when free disk space is below the low-water mark.</summary>
+/// <summary>
+/// Decides which commands are still accepted when disk space is low: those that add no data, and those replicated from the leader site.
+/// </summary>
 internal static class DiskReserve
 {
     /// <summary>

@@ -1,14 +1,14 @@
 namespace Regatta.Tables.Disks;
 
-/// <summary>
-/// Measures the free space on this node's disk. Called by a timer, not by every write: the distance between the marks must be larger than
-/// what a node writes within one period. Thread-safe.
-/// </summary>
+/// <summary>Measures the free space on this node's disk and classifies it as normal, low or full. Thread-safe.</summary>
+/// <remarks>
+/// Called by a timer, not by every write, so the gap between the thresholds must exceed what a node writes between two measurements.
+/// </remarks>
 /// <param name="lowWater">
-/// In bytes; the level is <see cref="DiskLevel.Low"/> below it, and <see cref="DiskLevel.Full"/> below a quarter of it. 0: always
-/// <see cref="DiskLevel.Normal"/>.
+/// The threshold of free bytes: the level is <see cref="DiskLevel.Low"/> below it, and <see cref="DiskLevel.Full"/> below a quarter of it.
+/// 0: always <see cref="DiskLevel.Normal"/>.
 /// </param>
-/// <param name="available">Free bytes.</param>
+/// <param name="available">Returns the number of free bytes.</param>
 internal sealed class DiskSpaceMonitor(long lowWater, Func<long> available)
 {
     private volatile DiskLevel _level;

@@ -1,6 +1,6 @@
 namespace Regatta.Tables.Disks;
 
-/// <summary>Which writes a node accepts, by the free space on its disk.</summary>
+/// <summary>How scarce a node's free disk space is. Determines which writes the node accepts.</summary>
 public enum DiskLevel : byte
 {
     /// <summary>Everything.</summary>

@@ -6,9 +6,9 @@ using Regatta.Transport;
 namespace Regatta.Tables.Disks;
 
 /// <summary>
-/// Free space on the disks of all nodes of the site. Each node measures its own disk and reports it to the others. An entry needs space on
-/// a majority: commands that add data are refused unless a majority is above the low-water mark. A minority below the mark keeps
-/// acknowledging entries from its reserve. Thread-safe.
+/// Tracks the free disk space that each node of the site reports, and decides whether writes are accepted. Writes that add data are refused
+/// unless a majority of the nodes is above the low-water mark (the configured minimum of free space). A minority below the mark keeps
+/// storing and acknowledging Raft entries. Thread-safe.
 /// </summary>
 internal sealed class SiteDisks(SiteMembers members, DiskSpaceMonitor own, TimeProvider time)
 {
@@ -104,5 +104,6 @@ internal sealed class SiteDisks(SiteMembers members, DiskSpaceMonitor own, TimeP
         return _reports.TryGetValue(id, out Report? report) && time.GetElapsedTime(report.At) < Validity ? report.Disk : null;
     }
 
+    /// <summary>The disk space that another node last reported, and the timestamp at which the report arrived.</summary>
     private sealed record Report(NodeDisk Disk, long At);
 }

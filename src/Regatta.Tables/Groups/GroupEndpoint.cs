@@ -12,8 +12,8 @@ namespace Regatta.Tables.Groups;
 /// Handles the RPCs of other nodes for one Raft group: forwarded writes, ReadIndex, leadership transfer, history comparison and Raft's own
 /// messages. Thread-safe.
 /// </summary>
-/// <param name="propose">Hands a command to the batcher if this node leads.</param>
-/// <param name="barrier">Confirms that this node leads; never asks another node.</param>
+/// <param name="propose">Proposes a write if this node is the group's leader.</param>
+/// <param name="barrier">Confirms that this node is still the leader (ReadIndex); never forwards the request to another node.</param>
 internal sealed class GroupEndpoint(
     IConsensus consensus,
     EntryLog entries,

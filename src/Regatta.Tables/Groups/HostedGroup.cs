@@ -4,8 +4,8 @@ using Regatta.RaftLog;
 namespace Regatta.Tables.Groups;
 
 /// <summary>
-/// A handle to a table's Raft group that stays valid when the group is restarted, after a snapshot was installed or its consensus failed.
-/// Requests that had no effect, and waits for a revision, continue on the new instance.
+/// A handle to a table's Raft group that stays valid when the group is restarted (after a snapshot installation or a failure of its Raft
+/// instance). Requests that had no effect yet, and waits for a revision, are retried on the new instance.
 /// </summary>
 internal sealed class HostedGroup(TableGroup group) : ITableGroup
 {

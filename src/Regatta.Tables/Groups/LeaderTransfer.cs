@@ -5,9 +5,9 @@ using Regatta.Transport;
 namespace Regatta.Tables.Groups;
 
 /// <summary>
-/// Transfers a group's leadership: the leader stops proposing, waits for its pending entries, and asks the target to start an election at
-/// once. The others vote although they still have a leader. If the target lacks an entry it gets no votes and no new term begins. Waiting
-/// writes go to the new leader.
+/// Transfers a Raft group's leadership: the leader stops proposing, waits for its pending entries, and asks the target node to start an
+/// election at once. The other nodes vote although they still have a leader. If the target's log is incomplete, it gets no votes and no new
+/// term begins. Queued writes go to the new leader.
 /// </summary>
 /// <remarks>Raft dissertation, section 3.10.</remarks>
 internal sealed class LeaderTransfer(GroupContext context, IConsensus consensus, long groupId, Batcher batcher)

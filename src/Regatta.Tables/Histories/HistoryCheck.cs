@@ -13,11 +13,11 @@ namespace Regatta.Tables.Histories;
 /// node does not serve the table and acknowledges no entries until it has the leader's state. Thread-safe.
 /// </summary>
 /// <remarks>See docs/design/decisions/0017.</remarks>
-/// <param name="leads">Whether this node is the group's leader; then its history is the group's.</param>
-/// <param name="acknowledgedIn">The last index that this node has acknowledged in a term.</param>
+/// <param name="leads">Returns whether this node is the Raft leader, whose copy is correct by definition.</param>
+/// <param name="acknowledgedIn">Returns the last log index that this node has acknowledged in the given term.</param>
 /// <param name="differs">
-/// Called if this node's history differs from the leader's; with the leader's node id and the last index that this node has acknowledged.
-/// Must be cheap; called repeatedly, on any thread.
+/// Called if this node's copy has diverged, with the leader's node id and the last log index that this node has acknowledged. Must be
+/// cheap; called repeatedly, on any thread.
 /// </param>
 /// <param name="isCompared">
 /// True if this node's applied state is known to be part of a leader's history, so it may be served at once.
@@ -192,12 +192,15 @@ internal sealed partial class HistoryCheck(
             + "was restored on some node. This node does not serve the table until it has fetched the leader's state")]
     private partial void LogDifferent(string table, long group, long leader);
 
-    /// <summary>The result of one comparison with the Raft leader, and the leader, connection and term for which it is valid.</summary>
-    /// <param name="Leader">The leader.</param>
-    /// <param name="Connection">The connection that was used; null: this node was the leader.</param>
-    /// <param name="Index">This node's applied index.</param>
+    /// <summary>
+    /// The result of one check whether this node's copy of the table (its applied index, revision and hash of all changes) matches the Raft
+    /// leader's history. Valid only while the leader, the connection and the term stay the same.
+    /// </summary>
+    /// <param name="Leader">The leader's node id.</param>
+    /// <param name="Connection">The connection to the leader at the time; null if this node was the leader.</param>
+    /// <param name="Index">This node's applied index at the time.</param>
     /// <param name="Received">
-    /// The log's last index when this leader was first compared with. Later entries came from it: they need no comparison.
+    /// This node's last log index at its first check against this leader. Later entries came from that leader and need no check.
     /// </param>
     private sealed record Comparison(long Leader, object? Connection, long Term, long Index, long Received, bool IsSame);
 }

@@ -8,7 +8,7 @@ namespace Regatta.Tables.Histories;
 /// A position in a table's history that one node sends to another to detect divergence: applied index, revision and chain hash (the hash of
 /// all changes up to that revision).
 /// </summary>
-/// <param name="Term">Term of the asking node; 0: compare only the hash, the answering node need not lead.</param>
+/// <param name="Term">The sender's Raft term. 0: compare only the hash; the receiver then need not be the leader.</param>
 /// <param name="Index">Raft index of the last entry applied.</param>
 internal readonly record struct HistoryPoint(long Term, long Index, long Revision, ChainHash Chain)
 {
@@ -48,8 +48,8 @@ internal readonly record struct HistoryPoint(long Term, long Index, long Revisio
 }
 
 /// <summary>
-/// A node's answer to whether a <see cref="HistoryPoint"/> is part of its own history of the table. Numbers are on the wire and never
-/// change.
+/// A node's answer in a divergence check: whether the sender's revision and hash (a <see cref="HistoryPoint"/>) match its own history of
+/// the table. The numeric values are part of the wire format and must not change.
 /// </summary>
 internal enum HistoryVerdict : byte
 {

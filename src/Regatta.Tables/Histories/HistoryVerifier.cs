@@ -7,9 +7,11 @@ namespace Regatta.Tables.Histories;
 /// Answers another node's divergence check, normally on the Raft leader: is that node's applied state of a table part of this node's
 /// history? Thread-safe.
 /// </summary>
-/// <param name="leads">Whether this node was elected in that term.</param>
+/// <param name="leads">Returns whether this node is the leader in the given term.</param>
 /// <param name="barrier">Confirms leadership with a quorum, and completes when everything committed before is applied here.</param>
-/// <param name="installed">Index of the last entry that installed a snapshot. Earlier histories cannot be compared.</param>
+/// <param name="installed">
+/// Returns the index of the last Raft entry that installed a snapshot. States before that index cannot be compared.
+/// </param>
 internal sealed class HistoryVerifier(ITableStore store, Func<long, bool> leads, ReadBarrier barrier, Func<long> installed)
 {
     public async ValueTask<HistoryVerdict> VerifyAsync(HistoryPoint point, CancellationToken cancellationToken)

@@ -6,8 +6,8 @@ using Regatta.Tables.State;
 namespace Regatta.Tables.Hosting;
 
 /// <summary>
-/// Measures free disk space and reports it to the other nodes. While it is low, moves leaderships away and releases the log's space.
-/// Tables release their own, see <see cref="StoredGroupState"/>.
+/// Periodically measures free disk space and reports it to the other nodes. While space is low, transfers this node's Raft leaderships to
+/// other nodes and makes the Raft log store release unused space. Table storage does so by itself, see <see cref="StoredGroupState"/>.
 /// </summary>
 internal sealed partial class DiskSpaceWatch : IAsyncDisposable
 {

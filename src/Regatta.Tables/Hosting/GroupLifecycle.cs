@@ -15,9 +15,10 @@ using Regatta.Tables.State;
 namespace Regatta.Tables.Hosting;
 
 /// <summary>
-/// Starts, restarts, stops and deletes the Raft groups of a node, or moves their data to the quarantine directory. Thread-safe.
+/// Starts, restarts, stops and deletes the Raft groups of a node. Can also quarantine a group: move its data to a separate directory
+/// instead of deleting it. Thread-safe.
 /// </summary>
-/// <param name="network">Null: a site of one node.</param>
+/// <param name="network">The connections to the other nodes; null in a single-node site.</param>
 internal sealed partial class GroupLifecycle(
     NodeDirectory directory, GroupHostOptions options, StorageEnvironment environment, GroupContext context, GroupSet groups,
     SiteMembership membership, SiteNetwork? network, CancellationToken stopping)

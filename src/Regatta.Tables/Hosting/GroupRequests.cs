@@ -5,7 +5,10 @@ using Regatta.Tables.Site;
 
 namespace Regatta.Tables.Hosting;
 
-/// <summary>Routes the requests of other nodes to this node's Raft groups, site membership and snapshot staging.</summary>
+/// <summary>
+/// Routes incoming requests from other nodes to the component of this node that handles them: a Raft group, <c>SiteMembership</c> or
+/// <c>SnapshotStaging</c>.
+/// </summary>
 internal sealed class GroupRequests(GroupContext context, GroupSet groups, SiteMembership membership, SnapshotStaging staging) : ISiteGroups
 {
     public SiteDisks Disks => context.Disks;

@@ -3,7 +3,7 @@ using Regatta.Tables.Groups;
 
 namespace Regatta.Tables.Hosting;
 
-/// <summary>Transfers the leaderships of a node whose disk is low to nodes with more space. One run at a time.</summary>
+/// <summary>Transfers the Raft leaderships of a node that is low on disk space to nodes with more space. Runs must not overlap.</summary>
 internal sealed class LeadershipMover(SiteDisks disks, GroupSet groups, TimeProvider time)
 {
     /// <summary>Groups at a time. Writes to a group wait while its leadership moves.</summary>

@@ -4,10 +4,12 @@ using Regatta.Tables.Groups;
 namespace Regatta.Tables.Hosting;
 
 /// <summary>
-/// Keeps the memtables of all tables within their limit: flushes the tables with the largest product of bytes and age first, so that idle
-/// tables do not crowd out busy ones. RocksDB's own limit flushes the table that happens to write next: with many small tables all of them
-/// are flushed again and again, almost empty.
+/// Keeps the total size of all tables' RocksDB memtables within the node's limit. Flushes the tables with the largest product of memtable
+/// size and age first, so that idle tables do not take memory from busy ones.
 /// </summary>
+/// <remarks>
+/// RocksDB's own limit flushes whichever table writes next. With many small tables, that flushes almost empty memtables over and over.
+/// </remarks>
 internal sealed class MemtableFlusher(StorageEnvironment environment, GroupSet groups)
 {
     /// <summary>Smaller flushes free almost no memory, because a table in use keeps its smallest buffers.</summary>

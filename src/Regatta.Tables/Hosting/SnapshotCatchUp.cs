@@ -12,8 +12,8 @@ using Regatta.Transport;
 namespace Regatta.Tables.Hosting;
 
 /// <summary>
-/// Replaces a group's state by a snapshot of another node of the site: because the log entries that it needs are gone, or because its
-/// history differs from the leader's. Thread-safe.
+/// Replaces this node's copy of a table with a snapshot from another node of the site, when the Raft entries that it needs have been
+/// compacted or when the copy has diverged from the leader's. Thread-safe.
 /// </summary>
 internal sealed partial class SnapshotCatchUp(
     NodeDirectory directory, GroupContext context, GroupSet groups, GroupLifecycle lifecycle, SnapshotFetches fetches,

@@ -8,7 +8,7 @@ using Regatta.Transport;
 
 namespace Regatta.Tables.Hosting;
 
-/// <summary>Serves the files of this node's tables: to other nodes, to other sites, and to backups. Thread-safe.</summary>
+/// <summary>Serves snapshots of this node's tables to other nodes, other sites and backups. Thread-safe.</summary>
 internal sealed class SnapshotServer : IAsyncDisposable
 {
     private readonly GroupSet _groups;

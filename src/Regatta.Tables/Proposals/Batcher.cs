@@ -6,9 +6,9 @@ using Regatta.RaftLog.Engines;
 namespace Regatta.Tables.Proposals;
 
 /// <summary>
-/// Collects writes into log entries. While one entry is being committed, all new writes wait and form the next one: a sync costs the same
-/// for one command and for a thousand. The next entry is proposed as soon as the previous one is committed, while that one is applied.
-/// Commands of one entry stay independent. Thread-safe.
+/// Batches concurrent writes into Raft log entries, so that they share one disk sync. While one entry is being committed, new writes queue
+/// up to form the next one, which is proposed as soon as that commit completes. The writes of one entry succeed or fail independently.
+/// Thread-safe.
 /// </summary>
 internal sealed class Batcher : IThreadPoolWorkItem
 {

@@ -10,7 +10,7 @@ namespace Regatta.Tables.Proposals;
 /// Forwards requests from a follower to the group's leader. Waits for a leader for a limited time. A request that may have had an effect is
 /// never sent again.
 /// </summary>
-/// <param name="stopped">Cancelled when the group stops on this node. It may be restarted as another object.</param>
+/// <param name="stopped">Cancelled when this instance of the group stops. The group may then be restarted as a new instance.</param>
 internal sealed class LeaderCalls(long groupId, GroupContext context, Func<long> leaderNodeId, LeadershipToken leadership,
     AppliedProgress progress, CancellationToken stopped)
 {

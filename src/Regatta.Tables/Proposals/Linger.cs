@@ -1,13 +1,16 @@
 namespace Regatta.Tables.Proposals;
 
 /// <summary>
-/// Decides whether the next entry waits briefly for more writes. With a few clients that write again as soon as they get an answer, each
-/// write would otherwise need its own entry and its own round trip through the site. No waiting for a single client, on fast disks, with
-/// many clients (entries are large anyway), or when waiting did not pay recently. Not thread-safe: guarded by the lock of its
+/// Decides whether to delay the next Raft log entry briefly, so that more writes share it and its commit (like Kafka's <c>linger.ms</c>).
+/// This helps when a few clients each write again as soon as they get a reply. Not thread-safe: guarded by the lock of its
 /// <see cref="Batcher"/>.
 /// </summary>
+/// <remarks>
+/// There is no delay with a single writer, with more than 8 (entries are large anyway), when the last commit took less than 2 ms, or when
+/// recent delays timed out too often.
+/// </remarks>
 /// <param name="over">
-/// Called without locks when the time is up. It may be called late or unnecessarily: check with <see cref="GiveUp"/>.
+/// Called without locks when the delay expires. The call may be late or spurious: check with <see cref="GiveUp"/>.
 /// </param>
 internal sealed class Linger(TimeProvider time, Action over)
 {

@@ -11,13 +11,15 @@ using Regatta.Transport;
 namespace Regatta.Tables.Site;
 
 /// <summary>
-/// Restores a Raft group on a node that lost its disk, and with it the record of its votes and acknowledged entries. The node first asks
-/// all other nodes for their terms, because any of them may be a candidate that holds its lost vote. It then fetches a snapshot from a
-/// confirmed leader of at least the highest term, with all that this leader has applied. It records a vote for that leader, and only then
-/// takes part again.
+/// Restores a Raft group on a node that lost its disk, and with it the record of its votes and acknowledged entries. The node fetches a
+/// snapshot from the leader before it takes part again, so that it cannot vote twice in a term or lose a committed entry.
 /// </summary>
-/// <param name="meet">Connects to the nodes in these lists.</param>
-/// <remarks>See docs/design/decisions/0007.</remarks>
+/// <remarks>
+/// The node first asks all other nodes for their terms, because any of them may be a candidate that it voted for. The snapshot must come
+/// from a confirmed leader of at least the highest term, and contain all that this leader has applied. The node then records a vote for
+/// that leader. See docs/design/decisions/0007.
+/// </remarks>
+/// <param name="meet">Connects to the nodes in the given node lists, which other nodes have reported.</param>
 internal sealed partial class GroupRecovery(
     NodeDirectory directory, RaftLogStore log, SiteMembers members, GroupOptions options, StartProgress progress,
     Func<NodeList[], CancellationToken, Task> meet, TimeProvider time,
@@ -162,7 +164,8 @@ internal sealed partial class GroupRecovery(
     }
 
     /// <summary>Another node's reply, or the lack of one, when asked for its current Raft term of a group.</summary>
-    /// <param name="Term">Null: there is no answer, or that node's disk was lost, too.</param>
+    /// <param name="HasCome">Whether the node replied.</param>
+    /// <param name="Term">Null if the node did not reply, or has lost its disk too.</param>
     private readonly record struct TermAnswer(long NodeId, bool HasCome, long? Term);
 
     [LoggerMessage(

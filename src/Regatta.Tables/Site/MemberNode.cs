@@ -14,7 +14,7 @@ public enum MemberState
 }
 
 /// <summary>The membership status of one node of the site, as the reporting node sees it.</summary>
-/// <param name="Address">HOST:PORT for the other nodes.</param>
-/// <param name="Votes">Number of groups in which it votes.</param>
-/// <param name="Groups">Number of all groups.</param>
+/// <param name="Address">The HOST:PORT at which the other nodes reach it.</param>
+/// <param name="Votes">Number of Raft groups in which the node is a voter.</param>
+/// <param name="Groups">Total number of Raft groups.</param>
 public sealed record MemberNode(long Id, string Address, MemberState State, int Votes, int Groups, bool IsConnected);

@@ -5,9 +5,12 @@ using Regatta.Transport;
 namespace Regatta.Tables.Site;
 
 /// <summary>
-/// The RPC that asks another node for the committed membership of a Raft group: <see cref="PeerMethod.Site"/> with an index. A node needs
-/// it after fetching a snapshot. The answer may be newer than the snapshot, which is like learning of a committed entry early.
+/// The RPC that asks another node for the committed membership of a Raft group. A node needs it after fetching a snapshot.
 /// </summary>
+/// <remarks>
+/// Sent as <see cref="PeerMethod.Site"/> with a log index. The answer may be newer than the snapshot; that is as safe as learning of a
+/// committed entry early.
+/// </remarks>
 internal static class MembersRequest
 {
     private const byte Format = 2;

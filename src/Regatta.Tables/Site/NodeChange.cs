@@ -2,11 +2,9 @@ using System.Text;
 
 namespace Regatta.Tables.Site;
 
-/// <summary>
-/// A request to add a node to the site, change its address or remove it, as forwarded between nodes. Layout:
-/// <c>[format u8 = 1][id u8][address]</c>.
-/// </summary>
-/// <param name="Address">Empty: the node is to be removed.</param>
+/// <summary>A request to add a node to the site, change its address or remove it, as forwarded between nodes.</summary>
+/// <remarks>Layout: <c>[format u8 = 1][id u8][address]</c>.</remarks>
+/// <param name="Address">The node's new address; empty to remove the node.</param>
 internal sealed record NodeChange(int Id, string Address)
 {
     private const byte Format = 1;

@@ -11,10 +11,10 @@ namespace Regatta.Tables.Site;
 /// The desired set of the site's nodes, towards which every Raft group changes its own membership. It exists once an operator has changed
 /// the nodes, and is stored in the Raft configuration entries of the catalogue (the system table that lists all tables).
 /// </summary>
-/// <param name="Former">Ids of nodes that were removed. They are never used again: the disk of such a node may return.</param>
+/// <param name="Former">Ids of removed nodes. They are never reused, because a removed node may come back with its old disk.</param>
 /// <param name="LastGroup">
-/// Greatest id of the groups whose logs say who their members are. A node that opens such a group without a log has missed its beginning,
-/// and learns the members from the leader. Later groups begin with the members of the catalogue's.
+/// Groups with ids up to this one have their members recorded in their own Raft logs; a node that lacks such a log learns the members from
+/// the group's leader. Groups with higher ids start with the members of the catalogue's group.
 /// </param>
 internal sealed record NodeList(ImmutableArray<ListedNode> Nodes, NodeSet Former, long LastGroup)
 {
@@ -102,10 +102,10 @@ internal sealed record NodeList(ImmutableArray<ListedNode> Nodes, NodeSet Former
     }
 }
 
-/// <summary>One node in a <c>NodeList</c>: its id, its address and the id of the disk with which it joined.</summary>
-/// <param name="Address">HOST:PORT for the other nodes.</param>
+/// <summary>One node in the site's list of nodes (<c>NodeList</c>).</summary>
+/// <param name="Address">The HOST:PORT at which the other nodes reach it.</param>
 /// <param name="Store">
-/// The id of the disk with which the node has joined, which has promised nothing before. Empty: a founder, of which that is not known.
-/// Null: the node has not connected yet.
+/// The id of the data directory with which the node joined the site. While the node still has that directory, it cannot have lost votes or
+/// acknowledged entries. <c>Guid.Empty</c>: one of the site's original nodes, id unknown. Null: the node has not connected yet.
 /// </param>
 internal sealed record ListedNode(int Id, string Address, Guid? Store);

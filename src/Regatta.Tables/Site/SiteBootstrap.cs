@@ -8,12 +8,16 @@ using Regatta.Transport;
 namespace Regatta.Tables.Site;
 
 /// <summary>
-/// Makes a node with an empty disk create a new site or join the existing one. The node with the lowest id creates the site, once, when a
-/// majority of the others report that they know of none; their disks and its own are recorded as the founders. A node with any other disk
-/// joins and first fetches all tables. A node that hears neither of a site nor from enough others waits.
+/// Makes a node with an empty data directory create a new site or join the existing one. The node with the lowest id creates the site once
+/// a majority of the other nodes report that they belong to none.
 /// </summary>
+/// <remarks>
+/// The data directories of these nodes are recorded as the site's founders. A node with any other directory must fetch all tables after it
+/// joins. A node waits while it finds no site and too few nodes answer.
+/// </remarks>
 /// <param name="newHistory">
-/// The history of a site that is founded; may take long. Null: the node is to join a site, and founds none.
+/// Returns the history id for a new site (the random id that a leader site shares with its follower sites); may take long. Null: this node
+/// may only join a site, not create one.
 /// </param>
 internal sealed partial class SiteBootstrap(
     NodeDirectory directory, SiteMembers members, Func<CancellationToken, Task<Guid>>? newHistory, StartProgress progress,

@@ -3,12 +3,16 @@ using System.Collections.Immutable;
 namespace Regatta.Tables.Site;
 
 /// <summary>
-/// The message in which nodes tell each other which site they belong to: the history id (a random id made when the leader site was
-/// created), the sender's disk id, and the ids of the disks that the site was created with. Layout:
-/// <c>[format u8 = 2][has all data u8][history][own store][founders]</c>, ids of 16 bytes.
+/// The message in which a node tells another which site it belongs to and whether its data is complete. Starting nodes use it to decide
+/// whether to create a site, join one or recover.
 /// </summary>
-/// <param name="History">Empty: none.</param>
-/// <param name="HasAllData">The node has all that it ever promised: its disk was not lost, and is no older copy.</param>
+/// <remarks>Layout: <c>[format u8 = 2][has all data u8][history][store][founders]</c>; each id has 16 bytes.</remarks>
+/// <param name="History">The random id generated when the leader site was created; empty if the sender belongs to no site yet.</param>
+/// <param name="Store">The id of the sender's data directory.</param>
+/// <param name="Founders">The ids of the data directories of the nodes that created the site.</param>
+/// <param name="HasAllData">
+/// The sender still has all its votes and acknowledged Raft entries: its data directory was neither lost nor restored from a copy.
+/// </param>
 internal sealed record SiteInfo(Guid History, Guid Store, ImmutableArray<Guid> Founders, bool HasAllData)
 {
     private const byte Format = 2;

@@ -316,6 +316,6 @@ public sealed class SiteMembership
     internal bool IsConnected(int id) => _context.Members.Peer(id) is not { } peer || peer.IsConnected;
 
     /// <summary>The reason why a change of the site's nodes was refused.</summary>
-    /// <param name="MayPass">Trying again may help.</param>
+    /// <param name="MayPass">True if the cause may be temporary, so that a retry may succeed.</param>
     internal sealed record Refusal(string Reason, bool MayPass = false);
 }

@@ -3,10 +3,12 @@ using Regatta.RaftLog.Log;
 
 namespace Regatta.Tables.Snapshots;
 
-/// <summary>A snapshot that is complete on this node's disk, synced and checked, but not in use.</summary>
-/// <param name="Paths">Its directory <see cref="SnapshotPaths.State"/> can be opened as a table.</param>
-/// <param name="LeaderTerm">The serving node's term when it was requested; at least that of <paramref name="Applied"/>.</param>
-/// <param name="Files">Hash over its files.</param>
+/// <summary>A downloaded snapshot that is complete, synced and verified on this node's disk, but not installed yet.</summary>
+/// <param name="Paths">Where it is stored. The directory <see cref="SnapshotPaths.State"/> can be opened as a table.</param>
+/// <param name="LeaderTerm">
+/// The serving node's Raft term when the snapshot was requested; at least the term of <paramref name="Applied"/>.
+/// </param>
+/// <param name="Files">The hash that identifies the snapshot's content.</param>
 internal sealed record FetchedSnapshot(long Group, SnapshotPaths Paths, AppliedState Applied, long LeaderTerm, UInt128 Files)
 {
     /// <summary>See <see cref="StateSwitch.Members"/>.</summary>

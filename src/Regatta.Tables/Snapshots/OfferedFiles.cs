@@ -6,8 +6,8 @@ namespace Regatta.Tables.Snapshots;
 /// Serves files from outside the cluster, such as a backup, through the snapshot protocol, so that
 /// <see cref="Hosting.IGroupHost.StageAsync"/> can fetch them as if from another site.
 /// </summary>
-/// <param name="manifest">Describes them.</param>
-/// <param name="read">Reads a part: file, offset, count. Called by several at a time.</param>
+/// <param name="manifest">Describes the files.</param>
+/// <param name="read">Reads a byte range, given the index of the file in the manifest, an offset and a count. Called concurrently.</param>
 public sealed class OfferedFiles(SnapshotManifest manifest, Func<int, long, int, CancellationToken, Task<ReadOnlyMemory<byte>>> read)
 {
     /// <summary>A <see cref="RemoteSiteCall"/>.</summary>

@@ -1,9 +1,7 @@
 namespace Regatta.Tables.Snapshots;
 
-/// <summary>
-/// Tells the serving node that the sender no longer needs a snapshot. Layout: <c>[format u8 = 1][id, 16 bytes]</c>; the reply is
-/// <c>[format u8 = 1]</c>.
-/// </summary>
+/// <summary>The request that tells the serving node that the sender no longer needs a snapshot.</summary>
+/// <remarks>Layout: <c>[format u8 = 1][id, 16 bytes]</c>; the reply is <c>[format u8 = 1]</c>.</remarks>
 internal readonly record struct SnapshotCloseRequest(Guid Id)
 {
     private const byte Format = 1;

@@ -8,12 +8,14 @@ using Regatta.Transport;
 namespace Regatta.Tables.Snapshots;
 
 /// <summary>
-/// Fetches a group's snapshot from another node. After an interruption of any kind the next run continues
-/// after the last written chunk, also from another node if it has the same files. One run at a time, as a separate task, because it blocks
-/// on the disk.
+/// Downloads a table's snapshot from another node. After an interruption, the next run resumes after the last written chunk, even from a
+/// different node if that has the same files. Runs must not overlap; each is a separate task, because it blocks on disk I/O.
 /// </summary>
-/// <param name="paths">Where it is assembled.</param>
-/// <param name="incarnation">The table's; the state of another one is refused before it is fetched.</param>
+/// <param name="paths">The directories that receive the files.</param>
+/// <param name="incarnation">
+/// Distinguishes the table from a deleted or recreated one of the same name. A snapshot with a different value is refused before the
+/// download.
+/// </param>
 internal sealed partial class SnapshotFetch(
     SnapshotPaths paths, long group, Incarnation incarnation, SnapshotFetchOptions options, TimeProvider time,
     ILogger<SnapshotFetch> logger)

@@ -5,8 +5,8 @@ using Microsoft.Win32.SafeHandles;
 namespace Regatta.Tables.Snapshots;
 
 /// <summary>One file of a snapshot.</summary>
-/// <param name="Name">Plain: see <see cref="IsPlain"/>.</param>
-/// <param name="Hash">XXH3, 128 bits, over all its bytes.</param>
+/// <param name="Name">A file name without a directory; see <see cref="IsPlain"/> for the allowed characters.</param>
+/// <param name="Hash">The 128-bit XXH3 hash of the file's content.</param>
 public readonly record struct SnapshotFile(string Name, long Bytes, UInt128 Hash)
 {
     internal const int MaxNameLength = 100;

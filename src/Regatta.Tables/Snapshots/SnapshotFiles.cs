@@ -4,8 +4,8 @@ using Regatta.Storage.Files;
 namespace Regatta.Tables.Snapshots;
 
 /// <summary>
-/// The files of a snapshot that is being fetched. Files under <c>state/</c> are complete, checked against the manifest on disk, and synced.
-/// Of files under <c>parts/</c> only the length is used; they are checked when complete. Not thread-safe.
+/// Manages the local files of a snapshot download, so that it can be resumed. Files under <c>state/</c> are complete, verified against the
+/// manifest and synced. Files under <c>parts/</c> are incomplete, and are verified once they are complete. Not thread-safe.
 /// </summary>
 /// <remarks>
 /// The manifest is stored as received, as a <see cref="SnapshotOpenReply"/>. If it is damaged or of another version, the fetch starts

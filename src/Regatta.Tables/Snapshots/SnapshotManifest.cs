@@ -3,10 +3,12 @@ using Regatta.Storage.Stores;
 
 namespace Regatta.Tables.Snapshots;
 
-/// <summary>Describes a snapshot and its files.</summary>
-/// <param name="Id">A random id of these files on the serving node.</param>
-/// <param name="Applied">The state in the files.</param>
-/// <param name="LeaderTerm">The term of the serving node at the request; at least that of <paramref name="Applied"/>.</param>
+/// <summary>Describes a snapshot to the node that downloads it: its position in the table's history and its list of files.</summary>
+/// <param name="Id">A random id by which the serving node identifies the snapshot.</param>
+/// <param name="Applied">The Raft index, term and revision up to which the files contain the table.</param>
+/// <param name="LeaderTerm">
+/// The serving node's Raft term when the snapshot was requested; at least the term of <paramref name="Applied"/>.
+/// </param>
 public sealed record SnapshotManifest(Guid Id, AppliedState Applied, long LeaderTerm, IReadOnlyList<SnapshotFile> Files)
 {
     public long Bytes => Files.Sum(file => file.Bytes);

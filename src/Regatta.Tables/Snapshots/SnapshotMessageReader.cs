@@ -4,8 +4,8 @@ using System.Text;
 namespace Regatta.Tables.Snapshots;
 
 /// <summary>
-/// Reads the fields of a snapshot protocol message, little-endian. A malformed message causes an <see cref="InvalidDataException"/> with
-/// its name and the position.
+/// Reads the little-endian fields of a snapshot protocol message. If the message is malformed, throws an <see cref="InvalidDataException"/>
+/// that names the message and the position.
 /// </summary>
 internal ref struct SnapshotMessageReader
 {

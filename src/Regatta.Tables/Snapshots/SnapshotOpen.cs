@@ -4,13 +4,16 @@ using Regatta.Core;
 
 namespace Regatta.Tables.Snapshots;
 
-/// <summary>
-/// Requests a snapshot of the group: <c>[format u8][least index i64][least revision i64]</c>, and in format 2 <c>[staged u128]</c>. Other
-/// sites send format 1, for the table's present state.
-/// </summary>
+/// <summary>The request that asks another node to make a snapshot of a table available for download.</summary>
+/// <remarks>
+/// Layout: <c>[format u8][least index i64][least revision i64]</c>, and in format 2 <c>[staged u128]</c>. Other sites send format 1, for
+/// the table's current state.
+/// </remarks>
 /// <param name="LeastIndex">Minimum log index of the snapshot.</param>
-/// <param name="LeastRevision">Least revision of the table, for callers of another site, whose log has other indexes.</param>
-/// <param name="Staged">Requests the staged snapshot with this hash; 0: the table's present state.</param>
+/// <param name="LeastRevision">Minimum revision of the snapshot. Used by callers at another site, whose Raft indexes are unrelated.</param>
+/// <param name="Staged">
+/// The hash of the wanted staged snapshot (one received from another site but not installed yet); 0: the table's current state.
+/// </param>
 internal readonly record struct SnapshotOpenRequest(long LeastIndex, long LeastRevision = 0, UInt128 Staged = default)
 {
     private const byte PresentFormat = 1;
@@ -46,7 +49,7 @@ internal readonly record struct SnapshotOpenRequest(long LeastIndex, long LeastR
     }
 }
 
-/// <summary>The outcome of a request for a snapshot. Numbers are on the wire and never change.</summary>
+/// <summary>The outcome of a request for a snapshot. The numeric values are part of the wire format and must not change.</summary>
 internal enum SnapshotOpenStatus : byte
 {
     Ready = 1,
@@ -59,9 +62,13 @@ internal enum SnapshotOpenStatus : byte
 }
 
 /// <summary>
-/// The reply to a request for a snapshot. The fetching node stores it unchanged and checks every file against its manifest. Layout:
-/// <c>[format u8 = 2][XXH3 over the rest u64][status u8]</c>, then the manifest if the status is <see cref="SnapshotOpenStatus.Ready"/>.
+/// The reply to a request for a snapshot: a status and the manifest (the list of files with their hashes). The fetching node stores the
+/// reply unchanged and verifies every file against it.
 /// </summary>
+/// <remarks>
+/// Layout: <c>[format u8 = 2][XXH3 over the rest u64][status u8]</c>, then the manifest if the status is
+/// <see cref="SnapshotOpenStatus.Ready"/>.
+/// </remarks>
 /// <param name="Manifest">Null unless the snapshot is ready.</param>
 internal readonly record struct SnapshotOpenReply(SnapshotOpenStatus Status, SnapshotManifest? Manifest)
 {

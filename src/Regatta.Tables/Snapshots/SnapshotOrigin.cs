@@ -6,8 +6,8 @@ namespace Regatta.Tables.Snapshots;
 /// <param name="Checkpoint">
 /// Creates a copy of the table in a new directory, with the state at the call or a later one: <c>TableStore.Checkpoint</c>.
 /// </param>
-/// <param name="Applied">The table's applied state; a checkpoint that starts now has at least that.</param>
+/// <param name="Applied">Returns the table's applied index and revision. A checkpoint started afterwards is at least that recent.</param>
 /// <param name="Term">
-/// The group's Raft term on this node. Read after the checkpoint was created, so it is at least that of the state.
+/// Returns the group's Raft term on this node. Called after the checkpoint is created, so it is at least the checkpoint's term.
 /// </param>
 internal sealed record SnapshotOrigin(Action<string> Checkpoint, Func<AppliedState> Applied, Func<long> Term);

@@ -3,7 +3,10 @@ using Regatta.Storage.DataDirectory;
 namespace Regatta.Tables.Snapshots;
 
 /// <summary>
-/// Where a snapshot is assembled while it is fetched. A group may fetch two at a time: one from its leader, and one that is to be staged.
+/// The directories into which a snapshot is downloaded. A Raft group may download two at a time: one from its Raft leader, and one that
+/// originates at another site and is staged (kept on disk for later installation).
+/// </summary>
+/// <remarks>
 /// <code>
 /// snapshots/GROUP/             the leader's
 /// snapshots/GROUP.staged/      the one to be staged
@@ -11,7 +14,7 @@ namespace Regatta.Tables.Snapshots;
 ///   parts/NAME                 a file that is not complete
 ///   state/NAME                 a file that is complete, checked and synced
 /// </code>
-/// </summary>
+/// </remarks>
 internal sealed class SnapshotPaths
 {
     private SnapshotPaths(string root) => Root = root;

@@ -3,9 +3,10 @@ using System.IO.Hashing;
 
 namespace Regatta.Tables.Snapshots;
 
-/// <summary>Requests a piece of a file: <c>[format u8 = 1][id, 16 bytes][file i32][offset i64][count i32]</c>.</summary>
+/// <summary>The request for a byte range of one file of a snapshot.</summary>
+/// <remarks>Layout: <c>[format u8 = 1][id, 16 bytes][file i32][offset i64][count i32]</c>.</remarks>
 /// <param name="File">Index in the manifest, from 0.</param>
-/// <param name="Count">1 to <see cref="MaxCount"/>; the piece must be within the file.</param>
+/// <param name="Count">Number of bytes, 1 to <see cref="MaxCount"/>; the range must be within the file.</param>
 internal readonly record struct SnapshotReadRequest(Guid Id, int File, long Offset, int Count)
 {
     public const int MaxCount = 1 << 20;
@@ -39,11 +40,11 @@ internal readonly record struct SnapshotReadRequest(Guid Id, int File, long Offs
     }
 }
 
-/// <summary>
-/// Encodes and decodes the reply that carries a piece of a snapshot file:
-/// <c>[format u8 = 1][status u8 = 1][XXH3 over the bytes u64][bytes]</c>, or <c>[format u8 = 1][status u8 = 2]</c> if the node does not
-/// have the snapshot.
-/// </summary>
+/// <summary>Encodes and decodes the reply that carries a byte range of a snapshot file.</summary>
+/// <remarks>
+/// Layout: <c>[format u8 = 1][status u8 = 1][XXH3 over the bytes u64][bytes]</c>, or <c>[format u8 = 1][status u8 = 2]</c> if the node does
+/// not have the snapshot.
+/// </remarks>
 internal static class SnapshotReadReply
 {
     private const byte Format = 1;

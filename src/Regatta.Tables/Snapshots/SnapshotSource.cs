@@ -7,9 +7,12 @@ namespace Regatta.Tables.Snapshots;
 /// Serves snapshots of this node's tables to other nodes. A snapshot is a checkpoint of hard links in the scratch directory: it costs only
 /// the disk space that compaction would free. Thread-safe.
 /// </summary>
-/// <param name="scratch">A directory that is emptied at every start; the tables' file system, so that checkpoints are hard links.</param>
+/// <param name="scratch">
+/// A directory that is emptied at every start. Must be on the same file system as the tables, so that checkpoints can use hard links.
+/// </param>
 /// <param name="find">
-/// The origin of a group's present state, or of the staged snapshot with that hash; null: it is not on this node.
+/// Given a group id and a hash, returns the callbacks that create the snapshot, or null if this node lacks the data. Hash 0 selects the
+/// table's current state; any other selects a staged snapshot (received from another site but not installed yet).
 /// </param>
 internal sealed partial class SnapshotSource(
     string scratch, Func<long, UInt128, SnapshotOrigin?> find, SnapshotSourceOptions options, TimeProvider time,

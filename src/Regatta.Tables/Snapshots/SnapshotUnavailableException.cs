@@ -13,7 +13,9 @@ internal enum SnapshotRefusal
     Gone = 2,
 }
 
-/// <summary>The other node has no snapshot now. Try again later, or at another node. Fetched data is kept.</summary>
+/// <summary>
+/// Thrown when another node cannot provide a snapshot now. Retry later or at another node; the data downloaded so far is kept.
+/// </summary>
 internal sealed class SnapshotUnavailableException(SnapshotRefusal reason, string message) : IOException(message)
 {
     public SnapshotRefusal Reason => reason;

@@ -5,7 +5,8 @@ using Regatta.RaftLog.Log;
 namespace Regatta.Tables.State;
 
 /// <summary>
-/// Decides when to flush a table, and compacts its log up to the flushed index. Used by one thread at a time, except <see cref="Flushed"/>.
+/// Decides when to flush a table's memtables to disk, and compacts its Raft log up to the flushed index. Used by one thread at a time,
+/// except <see cref="Flushed"/>.
 /// </summary>
 internal sealed class GroupFlusher(EntryLog log, IGroupState state, GroupOptions options, TimeProvider time)
 {

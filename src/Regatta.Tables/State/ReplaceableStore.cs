@@ -4,10 +4,12 @@ using Regatta.Storage.Stores;
 namespace Regatta.Tables.State;
 
 /// <summary>
-/// A table store that can be replaced while it is being read. Calls that hit the closed store are repeated on the new one; open views keep
-/// the old state. One writer, which also replaces; all other members from any thread.
+/// Wraps a table's store so that it can be replaced (by a snapshot) while it is being read. Calls that hit the closed store are retried on
+/// the new one; open views keep the old state. Only one thread may write and replace; any thread may call the other members.
 /// </summary>
-/// <param name="isDiskLow">While it is, a delete must not add data: see <see cref="ITableStore.SavesBefore"/>.</param>
+/// <param name="isDiskLow">
+/// Returns whether disk space is low. Deletes must then not add data: see <see cref="ITableStore.SavesBefore"/>.
+/// </param>
 internal sealed class ReplaceableStore(TableStore first, Func<bool> isDiskLow) : ITableStore, IDisposable
 {
     private volatile TableStore _current = first;

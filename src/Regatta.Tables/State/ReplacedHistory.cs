@@ -15,7 +15,7 @@ namespace Regatta.Tables.State;
 /// <paramref name="LastRevision"/> if there is none.
 /// </param>
 /// <param name="LastRevision">The last revision that this node had applied.</param>
-/// <param name="LeaderNodeId">The node that sent the new state; 0: it comes from the leader site.</param>
+/// <param name="LeaderNodeId">The Raft leader that sent the replacement; 0 if it came from the leader site.</param>
 public sealed record ReplacedHistory(string Table, long FirstRevision, long LastRevision, long LeaderNodeId, DateTimeOffset At)
 {
     private const string FileName = "replaced.json";
@@ -99,7 +99,7 @@ public sealed record ReplacedHistory(string Table, long FirstRevision, long Last
 /// <summary>
 /// An old copy of a table that was replaced because it had diverged, and is kept in the quarantine directory for the operator.
 /// </summary>
-/// <param name="GroupId">Id of its group, which may belong to another table now.</param>
-/// <param name="Directory">What an operator deletes when nobody needs the state any more.</param>
-/// <param name="Path">The state's own directory in it.</param>
+/// <param name="GroupId">The id of the table's Raft group at the time; it may belong to another table now.</param>
+/// <param name="Directory">The group's directory in the quarantine, which the operator deletes when the copy is no longer needed.</param>
+/// <param name="Path">The subdirectory with the copy's files.</param>
 public sealed record ReplacedState(long GroupId, string Directory, string Path, ReplacedHistory History);

@@ -5,6 +5,7 @@ using Regatta.Protocol.V1;
 
 namespace Regatta.Cli.Commands.Kv;
 
+/// <summary><c>regatta kv del</c>: deletes a key or a range of keys.</summary>
 internal static class KvDelCommand
 {
     public static Command Create(CommonOptions common)

@@ -7,6 +7,7 @@ using Regatta.Protocol.V1;
 
 namespace Regatta.Cli.Commands.Kv;
 
+/// <summary><c>regatta kv get</c>: prints the value of a key, or the keys and values of a range.</summary>
 internal static class KvGetCommand
 {
     public static Command Create(CommonOptions common)

@@ -7,6 +7,7 @@ using Regatta.Protocol.V1;
 
 namespace Regatta.Cli.Commands.Kv;
 
+/// <summary><c>regatta kv put</c>: writes one key.</summary>
 internal static class KvPutCommand
 {
     public static Command Create(CommonOptions common)

@@ -8,6 +8,7 @@ using Regatta.Protocol.V1;
 
 namespace Regatta.Cli.Commands.Kv;
 
+/// <summary><c>regatta kv range</c>: lists a range of keys with their values.</summary>
 internal static class KvRangeCommand
 {
     public static Command Create(CommonOptions common)

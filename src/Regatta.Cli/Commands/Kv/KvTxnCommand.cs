@@ -7,6 +7,7 @@ using Regatta.Protocol.V1;
 
 namespace Regatta.Cli.Commands.Kv;
 
+/// <summary><c>regatta kv txn</c>: parses a transaction from text and runs it.</summary>
 internal static class KvTxnCommand
 {
     /// <summary>Shown by --help and in docs/reference/cli.md; a test parses it.</summary>

@@ -7,6 +7,7 @@ using KeyValue = Regatta.Protocol.Mvcc.KeyValue;
 
 namespace Regatta.Cli.Commands.Kv;
 
+/// <summary><c>regatta kv watch</c>: prints changes to keys as they happen.</summary>
 internal static class KvWatchCommand
 {
     public static Command Create(CommonOptions common)

@@ -5,7 +5,7 @@ using Regatta.Protocol.V1;
 
 namespace Regatta.Cli.Commands.Kv;
 
-/// <summary>Reads a range as pages and prints them.</summary>
+/// <summary>Reads a range of keys from a node page by page and prints it.</summary>
 internal static class RangePrinter
 {
     /// <returns>Number of keys.</returns>

@@ -6,7 +6,7 @@ using Regatta.Protocol.V1;
 
 namespace Regatta.Cli.Commands.Kv;
 
-/// <summary>Options of both <c>kv get</c> and <c>kv range</c>.</summary>
+/// <summary>The command-line options that <c>kv get</c> and <c>kv range</c> share, such as the limit and the read consistency.</summary>
 internal sealed class ReadOptions
 {
     private readonly ValueOption<long> _limit = new("--limit", "N", "Maximum number of keys. 0: no limit.");
