@@ -207,4 +207,25 @@ let private puts =
             Expect.sequenceEqual authors (List.replicate 8 "root") "the authors"
         })
 
-let tests = testList "one server" [ errorTables; forwardedTxn; forwardedRange; lapsedWaiter; addedNode; puts ]
+let private limitsWithTtl =
+    Nodes.test "a put with a time to live at a follower site has the leader site's limits" (fun () ->
+        task {
+            use home = new Scratch()
+            use away = new Scratch()
+            use! leader = Nodes.start home.Path [ "etcd.listen", "0=t"; "limits.max-value-bytes", "100" ]
+            use! follower = Followers.start away.Path (string leader.Node.ReplicationAddress) [ "limits.max-value-bytes", "10" ]
+            let! _ = Followers.read follower "t" "none" 0UL
+
+            let put bytes =
+                task {
+                    let request = V1.PutRequest(Table = t, Key = Bytes.text "k", Value = Bytes.ofLength bytes, TtlSeconds = 600L)
+                    return! follower.Clients.Kv.PutAsync request
+                }
+
+            let! _ = put 100
+            let! status = Status.ofCall (put 101)
+            Expect.stringContains status.Detail "value has 101 bytes" "above the leader site's limit"
+        })
+
+let tests =
+    testList "one server" [ errorTables; forwardedTxn; forwardedRange; lapsedWaiter; addedNode; puts; limitsWithTtl ]

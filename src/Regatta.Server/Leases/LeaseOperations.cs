@@ -41,13 +41,17 @@ internal sealed class LeaseOperations(
     public async Task<ReplyHeader> RevokeAsync(Call call, ByteString table, long id) =>
         (await writes.ExecuteAsync(call, table, new RevokeLeaseCommand(id, Term: 0, Granted: 0))).Header;
 
-    /// <summary>Puts a key with a new lease of its own. A put that must be refused gets no lease.</summary>
+    /// <summary>
+    /// Puts a key with a new lease of its own. A put that this site must refuse gets no lease. A follower site does not know the leader
+    /// site's limits: if the put exceeds them, its lease expires without a key.
+    /// </summary>
     public async ValueTask<WriteResult> PutWithTtlAsync(Call call, ByteString table, TxnOp.Put put, long ttl)
     {
         TableCommand withoutLease = Commands.Put(put);
         access.Authorize(call, table, withoutLease);
         Validation.ThrowOnForm(table, withoutLease);
-        Validation.ThrowOnLimits(withoutLease, options.Limits);
+        if (!router.Forwards(call))
+            Validation.ThrowOnLimits(withoutLease, options.Limits);
         (_, long lease, _) = await GrantAsync(call, table, id: 0, ttl);
         return await writes.ExecuteAsync(call, table, Commands.Put(put with { Lease = lease }));
     }
