@@ -56,6 +56,22 @@ let tests =
               let latest = hot.Latest()
               Expect.equal (latest.Keys.Count, latest.Tables.Count) (0, 0) "nothing")
 
+          testCase "a table is still counted after calls for very many other names" (fun () ->
+              let hot = HotKeys(FakeTimeProvider())
+
+              let calls () =
+                  for _ in 1..6_400 do
+                      read hot "t" "k"
+
+              calls ()
+              let before = hot.Latest().Tables[0].ReadsPerSecond
+
+              for number in 1..1_000_000 do
+                  read hot $"other-{number}" "k"
+
+              calls ()
+              Expect.equal (hot.Latest().Tables[0].ReadsPerSecond) (2.0 * before) "reads a second")
+
           testCase "several nodes are added up" (fun () ->
               let of' (rates: (string * float) list) =
                   let part = Regatta.Protocol.V1Ext.HotKeysResponse()

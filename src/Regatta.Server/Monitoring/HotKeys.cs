@@ -124,7 +124,7 @@ internal sealed class HotKeys(TimeProvider time)
 
         public void Add(ByteString table, ByteString key, bool isWrite)
         {
-            if (_tables.Count < MostTables)
+            if (_tables.Count < MostTables || _tables.ContainsKey(table))
                 Add(_tables, table, isWrite);
             if (_keys.Count >= Kept && !_keys.ContainsKey((table, key)))
                 Thin();
