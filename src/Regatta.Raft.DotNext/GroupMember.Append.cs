@@ -25,8 +25,8 @@ internal sealed partial class GroupMember
     public long AskedAt => Volatile.Read(ref _askedAt);
 
     /// <summary>
-    /// Nothing has just told the member that this node leads, and nothing is on its way that will. Whoever is passed over once waits until
-    /// the next time, hence the short while.
+    /// Whether the member needs a heartbeat: no request to it is in flight, and it got none in the last eighth of a heartbeat interval.
+    /// That time is short because a member that is skipped waits a full interval more.
     /// </summary>
     /// <param name="now">A time stamp.</param>
     public bool IsDue(long now) =>
@@ -37,7 +37,7 @@ internal sealed partial class GroupMember
     /// A member that lacks the entry before the first is sent what it lacks at once, as part of the same round. DotNext would do so in the
     /// next round; but a refusal is neither an acknowledgement nor an absence, so its round does not end before every member has answered
     /// or its time is up. A new leader's first message is always refused, as it takes for granted that the others have its first entry:
-    /// with one of three members standing still nothing would be committed for as long as that one is waited for.
+    /// with one of three members unresponsive, nothing would be committed for as long as that one is waited for.
     /// </summary>
     public async Task<Result<ReplicationStatus>> AppendEntriesAsync<TEntry, TList>(
         long term, TList entries, long prevLogIndex, long prevLogTerm, long commitIndex, CancellationToken token)

@@ -123,7 +123,7 @@ internal sealed partial class GroupMember(long groupId, long nodeId, IPeer? peer
         {
             if (peer is not null)
             {
-                // A candidate has to wait for every answer that may decide; a member that stands still must not take up all of its time,
+                // A candidate has to wait for every answer that may decide; an unresponsive member must not take up all of its time,
                 // and one that is back answers at once.
                 TimeSpan timeout = peer.TimeSinceLastMessage < context.Options.ElectionTimeout / 2
                     ? context.Options.VoteTimeout

@@ -72,7 +72,7 @@ let private restarted =
             let! dead, stuck = stalled node group
             do! soon (node.Host.MaintainAsync())
 
-            Expect.isFalse (Object.ReferenceEquals(node.Host.Groups.Find 7L, dead)) "another one is in its place"
+            Expect.isFalse (Object.ReferenceEquals(node.Host.Groups.Find 7L, dead)) "the group was replaced"
             let! outcome = soonResult stuck
             // It was in the log, which the group that came after it took over.
             Expect.equal outcome.Failure GroupFailure.Unknown "the callers of the dead one are told"

@@ -256,18 +256,7 @@ internal sealed class EtcdWatchClient(
 
     private ResponseHeader Newest() => table.Header(watches.Position(table.Name).Newest);
 
-    private async Task SendAsync(WatchResponse answer, CancellationToken cancellationToken)
-    {
-        await Writing.WaitAsync(cancellationToken);
-        try
-        {
-            await answers.WriteAsync(answer, cancellationToken);
-        }
-        finally
-        {
-            Writing.Release();
-        }
-    }
+    private Task SendAsync(WatchResponse answer, CancellationToken cancellationToken) => SendAsync([answer], cancellationToken);
 
     private async Task SendAsync(WatchResponse[] parts, CancellationToken cancellationToken)
     {

@@ -49,7 +49,7 @@ internal sealed class LogService(TableFeeds feeds, OpenStreams streams) : Log.Lo
             throw error.ToException();
         Incarnation? incarnation = request.HistoryId.IsEmpty
             ? null
-            : new Incarnation(new Guid(request.HistoryId.Span, bigEndian: true), (long)request.Incarnation);
+            : new Incarnation(CommandMessages.Id(request.HistoryId), (long)request.Incarnation);
         return new FeedPosition((long)request.LeaderIndex, incarnation, WireBytes.ChainOf(request.ChainHash));
     }
 
