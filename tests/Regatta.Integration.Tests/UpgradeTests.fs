@@ -18,6 +18,9 @@ let private previous () =
     | "" -> skiptest "REGATTA_TEST_PREVIOUS does not name a regatta.dll of the version before; use tests/run upgrade"
     | path -> path
 
+/// A promotion must be refused only while a node runs a version that does not have it.
+let private knowsPromotion (path: string) = (Machine.run patience "dotnet" [ path; "site"; "--help" ]).Out.Contains "promote"
+
 /// Restarts one node after the other with another version, under load. Returns the longest time without an acknowledged write.
 let private replace (site: Site) (load: SiteLoad) (path: string) (afterEach: int -> Task<unit>) =
     task {
@@ -79,12 +82,15 @@ let private upgrade =
 
                 let! forth = replace site load Build.regatta follows
                 let! back = replace site load previous follows
-                let! refused = promote ()
-                Expect.isNotEmpty refused "the older version cannot read a change of the leader site"
+                let canPromote = knowsPromotion previous
+
+                if not canPromote then
+                    let! refused = promote ()
+                    Expect.isNotEmpty refused "the older version cannot read a change of the leader site"
 
                 let refusedWhileMixed index =
                     task {
-                        if index < 2 then
+                        if index < 2 && not canPromote then
                             let! refused = promote ()
                             Expect.isNotEmpty refused "one node runs the older version"
                     }
