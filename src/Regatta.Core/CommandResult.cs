@@ -23,7 +23,8 @@ public sealed record TxnResult(long Revision, bool Succeeded, ImmutableArray<Txn
 public sealed record AcceptedResult(long Revision) : CommandResult(Revision);
 
 /// <summary>
-/// The result of a transaction, compaction or lease command of etcd's API that was refused: it had no effect and took no revision.
+/// The result of a refused etcd request (a transaction, compaction or lease command), for example because its lease does not exist.
+/// It had no effect and took no revision.
 /// </summary>
 /// <param name="Revision">The table's revision.</param>
 public sealed record TxnRefusedResult(long Revision, TxnRefusal Reason) : CommandResult(Revision);
@@ -47,7 +48,7 @@ public sealed record NotLeadingResult(long Revision) : CommandResult(Revision);
 /// </param>
 public sealed record ReplicatedResult(long Revision, bool IsApplied) : CommandResult(Revision);
 
-/// <summary>The result of one operation of a transaction, in the order of the executed branch.</summary>
+/// <summary>The result of one operation in a transaction. A <see cref="TxnResult"/> has one for each operation that ran.</summary>
 public abstract record TxnOpResult
 {
     private TxnOpResult() { }
@@ -55,10 +56,13 @@ public abstract record TxnOpResult
     /// <summary>The result of a read: <see cref="TxnOp.Range"/> or <see cref="TxnOp.Select"/>.</summary>
     public sealed record Range(ImmutableArray<KeyRecord> Records, bool More, long Count) : TxnOpResult;
 
+    /// <summary>The result of a put: the record that it replaced, if that was requested.</summary>
     public sealed record Put(KeyRecord? Previous) : TxnOpResult;
 
+    /// <summary>The result of a delete: the number of deleted keys and their records, if those were requested.</summary>
     public sealed record DeleteRange(long Deleted, ImmutableArray<KeyRecord> Previous) : TxnOpResult;
 
+    /// <summary>The result of a nested transaction.</summary>
     public sealed record Txn(bool Succeeded, ImmutableArray<TxnOpResult> Responses) : TxnOpResult;
 }
 

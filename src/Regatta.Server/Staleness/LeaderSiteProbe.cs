@@ -7,7 +7,7 @@ using Regatta.Server.Sites;
 namespace Regatta.Server.Staleness;
 
 /// <summary>
-/// At a follower site: asks the leader site for freshness watermarks (the revision and time from which a table's staleness is calculated).
+/// Asks the leader site for its tables' current revisions, so that this follower site can tell how out of date its copies are.
 /// Thread-safe.
 /// </summary>
 /// <remarks>

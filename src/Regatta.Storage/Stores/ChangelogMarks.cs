@@ -5,9 +5,9 @@ using Regatta.Storage.Rocks;
 namespace Regatta.Storage.Stores;
 
 /// <summary>
-/// A sparse index from revisions of a table's changelog (its recent changes) to their write time and cumulative size, used to compact by
-/// age or bytes and to estimate a reader's lag. Kept in memory and in the meta column family. Only the table's writer may use it, except
-/// for <c>BytesAfter</c> and <c>Times</c>, which are thread-safe.
+/// Helps to compact a table's changelog by age or size, and to estimate a reader's lag. For occasional revisions it keeps a mark: the
+/// time, and the changelog bytes written so far. Marks are kept in memory and in the meta column family. Only the table's writer may use
+/// it, except for <c>BytesAfter</c> and <c>Times</c>, which are thread-safe.
 /// </summary>
 internal sealed class ChangelogMarks
 {
