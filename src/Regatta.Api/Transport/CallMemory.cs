@@ -43,7 +43,12 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
     /// <summary>It waits for memory that other connections use.</summary>
     public bool WaitsForOthers { get; set; }
 
+    /// <summary>Kept here and not as a feature of its own: setting one makes ASP.NET Core look up all features again.</summary>
+    public Call? Call { get; set; }
+
     PipeReader IRequestBodyPipeFeature.Reader => this;
+
+    public static CallMemory Of(HttpContext context) => (CallMemory)context.Features[typeof(IRequestBodyPipeFeature)]!;
 
     /// <summary>Serves a method so that the memory of its calls is counted and bounded.</summary>
     /// <param name="refuse">Answers a call for which there is none.</param>

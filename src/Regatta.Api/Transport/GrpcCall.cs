@@ -1,6 +1,5 @@
 using Grpc.Core;
 using Microsoft.AspNetCore.Http;
-using Microsoft.AspNetCore.Http.Features;
 using Microsoft.Extensions.Primitives;
 using Regatta.Protocol.Sessions;
 using Regatta.Security;
@@ -29,8 +28,8 @@ internal sealed class GrpcCall : Call
     {
         (_port, _context, _http) = (port, context, context.GetHttpContext());
         HasEtcdRules = port.HasEtcdRules;
-        Memory = (CallMemory)_http.Features.Get<IRequestBodyPipeFeature>()!;
-        _http.Features.Set(this);
+        Memory = CallMemory.Of(_http);
+        Memory.Call = this;
     }
 
     public override string Method => _context.Method[(_context.Method.LastIndexOf('.') + 1)..].Replace('/', '.');
@@ -76,7 +75,7 @@ internal sealed class GrpcCall : Call
 
     private IHeaderDictionary Headers => _http.Request.Headers;
 
-    public static GrpcCall Of(ServerCallContext context) => context.GetHttpContext().Features.Get<GrpcCall>()!;
+    public static GrpcCall Of(ServerCallContext context) => (GrpcCall)CallMemory.Of(context.GetHttpContext()).Call!;
 
     /// <summary>
     /// Sends the session's token with the trailers, if the server has used it. Call this once, also if the call has failed.

@@ -34,16 +34,21 @@ internal sealed class LocalReads(
     {
         ServedTable table = tables.Get(name);
         if (!IsPoint(query) || !Freshness.NeedsNoWait(recency, table) || (!query.IsBasic() && table.Group.Reader.Revision == 0))
-            return WithDeadlineAsync(call, table, query, recency);
+            return WaitAndReadAsync(call, table, query, recency);
         ThrowOnLimits(query);
         long timestamp = table.Freshness.Timestamp;
         ReadResult result = ReadPoint(table, query);
         return new ValueTask<ReadResult>(result with { Origin = new ReadOrigin(freshness.StalenessSince(timestamp, table)) });
     }
 
-    public async ValueTask<ReadResult> ReadAsync(ServedTable table, Query query, Recency recency, CallDeadline deadline)
+    /// <summary>Reads when this node's state is recent enough.</summary>
+    /// <param name="running">The call's deadline, if it has begun already.</param>
+    public async ValueTask<ReadResult> WaitAndReadAsync(
+        Call call, ServedTable table, Query query, Recency recency, CallDeadline? running = null)
     {
         ThrowOnLimits(query);
+        using CallDeadline? started = running is null ? deadlines.Start(call) : null;
+        CallDeadline deadline = running ?? started!;
         if (!query.IsBasic())
             await leadership.TakeFirstRevisionAsync(table, deadline);
         (ReadResult result, TimeSpan? staleness) = await freshness.ReadAsync(
@@ -106,12 +111,6 @@ internal sealed class LocalReads(
             Validation.ThrowOnLimits(txn.Command, _limits);
         else
             Validation.ThrowOnLimits(query is Query.Paged paged ? paged.Range.Keys : ((Query.Sorted)query).Selection.Keys, _limits);
-    }
-
-    private async ValueTask<ReadResult> WithDeadlineAsync(Call call, ServedTable table, Query query, Recency recency)
-    {
-        using CallDeadline deadline = deadlines.Start(call);
-        return await ReadAsync(table, query, recency, deadline);
     }
 
     private ValueTask<ReadResult> AnswerAsync(ServedTable table, Query query, CallDeadline deadline) => query switch

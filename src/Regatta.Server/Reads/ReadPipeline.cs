@@ -80,7 +80,7 @@ internal sealed class ReadPipeline(
     private ValueTask<ReadResult> RouteAsync(Call call, ByteString table, Query query, Recency recency) => router.RunAsync(
         call,
         table,
-        deadline => local.ReadAsync(tables.Get(table), query, recency, deadline),
+        deadline => local.WaitAndReadAsync(call, tables.Get(table), query, recency, deadline),
         // Clients under etcd's rules have no session that would notice a leader site with another history.
         deadline =>
             leaderSite.ReadAsync(router.Prepare(call, table, comparesHistory: !query.IsBasic()), query, recency.MinRevision, deadline));
