@@ -1,0 +1,18 @@
+module Program
+
+open Expecto
+open Regatta.Recovery.Tests
+open Regatta.Testing
+
+let private revisions = [ RevisionTests.tests ]
+
+let private missingData = []
+
+let private commands = []
+
+let private access = []
+
+let private lastDisk = []
+
+[<EntryPoint>]
+let main argv = TestEntry.run (testList "recovery" (revisions @ missingData @ commands @ access @ lastDisk)) argv
