@@ -31,7 +31,7 @@ let private withNode (body: (string list -> Task<Run.Result>) -> string -> Task<
 let private ok (regatta: string list -> Task<Run.Result>) arguments =
     task {
         let! result = regatta arguments
-        Expect.equal (result.Code, result.Errors) (ExitCode.Ok, "") $"%A{arguments}"
+        Expect.equal (result.Code, CommandOutput.withoutPlan result.Errors) (ExitCode.Ok, "") $"%A{arguments}"
         return result.Output
     }
 
@@ -63,7 +63,7 @@ let private roundTrip =
                 Expect.hasLength (listed.Split('\n', StringSplitOptions.RemoveEmptyEntries)) 4 "two tables in each of two backups"
 
                 let restore more = [ "backup"; "restore"; place; "--backup"; first ] @ more
-                do! refused regatta "a table of that name exists, and nothing was changed" (restore [ "--tables"; "default" ])
+                do! refused regatta "table default exists, and nothing was changed" (restore [ "--tables"; "default" ])
                 do! refused regatta "has no table other" (restore [ "--tables"; "other" ])
                 let! _ = ok regatta (restore [ "--tables"; "default"; "--as"; "copy" ])
                 let! _ = ok regatta (restore [ "--tables"; "empty"; "--as"; "empty-too" ])
@@ -72,7 +72,7 @@ let private roundTrip =
                 Expect.equal (copied, present) ("1\n", "2\n") "the copy, and the table that it was made of"
                 let! revision = ok regatta [ "kv"; "put"; "a"; "3"; "-t"; "copy" ]
                 Expect.stringContains revision "2" "the copy continues its revisions"
-                let! _ = ok regatta (restore [ "--replace" ])
+                let! _ = ok regatta (restore [ "--replace"; "--yes" ])
                 let! replaced = ok regatta [ "kv"; "get"; "a" ]
                 Expect.equal replaced "1\n" "the older state"
                 let! tables = ok regatta [ "table"; "list"; "--output"; "simple" ]
@@ -160,7 +160,7 @@ let private replaced =
                     let! _ = watch.MoveNextAsync()
                     seen <- seen + watch.Current.Events.Count
 
-                let! _ = ok atLeader [ "backup"; "restore"; place; "--replace" ]
+                let! _ = ok atLeader [ "backup"; "restore"; place; "--replace"; "--yes" ]
 
                 let! ended =
                     task {
@@ -195,7 +195,7 @@ let private ofAnotherSite =
                     withNode (fun built _ ->
                         task {
                             do! refused built "these are the backups of another site" [ "backup"; "create"; place ]
-                            let! _ = ok built [ "backup"; "restore"; place; "--replace" ]
+                            let! _ = ok built [ "backup"; "restore"; place; "--replace"; "--yes" ]
                             let! _ = create built (place + "-2")
                             ()
                         })

@@ -23,6 +23,9 @@ let withKeys () =
         return site
     }
 
+/// Standard error without the plan that a command prints before it can lose data.
+let withoutPlan (errors: string) = System.Text.RegularExpressions.Regex.Replace(errors, "(?m)^plan: .*\n", "")
+
 let expectOutput (expected: string) (result: Run.Result) =
-    Expect.equal (result.Code, result.Errors) (ExitCode.Ok, "") "exit code, errors"
+    Expect.equal (result.Code, withoutPlan result.Errors) (ExitCode.Ok, "") "exit code, errors"
     Expect.equal result.Output expected "output"

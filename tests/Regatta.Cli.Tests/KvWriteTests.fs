@@ -56,20 +56,20 @@ let private writes =
                   expectOutput (lines [ "REVISION"; "7" ]) table
               })
 
-          testCaseTask "delete one key, a range or a prefix, and count when asked" (fun () ->
+          testCaseTask "delete one key, a range or a prefix, and count the keys of a range" (fun () ->
               task {
                   use! site = withKeys ()
                   let! one = Run.at site [ "kv"; "del"; "a" ]
                   expectOutput "revision 5\n" one
-                  let! counted = Run.at site [ "kv"; "del"; "lib"; "--prefix"; "--count" ]
+                  let! counted = Run.at site [ "kv"; "del"; "lib"; "--prefix"; "--yes" ]
                   expectOutput (lines [ "revision 6"; "deleted 1" ]) counted
-                  let! previous = Run.at site [ "kv"; "del"; "a"; "z"; "--prev-kv"; "-o"; "json" ]
+                  let! previous = Run.at site [ "kv"; "del"; "a"; "z"; "--yes"; "--prev-kv"; "-o"; "json" ]
 
                   expectOutput
                       "{\"revision\":7,\"deleted\":1,\"prev_kvs\":[{\"key\":\"b\",\"value_b64\":\"/wA=\",\"create_revision\":2,\"mod_revision\":2,\"version\":1}]}\n"
                       previous
 
-                  let! table = Run.at site [ "kv"; "del"; "a"; "z"; "--count"; "-o"; "table" ]
+                  let! table = Run.at site [ "kv"; "del"; "a"; "z"; "--yes"; "--count"; "-o"; "table" ]
                   expectOutput (lines [ "REVISION   DELETED"; "8          0" ]) table
               }) ]
 

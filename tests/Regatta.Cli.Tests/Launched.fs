@@ -108,7 +108,7 @@ let withNode (body: ((string * string) list -> string list -> Task<Run.Result>) 
 let ok (running: Task<Run.Result>) =
     task {
         let! result = running
-        Expect.equal (result.Code, result.Errors) (ExitCode.Ok, "") "it succeeds"
+        Expect.equal (result.Code, CommandOutput.withoutPlan result.Errors) (ExitCode.Ok, "") "it succeeds"
         return result.Output
     }
 

@@ -17,6 +17,9 @@ let private answer (site: Site) (text: string) arguments =
             Input = Bytes.ofText text }
         ("table" :: arguments)
 
+/// The calls that arrived, without the reads for a plan.
+let private changes (site: Site) = site.State.Calls |> Seq.filter (fun call -> call <> "Range" && call <> "Following")
+
 let private tables =
     testList
         "table and cluster"
@@ -36,12 +39,12 @@ let private tables =
                   expectOutput "[{\"name\":\"default\",\"id\":\"10001\"},{\"name\":\"policies\",\"id\":\"10002\"}]\n" json
                   let! simple = Run.at site [ "table"; "list"; "-o"; "simple" ]
                   expectOutput (lines [ "default\t10001"; "policies\t10002" ]) simple
-                  let! deleted = Run.at site [ "table"; "delete"; "policies" ]
-                  expectOutput "deleted policies\n" deleted
+                  let! deleted = Run.at site [ "table"; "delete"; "default"; "--yes" ]
+                  expectOutput "deleted default\n" deleted
 
                   Expect.sequenceEqual
                       site.State.Calls
-                      [ "Create policies Bearer t0k3n"; "Delete policies" ]
+                      [ "Create policies Bearer t0k3n"; "Range"; "Delete default" ]
                       "what arrived, with the token"
               })
 
@@ -49,19 +52,19 @@ let private tables =
               task {
                   use! site = start ()
 
-                  let answer text arguments = answer site text ([ "delete"; "policies" ] @ arguments)
+                  let answer text arguments = answer site text ([ "delete"; "default" ] @ arguments)
 
                   for text in [ "y\n"; "\n"; "" ] do
                       let! refused = answer text []
                       Expect.equal refused.Code ExitCode.Failed text
-                      Expect.stringContains refused.Errors "Type its name to confirm" "the question"
-                      Expect.stringContains refused.Errors "nothing was deleted" "the outcome"
+                      Expect.stringContains refused.Errors "Type default to confirm" "the question"
+                      Expect.stringContains refused.Errors "nothing was changed" "the outcome"
 
-                  Expect.isEmpty site.State.Calls "nothing sent"
-                  let! confirmed = answer "policies\n" []
+                  Expect.isEmpty (changes site) "nothing sent"
+                  let! confirmed = answer "default\n" []
                   Expect.equal confirmed.Code ExitCode.Ok confirmed.Errors
                   let! sure = answer "" [ "--yes" ]
-                  expectOutput "deleted policies\n" sure
+                  expectOutput "deleted default\n" sure
               })
 
           testCaseTask "ask for confirmation before a table is replaced with the leader site's" (fun () ->
@@ -69,15 +72,15 @@ let private tables =
                   use! site = start ()
                   let! refused = answer site "y\n" [ "adopt"; "default" ]
                   Expect.equal refused.Code ExitCode.Failed "not its name"
-                  Expect.stringContains refused.Errors "Replace table default of this site" "the question"
+                  Expect.stringContains refused.Errors "replace table default of this site" "the plan"
                   Expect.stringContains refused.Errors "nothing was changed" "the outcome"
-                  Expect.isEmpty site.State.Calls "nothing sent"
+                  Expect.isEmpty (changes site) "nothing sent"
                   let! confirmed = answer site "default\n" [ "adopt"; "default" ]
                   Expect.equal confirmed.Code ExitCode.Ok confirmed.Errors
                   Expect.equal confirmed.Output (lines [ "adopting default"; "given_up_revision 7" ]) "what is begun"
                   let! sure = answer site "" [ "adopt"; "default"; "--yes"; "-o"; "json" ]
                   expectOutput "{\"adopting\":\"default\",\"given_up_revision\":7}\n" sure
-                  Expect.sequenceEqual site.State.Calls [ "Adopt"; "Adopt" ] "what arrived"
+                  Expect.sequenceEqual (changes site) [ "Adopt"; "Adopt" ] "what arrived"
                   let! unknown = answer site "" [ "adopt"; "nope"; "--yes" ]
                   Expect.equal unknown.Code ExitCode.Failed "no such table"
               })

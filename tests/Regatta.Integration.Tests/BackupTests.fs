@@ -215,7 +215,7 @@ let private scheduled =
                 let kept = listed ()
                 Expect.isLessThanOrEqual kept.Length 3 "the backups to keep, and one more"
                 let id, revision = List.head kept
-                regatta [ "backup"; "restore"; place; "--backup"; id; "--replace" ] |> ignore
+                regatta [ "backup"; "restore"; place; "--backup"; id; "--replace"; "--yes" ] |> ignore
                 Expect.equal (regatta [ "kv"; "get"; "key" ]) (values[revision - 1] + "\n") "what was restored"
             finally
                 server.Kill()

@@ -44,12 +44,28 @@ internal static class SiteNodeCommands
     {
         Positional<ulong> removed = new("NODE", "The node's id.");
         Command command = new("remove",
-            "Remove a node from the site, also one that is lost. Waits until no table has it any more; then stop it.") { removed };
+            "Remove a node from the site, also one that is lost. Waits until no table has it any more; then stop it. "
+                + "Prints a plan and asks for confirmation.") { removed };
+        Confirmation confirmation = new(command);
         return common.Runs(command, async (run, token) =>
         {
-            await RemoveAsync(run, run.Get(removed), token);
+            ulong id = run.Get(removed);
+            if (!await confirmation.ConfirmAsync(run, RemovalPlan(id, await NodesAsync(run, token)), $"{id}", token))
+                return;
+            await RemoveAsync(run, id, token);
             await PrintAsync(run, await NodesAsync(run, token));
         });
+    }
+
+    private static IEnumerable<string> RemovalPlan(ulong id, SiteNode[] nodes)
+    {
+        yield return nodes.FirstOrDefault(node => node.NodeId == id) is { } removed
+            ? $"remove node {id} at {removed.Address}, which is {(removed.IsConnected ? "running" : "not connected")}; "
+                + "its copy of the tables and its id cannot be used again"
+            : $"remove node {id}, which the site does not list";
+        foreach (SiteNode node in nodes.Where(node => node.NodeId != id && node.State != SiteNode.Types.State.Leaving))
+            yield return $"node {node.NodeId} remains: it votes in {node.Votes} of {node.Tables} tables"
+                + (node.IsConnected ? "" : ", and is not connected");
     }
 
     private static Command MakeReplace(CommonOptions common)

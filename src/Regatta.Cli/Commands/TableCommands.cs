@@ -1,6 +1,5 @@
 using System.CommandLine;
 using Regatta.Cli.Input;
-using Regatta.Cli.Running;
 using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
 
@@ -30,14 +29,19 @@ internal static class TableCommands
     private static Command MakeDelete(CommonOptions common)
     {
         Positional<string> name = new("NAME", "The table.");
-        Flag yes = MakeYes();
         Command command = new(
-            "delete", "Delete a table and all its data, at every site. Asks for confirmation in a terminal.") { name, yes };
+            "delete", "Delete a table and all its data, at every site. Prints a plan and asks for confirmation.") { name };
+        Confirmation confirmation = new(command);
         return common.Runs(command, async (run, token) =>
         {
             string table = run.Get(name);
-            if (!run.Get(yes) && !await ConfirmedAsync($"Delete table {table} and all its data, at every site?", table, run.Context, token))
-                throw new CommandException(ExitCode.Failed, "nothing was deleted");
+            string[] plan =
+            [
+                $"delete table {table}, which has {await KeyCount.ReadAsync(run, table, KeySelection.All, token)}, at every site",
+                "only a backup can bring it back",
+            ];
+            if (!await confirmation.ConfirmAsync(run, plan, table, token))
+                return;
             await run.Client.Tables.DeleteAsync(table, token);
             await run.PrintFieldsAsync(("deleted", table));
         });
@@ -56,35 +60,35 @@ internal static class TableCommands
     private static Command MakeAdopt(CommonOptions common)
     {
         Positional<string> name = new("NAME", "The table.");
-        Flag yes = MakeYes();
         Command command = new(
             "adopt",
             "At a follower site: replace a fenced table by the leader site's table. A table is fenced if the leader site was restored from "
                 + "an older backup and has accepted writes since. Changes that only this site has are lost: save them with 'regatta kv "
                 + "dump' first. The command returns at once; 'regatta site status' shows the progress. If the table gets another leader "
-                + "before it is done, it stays fenced: repeat the command. Asks for confirmation in a terminal.")
+                + "before it is done, it stays fenced: repeat the command. Prints a plan and asks for confirmation.")
         {
-            name, yes,
+            name,
         };
+        Confirmation confirmation = new(command);
         return common.Runs(command, async (run, token) =>
         {
             string table = run.Get(name);
-            string question = $"Replace table {table} of this site by the leader site's, and lose this site's own changes?";
-            if (!run.Get(yes) && !await ConfirmedAsync(question, table, run.Context, token))
-                throw new CommandException(ExitCode.Failed, "nothing was changed");
+            if (!await confirmation.ConfirmAsync(run, await AdoptPlanAsync(run, table, token), table, token))
+                return;
             AdoptResponse reply = await run.Client.Site.AdoptAsync(table, token);
             await run.PrintFieldsAsync(("adopting", table), ("given_up_revision", reply.Header.Revision));
         });
     }
 
-    private static Flag MakeYes() => new("--yes", "Do not ask for confirmation.", "-y");
-
-    private static async Task<bool> ConfirmedAsync(string question, string table, CommandContext context, CancellationToken token)
+    private static async Task<string[]> AdoptPlanAsync(Invocation run, string table, CancellationToken token)
     {
-        if (!context.InputIsTerminal)
-            return true;
-        await context.Error.WriteAsync($"{question} Type its name to confirm: ");
-        using StreamReader reader = new(context.Input, leaveOpen: true);
-        return (await reader.ReadLineAsync(token))?.Trim() == table;
+        KeyCount here = await KeyCount.ReadAsync(run, table, KeySelection.All, token);
+        FollowedTable? followed = (await run.Client.Site.FollowingAsync(token)).Tables.FirstOrDefault(one => one.Name == table);
+        string there = followed is { Following.LeaderRevision: > 0 and var revision } ? $", last seen at revision {revision}" : "";
+        return
+        [
+            $"replace table {table} of this site, which has {here}, by the leader site's{there}",
+            $"changes that only this site has are lost; `regatta kv dump --table {table}` saves them",
+        ];
     }
 }

@@ -19,14 +19,15 @@ internal static class TableRevertCommand
                 + "see --dry-run.");
         ValueOption<string?> like = new(
             "--like", "TABLE", "Instead: the content that this table has now, for example one restored from a backup.");
-        Flag dryRun = new("--dry-run", "Only show what would change.");
         Command command = new(
             "revert",
             "Write a table's earlier content as one new revision. Follower sites and watches see an ordinary change; "
-                + "keys that are written meanwhile keep what was written.")
+                + "keys that are written meanwhile keep what was written. Prints a plan and asks for confirmation; "
+                + "--dry-run also lists the keys that would change.")
         {
-            name, to, like, dryRun,
+            name, to, like,
         };
+        Confirmation confirmation = new(command);
         command.Validators.Add(result =>
         {
             if (result.GetResult(to) is null == result.GetResult(like) is null)
@@ -36,12 +37,17 @@ internal static class TableRevertCommand
         {
             PastState state = Parse(run.Get(to), run.Get(like), run.Context.Clock);
             state.Table = ByteString.CopyFromUtf8(run.Get(name));
-            if (run.Get(dryRun))
+            List<CompareResponse> pages = await run.Client.History.CompareAsync(state, token).ToListAsync(token);
+            Difference[] differences = [.. pages.SelectMany(static page => page.Differences)];
+            string[] plan = Plan(run.Get(name), run.Get(like), pages[0], differences);
+            if (confirmation.IsDryRun(run))
             {
-                await ShowAsync(run, state, token);
+                Confirmation.Show(run, plan);
+                await ShowAsync(run, differences);
                 return;
             }
 
+            await confirmation.ConfirmAsync(run, [.. plan, "--dry-run lists the keys"], run.Get(name), token);
             RevertResponse reply = await run.Client.History.RevertAsync(state, token);
             await run.PrintFieldsAsync(("revision", reply.Header.Revision), ("changed", reply.Changed),
                 ("as_of_revision", reply.Revision > 0 || state.StateCase != PastState.StateOneofCase.OtherTable ? reply.Revision : null));
@@ -61,16 +67,24 @@ internal static class TableRevertCommand
             : throw CommandException.Usage($"--to must be a revision or a time, not {to}", "write 1234, 2026-12-24T18:00:00Z or 90m");
     }
 
-    private static async Task ShowAsync(Invocation run, PastState state, CancellationToken token)
+    private static string[] Plan(string table, string? like, CompareResponse first, Difference[] differences)
+    {
+        int deleted = differences.Count(static one => one.Then is null);
+        int created = differences.Count(static one => one.Now is null);
+        return
+        [
+            $"give table {table}, which is at revision {first.Header.Revision}, the content of "
+                + (like is null ? $"revision {first.Revision}" : $"table {like}"),
+            $"delete {KeyCount.Of(deleted)}, overwrite {differences.Length - deleted - created}, bring back {created}",
+        ];
+    }
+
+    private static Task ShowAsync(Invocation run, Difference[] differences)
     {
         OutputFormat format = run.Format(OutputFormat.Table);
-        List<object?[]> rows = [];
-        await foreach (CompareResponse page in run.Client.History.CompareAsync(state, token))
-            rows.AddRange(page.Differences.Select(one => (object?[])
-            [
-                (one.Now ?? one.Then).Key.ToStringUtf8(), Records.ValueText(one.Now?.Value, format),
-                Records.ValueText(one.Then?.Value, format),
-            ]));
-        await run.PrintRowsAsync(["key", "now", "then"], rows);
+        return run.PrintRowsAsync(["key", "now", "then"], differences.Select(one => (object?[])
+        [
+            (one.Now ?? one.Then).Key.ToStringUtf8(), Records.ValueText(one.Now?.Value, format), Records.ValueText(one.Then?.Value, format),
+        ]));
     }
 }

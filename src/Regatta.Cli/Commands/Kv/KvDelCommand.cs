@@ -16,22 +16,32 @@ internal static class KvDelCommand
         { Arity = ArgumentArity.ZeroOrOne };
         Flag prefix = new("--prefix", "Delete all keys that begin with KEY.");
         Flag previous = new("--prev-kv", "Print the deleted keys and values, and their number.");
-        Flag count = new("--count", "Print how many keys were deleted.");
+        Flag count = new("--count", "Print how many keys were deleted, also for a single key.");
         Flag escaped = BytesArgument.MakeEscapedOption();
-        Command command = new("del", "Delete a key or a range of keys. Exit code 0 also if there was none.")
+        Command command = new("del",
+            "Delete a key or a range of keys. Exit code 0 also if there was none. For a range it prints a plan, asks for confirmation, "
+                + "and prints how many keys were deleted.")
         {
             key, end, prefix, previous, count, escaped, common.Session,
         };
+        Confirmation confirmation = new(command);
         return common.Runs(command, async (run, token) =>
         {
             KeySelection keys = KeySelection.Of(run.Parsed, key, end, prefix, escaped);
+            KeyCount? planned = !keys.RangeEnd.IsEmpty || confirmation.IsDryRun(run)
+                ? await KeyCount.ReadAsync(run, run.Table, keys, token)
+                : null;
+            if (planned is not null
+                && !await confirmation.ConfirmAsync(run, [$"delete from table {run.Table}: {planned}"], run.Table, token))
+                return;
             DeleteRangeRequest request = new()
             {
                 Table = run.TableBytes,
                 Key = keys.Key,
                 RangeEnd = keys.RangeEnd,
                 PrevKv = run.Get(previous),
-                Count = run.Get(count),
+                // The count needs the right to read.
+                Count = run.Get(count) || planned is { IsDenied: false },
             };
             DeleteRangeResponse reply = await run.Client.Kv.DeleteRangeAsync(request, token);
             WriteReply reported = new(reply.Header, request.Count || request.PrevKv ? reply.Deleted : null, reply.PrevKvs);

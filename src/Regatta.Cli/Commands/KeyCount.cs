@@ -1,0 +1,40 @@
+using Google.Protobuf;
+using Grpc.Core;
+using Regatta.Cli.Input;
+using Regatta.Client;
+using Regatta.Protocol.V1;
+
+namespace Regatta.Cli.Commands;
+
+/// <summary>How many keys a command is about to delete or replace, for its plan.</summary>
+/// <param name="Text">Such as "12 keys at revision 40", or why the number is unknown.</param>
+/// <param name="IsDenied">The caller may not read these keys.</param>
+internal sealed record KeyCount(string Text, bool IsDenied)
+{
+    /// <summary>Unreadable keys are no error: a damaged table can be replaced, and a client that may only write can delete.</summary>
+    /// <exception cref="RegattaException">The table does not exist.</exception>
+    public static async Task<KeyCount> ReadAsync(Invocation run, string table, KeySelection keys, CancellationToken token)
+    {
+        RangeRequest request = new()
+        {
+            Table = ByteString.CopyFromUtf8(table),
+            Key = keys.Key,
+            RangeEnd = keys.RangeEnd,
+            CountOnly = true,
+            Linearizable = true,
+        };
+        try
+        {
+            RangeResponse reply = await run.Client.Kv.RangeAsync(request, token);
+            return new($"{Of(reply.Count)} at revision {reply.Header.Revision}", IsDenied: false);
+        }
+        catch (RegattaException e) when (e.Status != StatusCode.NotFound)
+        {
+            return new($"an unknown number of keys ({e.Message})", e.Status is StatusCode.PermissionDenied or StatusCode.Unauthenticated);
+        }
+    }
+
+    public static string Of(long count) => count == 1 ? "1 key" : $"{count} keys";
+
+    public override string ToString() => Text;
+}
