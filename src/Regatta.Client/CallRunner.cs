@@ -132,7 +132,7 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
                 if (e.StatusCode == StatusCode.DeadlineExceeded || Failure.IsUnavailable(e))
                     Leave(attempt, e);
                 Note(attempt, e.Trailers, e);
-                if (!IsAnotherTable(attempt, e))
+                if (!RestartsSession(attempt, e))
                     throw FailureOf(attempt, e, isWrite);
             }
         }
@@ -177,12 +177,17 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
     }
 
     /// <summary>
-    /// The table was deleted and created again, or restored, since the session has seen it. The call had no effect. A session of the
-    /// client's own goes on with the new table; callers who brought one must know that what it promises does not hold.
+    /// Whether the table no longer has what the session has seen. The call had no effect. A session of the client's own starts again;
+    /// callers who brought one must know that what it promises does not hold.
     /// </summary>
-    private bool IsAnotherTable(in Attempt attempt, RpcException refused) =>
-        options.Session is null && attempt.Session is not null && refused.StatusCode == StatusCode.FailedPrecondition
-        && refused.Trailers.GetValue(SessionToken.MetadataName) is { } token && token != attempt.Sent;
+    private bool RestartsSession(in Attempt attempt, RpcException refused)
+    {
+        bool restarts = options.Session is null && attempt.Session is not null && refused.StatusCode == StatusCode.FailedPrecondition
+            && refused.Trailers.GetValue(SessionToken.MetadataName) is { } token && token != attempt.Sent;
+        if (restarts)
+            options.SessionRestarted?.Invoke(refused.Status.Detail);
+        return restarts;
+    }
 
     private void Leave(in Attempt attempt, RpcException why)
     {

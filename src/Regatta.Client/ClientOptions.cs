@@ -36,6 +36,13 @@ public sealed record ClientOptions
     public Session? Session { get; init; }
 
     /// <summary>
+    /// Called with the reason when the client's own session starts again, because a table was recreated or has given up writes in a
+    /// recovery. What the application has read or written before may be gone. The call is then repeated. With a <see cref="Session"/> of
+    /// the application, that call fails instead. Called on any thread.
+    /// </summary>
+    public Action<string>? SessionRestarted { get; init; }
+
+    /// <summary>
     /// Lets a node of a follower site forward a read to the leader site if the node lags behind the session or min_revision.
     /// </summary>
     public bool ForwardReads { get; init; }

@@ -39,9 +39,8 @@ public sealed class SiteCalls
     }
 
     /// <summary>Makes a follower site the leader site. Completes when it accepts writes to all tables.</summary>
-    /// <param name="isForced">The leader site is lost: writes that only it has are given up.</param>
-    public Task<PromoteResponse> PromoteAsync(bool isForced, CancellationToken token) =>
-        _runner.ReadAsync((invoker, options) => new Site.SiteClient(invoker).PromoteAsync(new() { Force = isForced }, options), token);
+    public Task<PromoteResponse> PromoteAsync(PromoteRequest request, CancellationToken token) =>
+        _runner.ReadAsync((invoker, options) => new Site.SiteClient(invoker).PromoteAsync(request, options), token);
 
     /// <summary>Adds a node to the site, gives one another address, or removes one.</summary>
     /// <param name="address">HOST:PORT for the other nodes; empty: the node is removed.</param>

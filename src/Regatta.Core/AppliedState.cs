@@ -17,6 +17,9 @@ public readonly record struct AppliedState(long Index, long Term, long Revision,
     /// <summary>See <see cref="CompactCommand"/>; 0: never. Not compared, because it changes without a revision.</summary>
     public long Compacted { get; init; }
 
+    /// <summary>The last history break up to <see cref="Revision"/>. Derived from the history, so it is not compared.</summary>
+    public HistoryBreak Break { get; init; }
+
     public bool Equals(AppliedState other) =>
         (Index, Term, Revision, Incarnation, Chain) == (other.Index, other.Term, other.Revision, other.Incarnation, other.Chain);
 

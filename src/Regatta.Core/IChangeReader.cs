@@ -28,7 +28,7 @@ public abstract record ChangelogRead
 {
     private ChangelogRead() { }
 
-    /// <summary>The next records of the changelog: at least one, and without a gap after the last one read.</summary>
+    /// <summary>The next records of the changelog: at least one. Revisions are consecutive, except before a history break.</summary>
     public sealed record Records(ImmutableArray<StoredChange> Items) : ChangelogRead;
 
     /// <summary>The reader has reached the table's newest revision; more records follow after further writes.</summary>

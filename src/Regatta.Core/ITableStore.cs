@@ -47,6 +47,9 @@ public interface ITableReader
     /// <summary>Reads at revisions before this one are refused, everywhere alike; 0: none. See <see cref="CompactCommand"/>.</summary>
     long Compacted => 0;
 
+    /// <summary>As <see cref="AppliedState.Break"/>, of the newest state. It changes before <see cref="Revision"/> does.</summary>
+    HistoryBreak Break => default;
+
     /// <summary>The leases, in the order of their ids.</summary>
     /// <param name="withKeys">False: without their keys, which may be many.</param>
     IReadOnlyList<TableLease> ReadLeases(bool withKeys) => [];
@@ -54,7 +57,10 @@ public interface ITableReader
     /// <summary>Grows whenever there is another lease, or one less; 0: there has been none since the store was opened.</summary>
     long LeaseChanges => 0;
 
-    /// <summary>The chain hash at a visible revision: from the state if it is the newest one, otherwise from the changelog.</summary>
+    /// <summary>
+    /// The chain hash at a visible revision: from the state if it is the newest one, otherwise from the changelog. A revision that a
+    /// history break has skipped gets the hash of the break, so it differs from that of any table that has the revision.
+    /// </summary>
     /// <param name="revision">From 0 to <see cref="Revision"/>.</param>
     ChainRead ReadChain(long revision);
 
@@ -74,7 +80,11 @@ public readonly record struct PointRead(long Revision, bool Found, RecordHeader 
 /// <summary>A stored lease, as in etcd, with the keys that are attached to it.</summary>
 /// <param name="Ttl">Time to live, in seconds.</param>
 /// <param name="Granted">Index of the Raft entry that granted the lease. Distinguishes leases that had the same id.</param>
-public sealed record TableLease(long Id, long Ttl, long Granted, IReadOnlyList<ReadOnlyMemory<byte>> Keys);
+public sealed record TableLease(long Id, long Ttl, long Granted, IReadOnlyList<ReadOnlyMemory<byte>> Keys)
+{
+    /// <summary>The <see cref="Granted"/> of a lease from before a history break. Such a lease cannot be renewed.</summary>
+    public const long BeforeBreak = long.MaxValue;
+}
 
 /// <summary>A revision and its wall-clock time, used to map times to revisions.</summary>
 /// <param name="Time">By this node's clock.</param>

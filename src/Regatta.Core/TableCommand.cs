@@ -9,6 +9,7 @@ namespace Regatta.Core;
 /// </summary>
 /// <remarks>
 /// Exceptions to that rule: <see cref="ReplicatedBatch"/> contains several commands. <see cref="InstallCommand"/> replaces the state.
+/// <see cref="BreakCommand"/> jumps to a later revision.
 /// Transactions of etcd's API (<see cref="TxnCommand.IsEtcd"/>) and <c>RevokeLeaseCommand</c> take a revision only if they change a key.
 /// <see cref="CompactCommand"/>, <see cref="GrantLeaseCommand"/> and commands that are skipped because another site leads take none.
 /// </remarks>
@@ -96,6 +97,21 @@ public sealed record RevokeLeaseCommand(long Id, long Term, long Granted) : Tabl
 /// Identifies the table that the command applies to, so that a copy of a table ignores the epochs of the original.
 /// </param>
 public sealed record EpochCommand(SiteEpoch Epoch, Incarnation Incarnation) : TableCommand;
+
+/// <summary>
+/// Makes a <see cref="HistoryBreak"/>: the table jumps to a revision, earlier revisions count as compacted, and its leases can no longer
+/// be renewed. Skipped unless the revision is ahead of the table, and this site may write or begins a later epoch by force.
+/// </summary>
+/// <param name="Epoch">Begins with the break, as by an <see cref="EpochCommand"/>, if it is later than the table's.</param>
+/// <param name="Incarnation">As in <see cref="EpochCommand"/>.</param>
+public sealed record BreakCommand(long Revision, SiteEpoch Epoch, Incarnation Incarnation) : TableCommand
+{
+    /// <summary>
+    /// The revision of the table's latest break, or the command is skipped: so several proposers cause one break. Ignored in a
+    /// <see cref="ReplicatedBatch"/>.
+    /// </summary>
+    public long After { get; init; }
+}
 
 /// <summary>
 /// Consecutive commands from the leader site, which a follower site applies with the same revisions. Applied only if the table is at

@@ -28,12 +28,11 @@ public static class CommandMessages
                 break;
             case EpochCommand epoch:
                 message.Type = Command.Types.CommandType.Dummy;
-                message.Epoch = new BegunEpoch
-                {
-                    Epoch = Of(epoch.Epoch),
-                    HistoryId = Id(epoch.Incarnation.History),
-                    Incarnation = (ulong)epoch.Incarnation.Number,
-                };
+                message.Epoch = Of(epoch.Epoch, epoch.Incarnation);
+                break;
+            case BreakCommand jump:
+                message.Type = Command.Types.CommandType.Dummy;
+                (message.Epoch, message.IsBreak) = (Of(jump.Epoch, jump.Incarnation), true);
                 break;
             case PutCommand put:
                 message.Type = Command.Types.CommandType.Put;
@@ -61,8 +60,10 @@ public static class CommandMessages
         switch (message)
         {
             case { Type: Command.Types.CommandType.Dummy, Epoch: { } begun }:
-                return new EpochCommand(
-                    Read(begun.Epoch), new Incarnation(Id(begun.HistoryId), (long)Math.Min(begun.Incarnation, long.MaxValue)));
+                Incarnation incarnation = new(Id(begun.HistoryId), (long)Math.Min(begun.Incarnation, long.MaxValue));
+                return message.IsBreak
+                    ? new BreakCommand((long)Math.Min(message.LeaderIndex, long.MaxValue), Read(begun.Epoch), incarnation)
+                    : new EpochCommand(Read(begun.Epoch), incarnation);
             case { Type: Command.Types.CommandType.Dummy }:
                 return new DummyCommand();
             case { Type: Command.Types.CommandType.Put, Kv: { } pair }:
@@ -110,6 +111,9 @@ public static class CommandMessages
         !message.HasRangeEnd ? KeyRange.Single(key.Memory)
         : message.RangeEnd == FromHereOn ? KeyRange.From(key.Memory)
         : KeyRange.Interval(key.Memory, message.RangeEnd.Memory);
+
+    private static BegunEpoch Of(SiteEpoch epoch, Incarnation incarnation) =>
+        new() { Epoch = Of(epoch), HistoryId = Id(incarnation.History), Incarnation = (ulong)incarnation.Number };
 
     private static TxnCommand Always(IEnumerable<TxnOp> operations) => new([], [.. operations], []);
 

@@ -1,18 +1,257 @@
 /// R1: a revision number never gets a second meaning.
 module Regatta.Recovery.Tests.RevisionTests
 
+open System
+open System.Threading
+open System.Threading.Tasks
 open Expecto
+open Grpc.Core
+open Regatta.Protocol
+open Regatta.Testing
 
-let tests =
-    testList
-        "revisions"
-        [ drill "a planned promotion continues with the next revisions" (fun fleet ->
-              task {
-                  let! leader = fleet.Leader()
-                  let! follower = fleet.Follower leader
-                  let! before = leader.Put("a", "1")
-                  do! follower.Reaches before
-                  do! follower.Run "site promote" |> succeeds
-                  let! after = leader.Put("a", "2")
-                  Expect.equal after (before + 2L) "only the epoch has taken a revision"
-              }) ]
+let private margin = 1_000_000_000L
+
+let private putMany (node: Node) count =
+    task {
+        let mutable revision = 0L
+
+        for index in 1..count do
+            let! written = node.Put("key", string index)
+            revision <- written
+
+        return revision
+    }
+
+/// Opens a watch of `key` through each API. The result waits until both have ended, and returns the revisions from which they may start.
+let private watch (node: Node) (start: int64) =
+    task {
+        let etcd = Etcd.Watch.WatchClient(node.Etcd).Watch(patiently ())
+
+        do!
+            etcd.RequestStream.WriteAsync(
+                Etcd.WatchRequest(CreateRequest = Etcd.WatchCreateRequest(Key = bytes "key", StartRevision = start))
+            )
+
+        let own = V1.KV.KVClient(node.V1).Watch(patiently ())
+        let create = V1.CreateWatch(WatchId = 1L, Table = bytes "default", Key = bytes "key", StartRevision = uint64 start)
+        do! own.RequestStream.WriteAsync(V1.WatchRequest(Create = create))
+        let! _ = etcd.ResponseStream.MoveNext CancellationToken.None
+        let! _ = own.ResponseStream.MoveNext CancellationToken.None
+
+        return
+            fun () ->
+                task {
+                    use etcd = etcd
+                    use own = own
+                    let! _ = etcd.ResponseStream.MoveNext CancellationToken.None
+                    let! _ = own.ResponseStream.MoveNext CancellationToken.None
+                    let oldest = own.ResponseStream.Current.End |> Option.ofObj |> Option.map (fun ended -> int64 ended.OldestRevision)
+                    return etcd.ResponseStream.Current.CompactRevision, defaultArg oldest 0L
+                }
+    }
+
+/// Expects watches to end as compacted at a history break.
+let private expectCompacted (jump: int64) (why: string) (ended: unit -> Task<int64 * int64>) =
+    task {
+        let! revisions = ended ()
+        Expect.equal revisions (jump, jump) why
+    }
+
+let private grant (node: Node) (seconds: int64) =
+    task {
+        let! lease = Etcd.Lease.LeaseClient(node.Etcd).LeaseGrantAsync(Etcd.LeaseGrantRequest(TTL = seconds), patiently ())
+        return lease.ID
+    }
+
+/// The seconds that a renewal gives.
+let private renew (node: Node) (lease: int64) =
+    task {
+        use call = Etcd.Lease.LeaseClient(node.Etcd).LeaseKeepAlive(patiently ())
+        do! call.RequestStream.WriteAsync(Etcd.LeaseKeepAliveRequest(ID = lease))
+        let! _ = call.ResponseStream.MoveNext CancellationToken.None
+        return call.ResponseStream.Current.TTL
+    }
+
+let private promoteByForce (node: Node) (options: string) = node.Run $"site promote --force {options}" |> succeeds
+
+let private restore =
+    drill "a restored table continues above the replaced one, and watches at both sites end as compacted" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let! follower = fleet.Follower leader
+            let! lease = grant leader 600L
+            let! saved = leader.Put("key", "saved", lease)
+            do! leader.Run $"""backup create {fleet.Path "backups"}""" |> succeeds
+            let! last = putMany leader 12
+            do! follower.Reaches last
+            let! atLeader = watch leader (last + 1L)
+            let! atFollower = watch follower (last + 1L)
+
+            do! leader.Run $"""backup restore --replace --yes {fleet.Path "backups"}""" |> succeeds
+            let! next = leader.Put("other", "1")
+            Expect.isGreaterThan next (last + margin) "the next revision"
+            do! atLeader |> expectCompacted (next - 1L) "an open watch at the leader site"
+            do! follower.Reaches next
+            let! late = watch follower (saved + 1L)
+            do! late |> expectCompacted (next - 1L) "a watch from the backup's revision"
+
+            try
+                do! atFollower |> expectCompacted (next - 1L) "an open watch at the follower site"
+            with :? RpcException as error when error.StatusCode = StatusCode.Unavailable ->
+                () // The table had not arrived. An etcd client then opens the watch again, as above.
+
+            let! left = renew follower lease
+            Expect.equal left 0L "a lease from the backup cannot be renewed"
+            let! value = follower.Run "kv get key" |> output
+            Expect.equal value "saved" "but keeps its key for its full time"
+
+            do! leader.Run $"""backup restore --replace --yes --bump-revision 900000000000000 {fleet.Path "backups"}""" |> succeeds
+            let! bumped = leader.Put("other", "2")
+            Expect.isGreaterThan bumped (next + 900_000_000_000_000L) "with --bump-revision"
+            do! leader.Run "table delete --yes default" |> succeeds
+            do! leader.Run "table create default" |> succeeds
+            let! recreated = follower.Put("other", "3")
+            Expect.isGreaterThan recreated bumped "a table that is created again continues above the deleted one"
+        })
+
+let private forcedPromotion =
+    drill "a forced promotion continues above the lost revisions, and tells watches, sessions and holders of leases" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let! follower = fleet.Follower leader
+            let! lease = grant leader 600L
+            let! shared = leader.Put("lock", "held", lease)
+            do! follower.Reaches shared
+            let early, late = fleet.Path "early", fleet.Path "late"
+            do! leader.Run $"kv get --session {early} lock" |> succeeds
+            leader.Link.Close()
+            let! lost = putMany leader 12
+            do! leader.Run $"kv get --session {late} key" |> succeeds
+            do! leader.Stop()
+            let! behind = watch follower (shared + 1L)
+            let! ahead = watch follower (lost + 1L)
+
+            do! promoteByForce follower ""
+            let! next = follower.Put("key", "new")
+            let jump = next - 1L
+            Expect.isGreaterThan jump (lost + margin) "the next revision"
+            Expect.isLessThan next (1L <<< 53) "exact in JSON"
+            do! behind |> expectCompacted jump "a watch that was up to date at this site"
+            do! ahead |> expectCompacted jump "a watch that had seen the lost revisions"
+            let! atBreak = watch follower jump
+            do! atBreak |> expectCompacted 0L "a watch from the revision of a list gets its event"
+
+            do! follower.Run $"kv get --session {early} lock" |> succeeds
+            let! refused = follower.Run $"kv get --session {late} key"
+            Expect.stringContains refused.Errors "given up in a recovery" "a session that has seen a lost write"
+            do! follower.Run $"kv get --session {late} key" |> succeeds
+            let! revert = follower.Run $"table revert default --dry-run --to {lost}"
+            Expect.stringContains revert.Errors "given up" "a lost revision has no content"
+
+            let! left = renew follower lease
+            Expect.equal left 0L "a lease from before cannot be renewed"
+            let! later = grant follower 600L
+            let! left = renew follower later
+            Expect.isGreaterThan left 0L "a new one can"
+
+            do! follower.Run "table create unknown" |> succeeds
+            let! first = follower.Run "kv put -t unknown -o json a 1" |> output
+            Expect.isMatch first @"""revision"": ?\d{16}" "the lost site may have had a table of that name"
+
+            do! follower.Stop()
+            do! follower.Start()
+            leader.Launch()
+            do! leader.Reaches next
+
+            do!
+                until "the former leader site lists the lost writes" (fun () ->
+                    task {
+                        let! surplus = leader.Run "site surplus" |> output
+                        return surplus.Contains $" {lost} "
+                    })
+
+            let! after = leader.Put("key", "newer")
+            Expect.equal after (next + 1L) "one break was enough"
+        })
+
+let private library =
+    drill "the client library starts a new session after a history break, and tells the application" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let! follower = fleet.Follower leader
+            let! shared = leader.Put("key", "kept")
+            do! follower.Reaches shared
+            leader.Link.Close()
+            use front = new Relay()
+            front.LeadTo(Some leader.Ports.Clients)
+            let reasons = ResizeArray<string>()
+            let endpoints = Regatta.Client.ClientOptions.Of(front.Address).Endpoints
+
+            let options =
+                Regatta.Client.ClientOptions(Endpoints = endpoints, Timeout = patience, SessionRestarted = Action<string> reasons.Add)
+
+            use client = new Regatta.Client.RegattaClient(options)
+            let put = V1.PutRequest(Table = bytes "default", Key = bytes "key", Value = bytes "lost")
+            let! _ = client.Kv.PutAsync(put, CancellationToken.None)
+            do! leader.Stop()
+            front.LeadTo(Some follower.Ports.Clients)
+            do! promoteByForce follower ""
+            let! read = client.Kv.RangeAsync(V1.RangeRequest(Table = bytes "default", Key = bytes "key"), CancellationToken.None)
+            Expect.equal (read.Kvs[0].Value.ToStringUtf8()) "kept" "the read is answered"
+            Expect.stringContains (Seq.exactlyOne reasons) "given up" "the reason"
+        })
+
+let private twoLeaders =
+    drill "two sites that were promoted at once continue above the revisions of both" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let! first = fleet.Follower leader
+            let! second = fleet.Follower leader
+
+            // Each site learns the addresses of the others.
+            for site in [ first; second; leader ] do
+                do! site.Run "site promote" |> succeeds
+
+            let! shared = leader.Put("key", "shared")
+            do! first.Reaches shared
+            do! second.Reaches shared
+            do! leader.Stop()
+            first.Link.Close()
+            second.Link.Close()
+
+            let id (node: Node) =
+                let identity = Text.Json.Nodes.JsonNode.Parse(IO.File.ReadAllText(IO.Path.Combine(node.Data, "node.json")))
+                Guid.Parse(string ((nonNull identity)["storeId"]))
+
+            // Of two epochs with one number, that of the higher site id wins. The loser gets the higher revisions.
+            let loser, winner = if id first < id second then first, second else second, first
+            do! promoteByForce loser "--bump-revision 1000000000000"
+            let! highest = loser.Put("key", "loser")
+            do! promoteByForce winner ""
+            let! lower = winner.Put("key", "winner")
+            Expect.isLessThan lower highest "the sites know nothing of each other"
+
+            for site in [ first; second ] do
+                site.Link.LeadTo(Some site.Ports.Replication)
+
+            do! loser.Reaches(highest + 1L)
+
+            let! value = loser.Run "kv get key" |> output
+            Expect.equal value "winner" "the loser has the winner's table"
+            let! next = winner.Put("key", "both")
+            Expect.isGreaterThan next highest "the winner continues above both"
+        })
+
+let private planned =
+    drill "a planned promotion continues with the next revisions" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let! follower = fleet.Follower leader
+            let! before = leader.Put("a", "1")
+            do! follower.Reaches before
+            do! follower.Run "site promote" |> succeeds
+            let! after = leader.Put("a", "2")
+            Expect.equal after (before + 2L) "only the epoch has taken a revision"
+        })
+
+let tests = testList "revisions" [ forcedPromotion; yield! List.map Tier.medium [ restore; library; twoLeaders; planned ] ]

@@ -81,6 +81,7 @@ type ScriptedLeader(streams: PulledItem list list) =
 
     interface ILeaderSite with
         member _.TablesAsync _ = raise (NotSupportedException())
+        member _.BreakAsync(_, _, _, _) = System.Threading.Tasks.Task.FromResult false
 
         member _.PullAsync(_, _, token) =
             let mutable rest = streams |> List.item (min opened (streams.Length - 1))

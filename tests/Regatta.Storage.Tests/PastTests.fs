@@ -7,6 +7,7 @@ open System.Collections.Immutable
 open Expecto
 open Regatta.Core
 open Regatta.Core.Apply
+open Regatta.Core.Changes
 open Regatta.Core.Codecs
 open Regatta.Core.Queries
 open Regatta.Storage
@@ -48,10 +49,70 @@ let private command (draw: Random) number : TableCommand =
     // Most keys are written seldom, so that the changelog forgets who wrote them.
     | _ -> PutCommand(ReadOnlyMemory keys[draw.Next 2], ReadOnlyMemory(Bytes.ofText $"{number}"), false)
 
+let private apply (store: TableStore) (command: TableCommand) =
+    let writer = EntryWriter()
+    writer.Append command
+    TableMachine(store, Guid.Empty).Apply(ReadOnlySpan [| CommittedEntry(store.Applied.Index + 1L, 1L, writer.ToPayload(), null) |])
+
+/// Applies the changelog of one store to another, in pages of a random size.
+let private follow (draw: Random) (leader: TableStore) (follower: TableStore) =
+    let reader = leader.OpenChanges(follower.Revision + 1L, ChangeParts.Effects)
+
+    while follower.Revision < leader.Revision do
+        match reader.Read(draw.Next(1, 200)) with
+        | :? ChangelogRead.Records as page ->
+            let commands = [ for item in page.Items -> ChangeCodec.Read(item.Record).ToCommand() ]
+            apply follower (ReplicatedBatch(Store.incarnation, follower.Revision, commands.ToImmutableArray()))
+        | other -> failtest $"%A{other} after revision {follower.Revision} (seed {Seed.current})"
+
+let private breaks =
+    testCase "history breaks keep the changelog readable across compactions and restarts, and skipped revisions have no content" (fun () ->
+        use scratch = new Scratch()
+        use environment = Store.environment StorageOptions.Default
+        use follower = Store.openAt (scratch.Path "follower") environment
+        let draw = Random Seed.current
+        let limits = ChangelogLimits(40L, Nullable(), Nullable())
+        let states = ResizeArray [ 0L, Map.empty ]
+        let mutable latest = HistoryBreak()
+
+        for _ in 1 .. Scale.pick 12 300 do
+            use store = Store.openAt (scratch.Path "leader") environment
+            Expect.equal store.Break latest "the break after a restart"
+
+            for step in 0 .. draw.Next 15 do
+                store.PlanCompaction limits
+
+                if states.Count = 1 || draw.Next 10 = 0 then
+                    let jump = BreakCommand(store.Revision + 1000L, SiteEpoch(), Store.incarnation, After = latest.Revision)
+                    latest <- HistoryBreak(jump.Revision, store.Revision, latest.Revision)
+                    apply store jump
+                    apply store (BreakCommand(jump.Revision + 5L, SiteEpoch(), Store.incarnation, After = jump.After))
+                    Expect.equal (store.Revision, store.Compacted) (jump.Revision, jump.Revision) "a second proposer changes nothing"
+                    Expect.isNone (contentAt store (jump.Revision - 1L)) "a skipped revision"
+                    Expect.equal (store.ReadChain(latest.Previous + 1L).Chain) store.Applied.Chain "has the hash of the break"
+                else
+                    apply store (command draw step)
+
+                states.Add((store.Revision, content store))
+                store.CompactChangelog limits |> ignore
+                let revision, expected = states[max 0 (states.Count - 1 - draw.Next 19)]
+                Expect.equal (contentAt store revision) (Some expected) $"revision {revision} (seed {Seed.current})"
+
+            follow draw store follower
+
+            Expect.equal
+                (follower.Applied.Chain, follower.Break, content follower)
+                (store.Applied.Chain, latest, content store)
+                "a follower"
+
+            store.Flush())
+
 let tests =
     testList
         "the past"
-        [ testCase "half of the changelog's revisions can always be restored, and the others exactly or not at all" (fun () ->
+        [ breaks
+
+          testCase "half of the changelog's revisions can always be restored, and the others exactly or not at all" (fun () ->
               use scratch = new Scratch()
               use environment = Store.environment StorageOptions.Default
               use store = TableStore.Open(scratch.Path "table", Store.incarnation, environment)

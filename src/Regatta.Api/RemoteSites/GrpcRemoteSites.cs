@@ -68,6 +68,24 @@ internal sealed class GrpcRemoteSites(ChannelSet endpoints, CertificateStore cer
             yield return Item(call.ResponseStream.Current);
     }
 
+    public async Task<bool> BreakAsync(string table, Guid history, long above, CancellationToken cancellationToken)
+    {
+        BreakRequest request =
+            new() { Table = ByteString.CopyFromUtf8(table), HistoryId = CommandMessages.Id(history), Above = (ulong)above };
+        CallOptions call = new(deadline: (time.GetUtcNow() + AnswerTimeout).UtcDateTime, cancellationToken: cancellationToken);
+        try
+        {
+            await CallAsync(
+                endpoints, node => new Metadata.MetadataClient(node).BreakAsync(request, call),
+                static e => e.StatusCode is StatusCode.Unavailable or StatusCode.DeadlineExceeded, cancellationToken);
+            return true;
+        }
+        catch (LeaderSiteException e) when (e.InnerException is RpcException { StatusCode: StatusCode.Unimplemented })
+        {
+            return false;
+        }
+    }
+
     public async Task<ProbeResponse> ProbeAsync(ProbeRequest request, TimeSpan timeout, CancellationToken cancellationToken)
     {
         using TimeLimit limit = new(timeout, time, cancellationToken);

@@ -25,4 +25,7 @@ internal sealed class MetadataService(FollowerRequests requests) : Protocol.Repl
 
     public override Task<AppointResponse> Appoint(AppointRequest request, ServerCallContext context) =>
         requests.AppointAsync(GrpcCall.Of(context), request);
+
+    public override Task<BreakResponse> Break(BreakRequest request, ServerCallContext context) =>
+        requests.BreakAsync(GrpcCall.Of(context), request);
 }

@@ -17,6 +17,7 @@ internal static class BackupRestoreCommand
         ValueOption<string> tables = new(
             "--tables", "NAMES", "Tables to restore, separated by commas. When left out: all of the backup.", defaultValue: "");
         ValueOption<string?> name = new("--as", "NAME", "Restore one table under another name.");
+        ValueOption<ulong> bump = BumpRevision.Create();
         Flag replace = new("--replace",
             "Replace tables that exist, at every site. What was written to them since the backup is lost. "
                 + "Prints a plan and asks for confirmation.");
@@ -25,7 +26,7 @@ internal static class BackupRestoreCommand
             "Restore tables from a backup, at the leader site; its follower sites get them from there. "
                 + "A restored table is a new one for sessions and watches.")
         {
-            id, tables, name, replace,
+            id, tables, name, replace, bump,
         };
         place.AddTo(command);
         Confirmation confirmation = new(command);
@@ -48,7 +49,7 @@ internal static class BackupRestoreCommand
             if ((run.Get(replace) || confirmation.IsDryRun(run))
                 && !await confirmation.ConfirmAsync(run, await PlanAsync(run, backup, steps, token), "replace", token))
                 return;
-            await RestoreAsync(run, backups, backup, steps, token);
+            await RestoreAsync(run, backups, backup, steps, run.Get(bump), token);
         });
     }
 
@@ -73,15 +74,17 @@ internal static class BackupRestoreCommand
         return plan;
     }
 
-    private static async Task RestoreAsync(Invocation run, BackupSet backups, StoredBackup backup, Step[] steps, CancellationToken token)
+    private static async Task RestoreAsync(
+        Invocation run, BackupSet backups, StoredBackup backup, Step[] steps, ulong bump, CancellationToken token)
     {
+        RestoreCall call = (table, read, cancelled) => run.Client.Backups.RestoreAsync(new(table) { BumpRevision = bump }, read, cancelled);
         List<object?[]> rows = [];
         try
         {
             foreach (Step step in steps)
             {
                 RestoredTable restored = await BackupProgressDisplay.ShowAsync(run.Context, progress =>
-                    backups.RestoreAsync(run.Client.Backups.RestoreAsync, step.Table, step.Name, step.Replaces, progress, token));
+                    backups.RestoreAsync(call, step.Table, step.Name, step.Replaces, progress, token));
                 rows.Add([step.Name, restored.Revision, backup.Id]);
             }
         }

@@ -69,6 +69,7 @@ public sealed class TableMachine(ITableStore store, int pageBytes, Guid site)
                 Chain = _step.Revision == 0 ? applied.Chain : _step.Chain,
                 Epoch = _step.Epoch,
                 Compacted = _step.Compacted,
+                Break = _step.Break,
             };
             store.Write(batch, next);
             _last = next;

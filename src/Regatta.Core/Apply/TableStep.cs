@@ -47,6 +47,9 @@ internal sealed class TableStep(StepView view, int pageBytes, Guid site)
     /// <summary>See <see cref="CompactCommand"/>.</summary>
     public long Compacted { get; private set; }
 
+    /// <summary>The last history break up to <see cref="Revision"/>.</summary>
+    public HistoryBreak Break { get; private set; }
+
     /// <summary>Index and Raft term of the entry that is being applied.</summary>
     public (long Index, long Term) Entry { private get; set; }
 
@@ -61,6 +64,7 @@ internal sealed class TableStep(StepView view, int pageBytes, Guid site)
         _savesBefore = savesBefore;
         _keepsHistory = keepsHistory;
         Compacted = applied.Compacted;
+        Break = applied.Break;
         _changes.BeginStep();
         _batch = batch;
         view.Begin(stored);
@@ -86,6 +90,7 @@ internal sealed class TableStep(StepView view, int pageBytes, Guid site)
     {
         ReplicatedBatch batch => Apply(batch, wantResult),
         EpochCommand epoch => Begin(epoch, wantResult),
+        BreakCommand jump => Begin(jump, wantResult),
         CompactCommand compact => Answer(Compact(compact), wantResult),
         GrantLeaseCommand grant => AcceptsWrites ? Answer(Grant(grant), wantResult) : NotLeading(wantResult),
         _ => AcceptsWrites ? Apply(command, wantResult) : NotLeading(wantResult),
@@ -105,6 +110,8 @@ internal sealed class TableStep(StepView view, int pageBytes, Guid site)
     {
         if (command is PutCommand put)
             return Apply(new PutFields(put.Key, put.Value, put.WantPrevious, put.Origin), wantResult);
+        if (command is BreakCommand jump)
+            return Write(jump);
         long before = Revision;
         BeginCommand();
         CommandResult? result = command switch
@@ -175,6 +182,28 @@ internal sealed class TableStep(StepView view, int pageBytes, Guid site)
         _changes.Epoch(command);
         if (command.Incarnation == _incarnation)
             Epoch = command.Epoch;
+        return null;
+    }
+
+    private ReplicatedResult? Begin(BreakCommand command, bool wantResult)
+    {
+        bool begins = command.Revision > Revision && command.After == Break.Revision && command.Incarnation == _incarnation
+            && (AcceptsWrites || (command.Epoch > Epoch && command.Epoch.IsForced));
+        if (begins)
+            Write(command);
+        return wantResult ? new ReplicatedResult(Revision, begins) : null;
+    }
+
+    private CommandResult? Write(BreakCommand command)
+    {
+        Break = new HistoryBreak(command.Revision, Previous: Revision, Earlier: Break.Revision);
+        view.Revision = Compacted = command.Revision;
+        _changes.Begin(Chain, Revision);
+        _changes.Break(command, Break.Previous);
+        if (command.Incarnation == _incarnation && command.Epoch > Epoch)
+            Epoch = command.Epoch;
+        Leases.Break(Batch);
+        EndCommand(origin: null);
         return null;
     }
 

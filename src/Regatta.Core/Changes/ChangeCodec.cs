@@ -15,6 +15,7 @@ namespace Regatta.Core.Changes;
 ///   delete range 3 [range] [number of keys removed]
 ///   site epoch   4 as in Raft entries, alone in its revision
 ///   put          5 [lease] [its TTL in seconds], then as 1
+///   break        6 [previous revision] [revision] [site epoch] [incarnation], alone in its revision
 /// </code>
 /// The parts from 1 up are of three kinds:
 /// <code>
@@ -39,6 +40,7 @@ public static class ChangeCodec
     internal const byte DeleteRange = 3;
     internal const byte Epoch = 4;
     internal const byte LeasedPut = 5;
+    internal const byte Break = 6;
 
     /// <summary>Reads part 0 of a revision.</summary>
     public static ChangeRecord Read(ReadOnlyMemory<byte> record)
@@ -50,6 +52,10 @@ public static class ChangeCodec
             changes.Add(ReadChange(ref reader));
         return new ChangeRecord(chain, changes.DrainToImmutable());
     }
+
+    /// <summary>The history break in part 0 of a revision; null: it has other changes, which are not decoded.</summary>
+    public static Change.Break? ReadBreak(ReadOnlySpan<byte> record) =>
+        record.Length > HeaderBytes && record[HeaderBytes] == Break ? (Change.Break)Read(record.ToArray()).Changes[0] : null;
 
     /// <summary>Whether a reader wants a record.</summary>
     public static bool IsWanted(int part, ReadOnlySpan<byte> record, ChangeParts parts) =>
@@ -119,6 +125,8 @@ public static class ChangeCodec
             Delete => new Change.Delete(reader.Bytes(), reader.Natural()),
             DeleteRange => new Change.DeleteRange(KeyRangeEncoding.Read(ref reader), reader.Natural()),
             Epoch => new Change.Epoch(CommandEncoding.ReadEpoch(ref reader), CommandEncoding.ReadIncarnation(ref reader)),
+            Break => new Change.Break(
+                reader.Natural(), reader.Natural(), CommandEncoding.ReadEpoch(ref reader), CommandEncoding.ReadIncarnation(ref reader)),
             _ => throw reader.Corrupt($"unknown kind of change {kind}; a newer version may have written it"),
         };
     }

@@ -13,6 +13,7 @@ public sealed record ChangeRecord(ChainHash Chain, ImmutableArray<Change> Change
         [] => new DummyCommand(),
         [Change.Put { Lease: 0 } put] => new PutCommand(put.Key, put.Value, WantPrevious: false),
         [Change.Epoch epoch] => new EpochCommand(epoch.Begun, epoch.Incarnation),
+        [Change.Break jump] => new BreakCommand(jump.Revision, jump.Begun, jump.Incarnation),
         _ => new TxnCommand([], [.. Changes.Select(ToOperation)], []),
     };
 
@@ -26,8 +27,8 @@ public sealed record ChangeRecord(ChainHash Chain, ImmutableArray<Change> Change
 }
 
 /// <summary>
-/// One change that a command made: a put, a delete, a range delete or a change of the leader site. Its revision is that of its
-/// <c>ChangeRecord</c>.
+/// One change that a command made: a put, a delete, a range delete, a change of the leader site or a history break. Its revision is
+/// that of its <c>ChangeRecord</c>.
 /// </summary>
 public abstract record Change
 {
@@ -60,6 +61,10 @@ public abstract record Change
     /// <summary>A new site epoch (the period in which one site is the leader site) begins. The only change of its revision.</summary>
     /// <param name="Incarnation">Identifies the table that the epoch applies to; a copy of that table ignores it.</param>
     public sealed record Epoch(SiteEpoch Begun, Incarnation Incarnation) : Change;
+
+    /// <summary>A history break, see <see cref="BreakCommand"/>. The only change of its revision.</summary>
+    /// <param name="Previous">The revision of the record before this one.</param>
+    public sealed record Break(long Previous, long Revision, SiteEpoch Begun, Incarnation Incarnation) : Change;
 }
 
 /// <summary>

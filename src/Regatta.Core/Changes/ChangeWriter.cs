@@ -127,6 +127,15 @@ internal sealed class ChangeWriter
         _changes++;
     }
 
+    /// <param name="previous">The revision before the break.</param>
+    public void Break(BreakCommand command, long previous)
+    {
+        _record.Byte(ChangeCodec.Break);
+        _record.Varint((ulong)previous);
+        CommandEncoding.Write(_record, command);
+        _changes++;
+    }
+
     /// <summary>Adds the record to the batch and returns the new chain hash.</summary>
     /// <param name="origin">Null: not known.</param>
     public ChainHash End(CommandOrigin? origin, ITableBatch batch, long revision)

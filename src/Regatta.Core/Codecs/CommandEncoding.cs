@@ -35,6 +35,8 @@ internal enum CommandKind : byte
 
     /// <summary>As <see cref="RevokeLease"/>, with <see cref="RevokeLeaseCommand.Granted"/>.</summary>
     ExpireLease = 15,
+
+    Break = 16,
 }
 
 /// <summary>The type tag (first byte) of an encoded transaction operation. The numbers are stored on disk.</summary>
@@ -68,6 +70,7 @@ internal enum OperationKind : byte
 /// lease        12 [id] [TTL in seconds]: granted | 13 [id] [term]: revoked
 /// origin       14 as 7, then [trace, 16 bytes] [span, 8 bytes]
 /// expire lease 15 as 13, then [index of the Raft entry that granted the lease]
+/// break        16 [revision of the break before] [revision], then as 8
 /// compare      [range] [operator] [target] [value] [number]
 /// operation    1 as put | 2 as delete range | 3 [flags: 1 keys only, 2 count only] [limit] [range]
 ///              4 [flags: 1 previous, 2 keeps the lease, 4 keeps the value] [key] [value] [lease] [its TTL] | 6 as txn
@@ -129,6 +132,11 @@ internal static class CommandEncoding
             case EpochCommand epoch:
                 writer.Byte((byte)CommandKind.Epoch);
                 Write(writer, epoch);
+                break;
+            case BreakCommand jump:
+                writer.Byte((byte)CommandKind.Break);
+                writer.Varint(checked((ulong)jump.After));
+                Write(writer, jump);
                 break;
             case CompactCommand compact:
                 writer.Byte((byte)CommandKind.Compact);
@@ -208,6 +216,14 @@ internal static class CommandEncoding
         WriteIncarnation(writer, command.Incarnation);
     }
 
+    /// <summary>The fields of the command that the changelog has, too.</summary>
+    public static void Write(ByteWriter writer, BreakCommand command)
+    {
+        writer.Varint(checked((ulong)command.Revision));
+        WriteEpoch(writer, command.Epoch);
+        WriteIncarnation(writer, command.Incarnation);
+    }
+
     public static SiteEpoch ReadEpoch(ref ByteReader reader) => new(reader.Natural(), ReadId(ref reader), ReadId(ref reader));
 
     public static long SizeOf(SiteEpoch epoch) => Sizes.Varint(checked((ulong)epoch.Number)) + (2 * IdBytes);
@@ -221,7 +237,7 @@ internal static class CommandEncoding
     private static CommandKind Known(byte kind, in ByteReader reader) =>
         (CommandKind)kind is >= CommandKind.Put and <= CommandKind.Install or CommandKind.Epoch
             or (>= CommandKind.InstallOfEpoch and <= CommandKind.RevokeLease)
-            or CommandKind.ExpireLease
+            or CommandKind.ExpireLease or CommandKind.Break
         ? (CommandKind)kind
         : throw reader.Corrupt($"unknown kind of command {kind}; a newer version may have written it");
 
@@ -239,8 +255,12 @@ internal static class CommandEncoding
         CommandKind.Install => ReadInstall(ref reader, default),
         CommandKind.InstallOfEpoch => ReadInstall(ref reader, ReadEpoch(ref reader)),
         CommandKind.Epoch => new EpochCommand(ReadEpoch(ref reader), ReadIncarnation(ref reader)),
+        CommandKind.Break => ReadBreak(ref reader, after: reader.Natural()),
         _ => new DummyCommand(),
     };
+
+    private static BreakCommand ReadBreak(ref ByteReader reader, long after) =>
+        new(reader.Natural(), ReadEpoch(ref reader), ReadIncarnation(ref reader)) { After = after };
 
     private static InstallCommand ReadInstall(ref ByteReader reader, SiteEpoch epoch) => new(
         ReadIncarnation(ref reader), reader.Natural(), ChainHash.ReadFrom(reader.Fixed(ChainHash.Bytes)),

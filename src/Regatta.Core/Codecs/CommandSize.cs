@@ -15,6 +15,8 @@ internal static class CommandSize
         ReplicatedBatch batch => 1L + CommandEncoding.SizeOf(batch.Incarnation) + Sizes.Varint(checked((ulong)batch.Before))
             + Sizes.Varint((uint)batch.Commands.Length) + batch.Commands.Sum(Of),
         EpochCommand epoch => 1L + CommandEncoding.SizeOf(epoch.Epoch) + CommandEncoding.SizeOf(epoch.Incarnation),
+        BreakCommand jump => 1L + Sizes.Varint((ulong)jump.After) + Sizes.Varint((ulong)jump.Revision) + CommandEncoding.SizeOf(jump.Epoch)
+            + CommandEncoding.SizeOf(jump.Incarnation),
         GrantLeaseCommand grant => 1L + Sizes.Signed(grant.Id) + Sizes.Varint((ulong)grant.Ttl),
         RevokeLeaseCommand revoke => 1L + Sizes.Signed(revoke.Id) + Sizes.Varint((ulong)revoke.Term)
             + (revoke.Granted == 0 ? 0 : Sizes.Varint((ulong)revoke.Granted)),

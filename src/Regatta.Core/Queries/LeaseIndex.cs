@@ -41,6 +41,13 @@ internal sealed class LeaseIndex
         batch.SetLease(id, ttl, granted);
     }
 
+    /// <summary>Marks all leases as granted before a history break.</summary>
+    public void Break(ITableBatch batch)
+    {
+        foreach ((long id, Lease lease) in _all.ToArray())
+            Grant(id, lease.Ttl, TableLease.BeforeBreak, batch);
+    }
+
     public void Remove(long id, ITableBatch batch)
     {
         _all.Remove(id);

@@ -57,7 +57,7 @@ internal static class ServerServices
     {
         services
             .AddAll(typeof(EpochGossip), typeof(TableEpochs), typeof(SiteFollower), typeof(SiteFollowing), typeof(LeaderSiteSnapshots))
-            .AddAll(typeof(TableFeeds), typeof(FollowerRequests))
+            .AddAll(typeof(TableFeeds), typeof(FollowerRequests), typeof(HistoryBreaks))
             .AddAll(typeof(PeerProbe), typeof(LeaderSiteProbe), typeof(WatermarkCollector), typeof(FreshnessProbes))
             .AddSingleton(static parts => parts.Create<ProbeMessages>(parts.Get<TableCatalogue>().History))
             .AddSingleton(parts =>

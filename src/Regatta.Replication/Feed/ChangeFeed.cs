@@ -54,7 +54,14 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
 
             if (read is ChangelogRead.Records { Items: var records })
             {
-                if (chain is { } before && !ChangeCodec.Continues(before, next, records[0].Record))
+                // Go Regatta knows no history breaks.
+                if (position.Incarnation is null && records.Any(static record => ChangeCodec.ReadBreak(record.Record.Span) is not null))
+                {
+                    yield return new FeedItem.UseSnapshot { BytesBehind = source.BytesLeft };
+                    yield break;
+                }
+
+                if (chain is { } before && !ChangeCodec.Continues(before, records[0].Revision, records[0].Record))
                 {
                     yield return new FeedItem.Diverged(incarnation);
                     yield break;

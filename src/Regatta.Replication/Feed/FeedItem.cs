@@ -15,7 +15,7 @@ public abstract record FeedItem
     /// <summary>Approximate bytes of changelog after this item at the leader site; 0: none or unknown.</summary>
     public long BytesBehind { get; init; }
 
-    /// <summary>The next revisions, one command each, without a gap.</summary>
+    /// <summary>The next revisions, one command each. They are consecutive, except before a history break.</summary>
     public sealed record Commands(ImmutableArray<RevisedCommand> Items) : FeedItem;
 
     /// <summary>

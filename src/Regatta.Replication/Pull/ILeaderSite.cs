@@ -17,6 +17,11 @@ public interface ILeaderSite
     /// <exception cref="InvalidDataException">The leader site sent something invalid.</exception>
     /// <exception cref="OperationCanceledException">Cancelled.</exception>
     IAsyncEnumerable<PulledItem> PullAsync(string table, FeedPosition position, CancellationToken cancellationToken);
+
+    /// <summary>Completes when the leader site's table has a history break above a revision that this site is about to give up.</summary>
+    /// <returns>False: the leader site runs a version without history breaks.</returns>
+    /// <exception cref="LeaderSiteException">There is no answer, or it is refused.</exception>
+    Task<bool> BreakAsync(string table, Guid history, long above, CancellationToken cancellationToken);
 }
 
 /// <summary>The leader site's table names and its history id (a random id from when the first leader site was created).</summary>

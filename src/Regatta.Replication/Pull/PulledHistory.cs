@@ -13,6 +13,8 @@ namespace Regatta.Replication.Pull;
 /// <param name="largestGap">Maximum number of consecutive missing revisions.</param>
 internal sealed class PulledHistory(Incarnation incarnation, long revision, int largestGap)
 {
+    private const long HighestRevision = 1L << 53;
+
     /// <summary>The revision after the last batch.</summary>
     public long Revision { get; private set; } = revision;
 
@@ -30,7 +32,10 @@ internal sealed class PulledHistory(Incarnation incarnation, long revision, int 
             previous = item.Revision;
             if (item.Revision <= Revision)
                 continue;
-            Fill(commands, item.Revision - 1);
+            if (item.Command is not BreakCommand jump)
+                Fill(commands, item.Revision - 1);
+            else if (jump.Revision != item.Revision || jump.Revision > HighestRevision)
+                throw new InvalidDataException($"the leader site sent a history break to {jump.Revision} as revision {item.Revision}");
             commands.Add(item.Command);
             if (item.Trace is { } trace)
                 TracedWrites.Add(incarnation, item.Revision, trace);

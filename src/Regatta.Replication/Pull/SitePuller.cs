@@ -14,7 +14,8 @@ public sealed record PullTarget(string Name, Incarnation Incarnation, ITableGrou
     public SiteEpoch Epoch { get; init; }
 
     /// <inheritdoc cref="TablePuller.FindOlderAsync"/>
-    public Func<CancellationToken, Task<string?>> FindOlderAsync { get; init; } = static _ => Task.FromResult<string?>(null);
+    public Func<TableCommand, CancellationToken, Task<string?>> FindOlderAsync { get; init; } =
+        static (_, _) => Task.FromResult<string?>(null);
 }
 
 /// <summary>

@@ -51,6 +51,19 @@ public sealed partial class TablePuller
     private bool IsSurplus(Interruption interruption) =>
         (interruption.IsFork || interruption.State == PullState.LeaderBehind) && group.Reader.Epoch < Epoch;
 
+    /// <summary>
+    /// The least revision of a snapshot that may replace this table. If the table may have revisions that the leader site lacks, the
+    /// leader site first makes a history break above them, so that they get no second meaning here.
+    /// </summary>
+    private async Task<long> LeastRevisionAsync(long revision, bool givesUp, CancellationToken cancellationToken)
+    {
+        bool mayDiffer = givesUp || revision == Volatile.Read(ref _forkedAt) || (Epoch.IsForced && group.Reader.Epoch < Epoch);
+        // No client sees the catalogue's revisions.
+        bool isAbove = mayDiffer && revision > 0 && name != LeaderSiteTables.Catalogue
+            && await site.BreakAsync(name, incarnation.History, revision, cancellationToken).ConfigureAwait(false);
+        return givesUp && !isAbove ? 1 : revision + 1;
+    }
+
     private void ClearFork()
     {
         Volatile.Write(ref _forkedAt, 0);

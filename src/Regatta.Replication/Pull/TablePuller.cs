@@ -31,8 +31,9 @@ public sealed partial class TablePuller(
     /// </summary>
     public SiteEpoch Epoch { get; init; }
 
-    /// <summary>Says which node of this site cannot read leases and compactions yet; null: all can.</summary>
-    public Func<CancellationToken, Task<string?>> FindOlderAsync { private get; init; } = static _ => Task.FromResult<string?>(null);
+    /// <summary>Says which node of this site cannot read a command yet; null: all can.</summary>
+    public Func<TableCommand, CancellationToken, Task<string?>> FindOlderAsync { private get; init; } =
+        static (_, _) => Task.FromResult<string?>(null);
 
     /// <summary>As of now.</summary>
     public PullStatus Status
@@ -138,8 +139,8 @@ public sealed partial class TablePuller(
                     SetState(interruption, interruption.State is PullState.Snapshot or PullState.LeaderBehind && !adopts ? item : null);
                     if (interruption.State != PullState.Snapshot || snapshots is null)
                         return null;
-                    await InstallAsync(snapshots, givesUp ? 1 : history.Revision + 1, adopts ? history.Revision : null, cancellationToken)
-                        .ConfigureAwait(false);
+                    long least = await LeastRevisionAsync(history.Revision, givesUp, cancellationToken).ConfigureAwait(false);
+                    await InstallAsync(snapshots, least, adopts ? history.Revision : null, cancellationToken).ConfigureAwait(false);
                     ClearFork();
                     backoff.Reset();
                     return TimeSpan.Zero;
@@ -150,14 +151,17 @@ public sealed partial class TablePuller(
                 OnItem(item);
                 if (item.Item is FeedItem.Commands { Items: var commands } && history.Next(commands) is { } batch)
                 {
-                    if (batch.Commands.Any(HasLease) && await FindOlderAsync(ending.Token).ConfigureAwait(false) is { } older)
+                    TableCommand? newest = batch.Commands.FirstOrDefault(static command => command is BreakCommand)
+                        ?? batch.Commands.FirstOrDefault(HasLease);
+                    if (newest is not null && await FindOlderAsync(newest, ending.Token).ConfigureAwait(false) is { } older)
                         throw new LeaderSiteException(LeaderSiteFailure.Refused, older);
                     await window.AddAsync(batch, ending.Token).ConfigureAwait(false);
                 }
 
                 if (item.Compacted > group.Reader.Compacted && item.Compacted <= group.Reader.Revision
-                    && await FindOlderAsync(ending.Token).ConfigureAwait(false) is null)
-                    await group.ProposeAsync(new CompactCommand(item.Compacted), ending.Token).ConfigureAwait(false);
+                    && new CompactCommand(item.Compacted) is var compact
+                    && await FindOlderAsync(compact, ending.Token).ConfigureAwait(false) is null)
+                    await group.ProposeAsync(compact, ending.Token).ConfigureAwait(false);
             }
 
             return options.PollInterval;

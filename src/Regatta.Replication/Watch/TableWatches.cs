@@ -58,6 +58,9 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
         _stopping.Dispose();
     }
 
+    /// <summary>The revision of the table's latest history break; 0: none. No watch continues from before it.</summary>
+    internal long Break => group.Reader.Break.Revision;
+
     internal IChangeReader Open(long from) => group.Reader.OpenChanges(from, ChangeParts.RemovedKeys);
 
     /// <summary>Whether the table's history contains a revision; null: it was compacted.</summary>
@@ -215,6 +218,8 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
         {
             foreach (StoredChange record in records)
             {
+                if (record.Revision > _next)
+                    EndBefore(record.Revision);
                 _reading.Take(record, _events);
                 if (_events.Count > LargestShared)
                 {
@@ -231,6 +236,16 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
             }
 
             return true;
+        }
+    }
+
+    /// <summary>Ends the watches that a history break at this revision has passed.</summary>
+    private void EndBefore(long revision)
+    {
+        foreach (Watch watch in All().Where(watch => watch.Awaited < revision).ToArray())
+        {
+            watch.Fail(new WatchEnd.Compacted(revision));
+            Remove(watch);
         }
     }
 

@@ -247,7 +247,11 @@ public sealed class Watch
         {
             for (int pages = 0; pages < PagesInOneGo; pages++)
             {
-                switch (ReadPage())
+                ChangelogRead page = ReadPage();
+                // After the read, which may have passed the break.
+                if (_table.Break is var jump && _next < jump && page is not ChangelogRead.Compacted)
+                    return Ended(new WatchEnd.Compacted(jump));
+                switch (page)
                 {
                     case ChangelogRead.Records { Items: [var first, ..] } when !_reading.Continues(first):
                         return Ended(Strayed());

@@ -27,7 +27,7 @@ namespace Regatta.Server.Admin;
 internal sealed partial class Promotion(
     SiteLeadership leadership, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, SiteNodes nodes,
     SiteFollowing following, EpochGossip gossip, IRemoteSites sites, Authorizer access, CallDeadlines deadlines, TimeProvider time,
-    ILogger<Promotion> logger)
+    HistoryBreaks breaks, ILogger<Promotion> logger)
 {
     private const string WhatNeedsLevel = "a change of the leader site";
 
@@ -47,10 +47,11 @@ internal sealed partial class Promotion(
 
     /// <summary>Makes this site the leader site. Completes when it accepts writes to all tables.</summary>
     /// <param name="isForced">Do not ask the leader site.</param>
+    /// <param name="bump">Raises the history breaks of a forced promotion.</param>
     /// <exception cref="ServerException">
     /// This site may still become the leader site, if the leader site was asked. The call can be repeated.
     /// </exception>
-    public async Task<PromoteResponse> PromoteAsync(Call call, bool isForced)
+    public async Task<PromoteResponse> PromoteAsync(Call call, bool isForced, ulong bump)
     {
         access.Authorize(call, RequiredAccess.SiteAdmin);
         access.CheckTablesToken(call);
@@ -63,7 +64,7 @@ internal sealed partial class Promotion(
             isTurn = true;
             FollowingResponse before = isForced ? await following.AllAsync(deadline.Token) : await SettledAsync(deadline.Token);
             if (!leadership.Leads || (isForced && !LeadsAll))
-                await BecomeLeaderAsync(before, isForced, deadline);
+                await BecomeLeaderAsync(before, isForced, bump, deadline);
             while (!LeadsAll)
                 await Task.Delay(LookAgain, time, deadline.Token);
             return Describe(before, deadline.Token);
@@ -102,13 +103,15 @@ internal sealed partial class Promotion(
         await BeginAsync(new SiteEpoch(catalogue.Epoch.Number + 1, successor, leadership.Site), deadline);
     }
 
-    private async Task BecomeLeaderAsync(FollowingResponse before, bool isForced, CallDeadline deadline)
+    private async Task BecomeLeaderAsync(FollowingResponse before, bool isForced, ulong bump, CallDeadline deadline)
     {
         ThrowIfImpossible(before, isForced);
         await nodes.ThrowIfOlderAsync(FeatureLevel.SiteEpochs, WhatNeedsLevel, deadline.Token);
         if (isForced)
         {
-            await BeginAsync(new SiteEpoch(leadership.Latest.Number + 1, leadership.Site, leadership.Site), deadline);
+            await breaks.Support.EnsureAsync(deadline.Token);
+            _ = breaks.Above(known: 0, bump);
+            await BeginAsync(new SiteEpoch(leadership.Latest.Number + 1, leadership.Site, leadership.Site), deadline, (long)bump);
             return;
         }
 
@@ -128,9 +131,9 @@ internal sealed partial class Promotion(
         }
     }
 
-    private async Task BeginAsync(SiteEpoch epoch, CallDeadline deadline)
+    private async Task BeginAsync(SiteEpoch epoch, CallDeadline deadline, long bump = 0)
     {
-        ProposalOutcome outcome = await catalogue.Group.ProposeAsync(new EpochCommand(epoch, catalogue.Incarnation), deadline.Token);
+        ProposalOutcome outcome = await catalogue.BeginEpochAsync(epoch, bump, deadline.Token);
         if (outcome.Result is not ReplicatedResult begun)
             throw Failures.Proposal(outcome, deadline);
         if (!begun.IsApplied)
@@ -220,8 +223,13 @@ internal sealed partial class Promotion(
         {
             foreach (StoredChange record in records)
             {
-                if (ChangeCodec.Read(record.Record).Changes is [Change.Epoch begun] && begun.Begun == epoch)
-                    return record.Revision - 1;
+                switch (ChangeCodec.Read(record.Record).Changes)
+                {
+                    case [Change.Epoch begun] when begun.Begun == epoch:
+                        return record.Revision - 1;
+                    case [Change.Break jump] when jump.Begun == epoch:
+                        return jump.Previous;
+                }
             }
         }
 

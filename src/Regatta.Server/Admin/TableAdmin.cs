@@ -16,7 +16,7 @@ namespace Regatta.Server.Admin;
 /// </summary>
 internal sealed class TableAdmin(
     Authorizer access, TableCatalogue catalogue, TableReconciler reconciler, TableAdmission admission, ServedTables served,
-    SiteLeadership leadership, CallDeadlines deadlines)
+    SiteLeadership leadership, HistoryBreaks breaks, CallDeadlines deadlines)
 {
     /// <returns>The id of the table's Raft group.</returns>
     public async Task<long> CreateAsync(Call call, string name)
@@ -64,6 +64,8 @@ internal sealed class TableAdmin(
     /// <returns>The number of the table's incarnation.</returns>
     private async Task<long> CreateAsync(string name, CallDeadline deadline)
     {
+        if (catalogue.FormerRevision(name) is not null)
+            await breaks.Support.EnsureAsync(deadline.Token);
         long epoch = catalogue.Epoch.Number;
         ProposalOutcome outcome = await catalogue.CreateAsync(name, epoch, deadline.Token);
         if (outcome.Result is not TxnResult created)
@@ -82,14 +84,15 @@ internal sealed class TableAdmin(
         TableSnapshot tables = served.Snapshot;
         // The table was created, but another client has already deleted it.
         if (tables.Find(name) is { } table && table.Incarnation.Number == number)
-            await AcceptsAsync(table.Group, deadline, fate);
+            await AcceptsAsync(table, deadline, fate);
         else if (tables.Faults.TryGetValue(name, out ServerError? fault))
             throw Done($"the table is created, but {fault.Message}", fault.Kind == ErrorKind.Unavailable ? ErrorKind.Unknown : fault.Kind);
     }
 
-    private static async Task AcceptsAsync(ITableGroup group, CallDeadline deadline, string fate)
+    private static async Task AcceptsAsync(ServedTable table, CallDeadline deadline, string fate)
     {
-        BarrierOutcome outcome = await group.ReadBarrierAsync(deadline.Token);
+        await table.Group.WaitForRevisionAsync(table.First, deadline.Token).AsTask().ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        BarrierOutcome outcome = await table.Group.ReadBarrierAsync(deadline.Token);
         if (outcome.Succeeded)
             return;
         // Do not use UNAVAILABLE or the group's message, which may say that the call had no effect.
@@ -120,7 +123,8 @@ internal sealed class TableAdmin(
         {
             await catalogue.Group.BarrierBeforeWriteAsync(deadline);
             CatalogueTable table = catalogue.Find(name) ?? throw ServerError.Invalid("table not found").ToException();
-            ProposalOutcome outcome = await catalogue.DeleteAsync(table, deadline.Token);
+            ProposalOutcome outcome = await catalogue.DeleteAsync(
+                table, served.Snapshot.Find(name)?.Group.Reader.Revision ?? 0, deadline.Token);
             if (outcome.Result is not TxnResult deleted)
                 throw Failures.Proposal(outcome, deadline);
             // Otherwise the table was deleted, and perhaps created again, between the read and the transaction: repeat.

@@ -55,7 +55,8 @@ internal sealed class TableMaintenance(
         if (revision > newest.Revision)
             throw Failures.Of(TxnRefusal.FutureRevision).ToException();
         ChainRead read = table.Group.Reader.ReadChain(revision > 0 ? revision : newest.Revision);
-        return read.Found ? (newest, read) : throw Failures.Of(TxnRefusal.Compacted).ToException();
+        bool isBeforeBreak = revision > 0 && revision < table.Group.Reader.Break.Revision;
+        return read.Found && !isBeforeBreak ? (newest, read) : throw Failures.Of(TxnRefusal.Compacted).ToException();
     }
 
     /// <summary>The hashes of all nodes of the site at one revision.</summary>

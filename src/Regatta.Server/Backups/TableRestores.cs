@@ -23,7 +23,8 @@ namespace Regatta.Server.Backups;
 /// </summary>
 internal sealed partial class TableRestores(
     TableCatalogue catalogue, TableReconciler reconciler, TableAdmission admission, IGroupHost groups, Authorizer access,
-    SiteLeadership leadership, ServerOptions options, TimeProvider time, ILogger<TableRestores> logger)
+    SiteLeadership leadership, ServedTables served, HistoryBreaks breaks, ServerOptions options, TimeProvider time,
+    ILogger<TableRestores> logger)
 {
     private static readonly TimeSpan GiveUpTimeout = TimeSpan.FromSeconds(30);
 
@@ -69,7 +70,9 @@ internal sealed partial class TableRestores(
                 throw Exists.ToException();
             // Of a restore whose begin had an unknown outcome, or that could not be given up.
             await GiveUpFormerAsync(cancellationToken);
-            return await admission.RunAsync(() => RunAsync(name, replaces, manifest, read, cancellationToken), cancellationToken);
+            await breaks.Support.EnsureAsync(cancellationToken);
+            long first = breaks.Above(Math.Max(manifest.Applied.Revision, KnownRevision(name)), table.BumpRevision);
+            return await admission.RunAsync(() => RunAsync(name, replaces, first, manifest, read, cancellationToken), cancellationToken);
         }
         finally
         {
@@ -85,11 +88,16 @@ internal sealed partial class TableRestores(
             await GiveUpAsync(restore);
     }
 
+    /// <summary>The highest revision that this node knows of any table of that name.</summary>
+    private long KnownRevision(string name) => Math.Max(
+        Math.Max(catalogue.FormerRevision(name) ?? 0, catalogue.Find(name)?.First ?? 0),
+        served.Snapshot.Find(name)?.Group.Reader.Revision ?? 0);
+
     private async Task<long> RunAsync(
-        string name, bool replaces, SnapshotManifest manifest, Func<int, long, int, CancellationToken, Task<ReadOnlyMemory<byte>>> read,
-        CancellationToken cancellationToken)
+        string name, bool replaces, long first, SnapshotManifest manifest,
+        Func<int, long, int, CancellationToken, Task<ReadOnlyMemory<byte>>> read, CancellationToken cancellationToken)
     {
-        CatalogueRestore restore = await BeginAsync(name, cancellationToken);
+        CatalogueRestore restore = await BeginAsync(name, first, cancellationToken);
         try
         {
             await FillAsync(restore, manifest, read, cancellationToken);
@@ -115,14 +123,14 @@ internal sealed partial class TableRestores(
         }
     }
 
-    private async Task<CatalogueRestore> BeginAsync(string name, CancellationToken cancellationToken)
+    private async Task<CatalogueRestore> BeginAsync(string name, long first, CancellationToken cancellationToken)
     {
         long epoch = catalogue.Epoch.Number;
-        ProposalOutcome outcome = await catalogue.BeginRestoreAsync(name, options.RaftNodeId, epoch, cancellationToken);
+        ProposalOutcome outcome = await catalogue.BeginRestoreAsync(name, options.RaftNodeId, epoch, first, cancellationToken);
         if (outcome.Result is not TxnResult begun)
             throw new IOException($"the restore could not begin: {outcome.Reason}");
         if (begun.Succeeded)
-            return new CatalogueRestore(name, CatalogueKeys.NumberOf(epoch, begun.Revision), options.RaftNodeId);
+            return new CatalogueRestore(name, CatalogueKeys.NumberOf(epoch, begun.Revision), options.RaftNodeId, first);
         long other = (await catalogue.ReadAsync(cancellationToken)).Restores.FirstOrDefault(restore => restore.Name == name)?.NodeId ?? 0;
         throw new ServerError(
             ErrorKind.AlreadyExists,
@@ -134,19 +142,32 @@ internal sealed partial class TableRestores(
         CatalogueRestore restore, SnapshotManifest manifest, Func<int, long, int, CancellationToken, Task<ReadOnlyMemory<byte>>> read,
         CancellationToken cancellationToken)
     {
-        // An empty table has nothing to install.
-        if (manifest.Applied.Revision == 0)
-            return;
         long groupId = restore.Table.GroupId;
         await reconciler.WaitAsync(restore.Revision, cancellationToken);
         if (!groups.TryGet(groupId, out ITableGroup? group))
             throw new IOException("this node cannot open another table; its log says why");
-        InstallCommand install = await groups.StageAsync(
-            groupId, new OfferedFiles(manifest, read).AnswerAsync, leastRevision: 1, manifest.Applied.Incarnation, cancellationToken);
-        while (group.Reader.Revision < install.Revision)
+        // An empty table has nothing to install.
+        if (manifest.Applied.Revision > 0)
         {
-            ProposalOutcome outcome = await group.ProposeAsync(install, cancellationToken);
-            // Repeating is safe: a table installs only what is newer.
+            InstallCommand install = await groups.StageAsync(
+                groupId, new OfferedFiles(manifest, read).AnswerAsync, leastRevision: 1, manifest.Applied.Incarnation, cancellationToken);
+            await ReachAsync(group, install.Revision, () => group.ProposeAsync(install, cancellationToken).AsTask(), cancellationToken);
+        }
+
+        BreakCommand jump = new(restore.First, default, new Incarnation(catalogue.History, restore.Number))
+        {
+            After = group.Reader.Break.Revision,
+        };
+        await ReachAsync(group, restore.First, () => breaks.ProposeAsync(restore.Name, group, jump, cancellationToken), cancellationToken);
+    }
+
+    /// <summary>Repeats a proposal until the table has a revision. That is safe: a table skips what it has already.</summary>
+    private static async Task ReachAsync(
+        ITableGroup group, long revision, Func<Task<ProposalOutcome>> propose, CancellationToken cancellationToken)
+    {
+        while (group.Reader.Revision < revision)
+        {
+            ProposalOutcome outcome = await propose();
             if (outcome.Failure is not (GroupFailure.None or GroupFailure.NoLeader or GroupFailure.Unknown))
                 throw new IOException($"the copy could not be installed: {outcome.Reason}");
             cancellationToken.ThrowIfCancellationRequested();
@@ -169,7 +190,7 @@ internal sealed partial class TableRestores(
                 if (present is not null && !replaces)
                     throw Exists.ToException();
                 // Incarnations of a name only grow, or sessions and watches would take the old table for the new one.
-                if (present?.Number > restore.Number)
+                if (present?.Number > restore.Number || KnownRevision(restore.Name) >= restore.First)
                     throw IsNewer.ToException();
                 unknownAttempts++;
                 ProposalOutcome outcome = await catalogue.EndRestoreAsync(restore, present, cancellationToken);

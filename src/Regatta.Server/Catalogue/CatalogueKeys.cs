@@ -12,6 +12,7 @@ namespace Regatta.Server.Catalogue;
 /// <c>table/NAME</c>: the table of that name, while it exists. <c>tombstone/GROUP</c>: the group's table was deleted, so its data must be
 /// deleted wherever it is found. Tombstones are never removed, because a node may have been offline for any time. <c>restore/NAME</c>: a
 /// table that is being restored from a backup, and will get that name. <c>site/SITE/NODE</c>: a node that serves other sites.
+/// <c>deleted/NAME</c>: the last revision of a deleted table. <c>recovery</c>: exists once a leader site was lost.
 /// </remarks>
 internal static class CatalogueKeys
 {
@@ -42,6 +43,10 @@ internal static class CatalogueKeys
     public static ReadOnlyMemory<byte> Sites { get; } = "site/"u8.ToArray();
 
     public static ReadOnlyMemory<byte> SitesEnd { get; } = "site0"u8.ToArray();
+
+    public static ReadOnlyMemory<byte> Recovery { get; } = "recovery"u8.ToArray();
+
+    public static byte[] Deleted(string name) => Encoding.UTF8.GetBytes("deleted/" + name);
 
     public static byte[] SiteNode(Guid site, long nodeId) =>
         Encoding.UTF8.GetBytes(string.Create(CultureInfo.InvariantCulture, $"site/{site:N}/{nodeId}"));

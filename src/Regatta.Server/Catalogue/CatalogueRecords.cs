@@ -12,10 +12,22 @@ namespace Regatta.Server.Catalogue;
 /// <c>Epoch</c> and the key's create revision.
 /// </param>
 /// <param name="Epoch">The epoch (the numbered period of one leader site) in which the table was created.</param>
+/// <param name="First">See <see cref="CatalogueTable.First"/>.</param>
 internal sealed record TableRecord(
     int Format, string Name, DateTimeOffset Created,
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long Incarnation = 0,
-    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long Epoch = 0);
+    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long Epoch = 0,
+    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long First = 0);
+
+/// <summary>What the catalogue keeps at <c>deleted/NAME</c>, so that the next table of that name continues above the deleted one.</summary>
+/// <param name="Format">Version of this record; 1.</param>
+/// <param name="Revision">The last revision that the deleting node knew.</param>
+internal sealed record DeletedRecord(int Format, long Revision);
+
+/// <summary>The catalogue's note that a leader site was lost, with tables and revisions that nobody knows any more.</summary>
+/// <param name="Format">Version of this record; 1.</param>
+/// <param name="ClockOffset">The sum of the operators' <c>--bump-revision</c>; see <see cref="Core.HistoryBreak.Above"/>.</param>
+internal sealed record RecoveryRecord(int Format, long ClockOffset);
 
 /// <summary>
 /// The stored record of a restore in progress, at the key <c>restore/NAME</c> of the catalogue (the site's list of tables).
@@ -23,9 +35,10 @@ internal sealed record TableRecord(
 /// <param name="Format">Version of this record; 1.</param>
 /// <param name="NodeId">The node that runs the restore. If that node restarts, it aborts the restore.</param>
 /// <param name="Epoch">The epoch (the numbered period of one leader site) in which the restore began.</param>
+/// <param name="First">See <see cref="CatalogueTable.First"/>.</param>
 internal sealed record RestoreRecord(
     int Format, string Name, long NodeId, DateTimeOffset Begun,
-    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long Epoch = 0);
+    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long Epoch = 0, long First = 0);
 
 /// <summary>
 /// The address at which other sites reach a node, as stored in the catalogue (the system table that all sites replicate).
@@ -51,6 +64,8 @@ internal sealed record TombstoneRecord(int Format, string Name, long GroupId, Da
 [JsonSerializable(typeof(TableRecord))]
 [JsonSerializable(typeof(TombstoneRecord))]
 [JsonSerializable(typeof(RestoreRecord))]
+[JsonSerializable(typeof(DeletedRecord))]
+[JsonSerializable(typeof(RecoveryRecord))]
 [JsonSerializable(typeof(SiteNodeRecord))]
 internal sealed partial class CatalogueRecords : JsonSerializerContext
 {
@@ -61,6 +76,10 @@ internal sealed partial class CatalogueRecords : JsonSerializerContext
     public static byte[] Encode(TombstoneRecord record) => JsonSerializer.SerializeToUtf8Bytes(record, Default.TombstoneRecord);
 
     public static byte[] Encode(RestoreRecord record) => JsonSerializer.SerializeToUtf8Bytes(record, Default.RestoreRecord);
+
+    public static byte[] Encode(DeletedRecord record) => JsonSerializer.SerializeToUtf8Bytes(record, Default.DeletedRecord);
+
+    public static byte[] Encode(RecoveryRecord record) => JsonSerializer.SerializeToUtf8Bytes(record, Default.RecoveryRecord);
 
     public static byte[] Encode(SiteNodeRecord record) => JsonSerializer.SerializeToUtf8Bytes(record, Default.SiteNodeRecord);
 
@@ -83,6 +102,18 @@ internal sealed partial class CatalogueRecords : JsonSerializerContext
     /// <exception cref="InvalidDataException">Garbled, or of a newer version.</exception>
     public static RestoreRecord DecodeRestore(ReadOnlySpan<byte> json) =>
         Decode(json, Default.RestoreRecord, static record => record.Format);
+
+    /// <exception cref="InvalidDataException">Garbled, or of a newer version.</exception>
+    public static DeletedRecord DecodeDeleted(ReadOnlySpan<byte> json) =>
+        Decode(json, Default.DeletedRecord, static record => record.Format);
+
+    /// <exception cref="InvalidDataException">Garbled, or of a newer version.</exception>
+    public static RecoveryRecord DecodeRecovery(ReadOnlySpan<byte> json) =>
+        Decode(json, Default.RecoveryRecord, static record => record.Format);
+
+    /// <exception cref="InvalidDataException">Garbled, or of a newer version.</exception>
+    public static TombstoneRecord DecodeTombstone(ReadOnlySpan<byte> json) =>
+        Decode(json, Default.TombstoneRecord, static record => record.Format);
 
     private static T Decode<T>(ReadOnlySpan<byte> json, JsonTypeInfo<T> type, Func<T, int> format)
         where T : class

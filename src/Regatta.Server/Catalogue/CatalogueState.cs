@@ -16,6 +16,11 @@ internal sealed record CatalogueTable(string Name, long Number, long Written, Da
 {
     private const string Restored = "restore/";
 
+    /// <summary>
+    /// The revision of the history break with which a restored or recreated table begins; 0: the table begins empty, at revision 0.
+    /// </summary>
+    public long First { get; init; }
+
     public long GroupId => CatalogueKeys.GroupOf(Number);
 
     /// <summary>The name that clients use; while the table is being restored, the one that it will get.</summary>
@@ -29,7 +34,8 @@ internal sealed record CatalogueTable(string Name, long Number, long Written, Da
         TableRecord record = CatalogueRecords.DecodeTable(value);
         return new CatalogueTable(
             name, record.Incarnation > 0 ? record.Incarnation : CatalogueKeys.NumberOf(record.Epoch, header.CreateRevision),
-            header.ModRevision, record.Created);
+            header.ModRevision, record.Created)
+        { First = record.First };
     }
 }
 
@@ -37,7 +43,8 @@ internal sealed record CatalogueTable(string Name, long Number, long Written, Da
 /// <param name="Name">The name that the table gets when the restore completes.</param>
 /// <param name="Number">The table's incarnation number, which distinguishes it from other tables that had the same name.</param>
 /// <param name="NodeId">The node that runs the restore.</param>
-internal sealed record CatalogueRestore(string Name, long Number, long NodeId)
+/// <param name="First">See <see cref="CatalogueTable.First"/>.</param>
+internal sealed record CatalogueRestore(string Name, long Number, long NodeId, long First)
 {
     /// <summary>The catalogue revision that has begun it.</summary>
     public long Revision => CatalogueKeys.RevisionOf(Number);
@@ -83,8 +90,8 @@ internal sealed record CatalogueState(
         while (cursor.MoveNext())
         {
             RestoreRecord record = CatalogueRecords.DecodeRestore(cursor.Value);
-            restores.Add(
-                new CatalogueRestore(record.Name, CatalogueKeys.NumberOf(record.Epoch, cursor.Header.CreateRevision), record.NodeId));
+            restores.Add(new CatalogueRestore(
+                record.Name, CatalogueKeys.NumberOf(record.Epoch, cursor.Header.CreateRevision), record.NodeId, record.First));
         }
 
         return restores.DrainToImmutable();

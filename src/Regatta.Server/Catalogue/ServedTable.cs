@@ -17,6 +17,12 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
 
     public ITableGroup Group { get; } = group;
 
+    /// <inheritdoc cref="CatalogueTable.First"/>
+    public long First { get; init; }
+
+    /// <summary>This node has applied the revision with which the table begins.</summary>
+    public bool HasArrived => Group.Reader.Revision >= First;
+
     public TableFreshness Freshness { get; } = new(group);
 
     /// <summary>The header of a reply that shows the table at <paramref name="revision"/>.</summary>

@@ -30,7 +30,7 @@ internal sealed class ServedTables
     public ServedTable Get(ByteString name)
     {
         if (_snapshot.TryGet(name.Span, out ServedTable? table) && _closed is null)
-            return table.Group.Withheld is { } reason
+            return (table.Group.Withheld ?? (table.HasArrived ? null : "it has not arrived yet")) is { } reason
                 ? throw new ServerError(ErrorKind.Unavailable, $"table '{table.Name}' is not served by this node: {reason}").ToException()
                 : table;
         throw (_closed ?? (name.IsEmpty ? ServerError.TableMustBeSet : null) ?? _snapshot.Fault(name.Span)

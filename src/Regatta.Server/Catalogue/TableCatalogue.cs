@@ -35,33 +35,86 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     /// follows from the result's revision.
     /// </summary>
     /// <param name="epoch">Number of the present site epoch.</param>
-    public ValueTask<ProposalOutcome> CreateAsync(string name, long epoch, CancellationToken cancellationToken)
+    public async ValueTask<ProposalOutcome> CreateAsync(string name, long epoch, CancellationToken cancellationToken)
     {
-        byte[] key = CatalogueKeys.Table(name);
-        byte[] record = CatalogueRecords.Encode(new TableRecord(CatalogueRecords.CurrentFormat, name, time.GetUtcNow(), Epoch: epoch));
-        TxnCommand create = new([Absent(key)], [new TxnOp.Put(key, record, WantPrevious: false)], []);
-        return Group.ProposeAsync(create, cancellationToken);
+        (byte[] key, byte[] deleted) = (CatalogueKeys.Table(name), CatalogueKeys.Deleted(name));
+        while (true)
+        {
+            long seen = Written(deleted);
+            long first = FormerRevision(name) is { } former ? BreakAbove(former) : 0;
+            byte[] record = CatalogueRecords.Encode(
+                new TableRecord(CatalogueRecords.CurrentFormat, name, time.GetUtcNow(), Epoch: epoch, First: first));
+            ProposalOutcome outcome = await Group.ProposeAsync(
+                new TxnCommand([Absent(key), Same(deleted, seen)], [new TxnOp.Put(key, record, WantPrevious: false)], []),
+                cancellationToken);
+            // Otherwise a table of that name was deleted meanwhile.
+            if (outcome.Result is not TxnResult { Succeeded: false } || Written(deleted) == seen)
+                return outcome;
+        }
+    }
+
+    /// <summary>The highest known revision of earlier tables of that name; null: there were certainly none.</summary>
+    public long? FormerRevision(string name)
+    {
+        if (FollowsGoRegatta)
+            return null;
+        if (Group.Reader.Get(CatalogueKeys.Deleted(name), withValue: true) is { Found: true } deleted)
+            return CatalogueRecords.DecodeDeleted(deleted.Value.Span).Revision;
+        // A lost leader site may have had one. Older versions have left only the epoch, or a tombstone.
+        return Recovery is not null || Epoch.IsForced || HasTombstone(name) ? 0 : null;
+    }
+
+    /// <summary>The revision for a history break that is made now.</summary>
+    public long BreakAbove(long known) => HistoryBreak.Above(known, time.GetUtcNow(), Recovery?.ClockOffset ?? 0);
+
+    /// <summary>
+    /// Begins a site epoch. A forced one notes in the same step that a leader site was lost. <see cref="ReplicatedResult.IsApplied"/> is
+    /// false if a later epoch has begun.
+    /// </summary>
+    /// <param name="bump">Raises the history breaks of a forced epoch, and all later ones.</param>
+    public async ValueTask<ProposalOutcome> BeginEpochAsync(SiteEpoch epoch, long bump, CancellationToken cancellationToken)
+    {
+        EpochCommand begin = new(epoch, Incarnation);
+        while (true)
+        {
+            long revision = Group.Reader.Revision;
+            if (!epoch.IsForced || epoch <= Epoch)
+                return await Group.ProposeAsync(begin, cancellationToken);
+            byte[] record = CatalogueRecords.Encode(
+                new RecoveryRecord(CatalogueRecords.CurrentFormat, (Recovery?.ClockOffset ?? 0) + bump));
+            ProposalOutcome outcome = await Group.ProposeAsync(
+                new ReplicatedBatch(Incarnation, revision, [begin, new PutCommand(CatalogueKeys.Recovery, record, WantPrevious: false)]),
+                cancellationToken);
+            // Otherwise changes of the former leader site have come first.
+            if (outcome.Result is not ReplicatedResult { IsApplied: false })
+                return outcome;
+        }
     }
 
     /// <summary>
     /// Deletes a table and writes a tombstone for its group. <see cref="TxnResult.Succeeded"/> is false if the name does not belong to that
     /// table any more.
     /// </summary>
-    public ValueTask<ProposalOutcome> DeleteAsync(CatalogueTable table, CancellationToken cancellationToken)
+    /// <param name="revision">The table's revision, as far as this node knows it.</param>
+    public ValueTask<ProposalOutcome> DeleteAsync(CatalogueTable table, long revision, CancellationToken cancellationToken)
     {
         byte[] key = CatalogueKeys.Table(table.Name);
-        return Group.ProposeAsync(
-            new TxnCommand([Same(key, table.Written)], [Tombstone(table.Name, table.GroupId), Delete(key)], []), cancellationToken);
+        byte[] last = CatalogueRecords.Encode(new DeletedRecord(CatalogueRecords.CurrentFormat, Math.Max(revision, table.First)));
+        ImmutableArray<TxnOp> changes = [
+            Tombstone(table.Name, table.GroupId), new TxnOp.Put(CatalogueKeys.Deleted(table.Name), last, WantPrevious: false), Delete(key)];
+        return Group.ProposeAsync(new TxnCommand([Same(key, table.Written)], changes, []), cancellationToken);
     }
 
     /// <summary>
     /// Begins to restore a table: creates its group on all nodes, which nobody can use. <see cref="TxnResult.Succeeded"/> is false if a
     /// table of that name is being restored already; else the new table's number follows from the result's revision.
     /// </summary>
-    public ValueTask<ProposalOutcome> BeginRestoreAsync(string name, long nodeId, long epoch, CancellationToken cancellationToken)
+    public ValueTask<ProposalOutcome> BeginRestoreAsync(
+        string name, long nodeId, long epoch, long first, CancellationToken cancellationToken)
     {
         byte[] key = CatalogueKeys.Restore(name);
-        byte[] record = CatalogueRecords.Encode(new RestoreRecord(CatalogueRecords.CurrentFormat, name, nodeId, time.GetUtcNow(), epoch));
+        byte[] record = CatalogueRecords.Encode(
+            new RestoreRecord(CatalogueRecords.CurrentFormat, name, nodeId, time.GetUtcNow(), epoch, first));
         return Group.ProposeAsync(new TxnCommand([Absent(key)], [new TxnOp.Put(key, record, WantPrevious: false)], []), cancellationToken);
     }
 
@@ -76,7 +129,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
         byte[] key = CatalogueKeys.Table(restore.Name);
         byte[] from = CatalogueKeys.Restore(restore.Name);
         byte[] record = CatalogueRecords.Encode(
-            new TableRecord(CatalogueRecords.CurrentFormat, restore.Name, time.GetUtcNow(), restore.Number));
+            new TableRecord(CatalogueRecords.CurrentFormat, restore.Name, time.GetUtcNow(), restore.Number, First: restore.First));
         ImmutableArray<TxnOp> changes = [Delete(from), new TxnOp.Put(key, record, WantPrevious: false)];
         return Group.ProposeAsync(
             new TxnCommand(
@@ -180,6 +233,26 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
         }
 
         return nodes.DrainToImmutable();
+    }
+
+    private RecoveryRecord? Recovery => Group.Reader.Get(CatalogueKeys.Recovery.Span, withValue: true) is { Found: true } read
+        ? CatalogueRecords.DecodeRecovery(read.Value.Span)
+        : null;
+
+    /// <summary>The revision at which a key was last written; 0: it does not exist.</summary>
+    private long Written(byte[] key) => Group.Reader.Get(key, withValue: false).Header.ModRevision;
+
+    private bool HasTombstone(string name)
+    {
+        using ITableView view = Group.Reader.OpenView();
+        using ITableCursor cursor = view.Scan(KeyRange.Interval(CatalogueKeys.Tombstones, CatalogueKeys.TombstonesEnd));
+        while (cursor.MoveNext())
+        {
+            if (CatalogueRecords.DecodeTombstone(cursor.Value).Name == name)
+                return true;
+        }
+
+        return false;
     }
 
     private static Compare Absent(byte[] key) => Same(key, 0);

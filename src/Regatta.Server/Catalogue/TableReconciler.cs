@@ -175,7 +175,7 @@ internal sealed partial class TableReconciler(
                 cancellationToken);
             _faults.TryRemove(table.Name, out _);
             LogStarted(table.Name, table.GroupId, group.Reader.Revision);
-            return new ServedTable(table.Name, incarnation, group, options.RaftNodeId);
+            return new ServedTable(table.Name, incarnation, group, options.RaftNodeId) { First = table.First };
         }
         catch (Exception e) when (e is InvalidDataException or StorageRefusedException)
         {

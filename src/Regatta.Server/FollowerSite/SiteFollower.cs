@@ -37,7 +37,7 @@ internal sealed class SiteFollower
     private readonly SiteLeadership _leadership;
     private readonly EpochGossip _gossip;
     private readonly IRemoteSites _sites;
-    private readonly FeatureCheck _features;
+    private readonly Func<TableCommand, CancellationToken, Task<string?>> _findOlder;
     private readonly SitePuller _puller;
     private readonly PullHandover _handover;
     private readonly GoCatalogue? _goCatalogue;
@@ -53,11 +53,12 @@ internal sealed class SiteFollower
     public SiteFollower(
         TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, SiteLeadership leadership, EpochGossip gossip,
         IRemoteSites sites, LeaderSiteSnapshots snapshots, SiteRpc rpc, FeatureCheck features, ServerOptions options, TimeProvider time,
-        IGroupHost groups, ILoggerFactory loggers)
+        IGroupHost groups, HistoryBreaks breaks, ILoggerFactory loggers)
     {
         groups.LeaderChanged += _ => _targetsChanged.Raise();
         (_catalogue, _reconciler, _served, _leadership, _gossip) = (catalogue, reconciler, served, leadership, gossip);
-        (_sites, _features, _hasFounded, _time) = (sites, features, options.Role == NodeRole.Leader, time);
+        (_sites, _hasFounded, _time) = (sites, options.Role == NodeRole.Leader, time);
+        _findOlder = (command, token) => (command is BreakCommand ? breaks.Support : features).FindOlderAsync(token);
         _logger = loggers.CreateLogger<SiteFollower>();
         bool isGo = catalogue.FollowsGoRegatta;
         // Go Regatta has no catalogue to pull: GoCatalogue lists its tables.
@@ -179,7 +180,7 @@ internal sealed class SiteFollower
         IEnumerable<PullTarget> tables = _served.Snapshot.Tables
             .Where(table => !_leadership.Leads || !(_leadership.HasBegun(table) || _leadership.IsNew(table)))
             .Select(table =>
-                new PullTarget(table.Name, table.Incarnation, table.Group) { Epoch = epoch, FindOlderAsync = _features.FindOlderAsync });
+                new PullTarget(table.Name, table.Incarnation, table.Group) { Epoch = epoch, FindOlderAsync = _findOlder });
         return _leadership.Leads
             ? tables
             : tables.Prepend(new PullTarget(LeaderSiteTables.Catalogue, _catalogue.Incarnation, _catalogue.Group) { Epoch = epoch });

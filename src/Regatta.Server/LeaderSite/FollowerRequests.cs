@@ -20,7 +20,7 @@ namespace Regatta.Server.LeaderSite;
 /// </summary>
 internal sealed class FollowerRequests(
     Authorizer access, Sessions sessions, TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, EpochGossip gossip,
-    Promotion promotion,
+    Promotion promotion, HistoryBreaks breaks,
     SiteReports reports, WatermarkCollector collector, ProbeMessages messages, CallDeadlines deadlines, TimeProvider time)
 {
     /// <summary>Checks that a forwarded call comes from a node, and from this history, whatever the call is.</summary>
@@ -77,11 +77,28 @@ internal sealed class FollowerRequests(
         using CallDeadline deadline = deadlines.Start(call);
         return await ReadableAsync(async () =>
         {
-            if (CommandMessages.Id(request.HistoryId) != catalogue.History)
-                throw ServerError.Precondition($"this site has the history {catalogue.History:N}").ToException();
+            ThrowUnlessOwnHistory(request.HistoryId);
             await promotion.AppointAsync(request.Node ?? throw ServerError.Invalid("node must be set").ToException(), deadline);
             return new AppointResponse();
         });
+    }
+
+    public async Task<BreakResponse> BreakAsync(Call call, BreakRequest request)
+    {
+        access.Authorize(call);
+        using CallDeadline deadline = deadlines.Start(call);
+        return await ReadableAsync(async () =>
+        {
+            ThrowUnlessOwnHistory(request.HistoryId);
+            await breaks.EnsureAboveAsync(leadership.Writable(served.Get(request.Table)), request.Above, deadline);
+            return new BreakResponse();
+        });
+    }
+
+    private void ThrowUnlessOwnHistory(ByteString history)
+    {
+        if (CommandMessages.Id(history) != catalogue.History)
+            throw ServerError.Precondition($"this site has the history {catalogue.History:N}").ToException();
     }
 
     /// <summary>Answers a request whose ids may be malformed.</summary>

@@ -59,7 +59,7 @@ internal sealed partial class Lessor(
 
     /// <summary>How long a lease still lasts. Only on the node that leads the table.</summary>
     /// <param name="renews">Give it its full time again.</param>
-    /// <returns>Zero: there is no such lease. Null: this node does not lead the table.</returns>
+    /// <returns>Zero: there is no such lease, or it cannot be renewed. Null: this node does not lead the table.</returns>
     public async Task<TimeSpan?> LeftAsync(ServedTable table, long id, bool renews, CancellationToken cancellationToken)
     {
         long asked = time.GetTimestamp();
@@ -166,6 +166,9 @@ internal sealed partial class Lessor(
             lock (_gate)
             {
                 if (!_leases.TryGetValue(id, out LeaseTime lease) || lease.IsEnding)
+                    return TimeSpan.Zero;
+                // So every holder learns of a history break, and a lease whose revocation was given up ends.
+                if (renewed is not null && lease.Granted == TableLease.BeforeBreak)
                     return TimeSpan.Zero;
                 if (renewed is { } began && began > lease.Began)
                     _leases[id] = lease = lease with { Began = began };

@@ -19,6 +19,9 @@ internal static class FeatureLevel
     /// <summary>Traces of writes.</summary>
     public const int Traces = 4;
 
+    /// <summary>History breaks, and the other records that recovery writes.</summary>
+    public const int Recovery = 5;
+
     /// <summary>Of this version. Versions that do not know the question have 0.</summary>
-    public const int Current = Traces;
+    public const int Current = Recovery;
 }

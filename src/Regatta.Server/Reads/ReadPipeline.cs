@@ -30,6 +30,7 @@ internal sealed class ReadPipeline(
         ReadResult result = recency.Consistency == ReadConsistency.Global || call.IsFromSite
             ? await RouteAsync(call, table, query, recency)
             : await local.ReadAsync(call, table, query, recency);
+        sessions.ThrowIfGivenUp(call, table, recency.MinRevision);
         sessions.Note(call, table, result.Header);
         return result;
     }
@@ -48,6 +49,7 @@ internal sealed class ReadPipeline(
         Task SendAsync(ReadResult page, CancellationToken cancellationToken)
         {
             reauthorize();
+            sessions.ThrowIfGivenUp(call, table, recency.MinRevision);
             sessions.Note(call, table, page.Header);
             return send(page, cancellationToken);
         }

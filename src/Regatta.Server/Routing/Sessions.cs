@@ -7,7 +7,8 @@ namespace Regatta.Server.Routing;
 
 /// <summary>
 /// Gives client sessions read-your-writes and monotonic reads: a read waits for the revision in the session's token, and each reply
-/// advances the token. If the table was deleted and created again since the session saw it, the call is refused. Thread-safe.
+/// advances the token. If the table was recreated since the session saw it, or has given up that revision, one call is refused.
+/// Thread-safe.
 /// </summary>
 /// <remarks>These are G3, G4 and G7 in docs/reference/guarantees.md.</remarks>
 internal sealed class Sessions(ServedTables tables, TableReconciler reconciler, TableCatalogue catalogue, CallDeadlines deadlines)
@@ -29,6 +30,14 @@ internal sealed class Sessions(ServedTables tables, TableReconciler reconciler, 
             call.Session = session.With(name.Span, new SeenTable(_history, incarnation, header.Revision));
     }
 
+    /// <summary>Call this after a read that has waited for a revision: a history break ends that wait, too.</summary>
+    /// <exception cref="ServerException">The table has given up the revision.</exception>
+    public void ThrowIfGivenUp(Call call, ByteString name, long revision)
+    {
+        if (revision > 0 && tables.Find(name) is { } table && table.Group.Reader.Break.Skips(revision))
+            throw GivenUp(call, name, table, revision);
+    }
+
     private async ValueTask<long> SeenAsync(Call call, SessionToken session, ByteString name)
     {
         if (!session.HasRoomFor(_history, name.Span))
@@ -44,9 +53,9 @@ internal sealed class Sessions(ServedTables tables, TableReconciler reconciler, 
             // If the table was deleted or cannot be served, the call itself reports that.
             if (await FindAsync(call, name, seen.Number) is not { } table)
                 return 0;
-            return table.Incarnation.Number == seen.Number
-                ? seen.Revision
-                : throw Refused(call, name, table, "the table that the session has seen was deleted and created again");
+            if (table.Incarnation.Number != seen.Number)
+                throw Refused(call, name, table, "the table that the session has seen was deleted and created again");
+            return table.Group.Reader.Break.MaySkip(seen.Revision) ? throw GivenUp(call, name, table, seen.Revision) : seen.Revision;
         }
 
         if (found is null && session.OtherHistory(_history, name.Span) is { } other && tables.Find(name) is { } here)
@@ -81,9 +90,16 @@ internal sealed class Sessions(ServedTables tables, TableReconciler reconciler, 
         }
     }
 
+    private ServerException GivenUp(Call call, ByteString name, ServedTable table, long revision) => Refused(
+        call, name, table,
+        $"revision {revision} may have been given up in a recovery: the table continues at revision {table.Group.Reader.Break.Revision}");
+
     private ServerException Refused(Call call, ByteString name, ServedTable table, string why)
     {
-        call.Session = call.Session?.Instead(name.Span, new SeenTable(_history, table.Incarnation.Number, 0));
+        if (call.Session is null)
+            return ServerError.Precondition($"{why}; read without min_revision").ToException();
+        SeenTable restart = new(_history, table.Incarnation.Number, table.Group.Reader.Break.Revision);
+        call.Session = call.Session.Instead(name.Span, restart);
         return ServerError.Precondition($"{why}; to continue, use the token in the trailer {SessionToken.MetadataName} of this reply")
             .ToException();
     }

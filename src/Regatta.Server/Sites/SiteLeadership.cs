@@ -50,7 +50,7 @@ internal sealed partial class SiteLeadership(Guid site, bool hasFounded, TableCa
     /// Whether the table's history has reached the catalogue's epoch. Until then a new leader site lacks writes of the former one, or has
     /// not begun its own epoch there.
     /// </summary>
-    public bool HasBegun(ServedTable table) => table.Group.Reader.Epoch == catalogue.Epoch;
+    public bool HasBegun(ServedTable table) => table.Group.Reader.Epoch == catalogue.Epoch && table.HasArrived;
 
     /// <summary>
     /// Whether the table's history has reached <see cref="Latest"/>. Until then it may have writes that the new leader site lacks.
@@ -61,7 +61,9 @@ internal sealed partial class SiteLeadership(Guid site, bool hasFounded, TableCa
     /// Whether this site begins the catalogue's epoch in the table. A table that was created in the epoch is unknown to
     /// the former leader site.
     /// </summary>
-    public bool Begins(ServedTable table) => catalogue.Epoch is { Number: > 0 } own && (IsNew(table) ? own.Site : own.By) == site;
+    public bool Begins(ServedTable table) => catalogue.Epoch is { Number: > 0 } own
+        ? table.Group.Reader.Epoch <= own && (IsNew(table) ? own.Site : own.By) == site
+        : Leads;
 
     /// <summary>Whether the table was created in the catalogue's epoch.</summary>
     public bool IsNew(ServedTable table) => CatalogueKeys.EpochOf(table.Incarnation.Number) == catalogue.Epoch.Number;

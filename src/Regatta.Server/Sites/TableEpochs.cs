@@ -8,14 +8,14 @@ namespace Regatta.Server.Sites;
 
 /// <summary>
 /// Completes a change of the leader site: writes the marker that starts the new epoch (the period of one leader site) into each table that
-/// lacks it. Idempotent, so it can be repeated after a crash.
+/// lacks it, and the history breaks with which a forced epoch and a recreated table begin. Idempotent, so it can be repeated after a crash.
 /// </summary>
 /// <remarks>
 /// In a planned handover the old leader site writes the markers. The new leader site writes them in a forced promotion, and for tables
 /// created in the new epoch. Each node handles the tables of which it is the Raft leader.
 /// </remarks>
-internal sealed partial class TableEpochs(SiteLeadership leadership, TableCatalogue catalogue, ServedTables served, ServerOptions options,
-    TimeProvider time, ILogger<TableEpochs> logger)
+internal sealed partial class TableEpochs(SiteLeadership leadership, TableCatalogue catalogue, ServedTables served, HistoryBreaks breaks,
+    ServerOptions options, TimeProvider time, ILogger<TableEpochs> logger)
 {
     private const int Parallelism = 8;
 
@@ -32,20 +32,31 @@ internal sealed partial class TableEpochs(SiteLeadership leadership, TableCatalo
     private async Task<TimeSpan> BeginMissingAsync(CancellationToken cancellationToken)
     {
         SiteEpoch epoch = catalogue.Epoch;
-        if (epoch.Number == 0)
-            return IdleDelay;
-        ServedTable[] missing = [.. served.Snapshot.Tables.Where(table => table.Group.Reader.Epoch < epoch && leadership.Begins(table))];
+        ServedTable[] missing = [.. served.Snapshot.Tables.Where(table => !leadership.HasBegun(table) && leadership.Begins(table))];
         ParallelOptions parallel = new() { MaxDegreeOfParallelism = Parallelism, CancellationToken = cancellationToken };
         await Parallel.ForEachAsync(
             missing.Where(table => table.Group.LeaderNodeId == options.RaftNodeId), parallel, async (table, token) =>
             {
-                ProposalOutcome outcome = await table.Group.ProposeAsync(new EpochCommand(epoch, table.Incarnation), token);
+                long latest = table.Group.Reader.Break.Revision;
+                // After reading the break: if another node has begun the table meanwhile, the command has no effect.
+                if (leadership.HasBegun(table))
+                    return;
+                ProposalOutcome outcome = BreakOf(table, epoch) is > 0 and var revision
+                    ? await breaks.ProposeAsync(
+                        table.Name, table.Group, new BreakCommand(revision, epoch, table.Incarnation) { After = latest }, token)
+                    : await table.Group.ProposeAsync(new EpochCommand(epoch, table.Incarnation), token);
                 // Otherwise the next round tries again, unless another node has done it.
-                if (outcome.Result is ReplicatedResult { IsApplied: true })
+                if (outcome.Result is ReplicatedResult { IsApplied: true } && epoch.Number > 0)
                     LogBegun(epoch.Number, epoch.Site, table.Name, outcome.Result.Revision);
             });
         return missing.Length > 0 ? RetryDelay : IdleDelay;
     }
+
+    /// <summary>The revision of the history break with which the epoch begins in a table; 0: it begins without one.</summary>
+    private long BreakOf(ServedTable table, SiteEpoch epoch) =>
+        epoch.IsForced && !leadership.IsNew(table) ? catalogue.BreakAbove(Math.Max(table.Group.Reader.Revision, table.First))
+        : table.HasArrived ? 0
+        : table.First;
 
     [LoggerMessage(LogLevel.Information, "Epoch {Epoch} of site {Site:N} begins in table {Table} at revision {Revision}")]
     private partial void LogBegun(long epoch, Guid site, string table, long revision);

@@ -44,7 +44,9 @@ internal sealed class WatchHub(ServedTables tables, Authorizer access, ServerOpt
         Validation.ThrowOnLimits(request.Keys.Range, options.Limits);
         access.Authorize(call, Required(request));
         ServedTable table = tables.Get(request.Table);
-        if (request.Known is { } known && known != table.Incarnation)
+        // A watch from before a history break ends as compacted, whichever table it has watched.
+        bool isBeforeBreak = request.Start.Revision > 0 && request.Start.Revision < table.Group.Reader.Break.Revision;
+        if (request.Known is { } known && known != table.Incarnation && !isBeforeBreak)
             throw OtherIncarnation(known, table.Incarnation).ToException();
 
         long first = request.Start.Revision > 0 ? request.Start.Revision : table.Group.Reader.Revision + 1;
@@ -76,6 +78,11 @@ internal sealed class WatchHub(ServedTables tables, Authorizer access, ServerOpt
     /// <summary>The last message of a watch that its table has ended.</summary>
     public WatchMessage.Ended Ended(OpenWatch watch, WatchEnd end) => end switch
     {
+        _ when LatestBreak(watch.Table.Name) is var jump && watch.Start.Revision < jump => new(
+            watch.Id,
+            new ServerError(
+                ErrorKind.Compacted, $"the table was recovered, restored or recreated, and continues at revision {jump}; {ReadAgain}"),
+            Math.Max(jump, (end as WatchEnd.Compacted)?.Oldest ?? 0)),
         WatchEnd.Compacted { Oldest: var oldest } =>
             new(watch.Id, new ServerError(ErrorKind.Compacted, $"the changes up to revision {oldest - 1} were compacted; {ReadAgain}"),
                 oldest),
@@ -112,7 +119,8 @@ internal sealed class WatchHub(ServedTables tables, Authorizer access, ServerOpt
         try
         {
             ITableReader reader = table.Group.Reader;
-            return revision > 0 && revision <= reader.Revision && reader.ReadChain(revision) is { Found: true } read ? read.Chain : null;
+            bool exists = revision > 0 && revision >= reader.Break.Revision && revision <= reader.Revision;
+            return exists && reader.ReadChain(revision) is { Found: true } read ? read.Chain : null;
         }
         catch (Exception e) when (e is ObjectDisposedException or ArgumentOutOfRangeException or StorageException or InvalidDataException)
         {
@@ -120,6 +128,9 @@ internal sealed class WatchHub(ServedTables tables, Authorizer access, ServerOpt
             return null;
         }
     }
+
+    private long LatestBreak(string name) =>
+        tables.Snapshot.Find(name) is { } table ? Math.Max(table.First, table.Group.Reader.Break.Revision) : 0;
 
     private bool MayHash(Call call, ServedTable table) => access.Allows(call, RequiredAccess.ReadAll(table.Name));
 

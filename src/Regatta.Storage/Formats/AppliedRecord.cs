@@ -27,24 +27,31 @@ namespace Regatta.Storage.Formats;
 /// 89  16 B  Epoch.By (big-endian)
 /// </code>
 /// Format 3, for a table that keeps earlier versions of its keys, also adds the compacted revision: 105 i64.
+/// Format 4, for a table with a history break, also adds: 113 i64 revision, 121 i64 previous, 129 i64 earlier, 137 u8 whether it keeps
+/// earlier versions of its keys.
 /// The format number versions the whole table: a layout change in any column family needs a new number here.
 /// </remarks>
 internal static class AppliedRecord
 {
-    internal const int MaxBytes = CompactedCheckOffset + sizeof(ulong);
+    internal const int MaxBytes = BreakCheckOffset + sizeof(ulong);
     private const byte Format = 1;
     private const byte EpochFormat = 2;
     private const byte CompactedFormat = 3;
+    private const byte BreakFormat = 4;
     private const int CheckOffset = 65;
     private const int EpochCheckOffset = CheckOffset + sizeof(long) + 16 + 16;
     private const int CompactedCheckOffset = EpochCheckOffset + sizeof(long);
+    private const int HasHistoryOffset = CompactedCheckOffset + (3 * sizeof(long));
+    private const int BreakCheckOffset = HasHistoryOffset + 1;
 
     /// <param name="target"><see cref="MaxBytes"/> long.</param>
     /// <returns>The record, a part of <paramref name="target"/>.</returns>
     /// <param name="hasHistory">The table has a <see cref="HistoryRecord"/> for each change.</param>
     internal static ReadOnlySpan<byte> Encode(Span<byte> target, in AppliedState state, bool hasHistory = false)
     {
-        target[0] = state.Compacted != 0 || hasHistory ? CompactedFormat : state.Epoch == default ? Format : EpochFormat;
+        target[0] = state.Break != default ? BreakFormat
+            : state.Compacted != 0 || hasHistory ? CompactedFormat
+            : state.Epoch == default ? Format : EpochFormat;
         BinaryPrimitives.WriteInt64LittleEndian(target[1..], state.Index);
         BinaryPrimitives.WriteInt64LittleEndian(target[9..], state.Term);
         BinaryPrimitives.WriteInt64LittleEndian(target[17..], state.Revision);
@@ -57,17 +64,29 @@ internal static class AppliedRecord
         _ = state.Epoch.By.TryWriteBytes(target[89..], bigEndian: true, out _);
         if (target[0] == EpochFormat) return Seal(target, EpochCheckOffset);
         BinaryPrimitives.WriteInt64LittleEndian(target[EpochCheckOffset..], state.Compacted);
-        return Seal(target, CompactedCheckOffset);
+        if (target[0] == CompactedFormat) return Seal(target, CompactedCheckOffset);
+        BinaryPrimitives.WriteInt64LittleEndian(target[113..], state.Break.Revision);
+        BinaryPrimitives.WriteInt64LittleEndian(target[121..], state.Break.Previous);
+        BinaryPrimitives.WriteInt64LittleEndian(target[129..], state.Break.Earlier);
+        target[HasHistoryOffset] = hasHistory ? (byte)1 : (byte)0;
+        return Seal(target, BreakCheckOffset);
     }
 
-    internal static bool HasHistory(ReadOnlySpan<byte> record) => record is [CompactedFormat, ..];
+    internal static bool HasHistory(ReadOnlySpan<byte> record) =>
+        record is [CompactedFormat, ..] || (record is [BreakFormat, ..] && record.Length == MaxBytes && record[HasHistoryOffset] == 1);
 
     /// <summary>False: the bytes are not a valid record.</summary>
     internal static bool TryDecode(ReadOnlySpan<byte> record, out AppliedState state)
     {
         state = default;
-        int check = record is [Format, ..] ? CheckOffset : record is [EpochFormat, ..] ? EpochCheckOffset : CompactedCheckOffset;
-        if (record.Length != check + sizeof(ulong) || record[0] is 0 or > CompactedFormat) return false;
+        int check = record switch
+        {
+            [Format, ..] => CheckOffset,
+            [EpochFormat, ..] => EpochCheckOffset,
+            [CompactedFormat, ..] => CompactedCheckOffset,
+            _ => BreakCheckOffset,
+        };
+        if (record.Length != check + sizeof(ulong) || record[0] is 0 or > BreakFormat) return false;
         if (BinaryPrimitives.ReadUInt64LittleEndian(record[check..]) != XxHash3.HashToUInt64(record[..check])) return false;
         state = new AppliedState(
             BinaryPrimitives.ReadInt64LittleEndian(record[1..]),
@@ -81,8 +100,14 @@ internal static class AppliedRecord
                 Epoch = new SiteEpoch(BinaryPrimitives.ReadInt64LittleEndian(record[65..]), new Guid(record.Slice(73, 16), bigEndian: true),
                     new Guid(record.Slice(89, 16), bigEndian: true)),
             };
-        if (check == CompactedCheckOffset)
+        if (check >= CompactedCheckOffset)
             state = state with { Compacted = BinaryPrimitives.ReadInt64LittleEndian(record[EpochCheckOffset..]) };
+        if (check == BreakCheckOffset)
+            state = state with
+            {
+                Break = new HistoryBreak(BinaryPrimitives.ReadInt64LittleEndian(record[113..]),
+                    BinaryPrimitives.ReadInt64LittleEndian(record[121..]), BinaryPrimitives.ReadInt64LittleEndian(record[129..])),
+            };
         return true;
     }
 

@@ -1,4 +1,5 @@
 using Regatta.Core;
+using Regatta.Core.Changes;
 using Regatta.Storage.Formats;
 using Regatta.Storage.Rocks;
 
@@ -39,7 +40,7 @@ internal sealed class Changelog
         Span<byte> start = stackalloc byte[ChangelogRecord.KeyBytes];
         ChangelogRecord.EncodeKey(start, first, 0);
         using (var records = new FamilyIterator(database, Family.Changelog, 0, start, default, bounded: false))
-            first = records.MoveNext() ? ChangelogRecord.DecodeKey(records.Key, database.Directory).Revision : applied + 1;
+            first = records.MoveNext() ? Math.Max(first, FloorAt(records, database.Directory)) : applied + 1;
         VerifyEnd(database, first, applied);
         return new Changelog(
             database, environment.Clock, ChangelogMarks.Load(database, environment.Options.ChangelogMarkBytes, applied), first);
@@ -63,10 +64,10 @@ internal sealed class Changelog
     internal long BytesAfter(long revision) => _marks.BytesAfter(revision);
 
     /// <summary>The new floor for <paramref name="limits"/>; equal to <see cref="Floor"/> if nothing exceeds them.</summary>
-    internal long FloorFor(ChangelogLimits limits, long applied)
+    internal long FloorFor(ChangelogLimits limits, in AppliedState applied)
     {
         long floor = _floor;
-        if (limits.Revisions is { } count) floor = Math.Max(floor, applied - count + 1);
+        if (limits.Revisions is { } count) floor = Math.Max(floor, FloorForCount(count, applied));
         if (limits.Bytes is { } bytes) floor = Math.Max(floor, _marks.FloorForBytes(bytes, _floor));
         if (limits.Age is { } age) floor = Math.Max(floor, _marks.FloorForTime(Now() - (long)age.TotalMilliseconds));
         return floor;
@@ -140,6 +141,20 @@ internal sealed class Changelog
     }
 
     private long Now() => _clock.GetUtcNow().ToUnixTimeMilliseconds();
+
+    /// <summary>Revisions that a break has skipped do not count. 0: too many breaks to tell; the other limits still hold.</summary>
+    private static long FloorForCount(long count, in AppliedState applied)
+    {
+        long floor = applied.Revision - count + 1;
+        if (floor >= applied.Break.Revision) return floor;
+        floor -= applied.Break.Revision - applied.Break.Previous - 1;
+        return floor >= applied.Break.Earlier ? floor : 0;
+    }
+
+    /// <summary>The first revision from which a reader gets this record.</summary>
+    private static long FloorAt(in FamilyIterator record, string directory) =>
+        ChangeCodec.ReadBreak(ChangelogRecord.Decode(record.Value, record.Key, directory))?.Previous + 1
+            ?? ChangelogRecord.DecodeKey(record.Key, directory).Revision;
 
     private static long StoredFloor(TableDatabase database)
     {

@@ -59,14 +59,15 @@ public sealed class ChangelogReader(TableStore store, long from, ChangeParts par
             store.Database.ThrowIfEnding();
             (long Revision, int Part) at = ChangelogRecord.DecodeKey(records.Key, store.Directory);
             // Only record 0 of a revision has the number of its parts: after any part the next revision may follow.
-            bool follows = at == expected || (any && at == (expected.Revision + 1, 0));
+            long next = any ? expected.Revision + 1 : expected.Revision;
+            ReadOnlySpan<byte> record = ChangelogRecord.Decode(records.Value, records.Key, store.Directory);
+            bool follows = at == expected || (any && at == (next, 0)) || (at.Part == 0 && ChangeCodec.ReadBreak(record)?.Previous < next);
             if (!follows)
             {
                 if (any) (_revision, _part) = expected;
                 return;
             }
 
-            ReadOnlySpan<byte> record = ChangelogRecord.Decode(records.Value, records.Key, store.Directory);
             if (ChangeCodec.IsWanted(at.Part, record, parts))
             {
                 if (items.Count > 0 && bytes + record.Length > maxBytes)

@@ -68,6 +68,8 @@ public sealed class TableStore : ITableStore, IDisposable
 
     public long Compacted => _applied.State.Compacted;
 
+    public HistoryBreak Break => _applied.State.Break;
+
     public long LeaseChanges => Volatile.Read(ref _leaseChanges);
 
     public IReadOnlyList<RevisionTime> Times => _changelog.Times;
@@ -413,7 +415,7 @@ public sealed class TableStore : ITableStore, IDisposable
     {
         ArgumentNullException.ThrowIfNull(limits);
         lock (_writing)
-            Volatile.Write(ref _savesBefore, Math.Max(_savesBefore, _changelog.FloorFor(limits.Half, _published)));
+            Volatile.Write(ref _savesBefore, Math.Max(_savesBefore, _changelog.FloorFor(limits.Half, Applied)));
     }
 
     /// <summary>
@@ -430,7 +432,7 @@ public sealed class TableStore : ITableStore, IDisposable
             _durability.ThrowIfFailed();
             using var batch = (TableBatch)NewBatch();
             bool sweeps = _history.Sweep(Math.Min(OldestReadable, _published), batch);
-            long floor = _changelog.FloorFor(limits, _published);
+            long floor = _changelog.FloorFor(limits, Applied);
             ChangelogMark? mark = _changelog.AgeMark(_published);
             if (floor <= _changelog.Floor && mark is null && !sweeps)
                 return OldestRevision;

@@ -13,7 +13,7 @@ internal static class DiskReserve
     /// </summary>
     public static bool Admits(TableCommand command) => command switch
     {
-        DeleteRangeCommand or DummyCommand or ReplicatedBatch or InstallCommand or EpochCommand => true,
+        DeleteRangeCommand or DummyCommand or ReplicatedBatch or InstallCommand or EpochCommand or BreakCommand => true,
         TxnCommand txn => !txn.Operations.Any(static operation => operation is TxnOp.Put),
         _ => false,
     };

@@ -30,6 +30,8 @@ internal sealed class ReplaceableStore(TableStore first, Func<bool> isDiskLow) :
 
     public long Compacted => _current.Compacted;
 
+    public HistoryBreak Break => _current.Break;
+
     public IReadOnlyList<TableLease> ReadLeases(bool withKeys) => Use(store => store.ReadLeases(withKeys));
 
     public long LeaseChanges => _current.LeaseChanges;
