@@ -55,7 +55,7 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
         using CancellationTokenSource any = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, _context.FailStop.Token);
         try
         {
-            await WaitForLeaderAsync(leader => leader == _context.NodeId, any.Token).ConfigureAwait(false);
+            await WaitForLeaderAsync(view => view.Leader == _context.NodeId, any.Token).ConfigureAwait(false);
             return true;
         }
         catch (OperationCanceledException) when (_context.FailStop.Cause is { } cause)
@@ -103,12 +103,14 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
 
     public async Task<string?> HandOverAsync(IPeer peer, CancellationToken cancellationToken)
     {
+        long term = Group.View.Term;
         Group.TransferLeadership((int)peer.NodeId);
         using TimeLimit limit = new(_context.Options.CampaignTimeout, _context.Time, cancellationToken);
         try
         {
             // Writes are held until this returns, and other nodes wait only briefly for a former leader's answer.
-            long elected = await WaitForLeaderAsync(leader => leader != 0 && leader != _context.NodeId, limit.Token).ConfigureAwait(false);
+            long elected = await WaitForLeaderAsync(
+                view => view.Leader != 0 && (view.Leader != _context.NodeId || view.Term > term), limit.Token).ConfigureAwait(false);
             return elected == peer.NodeId ? null : $"Node {elected} was elected instead of node {peer.NodeId}.";
         }
         catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)
@@ -220,13 +222,13 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
             : "too few of the new voters know their membership yet";
     }
 
-    private async Task<long> WaitForLeaderAsync(Func<long, bool> isAwaited, CancellationToken cancellationToken)
+    private async Task<long> WaitForLeaderAsync(Func<GroupView, bool> isAwaited, CancellationToken cancellationToken)
     {
         while (true)
         {
             Task changed = Volatile.Read(ref _changed).Task;
-            if (LeaderNodeId is var leader && isAwaited(leader))
-                return leader;
+            if (Group.View is var view && isAwaited(view))
+                return view.Leader;
             await changed.WaitAsync(cancellationToken).ConfigureAwait(false);
         }
     }
