@@ -42,7 +42,9 @@ internal sealed partial class CallGuard(CallStatistics statistics, ILogger<CallG
     }
 
     [LoggerMessage(
-        LogLevel.Critical, "{Method} failed because the table's data is damaged. Restore the table from another node or from a backup")]
+        LogLevel.Critical,
+        "{Method} failed because the table's data is damaged. If other nodes of the site have the table, start this node with an empty "
+            + "data directory; otherwise restore the table from a backup")]
     private partial void LogDamage(Exception e, string method);
 
     [LoggerMessage(LogLevel.Error, "{Method} could not read its table. Check the disk")]

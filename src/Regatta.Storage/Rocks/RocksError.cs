@@ -8,8 +8,8 @@ namespace Regatta.Storage.Rocks;
 internal static class RocksError
 {
     private const string Damaged =
-        "The files of this table are damaged; nothing was changed. Check the disk, "
-        + "then restore the directory from another node or from a checkpoint.";
+        "The files of this table are damaged; nothing was changed. Check the disk. If other nodes of the site have the table, "
+        + "start this node with an empty data directory; otherwise restore the table from a backup.";
 
     /// <summary>Copies the text from native memory and frees it.</summary>
     internal static string Text(nint error)
