@@ -36,7 +36,7 @@ public sealed partial class RegattaNode : IAsyncDisposable
         NodeAddresses addresses = parts.Get<NodeAddresses>();
         (ApiAddress, EtcdAddresses, RestAddress) = (addresses.Api, addresses.Etcd, rest);
         ReplicationAddress = parts.Get<GrpcPorts>().ReplicationAddress;
-        _reconciling = parts.Get<TableReconciler>().RunAsync(_background.Token);
+        _reconciling = parts.Get<TablesStart>().RunAsync(_background.Token);
         _watching = WatchAsync();
     }
 
@@ -61,7 +61,10 @@ public sealed partial class RegattaNode : IAsyncDisposable
     /// <summary>The parts of the server and of its APIs, until the node has stopped.</summary>
     internal IServiceProvider Parts { get; }
 
-    /// <summary>Starts a node. When this completes, it accepts writes to every table that is not damaged.</summary>
+    /// <summary>
+    /// Starts a node. When this completes, it accepts writes to every table that is not damaged, unless its site has no majority: see
+    /// <see cref="NotReadyReasons"/>.
+    /// </summary>
     /// <param name="options">Checked here.</param>
     /// <param name="loggers">Not disposed by the node.</param>
     /// <exception cref="NodeStartException">The node cannot start with these options; the message says what to change.</exception>

@@ -33,6 +33,9 @@ internal sealed record GroupContext(
     /// </summary>
     public Action<SnapshotNeed> NeedSnapshot { get; init; } = static _ => { };
 
+    /// <summary>Called with a group's id when its state, which was withheld, is found to be part of the leader's history.</summary>
+    public Action<long> HistoryAgrees { get; init; } = static _ => { };
+
     /// <summary>Called with a group's id after a commit or a change of its members. From any thread; must be cheap.</summary>
     public Action<long> Changed { get; init; } = static _ => { };
 

@@ -132,10 +132,12 @@ internal sealed class Handshake(PeerNetworkOptions options, IDuplexPipe pipe)
 
     private string? CertificateObjection(Hello peer, X509Certificate2? certificate)
     {
-        string host = options.HostOf(peer.NodeId);
-        return certificate is null || certificate.MatchesHostname(host, allowWildcards: true, allowCommonName: false)
+        if (certificate is null)
+            return null;
+        string[] hosts = [.. options.AddressesOf(peer.NodeId).Select(PeerAddress.HostOf).Distinct()];
+        return hosts.Any(host => certificate.MatchesHostname(host, allowWildcards: true, allowCommonName: false))
             ? null
-            : $"Its certificate is for {CertificateNames.Of(certificate)}, and not for {host}, "
+            : $"Its certificate is for {CertificateNames.Of(certificate)}, and not for {string.Join(" or ", hosts)}, "
                 + $"the host of node {peer.NodeId} in this site.";
     }
 

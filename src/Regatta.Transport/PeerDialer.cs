@@ -20,7 +20,9 @@ internal sealed class PeerDialer(
             while (!stopping.IsCancellationRequested)
             {
                 long started = time.GetTimestamp();
-                bool wasUp = await TryOnceAsync(stopping).ConfigureAwait(false);
+                bool wasUp = false;
+                foreach (string address in options.AddressesOf(nodeId))
+                    wasUp = wasUp || await TryOnceAsync(address, stopping).ConfigureAwait(false);
                 // A connection that breaks at once counts as a failure.
                 bool wasGood = wasUp && time.GetElapsedTime(started) >= options.MaxBackOff;
                 ceiling = wasGood ? options.MinBackOff : Min(2 * ceiling, options.MaxBackOff);
@@ -39,15 +41,15 @@ internal sealed class PeerDialer(
     private TimeSpan BackOff(TimeSpan ceiling) =>
         options.MinBackOff + (Random.Shared.NextDouble() * (ceiling - options.MinBackOff));
 
-    private async Task<bool> TryOnceAsync(CancellationToken stopping)
+    private async Task<bool> TryOnceAsync(string target, CancellationToken stopping)
     {
         string address = "its address";
         try
         {
-            EndPoint endPoint = options.DialAddress(nodeId);
+            EndPoint endPoint = options.DialAddress(nodeId, target);
             address = endPoint.ToString()!;
             await using ConnectionContext context = connections.Create(await ConnectAsync(endPoint, stopping).ConfigureAwait(false));
-            return await sessions.RunAsync(context, nodeId, stopping).ConfigureAwait(false);
+            return await sessions.RunAsync(context, nodeId, PeerAddress.HostOf(target), stopping).ConfigureAwait(false);
         }
         catch (Exception e) when (!stopping.IsCancellationRequested)
         {

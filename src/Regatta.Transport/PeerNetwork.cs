@@ -44,7 +44,9 @@ internal sealed class PeerNetwork : IAsyncDisposable
             _links[id] = NewLink(id);
         _sessions = new PeerSessions(_options, _links, handler, _served, journal, time);
         _listener = new PeerListener(
-            PeerAddress.ToListen(options.ListenAddress), context => _sessions.RunAsync(context, dialled: null, _stopping.Token), loggers);
+            PeerAddress.ToListen(options.ListenAddress),
+            context => _sessions.RunAsync(context, dialled: null, host: null, _stopping.Token),
+            loggers);
         _connections = new SocketConnectionContextFactory(new SocketConnectionFactoryOptions(), logger);
     }
 

@@ -11,6 +11,11 @@ internal sealed record PeerNetworkOptions
     /// <summary>HOST:PORT of every node of the site, this one included. <see cref="PeerNetwork.SetMembersAsync"/> changes it.</summary>
     public required IReadOnlyDictionary<long, string> Members { get; init; }
 
+    /// <summary>
+    /// HOST:PORT of nodes according to the configuration. Either these or <see cref="Members"/> may be out of date, so both are dialled.
+    /// </summary>
+    public IReadOnlyDictionary<long, string> Configured { get; init; } = new Dictionary<long, string>();
+
     /// <summary>ADDRESS:PORT with a numeric address or localhost; port 0 lets the system choose.</summary>
     public required string ListenAddress { get; init; }
 
@@ -64,10 +69,12 @@ internal sealed record PeerNetworkOptions
     /// <summary>Overhead of a call against <see cref="GroupBytesInFlight"/>: empty requests need memory, too.</summary>
     public static long CostOf(int requestBytes) => requestBytes + 512L;
 
-    /// <summary>The name or numeric address that a member's certificate must have.</summary>
-    /// <exception cref="KeyNotFoundException">The node is no member any more.</exception>
-    public string HostOf(long nodeId) => PeerAddress.HostOf(Members[nodeId]);
+    /// <summary>Where a member may be: at its address, or else at another one that the configuration has. Empty: it is no member.</summary>
+    public string[] AddressesOf(long nodeId) =>
+        !Members.TryGetValue(nodeId, out string? known) ? []
+        : Configured.TryGetValue(nodeId, out string? configured) && configured != known ? [known, configured]
+        : [known];
 
-    /// <exception cref="KeyNotFoundException">The node is no member any more.</exception>
-    public EndPoint DialAddress(long nodeId) => AddressOf is null ? PeerAddress.ToDial(Members[nodeId]) : AddressOf(nodeId);
+    /// <param name="address">One of <see cref="AddressesOf"/>.</param>
+    public EndPoint DialAddress(long nodeId, string address) => AddressOf is null ? PeerAddress.ToDial(address) : AddressOf(nodeId);
 }

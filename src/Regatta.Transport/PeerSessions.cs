@@ -14,14 +14,16 @@ internal sealed class PeerSessions(
     private readonly PendingHandshakes _pending = new(options.MaxPendingHandshakes);
 
     /// <param name="dialled">The node that was dialled; null when the other side has dialled.</param>
+    /// <param name="host">The host that was dialled, which its certificate must name; null when the other side has dialled.</param>
     /// <returns>Whether both sides had accepted each other.</returns>
-    public async Task<bool> RunAsync(ConnectionContext context, long? dialled, CancellationToken stopping)
+    public async Task<bool> RunAsync(ConnectionContext context, long? dialled, string? host, CancellationToken stopping)
     {
         string address = context.RemoteEndPoint?.ToString() ?? "an unknown address";
         PeerTls? tls = null;
         try
         {
-            HandshakeOutcome outcome = await ShakeHandsAsync(context, dialled, secured => tls = secured, stopping).ConfigureAwait(false);
+            HandshakeOutcome outcome = await ShakeHandsAsync(context, dialled, host, secured => tls = secured, stopping)
+                .ConfigureAwait(false);
             return await ServeAsync(context, dialled, address, outcome, stopping).ConfigureAwait(false);
         }
         finally
@@ -64,7 +66,7 @@ internal sealed class PeerSessions(
     }
 
     private async Task<HandshakeOutcome> ShakeHandsAsync(
-        ConnectionContext context, long? dialled, Action<PeerTls> secured, CancellationToken stopping)
+        ConnectionContext context, long? dialled, string? host, Action<PeerTls> secured, CancellationToken stopping)
     {
         using CancellationTokenSource late = new(options.HandshakeTimeout, time);
         using CancellationTokenSource crowded = new();
@@ -75,8 +77,7 @@ internal sealed class PeerSessions(
             PeerTls? tls = null;
             if (options.Certificates is { } store)
             {
-                tls = await PeerTls.StartAsync(context, store.Current, dialled is { } host ? options.HostOf(host) : null, any.Token)
-                    .ConfigureAwait(false);
+                tls = await PeerTls.StartAsync(context, store.Current, host, any.Token).ConfigureAwait(false);
                 secured(tls);
             }
 

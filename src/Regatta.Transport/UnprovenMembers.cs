@@ -19,7 +19,7 @@ internal sealed class UnprovenMembers(PeerNetworkOptions options, IReadOnlyDicti
         if (remote is not IPEndPoint { Address: var source })
             return "Its address is unknown.";
         IPAddress[] known;
-        EndPoint member = options.DialAddress(nodeId);
+        EndPoint member = options.DialAddress(nodeId, options.Members[nodeId]);
         try
         {
             known = member is IPEndPoint numeric

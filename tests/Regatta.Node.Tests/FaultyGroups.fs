@@ -211,6 +211,7 @@ type FaultyHost(inner: IGroupHost) =
         member _.Site = inner.Site
         member _.Membership = inner.Membership
         member _.OnDisk = inner.OnDisk
+        member _.HasUsableState(groupId, withWholeLog) = inner.HasUsableState(groupId, withWholeLog)
         member _.Disks = inner.Disks
         member _.DiskShortage = inner.DiskShortage
         member _.Replaced = inner.Replaced

@@ -12,7 +12,7 @@ let private commands = []
 
 let private access = []
 
-let private lastDisk = []
+let private lastDisk = [ LastDiskTests.tests ]
 
 [<EntryPoint>]
 let main argv = TestEntry.run (testList "recovery" (revisions @ missingData @ commands @ access @ lastDisk)) argv

@@ -140,6 +140,12 @@ type Fleet() =
         nodes.AddRange site
         site
 
+    /// A node that is not started yet, with all its options but those for addresses.
+    member _.Node(command: string, ports: Ports, options: string list) =
+        let node = new Node(command, options, ports)
+        nodes.Add node
+        node
+
     /// A leader site of one node that is ready.
     member fleet.Leader(?options: string list) =
         task {

@@ -18,6 +18,7 @@ internal static class SiteCommands
             SiteListCommand.Create(common),
             MakeStatus(common),
             SitePromoteCommand.Create(common),
+            SiteRecoverCommand.Create(common),
             SiteSurplusCommand.Create(common),
         });
 

@@ -34,6 +34,13 @@ internal static class SiteNodeCommands
         return common.Runs(command, async (run, token) =>
         {
             NodeAddress node = run.Get(added);
+            if ((await NodesAsync(run, token)).FirstOrDefault(known => known.NodeId == node.Id) is { Votes: > 0 } member
+                && member.Address != node.Address)
+            {
+                throw new CommandException(ExitCode.Failed, $"node {node.Id} is a node of this site already, at {member.Address}",
+                    $"use an id that is free; to move the node, stop it and run `regatta node replace {node.Id} {node.Id}={node.Address}`");
+            }
+
             ChangeNodeResponse reply = await run.Client.Site.ChangeNodeAsync(node.Id, node.Address, token);
             await PrintAsync(run, reply.Nodes);
             Explain(node, reply.Nodes, run.Context);

@@ -2,6 +2,7 @@ using Grpc.Core;
 using Regatta.Backups;
 using Regatta.Client;
 using Regatta.Security;
+using Regatta.Storage;
 
 namespace Regatta.Cli.Running;
 
@@ -32,7 +33,8 @@ internal static class ErrorReport
             (ExitCode.Interrupted, "interrupted", (exception.InnerException as RegattaException)?.Hint ?? ""),
         CertificateException => (ExitCode.Usage, exception.Message, ""),
         TryAgainException { InnerException: RegattaException inner } => Describe(inner, interrupted),
-        BackupException or IOException or UnauthorizedAccessException => (ExitCode.Failed, exception.Message, ""),
+        BackupException or StorageException or InvalidDataException or IOException or UnauthorizedAccessException =>
+            (ExitCode.Failed, exception.Message, ""),
         _ => (ExitCode.Failed, "this is a bug: " + exception, "please report it with the text above"),
     };
 

@@ -12,6 +12,7 @@ using Regatta.Server.Access;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Monitoring;
 using Regatta.Server.Options;
+using Regatta.Server.Recovery;
 using Regatta.Server.Sites;
 using Regatta.Storage;
 using Regatta.Storage.DataDirectory;
@@ -120,7 +121,9 @@ internal sealed partial class NodeHost(NodeOptions options, ILoggerFactory logge
             .AddSingleton(groups).AddSingleton(groups.Site).AddSingleton(groups.Membership)
             .AddNodeMetrics()
             .AddServer(options, catalogue.FollowsGoRegatta)
-            .AddApi(options, catalogue.FollowsGoRegatta);
+            .AddApi(options, catalogue.FollowsGoRegatta)
+            // After the ports: a promotion needs this node's address for other sites.
+            .AddLoop<RecoveredSite>(static site => site.RunAsync);
         return builder.Build();
     }
 

@@ -15,6 +15,7 @@ using Regatta.Server.Members;
 using Regatta.Server.Monitoring;
 using Regatta.Server.Peers;
 using Regatta.Server.Reads;
+using Regatta.Server.Recovery;
 using Regatta.Server.Routing;
 using Regatta.Server.Sites;
 using Regatta.Server.Staleness;
@@ -33,16 +34,24 @@ internal static class ServerServices
 {
     public static IServiceCollection AddServer(this IServiceCollection services, NodeOptions options, bool followsGoRegatta) => services
         .AddSingleton(parts => new CallDeadlines(options.ApiDefaultDeadline, parts.Get<TimeProvider>()))
-        .AddTables(options)
+        .AddTables()
         .AddMembers(options)
         .AddSites(followsGoRegatta)
         .AddAccess(options)
         .AddData()
         .AddAdministration(options);
 
-    private static IServiceCollection AddTables(this IServiceCollection services, NodeOptions options) => services
+    private static IServiceCollection AddTables(this IServiceCollection services) => services
         .AddAll(typeof(ServedTables), typeof(TableReconciler), typeof(TablesStart))
-        .AddSingleton(parts => parts.Create<SiteLeadership>(parts.Get<NodeDirectory>().Identity.Site, options.Role == NodeRole.Leader))
+        .AddSingleton(static parts =>
+        {
+            NodeIdentity identity = parts.Get<NodeDirectory>().Identity;
+            return new SiteLeadership(
+                identity.Site, identity.LeadsFirstEpoch, parts.Get<TableCatalogue>(), parts.Get<ILogger<SiteLeadership>>())
+            {
+                Succeeds = identity.Succeeds,
+            };
+        })
         .AddStartStep<TablesStart>(static (tables, token) => tables.OpenTablesAsync(token));
 
     private static IServiceCollection AddMembers(this IServiceCollection services, NodeOptions options) => services
@@ -100,15 +109,13 @@ internal static class ServerServices
     private static IServiceCollection AddAdministration(this IServiceCollection services, NodeOptions options)
     {
         services
-            .AddAll(typeof(TableAdmin), typeof(TableMaintenance), typeof(Promotion), typeof(PeerRequests))
+            .AddAll(typeof(TableAdmin), typeof(TableMaintenance), typeof(Promotion), typeof(RecoveredSite), typeof(PeerRequests))
             .AddAll(
                 typeof(Readiness), typeof(NodeStatus), typeof(SiteReports), typeof(NodeTables), typeof(TableCopies), typeof(TableRestores))
-            .AddStartStep<IServiceProvider>((parts, token) =>
+            .AddStartStep<IServiceProvider>(static (parts, _) =>
             {
                 parts.Get<ISiteLink>().AnswerBy(parts.Get<PeerRequests>().AnswerAsync);
-                return options.TablesEnabled && parts.Get<SiteLeadership>().Leads
-                    ? parts.Get<TableRestores>().GiveUpFormerAsync(token)
-                    : Task.CompletedTask;
+                return Task.CompletedTask;
             })
             .AddLoop<SiteReports>(static reports => reports.RunAsync);
         return options.Backup.Storage.Length == 0

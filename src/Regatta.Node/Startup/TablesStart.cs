@@ -1,7 +1,7 @@
 using Microsoft.Extensions.Logging;
-using Regatta.Core;
 using Regatta.Node.Options;
 using Regatta.RaftLog;
+using Regatta.Server.Backups;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Sites;
 using Regatta.Storage.DataDirectory;
@@ -17,29 +17,63 @@ namespace Regatta.Node.Startup;
 /// </summary>
 internal sealed partial class TablesStart(
     NodeDirectory directory, IGroupHost groups, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served,
-    SiteLeadership leadership,
-    EpochGossip gossip, NodeOptions options, StartProgress progress, ILogger<TablesStart> logger)
+    SiteLeadership leadership, EpochGossip gossip, TableRestores restores, NodeOptions options, StartProgress progress,
+    ILogger<TablesStart> logger)
 {
     /// <summary>Starts the catalogue's group. It may not have applied its log yet.</summary>
     public static async Task<TableCatalogue> OpenCatalogueAsync(
-        IGroupHost groups, Guid history, TimeProvider time, CancellationToken cancellationToken)
-    {
-        GroupSpec spec = new(CatalogueKeys.CatalogueGroup, "catalogue", new Incarnation(history, CatalogueKeys.CatalogueIncarnation));
-        ITableGroup group = await groups.StartAsync(
-            spec with { UsesReserve = command => TableCatalogue.IsDeletion(command) || spec.UsesReserve(command) }, cancellationToken);
-        return new TableCatalogue(group, history, time);
-    }
+        IGroupHost groups, Guid history, TimeProvider time, CancellationToken cancellationToken) =>
+        new(await groups.StartAsync(TableCatalogue.Spec(history), cancellationToken), history, time);
 
-    /// <summary>A table that cannot be opened does not fail the start: it is one of the node's faults.</summary>
+    /// <summary>
+    /// A table that cannot be opened does not fail the start: it is one of the node's faults. Without a majority the node serves what its
+    /// own disk has, if that is safe, and <see cref="RunAsync"/> completes the start.
+    /// </summary>
     public async Task OpenTablesAsync(CancellationToken cancellationToken)
     {
         groups.Membership.LastGroup = LastGroup;
         progress.Say(WaitsForMajority);
-        await BarrierAsync(catalogue.Group, cancellationToken);
-        // Another site may lead since this one was stopped.
-        if (!catalogue.FollowsGoRegatta)
-            await gossip.ExchangeAsync(cancellationToken);
+        while (!await TryBarrierAsync(catalogue.Group, cancellationToken))
+        {
+            if (!await reconciler.TryServeLocalAsync(cancellationToken))
+                continue;
+            served.IsProvisional = true;
+            LogNoMajority();
+            await GossipAsync(cancellationToken);
+            return;
+        }
 
+        await CompleteAsync(cancellationToken);
+    }
+
+    /// <summary>After <see cref="OpenTablesAsync"/>: keeps the node's tables as the catalogue has them, until it is cancelled.</summary>
+    public async Task RunAsync(CancellationToken cancellationToken)
+    {
+        try
+        {
+            if (served.IsProvisional)
+            {
+                await BarrierAsync(catalogue.Group, cancellationToken);
+                await CompleteAsync(cancellationToken);
+                served.IsProvisional = false;
+            }
+
+            await reconciler.RunAsync(cancellationToken);
+        }
+        finally
+        {
+            reconciler.Close();
+        }
+    }
+
+    /// <summary>Another site may lead since this one was stopped.</summary>
+    private Task GossipAsync(CancellationToken cancellationToken) =>
+        catalogue.FollowsGoRegatta ? Task.CompletedTask : gossip.ExchangeAsync(cancellationToken);
+
+    /// <summary>The part of the start that needs a majority. Call it after a read barrier on the catalogue.</summary>
+    private async Task CompleteAsync(CancellationToken cancellationToken)
+    {
+        await GossipAsync(cancellationToken);
         progress.Say("opening the tables");
         // Run this pass before tables are created: it quarantines unknown groups, whose numbers a new table could get.
         await reconciler.PassAsync(cancellationToken);
@@ -51,6 +85,8 @@ internal sealed partial class TablesStart(
         // Every table of the site is open, so this node has recovered everything that a lost disk had acknowledged.
         if (served.Snapshot.Faults.Count == 0)
             directory.Admit();
+        if (options.TablesEnabled && leadership.Leads)
+            await restores.GiveUpAtStartAsync(cancellationToken);
     }
 
     /// <summary>As <see cref="SiteMembership.LastGroup"/> wants it.</summary>
@@ -104,17 +140,26 @@ internal sealed partial class TablesStart(
 
     private static async Task BarrierAsync(ITableGroup group, CancellationToken cancellationToken)
     {
-        while (true)
+        while (!await TryBarrierAsync(group, cancellationToken))
         {
-            BarrierOutcome outcome = await group.ReadBarrierAsync(cancellationToken);
-            cancellationToken.ThrowIfCancellationRequested();
-            if (outcome.Succeeded)
-                return;
             // Wait until enough other nodes have started.
-            if (outcome.Failure != GroupFailure.NoLeader || group.Fault is not null)
-                throw new NodeStartException($"group {group.GroupId} is not ready: {outcome.Reason}");
         }
     }
+
+    /// <returns>False: the group has had no leader for some seconds.</returns>
+    private static async Task<bool> TryBarrierAsync(ITableGroup group, CancellationToken cancellationToken)
+    {
+        BarrierOutcome outcome = await group.ReadBarrierAsync(cancellationToken);
+        cancellationToken.ThrowIfCancellationRequested();
+        return outcome.Succeeded || (outcome.Failure == GroupFailure.NoLeader && group.Fault is null)
+            ? outcome.Succeeded
+            : throw new NodeStartException($"group {group.GroupId} is not ready: {outcome.Reason}");
+    }
+
+    [LoggerMessage(LogLevel.Warning,
+        "Node starts without a majority: it answers serializable reads from its own disk, with unknown staleness. "
+            + "If the other nodes are lost for good, see `regatta site recover`")]
+    private partial void LogNoMajority();
 
     [LoggerMessage(LogLevel.Error, "Table {Table} of tables.names was not created: {Reason}")]
     private partial void LogNotCreated(string table, string reason);

@@ -5,6 +5,7 @@ using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Members;
 using Regatta.Server.Options;
+using Regatta.Server.Sites;
 using Regatta.Tables.Site;
 
 namespace Regatta.Server.Admin;
@@ -14,7 +15,7 @@ namespace Regatta.Server.Admin;
 /// Checks this node's security options against a proposed list of nodes (HOST:PORT by node id). Returns why they would be unsafe, or null.
 /// </param>
 internal sealed class NodeChanges(
-    Authorizer access, ServedTables tables, SiteMembership membership, SiteNodes nodes, CallDeadlines deadlines,
+    Authorizer access, ServedTables tables, SiteMembership membership, SiteNodes nodes, SiteLeadership leadership, CallDeadlines deadlines,
     Func<IEnumerable<KeyValuePair<long, string>>, string?> exposedPort)
 {
     private const string FateUnknown = "the change may still be made; `regatta node list` shows it, and it can be repeated";
@@ -27,11 +28,22 @@ internal sealed class NodeChanges(
         access.Authorize(call, RequiredAccess.SiteAdmin);
         access.CheckTablesToken(call);
         tables.ThrowIfClosed();
+        // A new node would not know that the site has lost the right to write.
+        if (leadership.MustTakeOver)
+            throw ServerError.Precondition("this site was recovered, and is not promoted yet; /readyz says why").ToException();
         using CallDeadline deadline = deadlines.Start(call);
         if (request.NodeId is 0 or > NodeSet.MaxNodeId)
             throw ServerError.Invalid($"node_id must be from 1 to {NodeSet.MaxNodeId}").ToException();
         if (request.Address.Length > 0 && Problem(new SiteMember((long)request.NodeId, request.Address)) is { } problem)
             throw ServerError.Invalid(problem).ToException();
+        if (request.Address.Length > 0 && membership.Nodes.FirstOrDefault(node => node.Id == (long)request.NodeId) is { } known
+            && known is { IsConnected: true } && known.Address != request.Address)
+        {
+            throw ServerError.Precondition(
+                $"node {known.Id} is running at {known.Address}. To move it, stop it first; to add a node, use an id that is free")
+                .ToException();
+        }
+
         // A site of one node opens its port for others now.
         IEnumerable<KeyValuePair<long, string>> all = membership.Nodes.Select(static node => KeyValuePair.Create(node.Id, node.Address))
             .Append(KeyValuePair.Create((long)request.NodeId, request.Address));

@@ -57,11 +57,25 @@ internal sealed partial class Promotion(
         access.CheckTablesToken(call);
         served.ThrowIfClosed();
         using CallDeadline deadline = deadlines.Start(call);
+        return await RunAsync(isForced, bump, deadline);
+    }
+
+    /// <summary>The forced promotion with which a site completes <c>regatta site recover</c>.</summary>
+    /// <exception cref="ServerException">It was refused or has failed, and can be repeated.</exception>
+    public async Task TakeOverAsync(CancellationToken stopping)
+    {
+        using CallDeadline deadline = deadlines.StartUnlimited(stopping);
+        await RunAsync(isForced: true, bump: 0, deadline);
+    }
+
+    private async Task<PromoteResponse> RunAsync(bool isForced, ulong bump, CallDeadline deadline)
+    {
         bool isTurn = false;
         try
         {
             await Turn.WaitAsync(deadline.Token);
             isTurn = true;
+            await ThrowWithoutMajorityAsync(deadline);
             FollowingResponse before = isForced ? await following.AllAsync(deadline.Token) : await SettledAsync(deadline.Token);
             if (!leadership.Leads || (isForced && !LeadsAll))
                 await BecomeLeaderAsync(before, isForced, bump, deadline);
@@ -101,6 +115,18 @@ internal sealed partial class Promotion(
         if (successor == leadership.Site || gossip.AddressesOf(successor).IsEmpty)
             throw NoAddress.ToException();
         await BeginAsync(new SiteEpoch(catalogue.Epoch.Number + 1, successor, leadership.Site), deadline);
+    }
+
+    /// <summary>A site without a majority may believe that it leads, but accepts no write.</summary>
+    private async Task ThrowWithoutMajorityAsync(CallDeadline deadline)
+    {
+        if (await catalogue.Group.ReadBarrierAsync(deadline.Token) is { Succeeded: false } failed)
+        {
+            throw ServerError.Precondition(
+                $"this site has no majority of its nodes ({failed.Reason?.TrimEnd('.')}); nothing was changed. Start the other nodes, or "
+                    + "promote another site. If they are lost for good, stop this node and run `regatta site recover` "
+                    + "on its data directory").ToException();
+        }
     }
 
     private async Task BecomeLeaderAsync(FollowingResponse before, bool isForced, ulong bump, CallDeadline deadline)

@@ -80,11 +80,27 @@ internal sealed partial class TableRestores(
         }
     }
 
-    /// <summary>Gives up what this node was restoring. Call it at a start; it must not run beside a restore.</summary>
-    public async Task GiveUpFormerAsync(CancellationToken cancellationToken)
+    /// <summary>Gives up the restores that ended with this node's last run, or with a node that has left the site.</summary>
+    public async Task GiveUpAtStartAsync(CancellationToken cancellationToken)
+    {
+        // A restore that runs already has done it.
+        if (!await Turn.WaitAsync(TimeSpan.Zero, cancellationToken))
+            return;
+        try
+        {
+            await GiveUpFormerAsync(cancellationToken);
+        }
+        finally
+        {
+            Turn.Release();
+        }
+    }
+
+    /// <summary>Must not run beside a restore.</summary>
+    private async Task GiveUpFormerAsync(CancellationToken cancellationToken)
     {
         foreach (CatalogueRestore restore in (await catalogue.ReadAsync(cancellationToken)).Restores.Where(
-            restore => restore.NodeId == options.RaftNodeId))
+            restore => restore.NodeId == options.RaftNodeId || groups.Membership.Nodes.All(node => node.Id != restore.NodeId)))
             await GiveUpAsync(restore);
     }
 

@@ -68,6 +68,12 @@ internal sealed class CallDeadline : IDisposable
             _source.CancelAfter(allowed);
     }
 
+    internal void Start(CancellationToken stopping)
+    {
+        _caller = stopping.UnsafeRegister(static state => ((CallDeadline)state!).OnCallerGone(), this);
+        Until = DateTime.MaxValue;
+    }
+
     private static TimeSpan LessMargin(TimeSpan remaining) =>
         remaining - (remaining / MarginDivisor < LargestMargin ? remaining / MarginDivisor : LargestMargin);
 

@@ -21,6 +21,14 @@ internal sealed class CallDeadlines(TimeSpan defaultDeadline, TimeProvider time)
         return deadline;
     }
 
+    /// <summary>For work that the node begins itself: it has no time limit, and ends when the node stops.</summary>
+    public CallDeadline StartUnlimited(CancellationToken stopping)
+    {
+        CallDeadline deadline = new(this);
+        deadline.Start(stopping);
+        return deadline;
+    }
+
     internal void Return(CallDeadline deadline)
     {
         if (Interlocked.Increment(ref _count) <= Kept)

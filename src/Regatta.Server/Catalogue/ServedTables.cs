@@ -16,6 +16,11 @@ internal sealed class ServedTables
     /// <summary>Why nothing is served; null while tables are.</summary>
     public ServerError? Closed => _closed;
 
+    /// <summary>
+    /// The node has started without a majority, and serves what its own disk has. It completes its start when there is a majority.
+    /// </summary>
+    public bool IsProvisional { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
+
     /// <summary>Raised when a snapshot is published: after every change of the catalogue.</summary>
     public Signal Published { get; } = new();
 

@@ -30,6 +30,13 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     /// <summary>The site epoch as this node knows it.</summary>
     public SiteEpoch Epoch => Group.Reader.Epoch;
 
+    /// <summary>Describes the catalogue's Raft group.</summary>
+    public static GroupSpec Spec(Guid history)
+    {
+        GroupSpec spec = new(CatalogueKeys.CatalogueGroup, "catalogue", new Incarnation(history, CatalogueKeys.CatalogueIncarnation));
+        return spec with { FlushesAtOnce = true, UsesReserve = command => IsDeletion(command) || spec.UsesReserve(command) };
+    }
+
     /// <summary>
     /// Creates a table. <see cref="TxnResult.Succeeded"/> is false if the name is taken; else the new table's number
     /// follows from the result's revision.
@@ -224,6 +231,12 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     public ImmutableArray<SiteNodeRecord> SiteNodes()
     {
         using ITableView view = Group.Reader.OpenView();
+        return SiteNodes(view);
+    }
+
+    /// <summary>The nodes that serve other sites, in a view of the catalogue.</summary>
+    public static ImmutableArray<SiteNodeRecord> SiteNodes(ITableView view)
+    {
         using ITableCursor cursor = view.Scan(KeyRange.Interval(CatalogueKeys.Sites, CatalogueKeys.SitesEnd));
         ImmutableArray<SiteNodeRecord>.Builder nodes = ImmutableArray.CreateBuilder<SiteNodeRecord>();
         while (cursor.MoveNext())

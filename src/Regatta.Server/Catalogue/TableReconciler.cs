@@ -76,7 +76,7 @@ internal sealed partial class TableReconciler(
         }
         finally
         {
-            _reconciled.Close();
+            Close();
         }
     }
 
@@ -91,21 +91,40 @@ internal sealed partial class TableReconciler(
         _seen = new CataloguePlace(epoch, state.Revision);
         ForgetRenamed(state);
         await QuarantineUnknownAsync(state, cancellationToken);
-        await StartMissingAsync(state, cancellationToken);
+        await StartMissingAsync(state, isServedUncompared: false, cancellationToken);
         ImmutableArray<long> gone = [.. _running.Keys.Except(state.Groups.Select(table => table.GroupId))];
         foreach (long groupId in gone)
             _running.Remove(groupId);
         // First unpublish a deleted table, then stop its group.
-        Publish(state);
+        Publish(state, withheld: []);
         if (await DropAsync(state, cancellationToken) && !_notOpened.IsEmpty)
         {
-            await StartMissingAsync(state, cancellationToken);
-            Publish(state);
+            await StartMissingAsync(state, isServedUncompared: false, cancellationToken);
+            Publish(state, withheld: []);
         }
 
         Volatile.Write(ref _dropped, state.Dropped);
         _reconciled.Set(state.Revision);
     }
+
+    /// <summary>
+    /// Instead of the first pass, while the site has no majority: serves the tables that this node's disk has. Deletes and creates nothing,
+    /// because the catalogue may lag.
+    /// </summary>
+    /// <returns>False: nothing is served. The catalogue may lack changes that this node has applied, such as access rules.</returns>
+    public async Task<bool> TryServeLocalAsync(CancellationToken cancellationToken)
+    {
+        if (!host.HasUsableState(CatalogueKeys.CatalogueGroup, withWholeLog: true))
+            return false;
+        CatalogueState state = await catalogue.ReadAsync(cancellationToken);
+        ILookup<bool, CatalogueTable> isUsable = state.Tables.ToLookup(table => host.HasUsableState(table.GroupId, withWholeLog: false));
+        await StartMissingAsync(state with { Tables = [.. isUsable[true]], Restores = [] }, isServedUncompared: true, cancellationToken);
+        Publish(state, withheld: isUsable[false]);
+        return true;
+    }
+
+    /// <summary>There will be no further pass: ends all waits.</summary>
+    public void Close() => _reconciled.Close();
 
     /// <summary>A group's number may belong to another table, if the catalogue's state was replaced by that of another history.</summary>
     private void ForgetRenamed(CatalogueState state)
@@ -117,7 +136,7 @@ internal sealed partial class TableReconciler(
         }
     }
 
-    private async Task StartMissingAsync(CatalogueState state, CancellationToken cancellationToken)
+    private async Task StartMissingAsync(CatalogueState state, bool isServedUncompared, CancellationToken cancellationToken)
     {
         ImmutableArray<CatalogueTable> missing = Openable([.. state.Groups.Where(
             table => !_running.ContainsKey(table.GroupId)
@@ -132,7 +151,7 @@ internal sealed partial class TableReconciler(
             using CancellationTokenSource any = CancellationTokenSource.CreateLinkedTokenSource(token, starts.Deleted(table));
             try
             {
-                if (await StartAsync(table, any.Token) is { } running)
+                if (await StartAsync(table, isServedUncompared, any.Token) is { } running)
                     started.Add(running);
             }
             catch (OperationCanceledException) when (starts.Deleted(table).IsCancellationRequested && !token.IsCancellationRequested)
@@ -165,14 +184,17 @@ internal sealed partial class TableReconciler(
     }
 
     // A damaged table does not affect the others: calls to it fail with its name. A failing disk, however, stops the node.
-    private async Task<ServedTable?> StartAsync(CatalogueTable table, CancellationToken cancellationToken)
+    private async Task<ServedTable?> StartAsync(CatalogueTable table, bool isServedUncompared, CancellationToken cancellationToken)
     {
         Incarnation incarnation = new(catalogue.History, table.Number);
         try
         {
-            ITableGroup group = await host.StartAsync(
-                new GroupSpec(table.GroupId, table.Name, incarnation) { KeepsHistory = _withHistory.Contains(table.FinalName) },
-                cancellationToken);
+            GroupSpec spec = new(table.GroupId, table.Name, incarnation)
+            {
+                KeepsHistory = _withHistory.Contains(table.FinalName),
+                IsServedUncompared = isServedUncompared,
+            };
+            ITableGroup group = await host.StartAsync(spec, cancellationToken);
             _faults.TryRemove(table.Name, out _);
             LogStarted(table.Name, table.GroupId, group.Reader.Revision);
             return new ServedTable(table.Name, incarnation, group, options.RaftNodeId) { First = table.First };
@@ -186,7 +208,7 @@ internal sealed partial class TableReconciler(
         }
     }
 
-    private void Publish(CatalogueState state)
+    private void Publish(CatalogueState state, IEnumerable<CatalogueTable> withheld)
     {
         foreach ((string name, (long groupId, _)) in _faults)
         {
@@ -200,6 +222,8 @@ internal sealed partial class TableReconciler(
         served.Publish(new TableSnapshot(
             _running.Values.Where(table => named.Contains(table.Group.GroupId)), faults
                 .Concat(_notOpened.Select(table => KeyValuePair.Create(table.Name, _limit.NotOpened(table.Name))))
+                .Concat(withheld.Select(static table => KeyValuePair.Create(table.Name, ServerError.Unavailable(
+                    $"table '{table.Name}' is not served by this node until its site has a majority: it has no usable state of it"))))
                 .ToDictionary(StringComparer.Ordinal)));
     }
 
@@ -252,8 +276,8 @@ internal sealed partial class TableReconciler(
     private partial void LogGivenUp(string table, long groupId);
 
     [LoggerMessage(LogLevel.Error,
-        "Table {Table} (group {GroupId}) cannot be opened and is not served. Restore its files or delete the table. "
-            + "Other tables are not affected")]
+        "Table {Table} (group {GroupId}) cannot be opened and is not served. If other nodes of the site have the table, start this node "
+            + "with an empty data directory; otherwise restore the table from a backup. Other tables are not affected")]
     private partial void LogStartFailed(Exception e, string table, long groupId);
 
     [LoggerMessage(LogLevel.Error,

@@ -86,6 +86,8 @@ internal sealed class SiteFollower
         get
         {
             long known = _catalogue.Group.Reader.Revision;
+            if (_leadership.MustTakeOver)
+                return "this site was recovered, and is being promoted" + (_leadership.TakeoverObstacle is { } why ? ": " + why : "");
             if (_leadership.Leads)
                 return _served.Snapshot.Tables.All(_leadership.HasBegun) ? null : "waiting for the last writes of the former leader site";
             if (!HasCatalogue || (known == 0 && !_emptyCatalogue.IsEmpty && CatalogueStatus is not { State: PullState.Following }))

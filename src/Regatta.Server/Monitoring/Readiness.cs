@@ -9,7 +9,7 @@ namespace Regatta.Server.Monitoring;
 /// <summary>
 /// Reports, per table, whether this node can serve reads and writes. Thread-safe; cheap enough to be called several times a second.
 /// </summary>
-internal sealed class Readiness(ServedTables served, IGroupHost groups, SiteFollower follower)
+internal sealed class Readiness(ServedTables served, IGroupHost groups, SiteFollower follower, StartProgress progress)
 {
     private const int MostNames = 10;
 
@@ -24,6 +24,8 @@ internal sealed class Readiness(ServedTables served, IGroupHost groups, SiteFoll
             return [closed.Message];
         if (groups.Membership.IsRemoved)
             return ["this node was removed from its site: stop it"];
+        if (served.IsProvisional)
+            return ["the node is starting: " + progress.WaitsFor, "meanwhile it answers serializable reads, with unknown staleness"];
         TableSnapshot tables = served.Snapshot;
         string[] disk =
             withDisk && groups.DiskShortage is { } shortage ? [$"writes that add data are refused until there is room: {shortage}"] : [];

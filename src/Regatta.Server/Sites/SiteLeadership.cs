@@ -28,6 +28,18 @@ internal sealed partial class SiteLeadership(Guid site, bool hasFounded, TableCa
 
     public Guid Site => site;
 
+    /// <summary>The epoch in which this site led under another id, before <c>regatta site recover</c>; null: there is none.</summary>
+    public SiteEpoch? Succeeds { get; init; }
+
+    /// <summary>
+    /// This site was recovered from one disk of the leader site, which may lack acknowledged writes, and no site was promoted since. It
+    /// accepts no writes until it has promoted itself by force.
+    /// </summary>
+    public bool MustTakeOver => Succeeds == Latest;
+
+    /// <summary>Why the last attempt to take over has failed; null: none has.</summary>
+    public string? TakeoverObstacle { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
+
     /// <summary>Raised when another site has told something new.</summary>
     public Signal Gossiped { get; } = new();
 

@@ -1,5 +1,6 @@
 using System.Collections.Immutable;
 using System.Globalization;
+using Regatta.Core;
 using Regatta.Storage.Files;
 using Regatta.Storage.Stores;
 
@@ -118,6 +119,58 @@ public sealed class NodeDirectory : IDisposable
         Open(path, role, nodeId, null, static (role, nodeId) =>
             new NodeIdentity(role, nodeId, Guid.Empty, Guid.NewGuid(), NodeState.New, []));
 
+    /// <summary>Opens the directory of a stopped node for a command, whatever its role and id.</summary>
+    /// <exception cref="StorageRefusedException">It is no data directory, or is in use.</exception>
+    /// <exception cref="StorageCorruptionException"><c>node.json</c> is damaged.</exception>
+    public static NodeDirectory OpenStopped(string path)
+    {
+        string root = Path.GetFullPath(path);
+        if (!File.Exists(IdentityPath(root)))
+            throw new StorageRefusedException($"{root} is no data directory: it has no file node.json.");
+        DirectoryLock held = DirectoryLock.Acquire(Path.Combine(root, "lock"));
+        try
+        {
+            var directory = new NodeDirectory(root, ReadIdentity(root)!, isNew: false, held);
+            directory.Prepare();
+            return directory;
+        }
+        catch
+        {
+            held.Dispose();
+            throw;
+        }
+    }
+
+    /// <summary>
+    /// Copies identity, log and tables to a directory in <see cref="ScratchPath"/>, which can be changed without an effect on this one.
+    /// RocksDB's table files never change, so they are hard links and cost no space. Nothing may be open. Not synced.
+    /// </summary>
+    public NodeDirectory Clone()
+    {
+        string root = Path.Combine(ScratchPath, "clone");
+        foreach (string source in (string[])[LogPath, TablesPath])
+            DurableFile.CloneTree(source, Path.Combine(root, Path.GetFileName(source)), static file => Path.GetExtension(file) == ".sst");
+        File.Copy(IdentityPath(Root), IdentityPath(root));
+        return OpenStopped(root);
+    }
+
+    /// <summary>From now on no node starts from this directory, until <see cref="CompleteDetach"/>. Durable when it returns.</summary>
+    public void BeginDetach() => Change(static identity => identity with { State = NodeState.Detaching });
+
+    /// <summary>
+    /// Makes this directory a site of one node. The new store id is the site's id, and gives it a key that no former node knows. Durable
+    /// when it returns.
+    /// </summary>
+    /// <param name="succeeds">See <see cref="NodeIdentity.Succeeds"/>.</param>
+    public void CompleteDetach(SiteEpoch? succeeds)
+    {
+        TakeCopy();
+        Change(old => new NodeIdentity(old.Role, old.NodeId, old.History, Guid.NewGuid(), NodeState.Member, []) { Succeeds = succeeds });
+    }
+
+    /// <summary>Stores <see cref="NodeIdentity.ConfiguredAddress"/>. Durable when it returns.</summary>
+    public void SetConfiguredAddress(string address) => Change(identity => identity with { ConfiguredAddress = address });
+
     /// <summary>
     /// Makes this directory the only one of a new site. Durable when it returns. Call once, from one thread, instead of <see cref="Join"/>.
     /// </summary>
@@ -233,6 +286,8 @@ public sealed class NodeDirectory : IDisposable
 
     private static void Verify(string root, NodeIdentity stored, NodeRole role, long nodeId, Guid? history)
     {
+        if (stored.State == NodeState.Detaching)
+            throw new StorageRefusedException($"`regatta site recover` was interrupted in {root}: run it again, then start the node.");
         if (stored.Role != role)
             throw new StorageRefusedException(
                 $"{root} belongs to a node of a {NodeIdentityFile.RoleName(stored.Role)} site and cannot be started as "

@@ -1,4 +1,5 @@
 using System.Collections.Immutable;
+using Regatta.Core;
 
 namespace Regatta.Storage.DataDirectory;
 
@@ -25,6 +26,12 @@ public enum NodeState
     Recovering = 2,
 
     Member = 3,
+
+    /// <summary>
+    /// <c>regatta site recover</c> has begun to make this directory a site of its own. Its tables may have applied entries that the former
+    /// site has never committed, so no node may start from it until the command has completed.
+    /// </summary>
+    Detaching = 4,
 }
 
 /// <summary>
@@ -55,9 +62,22 @@ public sealed record NodeIdentity(NodeRole Role, long NodeId, Guid History, Guid
     /// <summary>HOST:PORT of the site's nodes by id, since they were changed; empty: they are those of the configuration.</summary>
     public ImmutableSortedDictionary<long, string> Nodes { get; init; } = ImmutableSortedDictionary<long, string>.Empty;
 
+    /// <summary>This node's HOST:PORT in its configuration when it last compared that with the site's list; empty: it never has.</summary>
+    public string ConfiguredAddress { get; init; } = "";
+
+    /// <summary>
+    /// The epoch in which this directory's former site was the leader site, before <c>regatta site recover</c> gave it a new site id. While
+    /// that is the latest epoch, the node has yet to promote its site by force. Null: it was not recovered from a leader site.
+    /// </summary>
+    public SiteEpoch? Succeeds { get; init; }
+
+    /// <summary>Whether the site leads in epoch 0, which names no site.</summary>
+    public bool LeadsFirstEpoch => Role == NodeRole.Leader && Succeeds is null;
+
     public bool Equals(NodeIdentity? other) =>
         other is not null
         && (Role, NodeId, History, Store, State) == (other.Role, other.NodeId, other.History, other.Store, other.State)
+        && (ConfiguredAddress, Succeeds) == (other.ConfiguredAddress, other.Succeeds)
         && Founders.AsSpan().SequenceEqual(other.Founders.AsSpan())
         && FirstNodes.AsSpan().SequenceEqual(other.FirstNodes.AsSpan())
         && Nodes.SequenceEqual(other.Nodes);

@@ -5,6 +5,7 @@ using System.Globalization;
 using System.IO.Hashing;
 using System.Text;
 using System.Text.Json;
+using Regatta.Core;
 
 namespace Regatta.Storage.DataDirectory;
 
@@ -34,7 +35,15 @@ internal static class NodeIdentityFile
             foreach (Guid founder in identity.Founders)
                 json.WriteStringValue(founder);
             json.WriteEndArray();
+            if (identity.Succeeds is { } epoch)
+                json.WriteString("succeeds", Text(epoch));
             json.WriteString("check", Check(identity));
+            if (identity.ConfiguredAddress.Length > 0)
+            {
+                json.WriteString("address", identity.ConfiguredAddress);
+                json.WriteString("addressCheck", Check(identity.ConfiguredAddress));
+            }
+
             if (!identity.FirstNodes.IsEmpty || !identity.Nodes.IsEmpty)
                 WriteNodes(json, identity);
             json.WriteEndObject();
@@ -62,7 +71,7 @@ internal static class NodeIdentityFile
                     $"{path} was written by an earlier development version, whose data this program cannot read. Start the node with an "
                         + "empty data directory: it fetches its tables from the other nodes or from its leader site. "
                         + "If they do not have them, dump the tables with the earlier program first.");
-            NodeIdentity identity = Read(root);
+            NodeIdentity identity = Read(root) with { Succeeds = Succeeds(root), ConfiguredAddress = ConfiguredAddress(root) };
             if (root.GetProperty("check").GetString() != Check(identity))
                 throw Damaged(path, null);
             // All of them, or none.
@@ -90,6 +99,23 @@ internal static class NodeIdentityFile
         State(root.GetProperty("state").GetString()),
         [.. root.GetProperty("founders").EnumerateArray().Select(founder => founder.GetGuid())]);
 
+    private static SiteEpoch? Succeeds(JsonElement root) =>
+        !root.TryGetProperty("succeeds", out JsonElement epoch) ? null
+        : epoch.GetString()?.Split(' ') is [var number, var site, var by]
+            ? new SiteEpoch(long.Parse(number, CultureInfo.InvariantCulture), Guid.Parse(site), Guid.Parse(by))
+            : throw new FormatException("succeeds is no epoch");
+
+    private static string Text(SiteEpoch epoch) => string.Create(CultureInfo.InvariantCulture, $"{epoch.Number} {epoch.Site} {epoch.By}");
+
+    /// <summary>It has a checksum of its own, so that older versions, which do not read it, accept the file.</summary>
+    private static string ConfiguredAddress(JsonElement root)
+    {
+        if (!root.TryGetProperty("address", out _) && !root.TryGetProperty("addressCheck", out _))
+            return "";
+        string address = root.GetProperty("address").GetString() ?? "";
+        return root.GetProperty("addressCheck").GetString() == Check(address) ? address : throw new FormatException("address has changed");
+    }
+
     /// <summary>Older versions do not read these properties, and need not.</summary>
     private static void WriteNodes(Utf8JsonWriter json, NodeIdentity identity)
     {
@@ -115,6 +141,7 @@ internal static class NodeIdentityFile
     {
         NodeState.New => "new",
         NodeState.Recovering => "recovering",
+        NodeState.Detaching => "detaching",
         _ => "member",
     };
 
@@ -123,6 +150,7 @@ internal static class NodeIdentityFile
         "new" => NodeState.New,
         "recovering" => NodeState.Recovering,
         "member" => NodeState.Member,
+        "detaching" => NodeState.Detaching,
         _ => throw new FormatException($"unknown state {name}"),
     };
 
@@ -130,7 +158,9 @@ internal static class NodeIdentityFile
         Check(
             $"{FormatVersion} {RoleName(identity.Role)} {identity.NodeId} {identity.History:N} {identity.Store:N} "
             + $"{StateName(identity.State)} "
-                + string.Join(',', identity.Founders.Select(founder => founder.ToString("N"))));
+                + string.Join(',', identity.Founders.Select(founder => founder.ToString("N")))
+            // Older versions must refuse such a directory: they would accept writes without the promotion.
+            + (identity.Succeeds is { } epoch ? " " + Text(epoch) : ""));
 
     private static string NodesCheck(NodeIdentity identity) => Check(
         $"{string.Join(',', identity.FirstNodes)} {string.Join(',', identity.Nodes.Select(static node => $"{node.Key}={node.Value}"))}");

@@ -94,6 +94,21 @@ public static class DurableFile
         }
     }
 
+    /// <summary>Copies a directory with its subdirectories. Not synced.</summary>
+    /// <param name="isImmutable">Selects the files that become hard links, if the file system has them.</param>
+    internal static void CloneTree(string source, string target, Func<string, bool> isImmutable)
+    {
+        Directory.CreateDirectory(target);
+        foreach (string directory in Directory.EnumerateDirectories(source))
+            CloneTree(directory, Path.Combine(target, Path.GetFileName(directory)), isImmutable);
+        foreach (string file in Directory.EnumerateFiles(source))
+        {
+            string added = Path.Combine(target, Path.GetFileName(file));
+            if (!isImmutable(file) || LibC.Link(file, added) != 0)
+                File.Copy(file, added);
+        }
+    }
+
     internal static void Sync(int descriptor, string path)
     {
         // An interrupted call is repeated: it is no failed sync.

@@ -326,6 +326,13 @@ public sealed class TableStore : ITableStore, IDisposable
         return keys;
     }
 
+    /// <summary>What <see cref="KeepHistory"/> was last told, also before the table was closed.</summary>
+    public bool HasKeptHistory()
+    {
+        using DatabaseLease lease = _database.Lease();
+        return StoredState.HasHistory(_database);
+    }
+
     /// <summary>
     /// Whether earlier revisions can be read from now on. To be called when the table was opened, before anything is written: changes that
     /// are not noted leave a gap.

@@ -84,15 +84,21 @@ internal sealed class Applier : IThreadPoolWorkItem
             _stopped = true;
     }
 
+    /// <summary>Applies committed entries on this thread, until there are no more or the next one cannot be applied.</summary>
+    public void Drain()
+    {
+        while (TryStep())
+        {
+        }
+    }
+
     void IThreadPoolWorkItem.Execute()
     {
         int seen;
         do
         {
             seen = Volatile.Read(ref _requests);
-            while (TryStep())
-            {
-            }
+            Drain();
         }
         while (Interlocked.Add(ref _requests, -seen) > 0);
     }

@@ -68,6 +68,7 @@ internal sealed partial class TableGroup : ITableGroup
             Leads,
             term => _consensus!.AcknowledgedIn(term),
             (leader, least) => context.NeedSnapshot(new SnapshotNeed(spec.GroupId, leader, least) { IsOtherHistory = true }),
+            () => context.HistoryAgrees(spec.GroupId),
             isCompared);
         _consensus = context.Consensus.Create(new GroupReplica(spec.GroupId, entries, _progress)
         {
@@ -209,7 +210,7 @@ internal sealed partial class TableGroup : ITableGroup
     public void Resume() => _applier.Schedule();
 
     /// <summary>Flushes and compacts the log if due, and checks that the group works. See GroupMaintenance.</summary>
-    public Task MaintainAsync() => MaintainAsync(flush: false);
+    public Task MaintainAsync() => MaintainAsync(flush: _spec.FlushesAtOnce && !_context.Members.IsAlone);
 
     /// <summary>Flushes and compacts the log now, to free memory.</summary>
     public Task FlushAsync() => MaintainAsync(flush: true);

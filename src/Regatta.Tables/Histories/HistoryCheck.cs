@@ -19,12 +19,13 @@ namespace Regatta.Tables.Histories;
 /// Called if this node's copy has diverged, with the leader's node id and the last log index that this node has acknowledged. Must be
 /// cheap; called repeatedly, on any thread.
 /// </param>
+/// <param name="agrees">Called when a copy that was withheld turns out to be part of the leader's history.</param>
 /// <param name="isCompared">
 /// True if this node's applied state is known to be part of a leader's history, so it may be served at once.
 /// </param>
 internal sealed partial class HistoryCheck(
     GroupSpec spec, GroupContext context, ITableStore store, EntryLog entries, Func<long> leaderNodeId, Func<bool> leads,
-    Func<long, long> acknowledgedIn, Action<long, long> differs, bool isCompared) : ILeaderCheck
+    Func<long, long> acknowledgedIn, Action<long, long> differs, Action agrees, bool isCompared) : ILeaderCheck
 {
     /// <summary>Interval of comparisons while new entries are applied.</summary>
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
@@ -172,7 +173,8 @@ internal sealed partial class HistoryCheck(
         if (same.Connection is not null && Present() is { IsSame: false })
             return;
         _last = same;
-        _withheld = null;
+        if (Interlocked.Exchange(ref _withheld, null) is not null)
+            agrees();
     }
 
     private void OnDifferent(Comparison difference)

@@ -48,6 +48,7 @@ public sealed class GroupHost : IGroupHost
         {
             Site = () => directory.Identity.Site,
             NeedSnapshot = OnSnapshotNeeded,
+            HistoryAgrees = OnHistoryAgrees,
             Changed = OnChanged,
             LeaderChanged = OnLeaderChanged,
         };
@@ -156,6 +157,8 @@ public sealed class GroupHost : IGroupHost
     public ValueTask<ITableGroup> StartAsync(GroupSpec spec, CancellationToken cancellationToken) =>
         _lifecycle.StartAsync(spec, cancellationToken);
 
+    public bool HasUsableState(long groupId, bool withWholeLog) => _lifecycle.HasUsableState(groupId, withWholeLog);
+
     public bool TryGet(long groupId, [NotNullWhen(true)] out ITableGroup? group)
     {
         group = Groups.TryGetSlot(groupId, out GroupSlot? slot) ? slot.Group : null;
@@ -213,6 +216,12 @@ public sealed class GroupHost : IGroupHost
         ?? Task.CompletedTask;
 
     private void OnSnapshotNeeded(SnapshotNeed need) => _catchUp.Begin(need);
+
+    private void OnHistoryAgrees(long groupId)
+    {
+        if (Groups.TryGetSlot(groupId, out GroupSlot? slot) && slot.State is { } state)
+            DivergedMark.Clear(state.Directory);
+    }
 
     private void OnChanged(long groupId)
     {

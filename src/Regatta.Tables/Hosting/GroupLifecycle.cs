@@ -2,10 +2,12 @@ using System.Collections.Concurrent;
 using System.Globalization;
 using System.Runtime.ExceptionServices;
 using Microsoft.Extensions.Logging;
+using Regatta.Core;
 using Regatta.RaftLog.Log;
 using Regatta.Storage;
 using Regatta.Storage.DataDirectory;
 using Regatta.Storage.Rocks;
+using Regatta.Storage.Stores;
 using Regatta.Tables.Disks;
 using Regatta.Tables.Groups;
 using Regatta.Tables.Site;
@@ -63,6 +65,31 @@ internal sealed partial class GroupLifecycle(
         finally
         {
             slot.Lock.Release();
+        }
+    }
+
+    /// <inheritdoc cref="IGroupHost.HasUsableState"/>
+    public bool HasUsableState(long groupId, bool withWholeLog)
+    {
+        try
+        {
+            if (directory.IsCopy || StateOf(groupId) is not { } name)
+                return false;
+            string state = directory.States(groupId).PathOf(name);
+            AppliedState flushed = TableStore.ReadFlushed(state);
+            bool isUsable = flushed.Revision > 0 && !DivergedMark.IsIn(state);
+            if (isUsable && withWholeLog)
+            {
+                context.Log.Scan(groupId, flushed.Index + 1, long.MaxValue - 1,
+                    (_, record) => isUsable = LogRecord.IsConfiguration(record) || LogRecord.Payload(record).IsEmpty);
+            }
+
+            return isUsable;
+        }
+        catch (Exception e) when (e is StorageException or InvalidDataException)
+        {
+            // The start of the group reports the damage.
+            return false;
         }
     }
 
@@ -237,7 +264,7 @@ internal sealed partial class GroupLifecycle(
         slot.State = StoredGroupState.Open(
             spec, directory, StateOf(spec.GroupId), environment, options.Changelog, () => context.Disk.Level != DiskLevel.Normal);
         slot.Spec = spec;
-        return await TableGroup.StartAsync(spec, context, slot.State, isCompared: isLost, first).ConfigureAwait(false);
+        return await TableGroup.StartAsync(spec, context, slot.State, isLost || spec.IsServedUncompared, first).ConfigureAwait(false);
     }
 
     /// <summary>The name of the table's state; null: the log does not know the group.</summary>

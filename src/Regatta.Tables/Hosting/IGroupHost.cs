@@ -62,6 +62,13 @@ public interface IGroupHost : IAsyncDisposable
     /// </exception>
     ValueTask<ITableGroup> StartAsync(GroupSpec spec, CancellationToken cancellationToken);
 
+    /// <summary>
+    /// Whether this node has a state of the group that it may serve while there is no leader to compare it with: one that is not empty, is
+    /// no copy, and is not known to differ from a leader's. It may be older than what the node has served before a crash.
+    /// </summary>
+    /// <param name="withWholeLog">The state must also contain every command of this node's log.</param>
+    bool HasUsableState(long groupId, bool withWholeLog);
+
     bool TryGet(long groupId, [NotNullWhen(true)] out ITableGroup? group);
 
     /// <summary>

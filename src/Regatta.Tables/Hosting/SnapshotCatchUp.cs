@@ -54,6 +54,8 @@ internal sealed partial class SnapshotCatchUp(
         using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(stopping, slot.Dropped.Token);
         try
         {
+            if (need.IsOtherHistory && slot.State is { } diverged)
+                DivergedMark.Set(diverged.Directory);
             FetchedSnapshot fetched = await fetches.RunAsync(() => FetchAsync(slot, need, ending.Token), ending.Token)
                 .ConfigureAwait(false);
             if (need.IsOtherHistory)

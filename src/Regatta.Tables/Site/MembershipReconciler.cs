@@ -35,14 +35,32 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
             await ConnectAsync(newest, cancellationToken).ConfigureAwait(false);
         }
 
+        bool isSettled = catalogue.LeaderNodeId != 0
+            && await network.AnnounceAddressAsync(address => MoveAsync(catalogue, address, cancellationToken)).ConfigureAwait(false);
         if (site.Committed is not { } list)
-            return catalogue.LeaderNodeId == 0;
+            return !isSettled;
         if (catalogue.Leads())
             await AdmitAsync(list, cancellationToken).ConfigureAwait(false);
         TableGroup[] due = [.. groups.Running.Where(group => group.Leads() && NextStep(group, list) is not null)];
         foreach (TableGroup group in due)
             await StepAsync(group, list, cancellationToken).ConfigureAwait(false);
-        return due.Length > 0 || catalogue.LeaderNodeId == 0 || list.Nodes.Any(static node => node.Store is null);
+        return due.Length > 0 || !isSettled || list.Nodes.Any(static node => node.Store is null);
+    }
+
+    /// <summary>Gives this node another address in the list, if the site has one.</summary>
+    /// <returns>False: it has to be tried again.</returns>
+    private async Task<bool> MoveAsync(TableGroup catalogue, string address, CancellationToken cancellationToken)
+    {
+        try
+        {
+            return (await catalogue.ReadBarrierAsync(cancellationToken).ConfigureAwait(false)).Succeeded
+                && (site.Committed?.Find(context.NodeId) is not { } self || self.Address == address
+                    || await site.AddAsync(self.Id, address, cancellationToken).ConfigureAwait(false) is null);
+        }
+        catch (TimeoutException)
+        {
+            return false;
+        }
     }
 
     /// <summary>A node that is still a member of some group stays connected.</summary>

@@ -20,6 +20,7 @@ namespace Regatta.Tables.Site;
 internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
 {
     private readonly NodeDirectory _directory;
+    private readonly IReadOnlyDictionary<long, string> _configured;
     private readonly StartProgress _progress;
     private readonly ILoggerFactory _loggers;
     private readonly TimeProvider _time;
@@ -35,6 +36,7 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
         TimeProvider time)
     {
         _directory = directory;
+        _configured = options.Members;
         _progress = progress;
         _loggers = loggers;
         _time = time;
@@ -49,6 +51,7 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
             {
                 NodeId = identity.NodeId,
                 Members = nodes,
+                Configured = options.Members,
                 ListenAddress = options.ListenAddress,
                 SiteName = options.Name,
                 Engine = engine.Name,
@@ -114,6 +117,24 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
         Members.Set(addresses.Keys);
         if (!Members.IsAlone)
             await ListenAsync(cancellationToken).ConfigureAwait(false);
+    }
+
+    /// <summary>
+    /// Tells the site if the operator has changed this node's address in its configuration. An address that has not changed there says
+    /// nothing: <c>regatta node replace</c> may have moved the node since.
+    /// </summary>
+    /// <param name="announce">Writes the address to the site's list of nodes; false: it has to be called again.</param>
+    /// <returns>False: call again.</returns>
+    public async Task<bool> AnnounceAddressAsync(Func<string, Task<bool>> announce)
+    {
+        NodeIdentity identity = _directory.Identity;
+        if (Members.IsAlone || !_configured.TryGetValue(identity.NodeId, out string? own) || own == identity.ConfiguredAddress)
+            return true;
+        // A configuration without other nodes may have only the address on which this one listens.
+        if (identity.ConfiguredAddress.Length > 0 && _configured.Count > 1 && !await announce(own).ConfigureAwait(false))
+            return false;
+        _directory.SetConfiguredAddress(own);
+        return true;
     }
 
     /// <summary>Also connects to the nodes in these lists. Not to be called concurrently.</summary>

@@ -1,0 +1,77 @@
+using System.CommandLine;
+using Regatta.Cli.Input;
+using Regatta.Cli.Running;
+using Regatta.Server.Recovery;
+
+namespace Regatta.Cli.Commands;
+
+/// <summary><c>regatta site recover</c>: makes the data directory of a stopped node a site of one node.</summary>
+internal static class SiteRecoverCommand
+{
+    private static readonly string[] Columns = ["table", "revision", "complete"];
+
+    public static Command Create(CommonOptions common)
+    {
+        ValueOption<string> directory = new("--data-dir", "DIR", "The data directory of a stopped node.") { Required = true };
+        Command command = new(
+            "recover",
+            "The majority of a site's nodes is lost for good: make the data directory of a stopped node a site of one node. At the leader "
+                + "site, writes that neither this disk nor another site has are given up. Run it as the user that runs the node. "
+                + "Can be repeated.")
+        {
+            directory,
+        };
+        Confirmation confirmation = new(command);
+        return common.Runs(command, async (run, token) =>
+        {
+            using StoppedNode node = await StoppedNode.OpenAsync(run.Get(directory), run.Context.Clock, token);
+            DiskContents disk = node.Contents;
+            if (!await confirmation.ConfirmAsync(run, Plan(disk), "recover", token))
+                return;
+            await RecoverAsync(node, token);
+            await run.PrintRowsAsync(
+                Columns, disk.Tables.Select(static object[] (table) => [table.Name, table.Revision, table.Problem is null ? "yes" : "no"]));
+            await run.Context.Error.WriteLineAsync(
+                "Start the node with its former settings, but for these; then add others with `regatta node add`:");
+            await run.Context.Error.WriteLineAsync(
+                $"  --raft.join false --raft.node-id {disk.NodeId} --raft.initial-members {disk.NodeId}=HOST:PORT");
+        });
+    }
+
+    private static async Task RecoverAsync(StoppedNode node, CancellationToken token)
+    {
+        try
+        {
+            await node.RecoverAsync(token);
+        }
+        catch (Exception e)
+        {
+            (int code, string message, _) = ErrorReport.Describe(e, token);
+            throw new CommandException(code, message, "the recovery is not complete: run this command again before you start the node");
+        }
+    }
+
+    private static IEnumerable<string> Plan(DiskContents disk)
+    {
+        yield return $"node {disk.NodeId} becomes the only node of its site; the data directories of the other nodes can never join it";
+        foreach (DiskTable table in disk.Tables)
+        {
+            yield return table.Problem is { } problem
+                ? $"table {table.Name}: MISSING on this disk: {problem}"
+                : $"table {table.Name}: this disk has it up to revision {table.Revision}";
+        }
+
+        if (!disk.Leads)
+        {
+            yield return "this is a follower site: nothing is lost, and it fetches what it lacks from the leader site";
+            yield break;
+        }
+
+        yield return "this is the leader site: at its start the node promotes it by force, and later writes of the lost nodes are given up";
+        yield return disk.OtherSites.IsEmpty
+            ? "no other site is known; the disk of another node may have more: compare with --dry-run"
+            : $"before that it takes what it lacks from the sites that it reaches at {string.Join(", ", disk.OtherSites)}";
+        if (disk.Tables.Any(static table => table.Problem is not null))
+            yield return "if no other site has a missing table, the site accepts no writes until you give that table up: /readyz says how";
+    }
+}

@@ -1,0 +1,41 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Server.Admin;
+using Regatta.Server.Sites;
+
+namespace Regatta.Server.Recovery;
+
+/// <summary>
+/// Completes <c>regatta site recover</c> of a leader site when its node starts: promotes the site by force, unless another site was
+/// promoted meanwhile. The epoch in the catalogue records that this is done, so a crash at any point only repeats it.
+/// </summary>
+internal sealed partial class RecoveredSite(
+    SiteLeadership leadership, Promotion promotion, TimeProvider time, ILogger<RecoveredSite> logger)
+{
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
+
+    /// <summary>Runs until it is cancelled.</summary>
+    public Task RunAsync(CancellationToken cancellationToken) => leadership.MustTakeOver
+        ? WorkLoop.RunAsync(TakeOverAsync, [], time, logger, cancellationToken)
+        : Task.CompletedTask;
+
+    private async Task<TimeSpan> TakeOverAsync(CancellationToken cancellationToken)
+    {
+        if (!leadership.MustTakeOver)
+            return Timeout.InfiniteTimeSpan;
+        try
+        {
+            await promotion.TakeOverAsync(cancellationToken);
+        }
+        catch (ServerException e) when (!cancellationToken.IsCancellationRequested)
+        {
+            if (e.Message != leadership.TakeoverObstacle)
+                LogRefused(e.Message);
+            leadership.TakeoverObstacle = e.Message;
+        }
+
+        return RetryDelay;
+    }
+
+    [LoggerMessage(LogLevel.Error, "Recovered site cannot become the leader site yet: {Reason}")]
+    private partial void LogRefused(string reason);
+}

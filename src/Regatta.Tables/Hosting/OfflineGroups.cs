@@ -1,0 +1,118 @@
+using Regatta.Core;
+using Regatta.RaftLog.Engines;
+using Regatta.RaftLog.Log;
+using Regatta.Storage;
+using Regatta.Storage.DataDirectory;
+using Regatta.Storage.Rocks;
+using Regatta.Storage.Stores;
+using Regatta.Tables.Apply;
+using Regatta.Tables.Snapshots;
+using Regatta.Tables.State;
+
+namespace Regatta.Tables.Hosting;
+
+/// <summary>Works on the Raft groups in a stopped node's data directory, without other nodes. Not thread-safe.</summary>
+/// <remarks>See docs/design/decisions/0038.</remarks>
+public sealed class OfflineGroups : IDisposable
+{
+    /// <summary>
+    /// The node's limits are not known here. With these, changes save all values that reads of earlier revisions may need.
+    /// </summary>
+    private static readonly ChangelogLimits Shortest = new(Revisions: 1, null, null);
+
+    private readonly NodeDirectory _directory;
+    private readonly FailStop _failStop = new();
+    private readonly RaftLogStore _log;
+    private readonly StorageEnvironment _environment;
+
+    /// <param name="directory">Stays the caller's.</param>
+    /// <exception cref="InvalidDataException">The log is damaged.</exception>
+    public OfflineGroups(NodeDirectory directory, TimeProvider time)
+    {
+        ArgumentNullException.ThrowIfNull(directory);
+        _directory = directory;
+        _log = RaftLogStore.Open(directory.LogPath, new RaftLogOptions(), _failStop);
+        _environment = new StorageEnvironment(new StorageOptions(), time);
+    }
+
+    /// <summary>
+    /// Applies the group's whole log to its table, flushes the table, and deletes the log with the members that it names. The group then
+    /// has the members that its site is founded with. Can be repeated after a crash.
+    /// </summary>
+    /// <remarks>
+    /// This node cannot know which entries were committed, and any of them may have been acknowledged. Entries are applied with the site id
+    /// of the directory, which decides whether a client's write takes effect: so the id may change only after this call.
+    /// </remarks>
+    /// <returns>The table's state; null: this node never had it.</returns>
+    /// <exception cref="InvalidDataException">The log is damaged, or an entry could not be applied.</exception>
+    /// <exception cref="StorageException">The table is damaged.</exception>
+    public async Task<AppliedState?> DetachAsync(GroupSpec spec)
+    {
+        ArgumentNullException.ThrowIfNull(spec);
+        if (_log.ReadHardState(spec.GroupId) is not { } hard || _directory.States(spec.GroupId).Names.Count == 0)
+            return null;
+        bool keepsHistory = _directory.States(spec.GroupId).Holds(hard.State) && Read(spec, static store => store.HasKeptHistory());
+        using StoredGroupState state = StoredGroupState.Open(
+            spec with { KeepsHistory = keepsHistory }, _directory, hard.State, _environment, Shortest, static () => false);
+        // Entries after a missing snapshot cannot be applied. The table keeps the state that it had before.
+        if (!await ApplyAllAsync(spec, state).ConfigureAwait(false) && state.Store.Revision == 0)
+            return null;
+        state.Flush();
+        AppliedState flushed = state.Flushed;
+        // Read again: an entry may have installed another state.
+        hard = _log.ReadHardState(spec.GroupId)!.Value with { SnapshotIndex = flushed.Index, SnapshotTerm = flushed.Term, Members = null };
+        await _log.Enqueue(LogOp.Delete(spec.GroupId, 1, long.MaxValue - 1), LogOp.Put(spec.GroupId, hard)).ConfigureAwait(false);
+        SnapshotPaths.RemoveAll(_directory, spec.GroupId);
+        return flushed;
+    }
+
+    /// <summary>Opens the group's table for the time of one read.</summary>
+    /// <exception cref="StorageException">The table is damaged.</exception>
+    public T Read<T>(GroupSpec spec, Func<TableStore, T> read)
+    {
+        ArgumentNullException.ThrowIfNull(spec);
+        ArgumentNullException.ThrowIfNull(read);
+        string path = _directory.States(spec.GroupId).PathOf(_log.ReadHardState(spec.GroupId)!.Value.State);
+        using TableStore store = TableStore.Open(path, spec.Incarnation, _environment);
+        return read(store);
+    }
+
+    /// <summary>Moves what this node has of a group to quarantine, so that the group begins empty. Can be repeated after a crash.</summary>
+    public async Task QuarantineAsync(long groupId)
+    {
+        SnapshotPaths.RemoveAll(_directory, groupId);
+        try
+        {
+            if (_log.ReadHardState(groupId) is not null || _directory.States(groupId).Names.Count > 0)
+                await GroupQuarantine.MoveAsync(_directory, _log, groupId).ConfigureAwait(false);
+        }
+        catch (InvalidDataException)
+        {
+            // A damaged log cannot be copied. The table's files are kept.
+            await _log.DropAsync(groupId).ConfigureAwait(false);
+            await GroupQuarantine.MoveAsync(_directory, _log, groupId).ConfigureAwait(false);
+        }
+    }
+
+    public void Dispose()
+    {
+        _log.Dispose();
+        _environment.Dispose();
+        _failStop.Dispose();
+    }
+
+    /// <returns>False: an entry installs a snapshot that this node does not have.</returns>
+    private async Task<bool> ApplyAllAsync(GroupSpec spec, StoredGroupState state)
+    {
+        AppliedState applied = state.Store.Applied;
+        EntryLog entries = new(_log, spec.GroupId);
+        entries.Open(applied);
+        await entries.CommitAsync(entries.Last, CancellationToken.None).ConfigureAwait(false);
+        using FailStop failure = new();
+        Applier applier = new(
+            entries, state, new AppliedProgress(applied.Index, applied.Revision), new ViewRequests(state.Store), failure, spec.Name,
+            _directory.Identity.Site, new GroupOptions().ApplyBytes, static _ => { });
+        applier.Drain();
+        return failure.Cause is { } cause ? throw new InvalidDataException(cause) : !applier.IsStalled;
+    }
+}
