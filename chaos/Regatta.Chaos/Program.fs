@@ -47,6 +47,12 @@ let private verdictLine (record: RunRecord) (output: string) =
     let page = Path.GetFullPath(Path.Combine(output, "report.html"))
     $"{words}: {record.Why}\nreport: {page}"
 
+let private exitCode (verdict: Verdict) =
+    match verdict with
+    | Passed -> 0
+    | Failed -> 1
+    | Void -> 3
+
 let private option<'a> (name: string) (what: string) (otherwise: 'a) =
     Option<'a>(name, Description = what, DefaultValueFactory = (fun _ -> otherwise))
 
@@ -136,11 +142,7 @@ let private runCommand () =
                 options.Say $"seed {seed}; Ctrl-C ends the faults, checks what was seen so far, and writes the report"
                 let record = (Run.play options).GetAwaiter().GetResult()
                 Console.WriteLine(verdictLine record output)
-
-                match record.Verdict with
-                | Passed -> 0
-                | Failed -> 1
-                | Void -> 3))
+                exitCode record.Verdict))
 
     command
 
@@ -243,6 +245,34 @@ let private alertsCommand () =
 
     command
 
+let private operatorsCommand () =
+    let sequences = option "--sequences" "how many sequences must pass" 1
+    let seed = option "--seed" "the seed of the first sequence; the others have the next numbers" 1
+    let output = option "--output" "the directory for the accounts of sequences that have not passed" "chaos-report/operators"
+    let regatta = option "--regatta" "the regatta.dll of another build, for nodes and commands" ""
+    let planted = option "--planted" "a bug of docs/design/planted-bugs.md that the nodes are built with" ""
+    let verbose = option "--verbose" "say what happens" false
+
+    let command =
+        Command("operators", "Runs random sequences of operators' commands at three sites, and checks what clients see.")
+
+    for each in [ sequences :> Option; seed; output; regatta; planted; verbose ] do
+        command.Options.Add each
+
+    command.SetAction(fun (arguments: ParseResult) ->
+        let given (option: Option<string>) = Some(arguments.GetRequiredValue option) |> Option.filter ((<>) "")
+
+        withNodes (given planted) (fun built ->
+            let options: Operators.Sequences.SequenceOptions =
+                { Regatta = given regatta |> Option.map Path.GetFullPath |> Option.defaultValue built
+                  Output = arguments.GetRequiredValue output
+                  Say = say (not (arguments.GetRequiredValue verbose)) }
+
+            Operators.Sequences.playMany options (arguments.GetRequiredValue seed) (arguments.GetRequiredValue sequences) stopping.Token
+            |> exitCode))
+
+    command
+
 let private listCommand () =
     let command = Command("list", "Shows all faults and workloads.")
 
@@ -292,6 +322,7 @@ let main arguments =
     root.Subcommands.Add(runCommand ())
     root.Subcommands.Add(plantedCommand ())
     root.Subcommands.Add(alertsCommand ())
+    root.Subcommands.Add(operatorsCommand ())
     root.Subcommands.Add(listCommand ())
     root.Subcommands.Add(reportCommand ())
     root.Parse(arguments).Invoke()

@@ -11,5 +11,6 @@ let main argv =
             [ Regatta.Chaos.Tests.ReportTests.tests
               Regatta.Chaos.Tests.FaultTests.tests
               Regatta.Chaos.Tests.CheckTests.tests
+              Regatta.Chaos.Tests.OperatorTests.tests
               Regatta.Chaos.Tests.PlantedBugTests.tests ])
         argv

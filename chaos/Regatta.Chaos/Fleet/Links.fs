@@ -13,6 +13,8 @@ type From =
     | Node of Place
     /// A follower site's requests: replication, probes, snapshots and forwarded writes.
     | Follower of Place
+    /// All other sites, if they know the node by one address.
+    | OtherSites
 
 /// A link to one node, with its own proxy.
 type Link = { From: From; To: Place }
@@ -24,6 +26,7 @@ module Link =
             | Clients -> "clients"
             | Node place -> Place.name place
             | Follower place -> Place.name place
+            | OtherSites -> "sites"
 
         $"{from}>{Place.name link.To}"
 

@@ -8,7 +8,8 @@ let private kindOf (link: Link) =
     match link.From with
     | Clients -> "client"
     | Node _ -> "node"
-    | Follower _ -> "site"
+    | Follower _
+    | OtherSites -> "site"
 
 let private kinds =
     [ "client", "a client and a node"

@@ -1,0 +1,178 @@
+namespace Regatta.Chaos.Operators
+
+open System
+open System.Threading
+open System.Threading.Tasks
+open Google.Protobuf
+open Grpc.Core
+open Regatta.Protocol
+
+/// One change of a watch: revision, key, and the value unless the key was deleted.
+type Change = int64 * string * string option
+
+/// A table of one site, through one of the two APIs. Calls that fail throw RpcException.
+type ITableClient =
+    /// Returns the revision.
+    abstract Put: key: string * value: string -> Task<int64>
+    /// A serializable read.
+    abstract List: unit -> Task<Listing>
+    /// Passes on the changes after a revision, whole revisions at a time, until the watch ends. True: it ended with "compacted".
+    abstract Watch: after: int64 * apply: (Change list -> unit) * CancellationToken -> Task<bool>
+    /// Takes a lock and releases it. Returns its fencing number, unless it was lost at once.
+    abstract Lock: name: string -> Task<int64 option>
+
+module internal Calls =
+    let bytes (text: string) = ByteString.CopyFromUtf8 text
+    let first = bytes Layout.prefix
+    let afterLast = bytes (Layout.prefix.Replace('/', '0'))
+    let leaseSeconds = 10L
+
+    let headers (token: string) =
+        let all = Metadata()
+        if token <> "" then all.Add("authorization", $"Bearer {token}")
+        all
+
+    let within (seconds: float) (token: string) = CallOptions(headers token, Nullable(DateTime.UtcNow.AddSeconds seconds))
+
+    /// Short: a client that waits for a site that is cut off sees nothing meanwhile.
+    let options token = within 2.0 token
+
+    /// None if the call failed or its connection broke.
+    let attempt (call: unit -> Task<'a>) : Task<'a option> =
+        task {
+            try
+                let! result = call ()
+                return Some result
+            with
+            | :? RpcException
+            | :? IO.IOException
+            | :? Net.Http.HttpRequestException
+            | :? InvalidOperationException
+            | :? OperationCanceledException -> return None
+        }
+
+type V1Table(endpoint: Endpoint, table: string, token: string) =
+    let name = Calls.bytes table
+    let kv = V1.KV.KVClient endpoint.V1
+    let leases = V1Ext.Leases.LeasesClient endpoint.V1
+
+    let change (event: V1.WatchEvent) : Change =
+        let value = if event.Type = V1.WatchEvent.Types.Type.Put then Some(event.Kv.Value.ToStringUtf8()) else None
+        event.Kv.ModRevision, event.Kv.Key.ToStringUtf8(), value
+
+    member _.List(consistency: V1.Consistency) =
+        task {
+            let request = V1.RangeRequest(Table = name, Key = Calls.first, RangeEnd = Calls.afterLast, Consistency = consistency)
+            let! reply = kv.RangeAsync(request, Calls.options token).ResponseAsync
+            let content = Map [ for pair in reply.Kvs -> pair.Key.ToStringUtf8(), pair.Value.ToStringUtf8() ]
+            return { Revision = int64 reply.Header.Revision; Content = content }
+        }
+
+    interface ITableClient with
+        member _.Put(key, value) =
+            task {
+                let request = V1.PutRequest(Table = name, Key = Calls.bytes key, Value = Calls.bytes value)
+                let! reply = kv.PutAsync(request, Calls.options token).ResponseAsync
+                return int64 reply.Header.Revision
+            }
+
+        member client.List() = client.List V1.Consistency.Local
+
+        // Without incarnation and chain hash: the revision alone must be enough.
+        member _.Watch(after, apply, stop) =
+            task {
+                use call = kv.Watch(Calls.headers token, cancellationToken = stop)
+
+                let create =
+                    V1.CreateWatch(
+                        WatchId = 1L,
+                        Table = name,
+                        Key = Calls.first,
+                        RangeEnd = Calls.afterLast,
+                        StartRevision = uint64 after + 1UL
+                    )
+
+                do! call.RequestStream.WriteAsync(V1.WatchRequest(Create = create))
+                let mutable pending = []
+                let mutable ending = None
+
+                while ending.IsNone do
+                    let! isOpen = call.ResponseStream.MoveNext CancellationToken.None
+
+                    if not isOpen then
+                        ending <- Some false
+                    else
+                        let message = call.ResponseStream.Current
+                        pending <- pending @ List.ofSeq (Seq.map change message.Events)
+
+                        if not (isNull message.End) then
+                            ending <- Some(message.End.Code = int StatusCode.OutOfRange)
+                        elif not message.More then
+                            apply pending
+                            pending <- []
+
+                return ending.Value
+            }
+
+        member _.Lock lock =
+            task {
+                let grant = V1Ext.GrantLeaseRequest(Table = name, TtlSeconds = Calls.leaseSeconds)
+                let! lease = leases.GrantAsync(grant, Calls.options token).ResponseAsync
+                let request = V1Ext.LockRequest(Table = name, Name = Calls.bytes lock, Lease = lease.Id)
+                let! held = leases.LockAsync(request, Calls.options token).ResponseAsync
+                let! _ = leases.RevokeAsync(V1Ext.LeaseRequest(Table = name, Id = lease.Id), Calls.options token).ResponseAsync
+                return Some held.CreateRevision
+            }
+
+type EtcdTable(endpoint: Endpoint, table: string, token: string) =
+    let invoker = endpoint.Etcd[table]
+    let kv = Etcd.KV.KVClient invoker
+    let leases = Etcd.Lease.LeaseClient invoker
+
+    let change (event: Etcd.Event) : Change =
+        let value = if event.Type = Etcd.Event.Types.EventType.Put then Some(event.Kv.Value.ToStringUtf8()) else None
+        event.Kv.ModRevision, event.Kv.Key.ToStringUtf8(), value
+
+    interface ITableClient with
+        member _.Put(key, value) =
+            task {
+                let! reply =
+                    kv.PutAsync(Etcd.PutRequest(Key = Calls.bytes key, Value = Calls.bytes value), Calls.options token).ResponseAsync
+
+                return reply.Header.Revision
+            }
+
+        member _.List() =
+            task {
+                let request = Etcd.RangeRequest(Key = Calls.first, RangeEnd = Calls.afterLast, Serializable = true)
+                let! reply = kv.RangeAsync(request, Calls.options token).ResponseAsync
+                let content = Map [ for pair in reply.Kvs -> pair.Key.ToStringUtf8(), pair.Value.ToStringUtf8() ]
+                return { Revision = reply.Header.Revision; Content = content }
+            }
+
+        member _.Watch(after, apply, stop) =
+            task {
+                use call = Etcd.Watch.WatchClient(invoker).Watch(Calls.headers token, cancellationToken = stop)
+                let create = Etcd.WatchCreateRequest(Key = Calls.first, RangeEnd = Calls.afterLast, StartRevision = after + 1L)
+                do! call.RequestStream.WriteAsync(Etcd.WatchRequest(CreateRequest = create))
+                let mutable ending = None
+
+                while ending.IsNone do
+                    let! isOpen = call.ResponseStream.MoveNext CancellationToken.None
+
+                    if not isOpen then ending <- Some false
+                    elif call.ResponseStream.Current.Canceled then ending <- Some(call.ResponseStream.Current.CompactRevision > 0L)
+                    else apply (List.ofSeq (Seq.map change call.ResponseStream.Current.Events))
+
+                return ending.Value
+            }
+
+        member _.Lock lock =
+            task {
+                let! lease = leases.LeaseGrantAsync(Etcd.LeaseGrantRequest(TTL = Calls.leaseSeconds), Calls.options token).ResponseAsync
+                let request = Etcd.LockRequest(Name = Calls.bytes lock, Lease = lease.ID)
+                let! held = Etcd.Lock.LockClient(invoker).LockAsync(request, Calls.options token).ResponseAsync
+                let! own = kv.RangeAsync(Etcd.RangeRequest(Key = held.Key), Calls.options token).ResponseAsync
+                let! _ = leases.LeaseRevokeAsync(Etcd.LeaseRevokeRequest(ID = lease.ID), Calls.options token).ResponseAsync
+                return own.Kvs |> Seq.tryHead |> Option.map _.CreateRevision
+            }

@@ -1,0 +1,208 @@
+/// The checks of a sequence of operators' commands: pure functions from its history to findings.
+module Regatta.Chaos.Operators.HistoryChecks
+
+let private seconds (time: int64) = $"%.1f{float time / 1e6} s"
+let private who (entry: Entry) = $"{entry.By} at {seconds entry.During.Began}"
+let private overlap (a: Period) (b: Period) = a.Began <= b.Ended && b.Began <= a.Ended
+
+/// The first key in which two contents differ.
+let private difference (a: Map<string, string>) (b: Map<string, string>) =
+    let shown key content = Map.tryFind key content |> Option.defaultValue "missing"
+    let key = Seq.append a.Keys b.Keys |> Seq.find (fun key -> a.TryFind key <> b.TryFind key)
+    $"{key} is {shown key a} and {shown key b}"
+
+/// Whether two sites may have led at once during a period: from a split until the sites meet.
+let private isSplit (history: Entry list) =
+    let meetings =
+        [ for entry in history do
+              if entry.Event = Met then entry.During.Ended ]
+
+    let splits =
+        [ for entry in history do
+              if entry.Event = Split then
+                  let later = meetings |> List.filter (fun met -> met >= entry.During.Began)
+                  { Began = entry.During.Began; Ended = List.fold min System.Int64.MaxValue later } ]
+
+    fun (period: Period) -> List.exists (overlap period) splits
+
+/// The first list of each revision of each table.
+let private firstLists (history: Entry list) =
+    Map
+        [ for entry in List.rev history do
+              match entry.Event with
+              | Listed(table, listing) -> (table, listing.Revision), (entry, listing.Content)
+              | _ -> () ]
+
+/// R1: no revision has two contents, at any sites and times.
+let revisions (history: Entry list) =
+    let lists = firstLists history
+
+    let writes =
+        Map
+            [ for entry in List.rev history do
+                  match entry.Event with
+                  | Written(table, revision, _, value) -> (table, revision), (entry, value)
+                  | _ -> () ]
+
+    [ for entry in history do
+          match entry.Event with
+          | Listed(table, listing) ->
+              let first, content = lists[(table, listing.Revision)]
+
+              if content <> listing.Content then
+                  $"revision {listing.Revision} of {table} has two contents, for {who first} and {who entry}: "
+                  + difference content listing.Content
+          | Written(table, revision, key, value) ->
+              let first, firstValue = writes[(table, revision)]
+
+              if firstValue <> value then $"revision {revision} of {table} was given to two writes: {who first} and {who entry}"
+
+              match lists.TryFind(table, revision) with
+              | Some(list, content) when content.TryFind key <> Some value ->
+                  $"revision {revision} of {table} is the write of {key} by {who entry}, but {who list} lacks it"
+              | _ -> ()
+          | _ -> () ]
+
+/// R1: a cache has the content of its revision, and in the end that of the table.
+let caches (history: Entry list) =
+    let lists = firstLists history
+
+    [ for entry in history do
+          match entry.Event with
+          | Cached(table, cache) ->
+              match lists.TryFind(table, cache.Revision) with
+              | Some(list, content) when content <> cache.Content ->
+                  $"{who entry} and {who list} differ at revision {cache.Revision} of {table}: {difference cache.Content content}"
+              | _ -> ()
+          | CacheAtEnd(table, None, _) -> $"{entry.By} could not list {table} in the end"
+          | CacheAtEnd(table, Some cache, actual) when cache.Content <> actual.Content ->
+              $"{entry.By} at revision {cache.Revision} and {table} at {actual.Revision} differ in the end: "
+              + difference cache.Content actual.Content
+          | _ -> () ]
+
+/// R1: a lock has a higher fencing number than all that were granted before it was asked for. Locks that are taken while two sites lead
+/// are exempt, but those after the sites have met must be above them, too.
+let fences (history: Entry list) =
+    let isSplit = isSplit history
+
+    let locks =
+        [ for entry in history do
+              match entry.Event with
+              | Locked(table, fence) -> entry, table, fence
+              | _ -> () ]
+
+    [ for entry, table, fence in locks do
+          let isHigher (earlier: Entry, other, higher) = other = table && earlier.During.Ended < entry.During.Began && higher >= fence
+
+          match List.tryFindBack isHigher locks with
+          | Some(earlier, _, higher) when not (isSplit entry.During) ->
+              $"the fencing number of {table} fell from {higher} ({who earlier}) to {fence} ({who entry})"
+          | _ -> () ]
+
+/// R1: a session reads its own write, or is told that it has ended. A revert is an ordinary change, which may delete the key.
+let sessions (history: Entry list) =
+    [ for entry in history do
+          match entry.Event with
+          | SessionRead(table, written, false) ->
+              let since = { entry.During with Began = written }
+
+              if not (history |> List.exists (fun other -> other.Event = Reverted table && overlap other.During since)) then
+                  $"{who entry} missed its own write to {table} from {seconds written}, and was not told"
+          | _ -> () ]
+
+/// R2: no answer lacks the key that the table always had.
+let emptyAnswers (history: Entry list) =
+    [ for entry in history do
+          match entry.Event with
+          | Listed(table, listing)
+          | Cached(table, listing) when table = Layout.kept && not (listing.Content.ContainsKey Layout.anchor) ->
+              $"{who entry} got {listing.Content.Count} keys of {table} at revision {listing.Revision}, without {Layout.anchor}"
+          | _ -> () ]
+
+/// R4: a site that has refused a revoked token never accepts it again, unless it loses its disk. In the end no site accepts it.
+let tokens (history: Entry list) =
+    let firstAfter (time: int64) event = history |> List.tryFind (fun entry -> entry.Event = event && entry.During.Began >= time)
+
+    let lastWipe site (time: int64) =
+        List.max (
+            0L
+            :: [ for entry in history do
+                     if entry.Event = Wiped site && entry.During.Ended <= time then entry.During.Ended ]
+        )
+
+    [ for entry in history do
+          match entry.Event with
+          | TokenUsed(site, owner, true) ->
+              let refusal =
+                  firstAfter 0L (Revoked owner)
+                  |> Option.bind (fun revoked ->
+                      firstAfter (max revoked.During.Began (lastWipe site entry.During.Ended)) (TokenUsed(site, owner, false)))
+
+              match refusal with
+              | Some refusal when refusal.During.Ended < entry.During.Began ->
+                  $"the revoked token of {owner} was refused ({who refusal}), and then accepted ({who entry})"
+              | _ -> ()
+          | TokenAtEnd(_, owner, true) ->
+              for revoked in Option.toList (firstAfter 0L (Revoked owner)) do
+                  $"{entry.By} accepts the token of {owner} in the end, after {who revoked}"
+          | _ -> () ]
+
+/// R3: a command that ends with exit code 0 did what it printed. The tables of a site that was replaced as the leader site may be replaced
+/// at any moment, so they prove nothing.
+let commands (history: Entry list) =
+    let isSplit = isSplit history
+
+    let survivors table since (command: Entry) (after: Listing) =
+        [ for entry in history do
+              match entry.Event with
+              | Written(other, _, key, value) when other = table && after.Content.TryFind key = Some value ->
+                  if entry.During.Began > since && entry.During.Ended < command.During.Began then $"{key} from {who entry}"
+              | _ -> () ]
+
+    [ for entry in history do
+          let wrong what = $"`{entry.By}` at {seconds entry.During.Began} ended with exit code 0, but %s{what}"
+
+          match entry.Event with
+          | Verified(Leads false) -> wrong "the site accepts no writes"
+          | Verified(Restores None) -> wrong $"{Layout.kept} cannot be restored from the backup"
+          | Verified(Restores(Some listing)) when not (listing.Content.ContainsKey Layout.anchor) ->
+              wrong $"the backup lacks {Layout.anchor}"
+          | Verified _ when isSplit entry.During -> ()
+          | Verified(IsGone false) -> wrong "the table is still there"
+          | Verified(Undid(table, _, None)) -> wrong $"{table} does not answer"
+          | Verified(Undid(table, since, Some after)) ->
+              for survivor in List.truncate 1 (survivors table since entry after) do
+                  wrong $"{table} still has {survivor}"
+          | _ -> () ]
+
+let private all =
+    [ "revisions", revisions
+      "caches", caches
+      "fences", fences
+      "sessions", sessions
+      "empty answers", emptyAnswers
+      "tokens", tokens
+      "commands", commands ]
+
+/// The checks that fail, each with its findings.
+let findings (history: Entry list) = [ for name, check in all -> name, check history ] |> List.filter (snd >> List.isEmpty >> not)
+
+/// What happened too rarely for the checks to mean something.
+let lacks (history: Entry list) =
+    let needs: (string * int * (Event -> bool)) list =
+        [ "acknowledged writes", 20, _.IsWritten
+          "lists", 20, _.IsListed
+          "messages of watches", 20, _.IsCached
+          "caches compared in the end", 1, _.IsCacheAtEnd
+          "locks", 4, _.IsLocked
+          "reads of sessions", 4, _.IsSessionRead
+          "calls with tokens", 4, _.IsTokenUsed
+          "commands with exit code 0",
+          1,
+          (function
+          | Ran(0, _) -> true
+          | _ -> false) ]
+
+    [ for what, least, counts in needs do
+          let count = history |> List.filter (fun entry -> counts entry.Event) |> List.length
+          if count < least then $"{count} {what}, not {least}" ]

@@ -1,0 +1,85 @@
+namespace Regatta.Chaos.Operators
+
+open System
+
+/// A site, by what it was when the episode began.
+type Role =
+    | Leader
+    /// The follower site to which most things happen.
+    | Follower
+    | Third
+
+/// Something that an operator does, or that happens to a site.
+type Step =
+    /// No other site can connect to it.
+    | Cut of Role
+    /// No site can connect to another one.
+    | Partition
+    /// Other sites get its data slowly.
+    | Slow of Role
+    | Kill of Role
+    | Start of Role
+    /// It loses its disk, and starts as a new follower site.
+    | Rebuild of Role
+    | Promote of Role
+    | Force of Role
+    | Backup of Role
+    | Restore of Role
+    /// Deletes a table and creates it again.
+    | Recreate of Role
+    | Revert of Role
+    | Adopt of Role
+    /// Deletes a token.
+    | Revoke of Role
+    /// Kills its node, runs `site recover` on the directory, and starts it.
+    | Recover of Role
+    | Together of Step * Step
+
+/// Draws sequences. A sequence has episodes; before each one all faults are healed and the sites agree.
+module Steps =
+    let private one (draw: Random) (choices: 'a list) = choices[draw.Next choices.Length]
+    let private change draw role = one draw [ Restore; Recreate; Revert; Revoke; Revoke; Backup ] role
+
+    /// The follower site misses changes, and is promoted by force. The former leader site is lost, or goes on.
+    let private disaster (draw: Random) =
+        let isLost = draw.Next 3 > 0
+
+        [ one draw [ Partition; Cut Leader; Kill Follower ]
+          for _ in 1 .. draw.Next(1, 3) do
+              change draw Leader
+          if isLost then Kill Leader
+          Start Follower
+          Force Follower
+          if draw.Next 2 = 0 then change draw (if isLost then Follower else one draw [ Leader; Leader; Follower ]) ]
+
+    /// Commands at a site that is fetching a table.
+    let private fetch (draw: Random) =
+        [ Slow Leader
+          one draw [ Rebuild Follower; Restore Leader ]
+          yield! one draw [ [ Backup Follower ]; [ Backup Follower ]; [ Adopt Follower ]; [ Kill Follower; Start Follower ]; [] ]
+          yield! one draw [ [ Kill Leader; Force Follower ]; [ Force Follower ]; [ Promote Follower ]; [ Restore Leader ]; [] ] ]
+
+    /// Any commands, also at the wrong site, at a site that is cut off, during another command, or while a site is killed.
+    let private mixture (draw: Random) =
+        let anywhere () = one draw [ Leader; Follower; Third ]
+
+        let command () =
+            match draw.Next 8 with
+            | 0
+            | 1 -> Promote(one draw [ Follower; Third ])
+            | 2 -> Adopt(anywhere ())
+            | 3 -> change draw (anywhere ())
+            | _ -> change draw Leader
+
+        [ if draw.Next 3 = 0 then Cut(anywhere ())
+          one draw [ command (); Recover Leader; Recover(anywhere ()) ]
+          Together(command (), one draw [ command (); command (); Force Third; Kill(anywhere ()) ]) ]
+
+    /// The episodes of a seed. The first one begins with a backup, so that there is one to restore.
+    let ofSeed (seed: int) : Step list list =
+        // Neighbouring seeds give Random similar first numbers.
+        let draw = Random(BitConverter.ToInt32(Security.Cryptography.SHA256.HashData(BitConverter.GetBytes seed), 0))
+        let episode () = one draw [ disaster; disaster; fetch; mixture; mixture ] draw
+        [ Backup Leader :: episode (); episode () ]
+
+    let show (steps: Step list) = steps |> List.map (sprintf "%0A") |> String.concat ", "
