@@ -1,4 +1,4 @@
-/// Two apiservers of Kubernetes, one at the leader site and one at a follower site, share their objects. Needs a binary, see docs/how-to/testing.md.
+/// Real apiservers of Kubernetes, at two sites and through recoveries. Needs a binary, see docs/how-to/testing.md.
 module Regatta.Etcd.Tests.KubernetesTests
 
 open System
@@ -19,7 +19,7 @@ let private binary = "kube-apiserver"
 let private configMaps = "/api/v1/namespaces/default/configmaps"
 
 /// An apiserver, and a client of it.
-type private ApiServer(scratch: Scratch, name: string, port: int, etcd: Ports list) =
+type private ApiServer(scratch: Scratch, name: string, port: int, etcd: string list) =
     let directory = scratch.Sub name
     let file part = Path.Combine(directory, part)
 
@@ -27,7 +27,7 @@ type private ApiServer(scratch: Scratch, name: string, port: int, etcd: Ports li
         Machine.must "mkdir" [ directory ] |> ignore
         File.WriteAllText(file "tokens.csv", "secret,admin,1,system:masters\n")
         Machine.must "openssl" [ "genrsa"; "-out"; file "key"; "2048" ] |> ignore
-        let stores = String.concat "," [ for ports in etcd -> $"http://127.0.0.1:{ports.Etcd}" ]
+        let stores = String.concat "," etcd
 
         let arguments =
             [ $"--etcd-servers={stores}"
@@ -67,7 +67,9 @@ type private ApiServer(scratch: Scratch, name: string, port: int, etcd: Ports li
                     if body <> "" then request.Content <- new StringContent(body, Encoding.UTF8, "application/json")
                     use! reply = client.SendAsync request
                     let! text = reply.Content.ReadAsStringAsync()
-                    if int reply.StatusCode < 500 then answer <- Some(reply.StatusCode, text)
+                    // 429: it is filling its cache again.
+                    if int reply.StatusCode < 500 && reply.StatusCode <> HttpStatusCode.TooManyRequests then
+                        answer <- Some(reply.StatusCode, text)
                 with
                 | :? HttpRequestException
                 | :? TaskCanceledException -> ()
@@ -107,9 +109,9 @@ let private count (server: ApiServer) =
             isDone <- code = HttpStatusCode.OK
     }
 
-let private names (server: ApiServer) =
+let private list (query: string) (server: ApiServer) =
     task {
-        let! _, text = server.Ask(HttpMethod.Get, configMaps, "")
+        let! _, text = server.Ask(HttpMethod.Get, configMaps + query, "")
         use found = JsonDocument.Parse text
 
         return
@@ -117,6 +119,83 @@ let private names (server: ApiServer) =
                   item.GetProperty("metadata").GetProperty("name").GetString() |> nonNull ]
             |> List.sort
     }
+
+let private etcdOf (ports: Ports) = $"http://127.0.0.1:{ports.Etcd}"
+
+let private ready (server: ApiServer) =
+    task {
+        let mutable isReady = false
+
+        while not isReady do
+            let! code, _ = server.Ask(HttpMethod.Get, "/readyz", "")
+            isReady <- code = HttpStatusCode.OK
+    }
+
+/// Waits until the apiserver's cache lists these objects, and expects that the table has the same.
+let private expectCached (expected: string list) (server: ApiServer) (node: Ports) =
+    task {
+        let since = Stopwatch.StartNew()
+        let mutable cached = []
+
+        while cached <> expected do
+            if since.Elapsed > TimeSpan.FromMinutes 2. then failtest $"the cache lists %A{cached}, not %A{expected}"
+            do! Task.Delay 100
+            let! found = list "?resourceVersion=0" server
+            cached <- found
+
+        use client = new Client(node.Clients, Launch.table)
+        let! table = client.Dump()
+        let prefix = "/registry/configmaps/default/"
+
+        let stored =
+            [ for key in table.Keys.Keys do
+                  if key.StartsWith prefix then key.Substring prefix.Length ]
+
+        Expect.equal stored expected "the table"
+    }
+
+let private recovers =
+    testCaseTask "an apiserver runs through a forced promotion and a restore, and its cached lists equal the table" (fun () ->
+        Machine.needsCommand "Kubernetes" binary
+
+        withSites 1 (fun sites ->
+            task {
+                use scratch = new Scratch()
+                use ports = Ports.Take()
+                use link = new Relay()
+                link.LeadTo(Some sites.Leader.Head.Etcd)
+                use server = new ApiServer(scratch, "one", ports.Clients, [ link.Address ])
+
+                let regatta arguments =
+                    Machine.must "dotnet" [ Build.regatta; yield! arguments; "--endpoints"; $"127.0.0.1:{sites.Follower.Clients}" ]
+                    |> ignore
+
+                do! ready server
+                do! create server "kept"
+                use leader = new Client(sites.Leader.Head.Clients, Launch.table)
+                use follower = new Client(sites.Follower.Clients, Launch.table)
+                let! revision = leader.Put("mark", "")
+                do! follower.Await revision
+                do! sites.Nodes[1].Kill()
+
+                for number in 1..9 do
+                    do! create server $"lost-{number}"
+
+                do! expectCached ("kept" :: [ for number in 1..9 -> $"lost-{number}" ]) server sites.Leader.Head
+                do! sites.Nodes[0].Kill()
+                do! sites.Restart 1
+                regatta [ "site"; "promote"; "--force" ]
+                link.LeadTo(Some sites.Follower.Etcd)
+                do! create server "promoted"
+                do! expectCached [ "kept"; "promoted" ] server sites.Follower
+
+                regatta [ "backup"; "create"; scratch.Sub "backups" ]
+                do! create server "replaced"
+                do! expectCached [ "kept"; "promoted"; "replaced" ] server sites.Follower
+                regatta [ "backup"; "restore"; "--replace"; "--yes"; scratch.Sub "backups" ]
+                do! create server "restored"
+                do! expectCached [ "kept"; "promoted"; "restored" ] server sites.Follower
+            }))
 
 let private shares =
     testCase "two apiservers share all objects while nodes are killed, and none loses an update" (fun () ->
@@ -126,15 +205,11 @@ let private shares =
             task {
                 use scratch = new Scratch()
                 use ports = Ports.Take()
-                use one = new ApiServer(scratch, "one", ports.Clients, sites.Leader)
-                use two = new ApiServer(scratch, "two", ports.Rest, [ sites.Follower ])
+                use one = new ApiServer(scratch, "one", ports.Clients, List.map etcdOf sites.Leader)
+                use two = new ApiServer(scratch, "two", ports.Rest, [ etcdOf sites.Follower ])
 
-                for server in [ one; two ] do
-                    let mutable isReady = false
-
-                    while not isReady do
-                        let! code, _ = server.Ask(HttpMethod.Get, "/readyz", "")
-                        isReady <- code = HttpStatusCode.OK
+                do! ready one
+                do! ready two
 
                 do! create one "counter"
                 let objects, updates = Scale.pick 30 1_000, Scale.pick 10 300
@@ -171,7 +246,7 @@ let private shares =
                     )
 
                 for server in [ one; two ] do
-                    let! found = names server
+                    let! found = list "" server
                     Expect.equal (found |> List.except [ "kube-root-ca.crt" ]) expected "all objects"
                     let! _, text = server.Ask(HttpMethod.Get, $"{configMaps}/counter", "")
                     Expect.stringContains text $"\"count\":\"{2 * updates}\"" "every update counts once"
@@ -179,4 +254,4 @@ let private shares =
             .GetAwaiter()
             .GetResult())
 
-let tests = testList "Kubernetes" [ shares ]
+let tests = testList "Kubernetes" [ shares; recovers ]
