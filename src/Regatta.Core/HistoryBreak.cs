@@ -16,16 +16,28 @@ public readonly record struct HistoryBreak(long Revision, long Previous, long Ea
     /// <summary>More writes than a lost site can have accepted unnoticed.</summary>
     private const long Margin = 1_000_000_000;
 
+    /// <summary>The margin while the revisions follow the clock, which is ahead of any writes.</summary>
+    private const long SmallMargin = 100_000;
+
+    /// <summary>In microseconds. A revision that is further ahead of the clock says that the clock cannot be relied on.</summary>
+    private const long ClockSkew = 60_000_000;
+
     /// <summary>In the year 2223. A clock that is wrong must not use up the revisions.</summary>
     private const long LatestTime = 8_000_000_000_000_000;
 
     /// <summary>
-    /// The revision for a new break: far above the highest known one, and at least the time in microseconds, so that two recoveries that
-    /// know nothing of each other get different revisions.
+    /// The revision for a new break: the time in microseconds. No table takes a revision every microsecond, so a later break is above all
+    /// earlier revisions at all sites, also those that nobody knows. A margin must not lift it far above the clock, or the next break,
+    /// made by a site that has missed this one, would be lower.
     /// </summary>
+    /// <param name="known">The highest known revision. The result is above it, whatever the time is.</param>
     /// <param name="clockOffset">Added to the time.</param>
-    public static long Above(long known, DateTimeOffset now, long clockOffset) =>
-        Math.Max(known + Margin, Math.Min((now - DateTimeOffset.UnixEpoch).Ticks / TimeSpan.TicksPerMicrosecond, LatestTime) + clockOffset);
+    public static long Above(long known, DateTimeOffset now, long clockOffset)
+    {
+        long time = Math.Min((now - DateTimeOffset.UnixEpoch).Ticks / TimeSpan.TicksPerMicrosecond, LatestTime) + clockOffset;
+        bool followsClock = known > Margin && known <= time + ClockSkew;
+        return Math.Max(time, known + (followsClock ? SmallMargin : Margin));
+    }
 
     /// <summary>Whether this break has jumped over a revision. A client that has seen it has seen a write that was given up.</summary>
     public bool Skips(long revision) => Previous < revision && revision < Revision;

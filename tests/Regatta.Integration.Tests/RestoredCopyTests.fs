@@ -249,9 +249,9 @@ let private alone =
                             do! Task.Delay(Readers.pause, TimeProvider.System)
                 }
 
-            do! until Following.Types.State.LeaderBehind
-            let! _ = client.Put("other", "3")
             do! until Following.Types.State.Fenced
+            let! next = client.Put("other", "3")
+            Expect.isGreaterThan next (lost + 1_000_000_000L) "the leader site continues after a history break"
             let! _, kept = reader.Get("later", false)
             Expect.equal (kept |> Option.map _.Value) (Some "2") "what the follower site has stays"
         })

@@ -83,6 +83,14 @@ let private refusedBecause (why: string) (write: Task) =
         Expect.stringContains status.Detail "nothing was written" "what became of it"
     }
 
+let private readAfterBreak (follower: RunningNode) =
+    task {
+        let! _ =
+            until (fun () -> Task.FromResult(if (nonNull (follower.Served.Find t)).Group.Reader.Break.Revision > 0L then Some() else None))
+
+        return! follower.Get("t", "k")
+    }
+
 let private fencing =
     [ Nodes.test "does not follow another leader site without tables, and deletes nothing" (fun () ->
           afterwards (fun relay _ follower ->
@@ -227,17 +235,8 @@ let private fencing =
                   let! watched = stream.Next()
                   let! reply = adopt follower
                   Expect.equal reply.Header.Revision 2UL "what is given up"
-                  // Both are at revision 2: a state has to be newer to be told from the table's own.
-                  let! _ =
-                      until (fun () ->
-                          task {
-                              let! row = following follower "t"
-                              return row |> Option.filter (fun row -> row.State = State.Snapshot && row.Reason.Contains "revision 3")
-                          })
-
-                  do! stillHere follower
-                  let! _ = back.Put("t", "l", "on")
-                  let! value = read follower "t" "k" 3UL
+                  // Both are at revision 2. The leader site makes a history break above it.
+                  let! value = readAfterBreak follower
                   Expect.equal value (Some "other") "of the other history"
                   let! here = hash follower "t"
                   let! there = hash back "t"
@@ -252,8 +251,7 @@ let private fencing =
                   let! created = elsewhere.Next()
                   Expect.isTrue created.Created "it begins"
                   let! ended = elsewhere.Next()
-                  Expect.equal ended.End.Code (int StatusCode.FailedPrecondition) "a watch does not go on in the other history"
-                  Expect.stringContains ended.End.Reason "the table was replaced by one with a different history" "why"
+                  Expect.isGreaterThan ended.End.OldestRevision 2UL "a watch ends as compacted, and does not go on in the other history"
                   let! again = refusal (adopt follower)
                   Expect.equal (fst again) StatusCode.FailedPrecondition "nothing is fenced"
               }))
@@ -268,7 +266,7 @@ let private fencing =
                   let! _ = untilState follower "t" State.LeaderUnreachable
                   let! _ = adopt follower
                   relay.LeadTo(portOf back)
-                  let! value = read follower "t" "k" 3UL
+                  let! value = readAfterBreak follower
                   Expect.equal value (Some "other") "of the other history"
               }))
 
@@ -285,7 +283,7 @@ let private fencing =
 
                   do! keepsFrom back 10UL
                   relay.LeadTo(portOf back)
-                  let! value = read follower "t" "k" 22UL
+                  let! value = readAfterBreak follower
                   Expect.equal value (Some "other") "of the other history"
                   let! here = hash follower "t"
                   let! there = hash back "t"
@@ -305,8 +303,10 @@ let private fencing =
                   copy old.Path true'.Path
                   let! back = Nodes.start old.Path []
                   do! fencedBy back relay follower
-                  let! _ = adopt follower
+                  // First, or the leader site would make a history break, and the table would be adopted at once.
                   relay.Close()
+                  let! _ = untilState follower "t" State.LeaderUnreachable
+                  let! _ = adopt follower
                   do! (back :> IAsyncDisposable).DisposeAsync()
                   // It writes again what the follower has.
                   let! own = Nodes.start true'.Path []

@@ -20,12 +20,13 @@ module Followers =
     let start directory leader settings = startLogging (new RecordingLoggers()) directory leader settings
 
     /// A node's data directory, while the node does not run.
+    /// As a restored disk image: the node does not notice that its directory is a copy.
     let copy (source: string) (destination: string) =
         for directory in Directory.EnumerateDirectories(source, "*", SearchOption.AllDirectories) do
             Directory.CreateDirectory(directory.Replace(source, destination)) |> ignore
 
         for file in Directory.EnumerateFiles(source, "*", SearchOption.AllDirectories) do
-            File.Copy(file, file.Replace(source, destination))
+            if Path.GetFileName file <> "place" then File.Copy(file, file.Replace(source, destination))
 
     let portOf (leader: RunningNode) = leader.Node.ReplicationAddress |> Option.ofObj |> Option.map _.Port
 

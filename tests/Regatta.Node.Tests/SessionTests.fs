@@ -165,7 +165,7 @@ let private oneNode =
                   let! gone, token = refused (range node [ token ] "t" "k")
                   Expect.equal gone.StatusCode StatusCode.NotFound "deleted"
                   let! _ = node.Create "t"
-                  let! _ = node.Put("t", "k", "new")
+                  let! revision = node.Put("t", "k", "new")
                   let before = Option.get token
                   let! status, token = refused (range node [ before ] "t" "k")
                   Expect.equal status.StatusCode StatusCode.FailedPrecondition "another life"
@@ -174,7 +174,11 @@ let private oneNode =
                   Expect.equal write.StatusCode StatusCode.FailedPrecondition "a write, too"
                   let! value, token = get node [ Option.get token ] "t" "k"
                   Expect.equal value (Some "new") "goes on"
-                  Expect.equal (seenAt node "t" token, seenAt node "other" token) (Some(true, 1L), Some(true, 1L)) "the rest is kept"
+
+                  Expect.equal
+                      (seenAt node "t" token, seenAt node "other" token)
+                      (Some(true, int64 revision), Some(true, 1L))
+                      "the rest is kept"
               }))
 
       Nodes.test "a call to a table that was seen at another leader site is refused once" (fun () ->
@@ -231,7 +235,11 @@ let private sites =
                           let! status, token = refused call
                           Expect.equal status.StatusCode StatusCode.FailedPrecondition what
                           Expect.stringContains status.Detail "was deleted and created again" $"{what}: why"
-                          Expect.equal (token |> Option.bind (seenAt leader "t")) (Some(true, 0L)) $"{what}: the token to go on with"
+
+                          Expect.equal
+                              (token |> Option.bind (seenAt leader "t") |> Option.map fst)
+                              (Some true)
+                              $"{what}: the token to go on with"
                       }
 
                   do! isRefused "a write" (follower.Clients.Kv.PutAsync(PutRequest(Table = t, Key = Bytes.text "k"), headers [ before ]))

@@ -69,7 +69,7 @@ let tests =
                       let! value = node.Get("t", "k")
                       Expect.isNone value "nothing of the old life"
                       let! revision = node.Put("t", "k", "new")
-                      Expect.equal revision 1UL "revisions begin again"
+                      Expect.isGreaterThan revision 1_000_000_000UL "revisions continue after a history break"
                   }))
 
           Nodes.test "of many concurrent creations of one name exactly one succeeds" (fun () ->

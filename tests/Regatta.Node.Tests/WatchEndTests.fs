@@ -132,10 +132,10 @@ let private endings =
                   again.HistoryId <- first.HistoryId
                   again.Incarnation <- first.Incarnation
                   do! stream.Create again
+                  let! _ = created stream
                   let! message = stream.Next()
-                  let code, reason = statusOf message
-                  Expect.equal code StatusCode.FailedPrecondition "another life"
-                  Expect.stringContains reason "it was created again" "why"
+                  Expect.isGreaterThan message.End.OldestRevision 1UL "it ends as compacted"
+                  Expect.stringContains message.End.Reason "recreated" "why"
               }))
 
       Nodes.test "clients that disconnect at any time cause no log messages, and leave nothing open" (fun () ->

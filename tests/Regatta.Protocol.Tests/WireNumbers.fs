@@ -51,7 +51,8 @@ let private messages =
         "9 prev_kvs bool"
         "10 sequence repeated mvcc.v1.Command"
         "11 count bool"
-        "100 epoch mvcc.v1.BegunEpoch" ]
+        "100 epoch mvcc.v1.BegunEpoch"
+        "101 is_break bool" ]
       "mvcc.v1.SiteEpoch", [ "1 number uint64"; "2 site bytes"; "3 by bytes" ]
       "mvcc.v1.BegunEpoch", [ "1 epoch mvcc.v1.SiteEpoch"; "2 history_id bytes"; "3 incarnation uint64" ]
       "mvcc.v1.CommandResult", [ "1 responses repeated mvcc.v1.ResponseOp"; "2 revision uint64" ]
@@ -169,7 +170,7 @@ let private messages =
       "regatta.v1ext.FollowingResponse",
       [ "1 is_follower bool"; "2 leader_addresses repeated string"; "3 tables repeated regatta.v1ext.FollowedTable" ]
       "regatta.v1ext.FollowedTable", [ "1 name string"; "2 revision uint64"; "3 following regatta.v1.Following" ]
-      "regatta.v1ext.PromoteRequest", [ "1 force bool" ]
+      "regatta.v1ext.PromoteRequest", [ "1 force bool"; "2 bump_revision uint64" ]
       "regatta.v1ext.ChangeNodeRequest", [ "1 node_id uint64"; "2 address string" ]
       "regatta.v1ext.ChangeNodeResponse", [ "1 nodes repeated regatta.v1ext.SiteNode" ]
       "regatta.v1ext.NodesRequest", []
@@ -191,7 +192,7 @@ let private messages =
       "regatta.v1ext.RestoreRequest", [ "1 table oneof request regatta.v1ext.RestoreTable"; "2 data oneof request bytes" ]
       "regatta.v1ext.RestoreResponse",
       [ "1 part oneof response regatta.v1ext.FilePart"; "2 restored oneof response regatta.v1ext.RestoredTable" ]
-      "regatta.v1ext.RestoreTable", [ "1 name string"; "2 replace bool"; "3 files regatta.v1ext.TableFiles" ]
+      "regatta.v1ext.RestoreTable", [ "1 name string"; "2 replace bool"; "3 files regatta.v1ext.TableFiles"; "4 bump_revision uint64" ]
       "regatta.v1ext.RestoredTable", [ "1 incarnation uint64"; "2 revision uint64" ]
       "regatta.v1ext.TableFiles",
       [ "1 history_id bytes"
@@ -254,6 +255,8 @@ let private messages =
       "replication.v1.SiteNode", [ "1 site bytes"; "2 node_id uint64"; "3 site_name string"; "4 address string" ]
       "replication.v1.AppointRequest", [ "1 history_id bytes"; "2 node replication.v1.SiteNode" ]
       "replication.v1.AppointResponse", []
+      "replication.v1.BreakRequest", [ "1 table bytes"; "2 history_id bytes"; "3 above uint64" ]
+      "replication.v1.BreakResponse", []
       "replication.v1.MetadataRequest", []
       "replication.v1.MetadataResponse", [ "1 tables repeated replication.v1.Table"; "100 history_id bytes"; "101 catalogue_is_empty bool" ]
       "replication.v1.ProbeRequest", [ "1 table bytes" ]
@@ -537,6 +540,7 @@ let private services =
         "Probe(replication.v1.ProbeRequest) -> replication.v1.ProbeResponse"
         "Meet(replication.v1.Meeting) -> replication.v1.Meeting"
         "Appoint(replication.v1.AppointRequest) -> replication.v1.AppointResponse"
+        "Break(replication.v1.BreakRequest) -> replication.v1.BreakResponse"
         "Report(regatta.v1ext.SiteReport) -> regatta.v1ext.SitesResponse" ]
       "replication.v1.Snapshot",
       [ "Stream(replication.v1.SnapshotRequest) -> stream replication.v1.SnapshotChunk"

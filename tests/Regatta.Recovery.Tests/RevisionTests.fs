@@ -242,6 +242,52 @@ let private twoLeaders =
             Expect.isGreaterThan next highest "the winner continues above both"
         })
 
+let private copied =
+    drill "a leader site that continues from a copied directory jumps, and a follower site that is ahead adopts its table" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let! follower = fleet.Follower leader
+            let! _ = leader.Put("key", "copied")
+            do! leader.Stop()
+            Nodes.Machine.must "cp" [ "-a"; leader.Data; fleet.Path "copy" ] |> ignore
+            do! leader.Start()
+            let! lost = putMany leader 5
+            do! follower.Reaches lost
+            do! leader.Stop()
+            IO.Directory.Delete(leader.Data, true)
+            IO.Directory.Move(fleet.Path "copy", leader.Data)
+            do! leader.Start()
+            let! next = leader.Put("other", "1")
+            Expect.isGreaterThan next (lost + margin) "the next revision"
+
+            do!
+                until "the follower site adopts the table" (fun () ->
+                    task {
+                        let! adopted = follower.Run "table adopt --yes default"
+                        return adopted.Code = 0
+                    })
+
+            do! follower.Reaches next
+            let! value = follower.Run "kv get key" |> output
+            Expect.equal value "copied" "the leader site's value"
+            do! leader.Stop()
+            do! leader.Start()
+            let! after = leader.Put("other", "2")
+            Expect.equal after (next + 1L) "neither the adoption nor a restart makes another break"
+        })
+
+let private clock =
+    testCase "a break is above an earlier one that it knows nothing of, and above the known revision at any time" (fun () ->
+        let above known (time: DateTimeOffset) = Regatta.Core.HistoryBreak.Above(known, time, 0L)
+        let now = DateTimeOffset(2026, 12, 27, 0, 0, 0, TimeSpan.Zero)
+        let first = above 14L now
+        let missed = above (first + 5L) (now.AddSeconds 1.)
+        Expect.isGreaterThan (above (first + 3L) (now.AddSeconds 2.)) (missed + 100_000L) "a site that has missed the second break"
+        Expect.isGreaterThan (above first now) (first + 1L) "at the same time"
+        Expect.isGreaterThanOrEqual (above first (now.AddDays -1.)) (first + margin) "with a clock that is behind"
+        Expect.isGreaterThanOrEqual (above 14L DateTimeOffset.UnixEpoch) margin "with a clock that was never set"
+        Expect.isLessThan (above first DateTimeOffset.MaxValue) (1L <<< 53) "with a clock that is far ahead")
+
 let private planned =
     drill "a planned promotion continues with the next revisions" (fun fleet ->
         task {
@@ -254,4 +300,5 @@ let private planned =
             Expect.equal after (before + 2L) "only the epoch has taken a revision"
         })
 
-let tests = testList "revisions" [ forcedPromotion; yield! List.map Tier.medium [ restore; library; twoLeaders; planned ] ]
+let tests =
+    testList "revisions" [ clock; forcedPromotion; yield! List.map Tier.medium [ restore; library; twoLeaders; copied; planned ] ]

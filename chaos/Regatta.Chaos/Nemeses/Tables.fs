@@ -61,8 +61,7 @@ let private temporary (context: FaultContext) =
                     .RangeAsync(RangeRequest(Table = bytes name, Key = zero, RangeEnd = zero, Linearizable = true), deadline = soon ())
                     .ResponseAsync
 
-            // The first put need not have revision 1: after a promotion the site epoch has that one (decision 0027).
-            if first.Header.Revision > last || all.Kvs.Count <> 1 then
+            if first.Header.Revision <= last || all.Kvs.Count <> 1 then
                 context.Journal.Finds
                     $"table {name} was deleted at revision {last} and created again; one put gave it revision {first.Header.Revision} and {all.Kvs.Count} keys"
 

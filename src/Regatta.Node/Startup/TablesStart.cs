@@ -18,7 +18,7 @@ namespace Regatta.Node.Startup;
 internal sealed partial class TablesStart(
     NodeDirectory directory, IGroupHost groups, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served,
     SiteLeadership leadership, EpochGossip gossip, TableRestores restores, NodeOptions options, StartProgress progress,
-    ILogger<TablesStart> logger)
+    HistoryBreaks breaks, ILogger<TablesStart> logger)
 {
     /// <summary>Starts the catalogue's group. It may not have applied its log yet.</summary>
     public static async Task<TableCatalogue> OpenCatalogueAsync(
@@ -35,7 +35,7 @@ internal sealed partial class TablesStart(
         progress.Say(WaitsForMajority);
         while (!await TryBarrierAsync(catalogue.Group, cancellationToken))
         {
-            if (!await reconciler.TryServeLocalAsync(cancellationToken))
+            if (directory.MayLackWrites || !await reconciler.TryServeLocalAsync(cancellationToken))
                 continue;
             served.IsProvisional = true;
             LogNoMajority();
@@ -78,6 +78,9 @@ internal sealed partial class TablesStart(
         // Run this pass before tables are created: it quarantines unknown groups, whose numbers a new table could get.
         await reconciler.PassAsync(cancellationToken);
         progress.Say(WaitsForMajority);
+        if (directory.MayLackWrites && leadership.Leads)
+            await breaks.BreakAllAsync(cancellationToken);
+        directory.SetMayLackWrites(false);
         if (leadership.Leads)
             await CreateNamedAsync(cancellationToken);
         progress.Say("opening the tables");

@@ -74,6 +74,13 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     /// <summary>The revision for a history break that is made now.</summary>
     public long BreakAbove(long known) => HistoryBreak.Above(known, time.GetUtcNow(), Recovery?.ClockOffset ?? 0);
 
+    /// <summary>The write that notes that the leader site has lost writes. From then on new tables begin with a history break.</summary>
+    /// <param name="bump">Raises all later history breaks.</param>
+    public PutCommand NoteRecovery(long bump) => new(
+        CatalogueKeys.Recovery,
+        CatalogueRecords.Encode(new RecoveryRecord(CatalogueRecords.CurrentFormat, (Recovery?.ClockOffset ?? 0) + bump)),
+        WantPrevious: false);
+
     /// <summary>
     /// Begins a site epoch. A forced one notes in the same step that a leader site was lost. <see cref="ReplicatedResult.IsApplied"/> is
     /// false if a later epoch has begun.
@@ -87,11 +94,8 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
             long revision = Group.Reader.Revision;
             if (!epoch.IsForced || epoch <= Epoch)
                 return await Group.ProposeAsync(begin, cancellationToken);
-            byte[] record = CatalogueRecords.Encode(
-                new RecoveryRecord(CatalogueRecords.CurrentFormat, (Recovery?.ClockOffset ?? 0) + bump));
-            ProposalOutcome outcome = await Group.ProposeAsync(
-                new ReplicatedBatch(Incarnation, revision, [begin, new PutCommand(CatalogueKeys.Recovery, record, WantPrevious: false)]),
-                cancellationToken);
+            ProposalOutcome outcome =
+                await Group.ProposeAsync(new ReplicatedBatch(Incarnation, revision, [begin, NoteRecovery(bump)]), cancellationToken);
             // Otherwise changes of the former leader site have come first.
             if (outcome.Result is not ReplicatedResult { IsApplied: false })
                 return outcome;

@@ -1,5 +1,6 @@
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
+using Regatta.RaftLog;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Members;
@@ -12,7 +13,8 @@ namespace Regatta.Server.Sites;
 /// meaning. Thread-safe.
 /// </summary>
 /// <remarks>See docs/design/decisions/0034.</remarks>
-internal sealed partial class HistoryBreaks(TableCatalogue catalogue, SiteNodes nodes, ILogger<HistoryBreaks> logger)
+internal sealed partial class HistoryBreaks(
+    TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, SiteNodes nodes, ILogger<HistoryBreaks> logger)
 {
     private const ulong LargestBump = 1_000_000_000_000_000;
 
@@ -35,17 +37,39 @@ internal sealed partial class HistoryBreaks(TableCatalogue catalogue, SiteNodes 
     /// <exception cref="ServerException">It is refused, or was not done in time.</exception>
     public async Task EnsureAboveAsync(ServedTable table, ulong revision, CallDeadline deadline)
     {
-        long given = (long)Math.Min(revision, long.MaxValue);
+        // A watch that has seen the revision continues at the next one, which must be before the break, too.
+        long next = (long)Math.Min(revision, long.MaxValue - 1) + 1;
         await table.Group.BarrierBeforeWriteAsync(deadline);
-        for (long latest = table.Group.Reader.Break.Revision; latest <= given; latest = table.Group.Reader.Break.Revision)
+        while (table.Group.Reader.Break.Revision <= next)
         {
-            BreakCommand command = new(Above(Math.Max(given, table.Group.Reader.Revision), bump: 0), default, table.Incarnation);
-            ProposalOutcome outcome = await ProposeAsync(table.Name, table.Group, command with { After = latest }, deadline.Token);
+            ProposalOutcome outcome = await ProposeAsync(leadership.Writable(table), next, deadline.Token);
             if (outcome.Result is null)
                 throw Failures.Proposal(outcome, deadline);
-            // Unless another break came first, the table no longer accepts this site's writes.
-            if (table.Group.Reader.Break.Revision == latest)
-                throw ServerError.NotLeaderSite.ToException();
+        }
+    }
+
+    /// <summary>
+    /// Makes a break in every table, because this site continues from copied data directories and may have lost writes. Waits for
+    /// majorities as long as it takes.
+    /// </summary>
+    public async Task BreakAllAsync(CancellationToken cancellationToken)
+    {
+        if (await Support.FindOlderAsync(cancellationToken) is { } older)
+        {
+            LogNoBreak(older);
+            return;
+        }
+
+        // Tables may have been lost, too.
+        await RepeatAsync(() => leadership.Leads, () => catalogue.Group.ProposeAsync(catalogue.NoteRecovery(bump: 0), cancellationToken));
+        foreach (ServedTable table in served.Snapshot.Tables)
+            await RepeatAsync(() => leadership.Accepts(table), () => new(ProposeAsync(table, known: 0, cancellationToken)));
+
+        async Task RepeatAsync(Func<bool> isWanted, Func<ValueTask<ProposalOutcome>> propose)
+        {
+            while (isWanted() && await propose() is { Failure: GroupFailure.NoLeader or GroupFailure.Unknown }
+                or { Result: ReplicatedResult { IsApplied: false } })
+                cancellationToken.ThrowIfCancellationRequested();
         }
     }
 
@@ -59,6 +83,17 @@ internal sealed partial class HistoryBreaks(TableCatalogue catalogue, SiteNodes 
             LogBreak(table, command.Revision);
         return outcome;
     }
+
+    private Task<ProposalOutcome> ProposeAsync(ServedTable table, long known, CancellationToken cancellationToken)
+    {
+        ITableReader reader = table.Group.Reader;
+        long latest = reader.Break.Revision;
+        BreakCommand command = new(Above(Math.Max(known, reader.Revision), bump: 0), default, table.Incarnation) { After = latest };
+        return ProposeAsync(table.Name, table.Group, command, cancellationToken);
+    }
+
+    [LoggerMessage(LogLevel.Warning, "History break not made, so revisions of lost writes are used again: {Reason}")]
+    private partial void LogNoBreak(string reason);
 
     [LoggerMessage(LogLevel.Information,
         "History break in table {Table}: it continues at revision {Revision}, and its watches end as compacted")]

@@ -203,6 +203,18 @@ public sealed class NodeDirectory : IDisposable
     /// <param name="nodes">HOST:PORT by id.</param>
     public void SetNodes(ImmutableSortedDictionary<long, string> nodes) => Change(identity => identity with { Nodes = nodes });
 
+    /// <summary>The site continues from this copied directory, and has not yet made up for the writes that the copy may lack.</summary>
+    public bool MayLackWrites => File.Exists(LacksWritesPath);
+
+    /// <summary>Sets <see cref="MayLackWrites"/>. True is durable when it returns.</summary>
+    public void SetMayLackWrites(bool mayLack)
+    {
+        if (mayLack)
+            DurableFile.Replace(LacksWritesPath, []);
+        else
+            File.Delete(LacksWritesPath);
+    }
+
     /// <summary>Accepts a copied directory as it is. Durable when it returns.</summary>
     public void TakeCopy()
     {
@@ -230,6 +242,8 @@ public sealed class NodeDirectory : IDisposable
 
     /// <summary>Releases the lock. Everything in the directory must be closed before.</summary>
     public void Dispose() => _lock.Dispose();
+
+    private string LacksWritesPath => Path.Combine(Root, "restored");
 
     private NodeIdentity ThrowUnlessNew(NodeIdentity identity) =>
         identity.State == NodeState.New

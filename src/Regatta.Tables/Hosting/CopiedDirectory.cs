@@ -25,6 +25,7 @@ internal static partial class CopiedDirectory
         else
         {
             LogTaken(logger, directory.Root);
+            directory.SetMayLackWrites(true);
             directory.TakeCopy();
         }
     }
