@@ -112,6 +112,7 @@ groups:
           summary: "The newest backup of site {{ $labels.site }} is {{ $value | humanizeDuration }} old"
           description: >-
             If all sites are lost now, all writes since then are lost, too. The node's log says why backups fail.
+            At a follower site that is cut off, new backups have old data.
           runbook: docs/how-to/backup.md#back-up-regularly
 
       - alert: RegattaCertificateExpires

@@ -39,7 +39,7 @@ public sealed class BackupArchive : IAsyncDisposable
             return null;
         string id = BackupSet.IdOf(created);
         BackedUpTable described = BackedUpTable.Of(table, copy.Files, file => $"{file}-{id}");
-        return new BackupArchive(copy, described, new BackupManifest(BackupManifest.CurrentFormat, created, Node: null, [described]), id);
+        return new BackupArchive(copy, described, BackupManifest.Of(created, node: null, [described], catalogue: null), id);
     }
 
     /// <exception cref="BackupException">A file is damaged.</exception>
@@ -62,7 +62,7 @@ public sealed class BackupArchive : IAsyncDisposable
     private static long InBlocks(long bytes) => (bytes + Block - 1) / Block * Block;
 
     /// <summary>Streams one file of the table's snapshot, once and from its beginning, and verifies its hash.</summary>
-    private sealed class CopiedFile(ICopiedTable copy, int index, BackedUpFile file) : Stream
+    private sealed class CopiedFile(ICopiedTable copy, int index, BackedUpFile file) : AsyncStream
     {
         private const int PartBytes = 1 << 20;
 
@@ -73,8 +73,6 @@ public sealed class BackupArchive : IAsyncDisposable
 
         // The archive asks for the length first.
         public override bool CanSeek => true;
-
-        public override bool CanWrite => false;
 
         public override long Length => file.Bytes;
 
@@ -97,21 +95,6 @@ public sealed class BackupArchive : IAsyncDisposable
             return _position < file.Bytes || Convert.ToHexStringLower(_hash.GetCurrentHash()) == file.Hash
                 ? part.Length
                 : throw new BackupException($"file {file.Name} is damaged");
-        }
-
-        public override Task<int> ReadAsync(byte[] buffer, int offset, int count, CancellationToken cancellationToken) =>
-            ReadAsync(buffer.AsMemory(offset, count), cancellationToken).AsTask();
-
-        public override int Read(byte[] buffer, int offset, int count) => throw new NotSupportedException();
-
-        public override long Seek(long offset, SeekOrigin origin) => throw new NotSupportedException();
-
-        public override void SetLength(long value) => throw new NotSupportedException();
-
-        public override void Write(byte[] buffer, int offset, int count) => throw new NotSupportedException();
-
-        public override void Flush()
-        {
         }
     }
 }

@@ -13,9 +13,55 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
 {
     public const int CurrentFormat = 1;
 
+    /// <summary>Whether it has all tables of the site. Null: it was made by a version that did not record this.</summary>
+    public bool? IsComplete { get; init; }
+
+    /// <summary>See <see cref="AsOf"/>. Null: it was made by a version that did not record this.</summary>
+    public DateTimeOffset? DataTime { get; init; }
+
+    /// <summary>Null unless <see cref="IsComplete"/> is true.</summary>
+    public BackedUpCatalogue? Catalogue { get; init; }
+
+    /// <summary>Its tables have every write that was acknowledged before this time. The start of 1970: no such time is known.</summary>
+    [JsonIgnore]
+    public DateTimeOffset AsOf => DataTime ?? Created;
+
+    /// <summary>Also true for backups of older versions, which must stay restorable as before.</summary>
+    [JsonIgnore]
+    public bool CountsAsComplete => IsComplete != false;
+
     /// <summary>Size of all its files in bytes. Backups share those that are the same.</summary>
     [JsonIgnore]
     public long Bytes => Tables.Sum(static table => table.Bytes);
+
+    /// <param name="catalogue">Null: the backup has only some tables.</param>
+    internal static BackupManifest Of(
+        DateTimeOffset created, string? node, ImmutableArray<BackedUpTable> tables, BackedUpCatalogue? catalogue)
+    {
+        ulong staleness = tables.Max(static table => table.StalenessMs) ?? 0;
+        return new BackupManifest(CurrentFormat, created, node, tables)
+        {
+            IsComplete = catalogue is not null,
+            Catalogue = catalogue,
+            DataTime = staleness < (ulong)created.ToUnixTimeMilliseconds()
+                ? created - TimeSpan.FromMilliseconds((long)staleness)
+                : DateTimeOffset.UnixEpoch,
+        };
+    }
+
+    /// <summary>
+    /// Takes over the data time of an earlier backup whose every write this one has. Staleness is only an upper bound, and a node that was
+    /// restarted while its site was cut off knows none.
+    /// </summary>
+    internal BackupManifest NoOlderThan(BackupManifest earlier)
+    {
+        if (earlier.AsOf <= AsOf || earlier.AsOf > Created || !(Catalogue?.Revision >= earlier.Catalogue?.Revision))
+            return this;
+        ILookup<string, BackedUpTable> before = earlier.Tables.ToLookup(static table => table.Name);
+        bool hasAll = Tables.All(table => before[table.Name].All(
+            old => (table.Incarnation, table.Revision).CompareTo((old.Incarnation, old.Revision)) >= 0));
+        return hasAll ? this with { DataTime = earlier.AsOf } : this;
+    }
 
     internal byte[] Encode() => JsonSerializer.SerializeToUtf8Bytes(this, ManifestJson.Default.BackupManifest);
 
@@ -35,6 +81,14 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
     }
 }
 
+/// <summary>What a complete backup has besides its tables: the site's access rules and the hashes of its tokens.</summary>
+/// <param name="Revision">The catalogue's revision when the tables were listed.</param>
+/// <param name="Rules">As in <see cref="AccessCopy"/>, like the tokens.</param>
+public sealed record BackedUpCatalogue(ulong Revision, ImmutableArray<string> Rules, IReadOnlyDictionary<string, string> Tokens)
+{
+    public AccessCopy Access() => new() { Rules = { Rules }, Tokens = { Tokens.ToDictionary() } };
+}
+
 /// <summary>A table's entry in a backup manifest: its identity, its revision and its files.</summary>
 /// <param name="HistoryId">Random id that the leader site chose when it was founded. Hexadecimal, like the hashes.</param>
 /// <param name="Incarnation">The table's creation number: it changes when a table is deleted and created again.</param>
@@ -44,13 +98,22 @@ public sealed record BackedUpTable(
     string Name, string HistoryId, ulong Incarnation, ulong Revision, string ChainHash, ulong LogIndex, ulong LogTerm,
     ImmutableArray<BackedUpFile> Files)
 {
+    /// <summary>The staleness of a copy that may be of any age.</summary>
+    public const ulong UnknownStaleness = ulong.MaxValue;
+
+    /// <summary>Upper bound of the table's staleness when it was copied. Null: it was not measured, and counts as 0.</summary>
+    public ulong? StalenessMs { get; init; }
+
     [JsonIgnore]
     public long Bytes => Files.Sum(static file => file.Bytes);
 
     /// <param name="stored">The name in the storage for the file of a hash.</param>
     internal static BackedUpTable Of(string name, TableFiles files, Func<string, string> stored) => new(
         name, Hex(files.HistoryId), files.Incarnation, files.Revision, Hex(files.ChainHash), files.LogIndex, files.LogTerm,
-        [.. files.Files.Select(file => new BackedUpFile(file.Name, (long)file.Bytes, Hex(file.Hash), stored(Hex(file.Hash))))]);
+        [.. files.Files.Select(file => new BackedUpFile(file.Name, (long)file.Bytes, Hex(file.Hash), stored(Hex(file.Hash))))])
+    {
+        StalenessMs = files.HasStalenessMs ? files.StalenessMs : null,
+    };
 
     internal TableFiles Message()
     {

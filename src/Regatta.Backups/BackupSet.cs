@@ -34,13 +34,12 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
     private const int ManifestsToSearch = 10;
     private const string Manifests = "backups";
     private const string Pending = "pending";
-    private const string Files = "files";
+    internal const string Files = "files";
     private const string IdFormat = "yyyyMMdd'T'HHmmss.fff'Z'";
 
     /// <summary>A new backup reuses unreferenced files younger than this; pruning deletes those older than twice this.</summary>
     private static readonly TimeSpan LongestBackup = TimeSpan.FromHours(12);
 
-    private static readonly TimeSpan AbandonedAfter = TimeSpan.FromDays(7);
     private static readonly TimeSpan Pause = TimeSpan.FromSeconds(1);
 
     /// <summary>Backs up tables, each at one revision, and sends only files that the storage does not have.</summary>
@@ -57,16 +56,8 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
             string[] earlier = [.. (await NamesAsync(token)).TakeLast(ManifestsToSearch)];
             Sending sending = new(id, progress);
             await FindFilesAsync(sending, earlier, created, token);
-            List<BackedUpTable> copied = [];
-            foreach (string name in tables.Count > 0 ? tables : await source.ListAsync(token))
-            {
-                if (await CopyAsync(source, name, sending, token) is { } table)
-                    copied.Add(table);
-                else if (tables.Count > 0)
-                    throw new BackupException($"there is no table {name}");
-            }
-
-            BackupManifest manifest = new(BackupManifest.CurrentFormat, created, source.Node, [.. copied]);
+            BackupManifest manifest = sending.Earlier.Aggregate(
+                await CopyAsync(source, tables, created, sending, token), static (made, before) => made.NoOlderThan(before));
             byte[] json = manifest.Encode();
             string manifestName = NameOf(id, json);
             await storage.WriteAsync($"{Pending}/{manifestName}", stream => stream.WriteAsync(json, token).AsTask(), token);
@@ -105,25 +96,14 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         return found;
     }
 
-    /// <summary>The newest backup that is not damaged and that a node has made by itself; null if there is none.</summary>
+    /// <summary>The intact backup that a node has made last by itself; null if there is none.</summary>
     /// <param name="history">History id of the node's site.</param>
     /// <exception cref="BackupException">It is of another site.</exception>
-    public async Task<StoredBackup?> NewestOfNodesAsync(Guid history, CancellationToken token)
+    public async Task<StoredBackup?> LastOfNodesAsync(Guid history, CancellationToken token)
     {
         foreach (string name in Past(await NamesAsync(token)).Reverse())
         {
-            StoredBackup? found;
-            try
-            {
-                found = await LoadAsync(Manifests, name, token);
-            }
-            catch (BackupException)
-            {
-                // Damaged: it is as if it was never made.
-                continue;
-            }
-
-            if (found?.Manifest.Node is null)
+            if (await LoadIntactAsync(name, token) is not { Manifest.Node: not null } found)
                 continue;
             if (found.Manifest.Tables is [{ HistoryId: var other }, ..])
                 ThrowIfOther(other, history.ToString("N"));
@@ -133,16 +113,20 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         return null;
     }
 
-    /// <param name="id">Empty: the newest.</param>
-    /// <exception cref="BackupException">There is none, or it is damaged.</exception>
+    /// <summary>Among the backups that <paramref name="fits"/> accepts, the one with the newest data; null if there is none.</summary>
+    /// <exception cref="BackupException">One that could be the newest cannot be read.</exception>
+    public Task<StoredBackup?> NewestAsync(Func<BackupManifest, bool> fits, CancellationToken token) =>
+        NewestAsync(fits, name => LoadAsync(Manifests, name, token), token);
+
+    /// <summary>As <see cref="NewestAsync(Func{BackupManifest, bool}, CancellationToken)"/>, but skips what cannot be read.</summary>
+    public Task<StoredBackup?> NewestIntactAsync(Func<BackupManifest, bool> fits, CancellationToken token) =>
+        NewestAsync(fits, name => LoadIntactAsync(name, token), token);
+
+    /// <exception cref="BackupException">There is no such backup, or it is damaged.</exception>
     public async Task<StoredBackup> FindAsync(string id, CancellationToken token)
     {
-        IReadOnlyList<string> names = await NamesAsync(token);
-        string? name = id.Length == 0
-            ? Past(names).LastOrDefault()
-            : names.FirstOrDefault(name => name.StartsWith(id + "-", StringComparison.Ordinal));
-        StoredBackup? found = name is null ? null : await LoadAsync(Manifests, name, token);
-        return found ?? throw new BackupException(id.Length == 0 ? "there are no backups" : $"there is no backup {id}");
+        string? name = (await NamesAsync(token)).FirstOrDefault(name => name.StartsWith(id + "-", StringComparison.Ordinal));
+        return (name is null ? null : await LoadAsync(Manifests, name, token)) ?? throw new BackupException($"there is no backup {id}");
     }
 
     /// <summary>Reads all files of a backup.</summary>
@@ -196,33 +180,6 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
             token);
     }
 
-    /// <summary>Deletes all backups but the newest, and then the files that none of these has.</summary>
-    /// <param name="onlyOfNodes">Leaves alone, and does not count, what commands have made.</param>
-    /// <exception cref="BackupException">One is damaged, so its files are unknown. Nothing was deleted.</exception>
-    public async Task<DeletedBackups> DeleteAsync(int keep, bool onlyOfNodes, CancellationToken token)
-    {
-        DateTimeOffset now = time.GetUtcNow();
-        StoredBackup[] old = [.. (await ListSoundAsync(token)).Where(backup => !onlyOfNodes || backup.Manifest.Node is not null)
-            .SkipLast(keep)];
-        foreach (StoredBackup backup in old)
-        {
-            foreach (string name in (await NamesAsync(token)).Where(name => name.StartsWith(backup.Id + "-", StringComparison.Ordinal)))
-                await storage.DeleteAsync($"{Manifests}/{name}", token);
-        }
-
-        HashSet<string> needed = await NeededAsync(token);
-        long bytes = 0;
-        foreach (StoredFile file in await storage.ListAsync(Files, token))
-        {
-            if (needed.Contains(file.Name) || now - file.Written < 2 * LongestBackup)
-                continue;
-            await storage.DeleteAsync($"{Files}/{file.Name}", token);
-            bytes += file.Bytes;
-        }
-
-        return new DeletedBackups(old.Length, bytes);
-    }
-
     internal static string PathOf(BackedUpFile file) => $"{Files}/{file.Stored}";
 
     /// <summary>The place of a manifest.</summary>
@@ -240,53 +197,37 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
             .Where(static name => ManifestName().IsMatch(name))];
 
     /// <summary>Without those of a clock that was wrong: they would stay the newest for a long time.</summary>
-    private IEnumerable<string> Past(IEnumerable<string> names)
-    {
-        string tomorrow = IdOf(time.GetUtcNow() + TimeSpan.FromDays(1));
-        return names.TakeWhile(name => string.CompareOrdinal(name, tomorrow) < 0);
-    }
+    private IEnumerable<string> Past(IEnumerable<string> names) => names.TakeWhile(IsPast);
 
-    /// <summary>The files of all backups, also of those that are being made.</summary>
-    private async Task<HashSet<string>> NeededAsync(CancellationToken token)
+    private bool IsPast(string name) => string.CompareOrdinal(name, IdOf(time.GetUtcNow() + TimeSpan.FromDays(1))) < 0;
+
+    private async Task<StoredBackup?> NewestAsync(
+        Func<BackupManifest, bool> fits, Func<string, Task<StoredBackup?>> load, CancellationToken token)
     {
-        while (true)
+        StoredBackup? newest = null;
+        foreach (string name in Past(await NamesAsync(token)).Reverse())
         {
-            IReadOnlyList<string> before = await NamesAsync(token);
-            // In this order: a backup that ceases to be pending is among the others before.
-            IEnumerable<StoredBackup> found = [.. await ListPendingAsync(token), .. await ListSoundAsync(token)];
-            // If another process deleted a backup meanwhile, a pending backup that began after our listing may need its files.
-            if (!before.Except(await NamesAsync(token)).Any())
-                return [.. found.SelectMany(static backup => backup.Manifest.Tables).SelectMany(static table => table.Files)
-                    .Select(static file => file.Stored)];
-        }
-    }
-
-    private async Task<IReadOnlyList<StoredBackup>> ListPendingAsync(CancellationToken token)
-    {
-        List<StoredBackup> found = [];
-        foreach (StoredFile file in await storage.ListAsync(Pending, token))
-        {
-            if (time.GetUtcNow() - file.Written > AbandonedAfter)
-            {
-                // Its process was killed.
-                await storage.DeleteAsync($"{Pending}/{file.Name}", token);
-                continue;
-            }
-
-            if (await LoadAsync(Pending, file.Name, token) is { } backup)
-                found.Add(backup);
+            // AsOf <= Created: the remaining backups have no newer data.
+            if (newest is not null && string.CompareOrdinal(name, IdOf(newest.Manifest.AsOf)) < 0)
+                break;
+            if (await load(name) is { } found && fits(found.Manifest) && (newest is null || found.Manifest.AsOf > newest.Manifest.AsOf))
+                newest = found;
         }
 
-        return found;
+        return newest;
     }
 
-    private async Task<IReadOnlyList<StoredBackup>> ListSoundAsync(CancellationToken token)
+    /// <returns>Null also if it cannot be read.</returns>
+    private async Task<StoredBackup?> LoadIntactAsync(string name, CancellationToken token)
     {
-        List<string> problems = [];
-        IReadOnlyList<StoredBackup> found = await ListAsync(problems, token);
-        return problems.Count == 0
-            ? found
-            : throw new BackupException($"{problems[0]}; nobody knows which files it needs, so delete it first");
+        try
+        {
+            return await LoadAsync(Manifests, name, token);
+        }
+        catch (BackupException)
+        {
+            return null;
+        }
     }
 
     /// <summary>Finds the files that a new backup may reuse: those of other backups, and of a recently interrupted one.</summary>
@@ -295,7 +236,8 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         foreach (StoredFile file in await storage.ListAsync(Files, token))
         {
             sending.Present.Add(file.Name, file.Bytes);
-            if (now - file.Written < LongestBackup)
+            // Other names are those of encrypted files, which only their key's storage lists without the suffix.
+            if (now - file.Written < LongestBackup && file.Name.EndsWith('Z'))
                 sending.Names[file.Name[..Math.Max(0, file.Name.IndexOf('-'))]] = file.Name;
         }
 
@@ -303,12 +245,19 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         {
             try
             {
-                foreach (BackedUpTable table in (await LoadAsync(Manifests, name, token))?.Manifest.Tables ?? [])
+                if (await LoadAsync(Manifests, name, token) is not { Manifest: var manifest })
+                    continue;
+                sending.Earlier.Add(manifest);
+                foreach (BackedUpTable table in manifest.Tables)
                 {
                     sending.HistoryId = table.HistoryId;
                     foreach (BackedUpFile file in table.Files)
                         sending.Names[file.Hash] = file.Stored;
                 }
+            }
+            catch (BackupException e) when (e.IsOfOtherKey)
+            {
+                throw new BackupException($"{e.Message}; all backups in one place have the same key, or none: use another place", e);
             }
             catch (BackupException)
             {
@@ -334,6 +283,8 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         }
 
         ReadOnlySpan<byte> bytes = json.GetBuffer().AsSpan(0, (int)json.Length);
+        if (bytes.StartsWith(EncryptedFile.Magic))
+            throw BackupException.OtherKey($"{path} is encrypted, and no key file was given");
         Match parts = ManifestName().Match(name);
         return parts.Groups[2].Value == HashOf(bytes)
             ? new StoredBackup(parts.Groups[1].Value, BackupManifest.Decode(path, bytes))
@@ -343,15 +294,47 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
     [GeneratedRegex(@"^(\d{8}T\d{6}\.\d{3}Z)-([0-9a-f]{32})\.json$")]
     private static partial Regex ManifestName();
 
+    private async Task<BackupManifest> CopyAsync(
+        ITableSource source, IReadOnlyList<string> tables, DateTimeOffset created, Sending sending, CancellationToken token)
+    {
+        CatalogueCopy? listed = tables.Count > 0 ? null : await RetriedAsync(() => source.CopyCatalogueAsync(token), token);
+        List<BackedUpTable> copied = [];
+        foreach (string name in listed?.Tables ?? tables)
+        {
+            if (await RetriedAsync(() => CopyTableAsync(source, name, isListed: listed is not null, sending, token), token) is { } table)
+                copied.Add(table);
+        }
+
+        if (listed is null)
+            return BackupManifest.Of(created, source.Node, [.. copied], catalogue: null);
+        // After the tables: the rules must not be older than the data that they protect.
+        AccessCopy access = (await RetriedAsync(() => source.CopyCatalogueAsync(token), token)).Access ?? new AccessCopy();
+        return BackupManifest.Of(
+            created, source.Node, [.. copied], new BackedUpCatalogue(listed.Revision, [.. access.Rules], access.Tokens.ToDictionary()));
+    }
+
+    /// <returns>Null: it was deleted after it was listed.</returns>
+    private async Task<BackedUpTable?> CopyTableAsync(
+        ITableSource source, string name, bool isListed, Sending sending, CancellationToken token)
+    {
+        await using ICopiedTable? copy = await source.CopyAsync(name, token);
+        if (copy is not null)
+            return await SendAsync(copy, name, sending, token);
+        if (!isListed)
+            throw new BackupException($"there is no table {name}");
+        return (await source.CopyCatalogueAsync(token)).Tables.Contains(name)
+            ? throw new TryAgainException($"table {name} exists, but the node does not serve it yet")
+            : null;
+    }
+
     /// <summary>Tries again after a failure, also at another node; what was sent is not sent again.</summary>
-    private async Task<BackedUpTable?> CopyAsync(ITableSource source, string name, Sending sending, CancellationToken token)
+    private async Task<T> RetriedAsync<T>(Func<Task<T>> read, CancellationToken token)
     {
         for (int attempt = 1; ; attempt++)
         {
             try
             {
-                await using ICopiedTable? copy = await source.CopyAsync(name, token);
-                return copy is null ? null : await SendAsync(copy, name, sending, token);
+                return await read();
             }
             catch (TryAgainException) when (attempt < MostAttempts)
             {
@@ -417,6 +400,9 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
 
         /// <summary>Sizes of the files in the storage, by their name.</summary>
         public Dictionary<string, long> Present { get; } = [];
+
+        /// <summary>The latest backups in the storage.</summary>
+        public List<BackupManifest> Earlier { get; } = [];
 
         public IProgress<BackupProgress> Progress => progress;
 

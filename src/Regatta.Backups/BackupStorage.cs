@@ -6,12 +6,13 @@ public static class BackupStorage
     private const string Scheme = "s3://";
 
     /// <param name="place">A directory, or <c>s3://BUCKET/PREFIX</c>.</param>
-    /// <exception cref="BackupException">It is neither.</exception>
-    public static IBackupStorage Open(string place, TimeProvider time) =>
-        Problem(place) is { } problem ? throw new BackupException(problem)
-        : !place.StartsWith(Scheme, StringComparison.Ordinal) ? new DirectoryStorage(place, time)
-        : place[Scheme.Length..].Split('/', 2) is [var bucket, var prefix] ? new S3Storage(bucket, prefix.Trim('/'))
-        : new S3Storage(place[Scheme.Length..], "");
+    /// <param name="keyFile">The file with the key that encrypts and authenticates the backups; empty: they are plain.</param>
+    /// <exception cref="BackupException">The place is neither, or the key cannot be read.</exception>
+    public static IBackupStorage Open(string place, string keyFile, TimeProvider time)
+    {
+        BackupKey? key = keyFile.Length > 0 ? BackupKey.Read(keyFile) : null;
+        return key is null ? OpenPlain(place, time) : new EncryptedStorage(OpenPlain(place, time), key);
+    }
 
     /// <summary>What is wrong with a name for <see cref="Open"/>; null: nothing.</summary>
     public static string? Problem(string place) =>
@@ -19,4 +20,10 @@ public static class BackupStorage
             || (place.Contains("://", StringComparison.Ordinal) && !place.StartsWith(Scheme, StringComparison.Ordinal))
             ? $"must be a directory or s3://BUCKET/PREFIX, not \"{place}\""
             : null;
+
+    private static IBackupStorage OpenPlain(string place, TimeProvider time) =>
+        Problem(place) is { } problem ? throw new BackupException(problem)
+        : !place.StartsWith(Scheme, StringComparison.Ordinal) ? new DirectoryStorage(place, time)
+        : place[Scheme.Length..].Split('/', 2) is [var bucket, var prefix] ? new S3Storage(bucket, prefix.Trim('/'))
+        : new S3Storage(place[Scheme.Length..], "");
 }

@@ -8,8 +8,9 @@ public interface ITableSource
     /// <summary>Name of the node that the files come from; null: any.</summary>
     string? Node { get; }
 
+    /// <summary>The names of all tables and the access rules, as they are after this call.</summary>
     /// <exception cref="TryAgainException">The site cannot be reached now.</exception>
-    Task<IReadOnlyList<string>> ListAsync(CancellationToken cancellationToken);
+    Task<CatalogueCopy> CopyCatalogueAsync(CancellationToken cancellationToken);
 
     /// <summary>Copies a table as it is after this call; null if there is none of that name.</summary>
     /// <exception cref="TryAgainException">The site cannot be reached now.</exception>

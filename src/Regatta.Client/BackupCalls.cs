@@ -4,7 +4,7 @@ namespace Regatta.Client;
 
 /// <summary>
 /// Client for the Backup service: downloads and restores the files of tables. Throws the same exceptions as <see cref="KeyValueCalls"/>.
-/// There is no timeout: large tables take time.
+/// Files have no timeout: large tables take time.
 /// </summary>
 public sealed class BackupCalls
 {
@@ -43,6 +43,17 @@ public sealed class BackupCalls
         }
 
         return reply.Restored;
+    }
+
+    /// <summary>The names of all tables, the access rules and the hashes of tokens.</summary>
+    public Task<CatalogueCopy> CopyCatalogueAsync(CancellationToken token) =>
+        _runner.ReadAsync(static (invoker, options) => new Backup.BackupClient(invoker).CopyCatalogueAsync(new(), options), token);
+
+    /// <summary>Installs access rules and tokens if the site has no rules.</summary>
+    public Task<RestoreAccessResponse> RestoreAccessAsync(RestoreAccessRequest request, CancellationToken token)
+    {
+        UnaryCall<RestoreAccessResponse> call = (invoker, options) => new Backup.BackupClient(invoker).RestoreAccessAsync(request, options);
+        return request.DryRun ? _runner.ReadAsync(call, token) : _runner.WriteAsync(call, token);
     }
 }
 

@@ -87,7 +87,11 @@ type private Source(draw: Random) =
 
     interface ITableSource with
         member _.Node = null
-        member _.ListAsync _ = Task.FromResult<IReadOnlyList<string>>([| "table" |])
+
+        member _.CopyCatalogueAsync _ =
+            let catalogue = CatalogueCopy()
+            catalogue.Tables.Add "table"
+            Task.FromResult catalogue
 
         member _.CopyAsync(_, _) =
             let contents = [ for number in numbers -> BitConverter.GetBytes number ]

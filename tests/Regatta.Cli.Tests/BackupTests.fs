@@ -99,10 +99,10 @@ let private damaged =
         withNode (fun regatta place ->
             task {
                 let! _ = ok regatta [ "kv"; "put"; "a"; "1" ]
-                let! _ = create regatta place
-                use storage = BackupStorage.Open(place, TimeProvider.System)
+                let! id, _, _ = create regatta place
+                use storage = BackupStorage.Open(place, "", TimeProvider.System)
                 let backups = BackupSet(storage, TimeProvider.System)
-                let! whole = backups.FindAsync("", CancellationToken.None)
+                let! whole = backups.FindAsync(id, CancellationToken.None)
                 let quiet = Progress<BackupProgress>()
                 let files = DirectoryInfo(Path.Combine(place, "files")).GetFiles()
                 let draw = Random Seed.current

@@ -69,7 +69,7 @@ let private steps =
       "backup create", LeaderSite, "{dir}/backups --tables default"
       "backup list", LeaderSite, "{dir}/backups"
       "backup verify", LeaderSite, "{dir}/backups"
-      "backup restore", LeaderSite, "{dir}/backups --as table-{format} --replace --yes"
+      "backup restore", LeaderSite, "{dir}/backups --tables default --as table-{format} --replace --yes"
       "backup prune", LeaderSite, "{dir}/backups --keep 1"
       "table delete", LeaderSite, "table-{format} --dry-run"
       "table delete", LeaderSite, "table-{format} --yes"

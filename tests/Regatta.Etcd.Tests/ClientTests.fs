@@ -101,7 +101,7 @@ let private snapshots =
                     Expect.stringContains (etcdctl ports $"snapshot save {file}") "Snapshot saved" "etcdctl checks its length"
                     Machine.must "tar" [ "-xf"; file; "-C"; directory ] |> ignore
                     etcdctl ports "put key other" |> ignore
-                    regatta [ "backup"; "restore"; directory; "--replace"; "--yes" ] |> ignore
+                    regatta [ "backup"; "restore"; directory; "--tables"; Launch.table; "--replace"; "--yes" ] |> ignore
                     Expect.equal (regatta [ "kv"; "get"; "key" ]) $"{number}\n" "what was saved"
                     // The table has its history from the beginning.
                     let found = Regex.Match(regatta [ "kv"; "get"; "key"; "-o"; "json" ], @"mod_revision\D+(\d+)").Groups[1].Value

@@ -103,9 +103,12 @@ let private security =
     withExampleNodes "the commands of docs/how-to/security.md start two sites with TLS, and say who may do what" "docs/how-to/security.md"
 
 let private backups =
+    withExampleNodes "the commands of docs/how-to/backup.md back up a site of three nodes, and restore a table" "docs/how-to/backup.md"
+
+let private restore =
     withExampleNodes
-        "the commands of docs/how-to/backup.md back up a site of three nodes, and restore it from nothing"
-        "docs/how-to/backup.md"
+        "the commands of docs/how-to/emergencies/restore.md build a site with its access rules from an encrypted backup"
+        "docs/how-to/emergencies/restore.md"
 
 let private operations =
     withExampleNodes "the commands of docs/how-to/operations.md replace nodes, and let a follower site lead" "docs/how-to/operations.md"
@@ -219,6 +222,6 @@ let tests =
     testList
         "documents"
         [ links
-          yield! List.map Tier.medium [ readme; quickstart; security; operations; undo; etcd; backups ]
+          yield! List.map Tier.medium [ readme; quickstart; security; operations; undo; etcd; backups; restore ]
           Builds.exclusive developer
           yield! List.map Tier.long [ operator; evaluator; copies ] ]

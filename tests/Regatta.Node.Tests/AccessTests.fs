@@ -83,6 +83,8 @@ let private least =
           "Site.HotKeys", "read everything"
           "Backup.Copy", "read"
           "Backup.Restore", "admin"
+          "Backup.CopyCatalogue", "read everything"
+          "Backup.RestoreAccess", "admin"
           "History.Compare", "read"
           "History.Revert", "read and write"
           "History.Key", "read"

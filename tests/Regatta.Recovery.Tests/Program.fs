@@ -8,7 +8,7 @@ let private revisions = [ RevisionTests.tests ]
 
 let private missingData = []
 
-let private commands = []
+let private commands = [ PlanTests.tests; BackupTests.tests ]
 
 let private access = []
 

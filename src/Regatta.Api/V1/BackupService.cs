@@ -3,6 +3,7 @@ using Grpc.Core;
 using Regatta.Api.Transport;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server;
+using Regatta.Server.Access;
 using Regatta.Server.Backups;
 
 namespace Regatta.Api.V1;
@@ -10,7 +11,7 @@ namespace Regatta.Api.V1;
 /// <summary>
 /// Implements the gRPC service regatta.v1ext.Backup: sends a table's files to a client, and restores a table from such files.
 /// </summary>
-internal sealed class BackupService(TableCopies copies, TableRestores restores, OpenStreams streams) : Backup.BackupBase
+internal sealed class BackupService(TableCopies copies, TableRestores restores, AccessAdmin access, OpenStreams streams) : Backup.BackupBase
 {
     private static readonly ServerError TableFirst = ServerError.Invalid(
         "the first request must have a table, and the others what was asked for");
@@ -52,6 +53,12 @@ internal sealed class BackupService(TableCopies copies, TableRestores restores, 
                 new RestoreResponse { Restored = new RestoredTable { Incarnation = (ulong)incarnation, Revision = table.Files.Revision } },
                 context.CancellationToken);
         });
+
+    public override Task<CatalogueCopy> CopyCatalogue(CopyCatalogueRequest request, ServerCallContext context) =>
+        copies.CopyCatalogueAsync(GrpcCall.Of(context));
+
+    public override async Task<RestoreAccessResponse> RestoreAccess(RestoreAccessRequest request, ServerCallContext context) =>
+        new() { Installed = await access.RestoreAsync(GrpcCall.Of(context), request.Access, request.DryRun) };
 
     private static async Task<T> NextAsync<T>(IAsyncStreamReader<T> requests, CancellationToken token) =>
         await MovesOnAsync(requests, token) ? requests.Current : throw TableFirst.ToException();

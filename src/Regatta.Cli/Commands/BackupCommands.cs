@@ -8,6 +8,10 @@ namespace Regatta.Cli.Commands;
 /// <summary><c>regatta backup</c>: creates, lists, verifies, restores and prunes backups.</summary>
 internal static class BackupCommands
 {
+    private static readonly TimeSpan StaleAfter = TimeSpan.FromMinutes(1);
+
+    private static readonly string[] Columns = ["backup", "table", "revision", "bytes", "staleness_ms", "complete", "data_time"];
+
     public static Command Create(CommonOptions common) =>
         common.Connected(new Command("backup", "Back up tables of a running site, at one revision each, and restore them.")
         {
@@ -18,7 +22,8 @@ internal static class BackupCommands
     {
         BackupPlace place = new();
         ValueOption<string> tables = new(
-            "--tables", "NAMES", "Tables to back up, separated by commas. When left out: all.", defaultValue: "");
+            "--tables", "NAMES", "Tables to back up, separated by commas. When left out: all, and the access rules.",
+            defaultValue: "");
         Command command = new("create",
             "Back up tables. Files that an earlier backup in the same place has are not sent again; so use the same node each time.")
             {
@@ -32,26 +37,35 @@ internal static class BackupCommands
                 run.Context, progress => new BackupSet(storage, run.Context.Clock)
                     .CreateAsync(new SiteBackupSource(run.Client), CommaList.Split(run.Get(tables)), progress, token));
             await run.PrintFieldsAsync(("backup", created.Backup.Id), ("tables", created.Backup.Manifest.Tables.Length),
-                ("bytes", created.Backup.Manifest.Bytes), ("sent_bytes", created.Sent));
+                ("bytes", created.Backup.Manifest.Bytes), ("sent_bytes", created.Sent), ("complete", Complete(created.Backup)),
+                ("data_time", BackupPlace.DataTime(created.Backup)));
+            if (created.Backup.Manifest.Created - created.Backup.Manifest.AsOf > StaleAfter)
+                run.Warn("the site lags or is cut off, so this backup may lack recent writes", "see data_time, and `regatta site status`");
         });
     }
 
     private static Command MakeList(CommonOptions common)
     {
         BackupPlace place = new();
-        Command command = new("list", "List the tables of all backups, oldest first.");
+        Command command = new("list",
+            "List the tables of all backups, in the order in which they were made. A backup has every write from before its data time; "
+                + "a complete one has all tables and the access rules.");
         place.AddTo(command);
         return common.Runs(command, async (run, token) =>
         {
             using IBackupStorage storage = place.Open(run);
             List<string> problems = [];
             IReadOnlyList<StoredBackup> found = await new BackupSet(storage, run.Context.Clock).ListAsync(problems, token);
-            await run.PrintRowsAsync(["backup", "table", "revision", "bytes"], found.SelectMany(
-                static backup => backup.Manifest.Tables.Select(table => (object[])[backup.Id, table.Name, table.Revision, table.Bytes])));
+            await run.PrintRowsAsync(Columns, found.SelectMany(static backup => backup.Manifest.Tables, static object?[] (backup, table) =>
+            [
+                backup.Id, table.Name, table.Revision, table.Bytes,
+                table.StalenessMs == BackedUpTable.UnknownStaleness ? null : table.StalenessMs, Complete(backup),
+                BackupPlace.DataTime(backup),
+            ]));
             return problems.Count == 0
                 ? ExitCode.Ok
                 : throw new CommandException(
-                    ExitCode.Failed, string.Join("; ", problems), "delete these files: such backups cannot be restored");
+                    ExitCode.Failed, string.Join("; ", problems), "such backups cannot be restored: check the key, or delete these files");
         });
     }
 
@@ -65,7 +79,11 @@ internal static class BackupCommands
         {
             using IBackupStorage storage = place.Open(run);
             BackupSet backups = new(storage, run.Context.Clock);
-            StoredBackup backup = await backups.FindAsync(run.Get(id), token);
+            StoredBackup backup = run.Get(id).Length > 0
+                ? await backups.FindAsync(run.Get(id), token)
+                : await backups.NewestAsync(static one => one.CountsAsComplete, token)
+                    ?? await backups.NewestAsync(static _ => true, token)
+                    ?? throw new CommandException(ExitCode.Failed, "there are no backups");
             IReadOnlyList<string> problems = await BackupProgressDisplay.ShowAsync(
                 run.Context, progress => backups.VerifyAsync(backup, progress, token));
             if (problems.Count > 0)
@@ -78,14 +96,18 @@ internal static class BackupCommands
     private static Command MakePrune(CommonOptions common)
     {
         BackupPlace place = new();
-        ValueOption<int> keep = new("--keep", "COUNT", "How many of the newest backups to keep.") { Required = true };
+        ValueOption<int> keep = new("--keep", "COUNT", "How many complete backups, and how many copies of each table, to keep.")
+        {
+            Required = true,
+        };
         keep.Validators.Add(static result =>
         {
             if (result.GetValueOrDefault<int>() < 1)
                 result.AddError("--keep must be at least 1");
         });
         Command command = new("prune",
-            "Delete old backups, and the files that only they had. Files younger than a day stay until the next time.") { keep };
+            "Delete the backups with the oldest data, and the files that only they had. The backup that was made last stays, and so does "
+                + "the last copy of a table that still exists. Files younger than a day stay until the next time.") { keep };
         place.AddTo(command);
         return common.Runs(command, async (run, token) =>
         {
@@ -94,4 +116,7 @@ internal static class BackupCommands
             await run.PrintFieldsAsync(("deleted", deleted.Backups), ("bytes", deleted.Bytes));
         });
     }
+
+    private static string? Complete(StoredBackup backup) =>
+        backup.Manifest.IsComplete switch { true => "yes", false => "no", null => null };
 }

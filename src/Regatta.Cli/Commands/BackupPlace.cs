@@ -1,22 +1,40 @@
 using System.CommandLine;
+using System.Globalization;
 using Regatta.Backups;
 using Regatta.Cli.Input;
 using Regatta.Cli.Running;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary>The arguments that tell a backup command where the backups are.</summary>
+/// <summary>The arguments that tell a backup command where the backups are, and their key.</summary>
 internal sealed class BackupPlace
 {
     private readonly Positional<string> _place = new("PLACE", "Where the backups are: a directory of this machine, or s3://BUCKET/PREFIX.");
 
-    public static ValueOption<string> MakeId() =>
-        new("--backup", "BACKUP", "The backup, as `regatta backup list` names it. When left out: the newest.", defaultValue: "");
+    private readonly ValueOption<string?> _key = new("--encryption-key-file", "FILE",
+        "The key that encrypts and authenticates the backups of this place: 32 random bytes in base64. Other backups are refused.");
 
-    public void AddTo(Command command) => command.Add(_place);
+    public static ValueOption<string> MakeId() => new("--backup", "BACKUP",
+        "The backup, as `regatta backup list` names it. When left out: the complete one with the newest data.", defaultValue: "");
 
-    public IBackupStorage Open(Invocation run) =>
-        BackupStorage.Problem(run.Get(_place)) is { } problem
-            ? throw CommandException.Usage("PLACE " + problem, "")
-            : BackupStorage.Open(run.Get(_place), run.Context.Clock);
+    /// <summary>The time of a backup's data; null: unknown.</summary>
+    public static string? DataTime(StoredBackup backup) => backup.Manifest.AsOf == DateTimeOffset.UnixEpoch
+        ? null
+        : backup.Manifest.AsOf.UtcDateTime.ToString("yyyy-MM-dd'T'HH:mm:ss'Z'", CultureInfo.InvariantCulture);
+
+    public void AddTo(Command command)
+    {
+        command.Add(_place);
+        command.Add(_key);
+    }
+
+    public IBackupStorage Open(Invocation run)
+    {
+        if (BackupStorage.Problem(run.Get(_place)) is { } problem)
+            throw CommandException.Usage("PLACE " + problem, "");
+        // A script whose variable is not set must not make or accept plain backups.
+        return run.Get(_key) is ""
+            ? throw CommandException.Usage($"{_key.Name} is empty")
+            : BackupStorage.Open(run.Get(_place), run.Get(_key) ?? "", run.Context.Clock);
+    }
 }

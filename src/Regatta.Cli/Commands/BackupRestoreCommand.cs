@@ -1,8 +1,10 @@
 using System.Collections.Immutable;
 using System.CommandLine;
+using Grpc.Core;
 using Regatta.Backups;
 using Regatta.Cli.Input;
 using Regatta.Cli.Running;
+using Regatta.Client;
 using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
@@ -21,12 +23,15 @@ internal static class BackupRestoreCommand
         Flag replace = new("--replace",
             "Replace tables that exist, at every site. What was written to them since the backup is lost. "
                 + "Prints a plan and asks for confirmation.");
+        Flag withoutAccess = new("--without-access-rules",
+            "Do not install the access rules of the backups. At a site without rules, everybody can then read the restored tables.");
         Command command = new(
             "restore",
-            "Restore tables from a backup, at the leader site; its follower sites get them from there. "
+            "Restore tables from a backup, at the leader site; its follower sites get them from there. A site without access rules first "
+                + "gets those of the newest complete backup; rules that exist never change. "
                 + "A restored table is a new one for sessions and watches.")
         {
-            id, tables, name, replace, bump,
+            id, tables, name, replace, withoutAccess, bump,
         };
         place.AddTo(command);
         Confirmation confirmation = new(command);
@@ -34,8 +39,10 @@ internal static class BackupRestoreCommand
         {
             using IBackupStorage storage = place.Open(run);
             BackupSet backups = new(storage, run.Context.Clock);
-            StoredBackup backup = await backups.FindAsync(run.Get(id), token);
-            ImmutableArray<BackedUpTable> chosen = Choose(backup, CommaList.Split(run.Get(tables)));
+            string[] names = CommaList.Split(run.Get(tables));
+            StoredBackup backup =
+                await (run.Get(id).Length > 0 ? backups.FindAsync(run.Get(id), token) : NewestAsync(backups, names, token));
+            ImmutableArray<BackedUpTable> chosen = Choose(backup, names);
             if (run.Get(name) is not null && chosen.Length != 1)
                 throw CommandException.Usage($"--as is for one table, and {chosen.Length} are to be restored", "name one with --tables");
             HashSet<string> present = [.. (await run.Client.Tables.ListAsync(token)).Tables.Select(static table => table.Name)];
@@ -46,11 +53,39 @@ internal static class BackupRestoreCommand
             if (!run.Get(replace) && steps.FirstOrDefault(static step => step.Replaces) is { } taken)
                 throw new CommandException(ExitCode.Failed, $"table {taken.Name} exists, and nothing was changed",
                     "restore under another name with --as, or replace it with --replace");
+            // Not the rules of an older backup: they may have rights and tokens that were revoked since.
+            StoredBackup? newest = await backups.NewestIntactAsync(static one => one.IsComplete == true, token);
+            StoredBackup? rules = !run.Get(withoutAccess) && await RestoreAccessAsync(run, newest, isDryRun: true, token) ? newest : null;
             if ((run.Get(replace) || confirmation.IsDryRun(run))
-                && !await confirmation.ConfirmAsync(run, await PlanAsync(run, backup, steps, token), "replace", token))
+                && !await confirmation.ConfirmAsync(run, await PlanAsync(run, backup, newest, rules, steps, token), "replace", token))
                 return;
+            if (await RestoreAccessAsync(run, rules, isDryRun: false, token))
+                run.Warn($"the access rules and tokens of backup {rules!.Id} are installed", "`regatta access list` shows them");
             await RestoreAsync(run, backups, backup, steps, run.Get(bump), token);
         });
+    }
+
+    private static async Task<StoredBackup> NewestAsync(BackupSet backups, string[] names, CancellationToken token) =>
+        await backups.NewestAsync(
+            one => names.Length == 0 ? one.CountsAsComplete : !names.Except(one.Tables.Select(static table => table.Name)).Any(), token)
+        ?? throw new CommandException(
+            ExitCode.Failed, names.Length == 0 ? "there is no complete backup" : $"no backup has {string.Join(" and ", names)}",
+            "`regatta backup list` shows what each backup has; choose with --tables or --backup");
+
+    /// <returns>Whether the site gets the rules of <paramref name="backup"/>: it has some, and the site has none.</returns>
+    private static async Task<bool> RestoreAccessAsync(Invocation run, StoredBackup? backup, bool isDryRun, CancellationToken token)
+    {
+        if (backup?.Manifest.Catalogue is not { Rules.Length: > 0 } catalogue)
+            return false;
+        try
+        {
+            return (await run.Client.Backups.RestoreAccessAsync(new() { Access = catalogue.Access(), DryRun = isDryRun }, token)).Installed;
+        }
+        catch (RegattaException e) when (e.Status == StatusCode.PermissionDenied)
+        {
+            // Only a site with rules says so. The administrator of a table may still restore that table.
+            return false;
+        }
     }
 
     private static ImmutableArray<BackedUpTable> Choose(StoredBackup backup, string[] names)
@@ -61,9 +96,23 @@ internal static class BackupRestoreCommand
         return names.Length == 0 ? backup.Manifest.Tables : [.. backup.Manifest.Tables.Where(table => names.Contains(table.Name))];
     }
 
-    private static async Task<List<string>> PlanAsync(Invocation run, StoredBackup backup, Step[] steps, CancellationToken token)
+    /// <param name="newest">The complete backup with the newest data.</param>
+    /// <param name="rules">The backup whose access rules the site gets.</param>
+    private static async Task<List<string>> PlanAsync(
+        Invocation run, StoredBackup backup, StoredBackup? newest, StoredBackup? rules, Step[] steps, CancellationToken token)
     {
-        List<string> plan = [$"restore backup {backup.Id}"];
+        TimeSpan age = run.Context.Clock.GetUtcNow() - backup.Manifest.AsOf;
+        List<string> plan =
+        [
+            $"restore backup {backup.Id}, whose data is "
+                + (BackupPlace.DataTime(backup) is { } time ? $"of {time}, {age.TotalMinutes:0} min ago" : "of unknown age"),
+        ];
+        if (newest?.Manifest.AsOf > backup.Manifest.AsOf)
+            plan.Add($"backup {newest.Id} has newer data, of {BackupPlace.DataTime(newest)}");
+        if (rules is not null)
+            plan.Add($"first install the access rules and tokens of backup {rules.Id}: this site has no rules");
+        else if (newest is null)
+            plan.Add("no backup here records access rules: unless this site has rules, everybody can read the tables");
         foreach (Step step in steps)
             plan.Add(step.Replaces
                 ? $"replace table {step.Name}, which has {await KeyCount.ReadAsync(run, step.Name, KeySelection.All, token)}, "

@@ -10,8 +10,8 @@ internal sealed class SiteBackupSource(RegattaClient client) : ITableSource
 {
     public string? Node => null;
 
-    public async Task<IReadOnlyList<string>> ListAsync(CancellationToken cancellationToken) =>
-        [.. (await client.Tables.ListAsync(cancellationToken)).Tables.Select(static table => table.Name)];
+    public Task<CatalogueCopy> CopyCatalogueAsync(CancellationToken cancellationToken) =>
+        client.Backups.CopyCatalogueAsync(cancellationToken);
 
     public async Task<ICopiedTable?> CopyAsync(string table, CancellationToken cancellationToken)
     {

@@ -82,7 +82,7 @@ internal sealed class NodeMetrics
             "When the certificate in use expires, in seconds since 1970.");
         if (backups is not null)
             meter.CreateObservableGauge("regatta_backup_age_seconds", () => (long)backups.Age.TotalSeconds, null,
-                "Time since the newest backup in backup.storage, or since the node's start if there is none.");
+                "Age of the data in the newest scheduled backup in backup.storage; time since the node's start if there is none.");
         meter.CreateObservableGauge("regatta_disk_free_bytes", () => FreeSpace.BytesAvailable(options.DataDirectory), null,
             "Free bytes on the file system of the data directory.");
         meter.CreateObservableGauge(

@@ -220,11 +220,16 @@ public static partial class OptionCatalog
             "Back up all tables regularly to this directory or s3://BUCKET/PREFIX. If several nodes of a site have the same storage, "
                 + "one of them makes each backup. When empty: never.",
             static value => value.Length == 0 ? null : BackupStorage.Problem(value)),
+        Option("backup.encryption-key-file", OptionKinds.Text, o => o.Backup.EncryptionKeyFile,
+            (o, v) => o with { Backup = o.Backup with { EncryptionKeyFile = v } },
+            "File with the key that encrypts and authenticates scheduled backups: 32 random bytes in base64. "
+                + "All backups in one storage have the same key. When empty: they are not encrypted."),
         Ranged(
             "backup.interval", OptionKinds.Duration, o => o.Backup.Interval, (o, v) => o with { Backup = o.Backup with { Interval = v } },
             TimeSpan.FromSeconds(1), TimeSpan.FromDays(365), "Time between scheduled backups."),
         Ranged("backup.keep", OptionKinds.Number, o => o.Backup.Keep, (o, v) => o with { Backup = o.Backup with { Keep = v } },
-            0, 1_000_000, "Number of backups to keep in backup.storage; older ones are deleted after each scheduled backup. 0: all.",
+            0, 1_000_000, "Number of backups to keep in backup.storage; those with older data are deleted after each scheduled backup. "
+                + "0: all.",
             "backups"),
     ];
 

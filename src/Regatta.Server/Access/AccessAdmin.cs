@@ -14,7 +14,7 @@ namespace Regatta.Server.Access;
 /// Serves the administrators' calls that list and change access rules and tokens, which are stored in the catalogue (the site's system
 /// table). A change is refused if it would lock its author out. Changes return the catalogue's revision. Thread-safe.
 /// </summary>
-internal sealed class AccessAdmin(
+internal sealed partial class AccessAdmin(
     TableCatalogue catalogue, AccessControl control, Authorizer access, SiteLeadership leadership, CallDeadlines deadlines,
     TimeProvider time)
 {

@@ -21,7 +21,7 @@ internal sealed partial class AccessControl(
     private volatile bool _isReceived;
     private AccessPolicy _policy = AccessPolicy.Open;
 
-    public AccessPolicy Policy => _isReceived || Receive() ? Volatile.Read(ref _policy) : AccessPolicy.Pending;
+    public AccessPolicy Policy => _isReceived || Receive() ? Current() : AccessPolicy.Pending;
 
     /// <summary>Raised when the rules or the tokens change.</summary>
     public Signal Changed { get; } = new();
@@ -70,6 +70,19 @@ internal sealed partial class AccessControl(
                     return;
             }
         }
+    }
+
+    /// <summary>
+    /// "No rules" holds only for the catalogue's present revision. A restore writes rules and then tables: a node that applies both at once
+    /// must not serve the tables before <see cref="RunAsync"/> has read the rules.
+    /// </summary>
+    private AccessPolicy Current()
+    {
+        AccessPolicy policy = Volatile.Read(ref _policy);
+        if (!policy.Rules.IsEmpty || policy.Revision >= catalogue.Group.Reader.Revision)
+            return policy;
+        Receive();
+        return Volatile.Read(ref _policy);
     }
 
     /// <summary>Reads the rules that have arrived meanwhile, before the first call that they decide about.</summary>

@@ -6,6 +6,7 @@ using System.Text.Json;
 using System.Text.Json.Serialization;
 using Google.Protobuf;
 using Regatta.Core;
+using AccessCopy = Regatta.Protocol.V1Ext.AccessCopy;
 
 namespace Regatta.Server.Access;
 
@@ -61,10 +62,7 @@ internal sealed partial class AccessRecords : JsonSerializerContext
         using (ITableCursor cursor = view.Scan(KeyRange.Interval(Rules, RulesEnd)))
         {
             while (cursor.MoveNext())
-            {
-                RuleRecord record = Decode(cursor.Value, Default.RuleRecord, static record => record.Format);
-                rules.Add(new AccessRule(record.Who, record.Tables, ByteString.CopyFrom(record.Prefix), record.Rights));
-            }
+                rules.Add(DecodeRule(cursor.Value));
         }
 
         Dictionary<string, string> tokens = [];
@@ -76,6 +74,20 @@ internal sealed partial class AccessRecords : JsonSerializerContext
         }
 
         return new AccessPolicy(view.Revision, rules.DrainToImmutable(), tokens.ToFrozenDictionary());
+    }
+
+    /// <summary>The rules and tokens as a backup has them.</summary>
+    public static AccessCopy Copy(AccessPolicy policy) => new()
+    {
+        Rules = { policy.Rules.Select(static rule => Encoding.UTF8.GetString(Encode(rule))) },
+        Tokens = { policy.Tokens },
+    };
+
+    /// <exception cref="InvalidDataException">This version cannot read it.</exception>
+    public static AccessRule DecodeRule(ReadOnlySpan<byte> json)
+    {
+        RuleRecord record = Decode(json, Default.RuleRecord, static record => record.Format);
+        return new AccessRule(record.Who, record.Tables, ByteString.CopyFrom(record.Prefix), record.Rights);
     }
 
     private static string Hash(ReadOnlySpan<byte> bytes) => Convert.ToHexStringLower(SHA256.HashData(bytes));

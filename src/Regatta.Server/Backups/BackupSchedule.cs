@@ -9,7 +9,8 @@ namespace Regatta.Server.Backups;
 /// <summary>
 /// Backs up all tables at the configured interval. Nodes that share a backup storage need no coordination: each reads the time of the last
 /// backup from it, and their start times are staggered. The node that made the last backup is first, because it has the least to upload;
-/// the others follow in the order of their ids.
+/// the others follow in the order of their ids. A node that is up to date goes by the age of the data instead, so the backups of a site
+/// that is cut off do not delay it.
 /// </summary>
 internal sealed partial class BackupSchedule(
     ServerOptions server, NodeTables tables, TableCatalogue catalogue, SiteRpc site, TimeProvider time, ILogger<BackupSchedule> logger)
@@ -21,12 +22,14 @@ internal sealed partial class BackupSchedule(
     private readonly BackupOptions _options = server.Backup;
     private readonly DateTimeOffset _start = time.GetUtcNow();
     private long _newest = time.GetUtcNow().UtcTicks;
+    private DateTimeOffset _lastOwn = DateTimeOffset.MinValue;
 
-    /// <summary>Time since the newest backup; since this node's start if there is none. Thread-safe.</summary>
+    /// <summary>Age of the data of the newest complete backup; time since this node's start if there is none. Thread-safe.</summary>
     public TimeSpan Age => time.GetUtcNow() - new DateTimeOffset(Volatile.Read(ref _newest), TimeSpan.Zero);
 
     /// <summary>Runs until it is cancelled. A storage that cannot be opened fails at once.</summary>
-    public Task RunAsync(CancellationToken cancellationToken) => RunAsync(BackupStorage.Open(_options.Storage, time), cancellationToken);
+    public Task RunAsync(CancellationToken cancellationToken) =>
+        RunAsync(BackupStorage.Open(_options.Storage, _options.EncryptionKeyFile, time), cancellationToken);
 
     private async Task RunAsync(IBackupStorage storage, CancellationToken cancellationToken)
     {
@@ -51,7 +54,7 @@ internal sealed partial class BackupSchedule(
             if (left > TimeSpan.Zero)
                 return left < LongestPause ? left : LongestPause;
             CreatedBackup created = await backups.CreateAsync(tables, [], new Progress<BackupProgress>(), token);
-            Volatile.Write(ref _newest, created.Backup.Manifest.Created.UtcTicks);
+            _lastOwn = created.Backup.Manifest.Created;
             LogCreated(created.Backup.Id, _options.Storage, created.Sent);
             if (_options.Keep > 0)
                 await backups.DeleteAsync((int)_options.Keep, onlyOfNodes: true, token);
@@ -68,11 +71,17 @@ internal sealed partial class BackupSchedule(
     {
         int rank = site.Nodes.IndexOf(server.RaftNodeId);
         TimeSpan turn = _options.Interval / 4;
-        if (await backups.NewestOfNodesAsync(catalogue.History, token) is not { } newest)
+        StoredBackup? last = await backups.LastOfNodesAsync(catalogue.History, token);
+        if (last is null || await backups.NewestIntactAsync(static one => one.Node is not null, token) is not { } newest)
             return _start + rank * turn - time.GetUtcNow();
-        Volatile.Write(ref _newest, newest.Manifest.Created.UtcTicks);
-        TimeSpan wait = newest.Manifest.Node == tables.Node ? _options.Interval : _options.Interval + (rank + 1) * turn;
-        return newest.Manifest.Created + wait - time.GetUtcNow();
+        Volatile.Write(ref _newest, newest.Manifest.AsOf.UtcTicks);
+        // A stale node would otherwise repeat its backup without a pause.
+        bool isFresh = tables.IsFresherThan(_options.Interval);
+        BackupManifest counted = (isFresh ? newest : last).Manifest;
+        DateTimeOffset since = counted.Node == tables.Node
+            ? counted.Created
+            : (isFresh ? counted.AsOf : counted.Created) + (rank + 1) * turn;
+        return (since > _lastOwn ? since : _lastOwn) + _options.Interval - time.GetUtcNow();
     }
 
     [LoggerMessage(LogLevel.Information, "Backup {Backup} was made in {Storage}; {Bytes} bytes were new")]

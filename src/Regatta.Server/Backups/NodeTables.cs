@@ -1,8 +1,11 @@
 using System.Text;
 using Regatta.Backups;
+using Regatta.Core;
 using Regatta.Protocol.V1Ext;
+using Regatta.Server.Access;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
+using Regatta.Server.Staleness;
 using Regatta.Tables;
 using Regatta.Tables.Hosting;
 using Regatta.Tables.Snapshots;
@@ -10,14 +13,46 @@ using Regatta.Tables.Snapshots;
 namespace Regatta.Server.Backups;
 
 /// <summary>Gives the backup code access to this node's tables: lists them and takes their snapshots.</summary>
-internal sealed class NodeTables(ServerOptions options, ServedTables served, IGroupHost groups) : ITableSource
+internal sealed class NodeTables(
+    ServerOptions options, ServedTables served, TableCatalogue catalogue, IGroupHost groups, Freshness freshness) : ITableSource
 {
     public string? Node => options.EffectiveNodeName;
 
-    public Task<IReadOnlyList<string>> ListAsync(CancellationToken cancellationToken) =>
-        // With those that cannot be read here: then another node must make the backup.
-        Task.FromResult<IReadOnlyList<string>>(
-            [.. served.Snapshot.Tables.Select(static table => table.Name), .. served.Snapshot.Faults.Keys]);
+    /// <summary>Whether no table is known to be staler than this.</summary>
+    public bool IsFresherThan(TimeSpan bound) =>
+        !freshness.IsKnown || served.Snapshot.Tables.All(table => freshness.StalenessAtBarrier(table) < bound);
+
+    public async Task<CatalogueCopy> CopyCatalogueAsync(CancellationToken cancellationToken)
+    {
+        BarrierOutcome barrier = await catalogue.Group.ReadBarrierAsync(cancellationToken);
+        return barrier.Succeeded ? ReadCatalogue() : throw new TryAgainException($"the catalogue cannot be read: {barrier.Reason}");
+    }
+
+    /// <summary>Call it after a read barrier. Lists also tables that cannot be read here: then another node must make the backup.</summary>
+    public CatalogueCopy ReadCatalogue()
+    {
+        served.ThrowIfClosed();
+        CatalogueState state = catalogue.Read();
+        using ITableView view = catalogue.Group.Reader.OpenView();
+        return new CatalogueCopy
+        {
+            Revision = (ulong)state.Revision,
+            Tables = { state.Tables.Select(static table => table.Name) },
+            Access = AccessRecords.Copy(AccessRecords.Read(view)),
+        };
+    }
+
+    /// <summary>Copies a table, and records its staleness. Call it after a read barrier.</summary>
+    public async Task<(TableCopy Copy, TableFiles Files)> OpenAsync(ServedTable table, CancellationToken cancellationToken)
+    {
+        // Before the revision is read: the copy has at least what the bound promises.
+        TimeSpan? staleness = freshness.StalenessAtBarrier(table);
+        TableCopy copy = await groups.CopyAsync(table.Group.GroupId, table.Group.Reader.Revision, cancellationToken);
+        TableFiles files = CopyMessages.Write(copy.Manifest);
+        if (freshness.IsKnown)
+            files.StalenessMs = staleness is { } known ? (ulong)Freshness.Milliseconds(known) : BackedUpTable.UnknownStaleness;
+        return (copy, files);
+    }
 
     public async Task<ICopiedTable?> CopyAsync(string table, CancellationToken cancellationToken)
     {
@@ -30,7 +65,8 @@ internal sealed class NodeTables(ServerOptions options, ServedTables served, IGr
         BarrierOutcome barrier = await group.ReadBarrierAsync(cancellationToken);
         if (!barrier.Succeeded || group.Withheld is not null)
             throw new TryAgainException($"table '{table}' cannot be read by this node: {barrier.Reason ?? group.Withheld}");
-        return new Copy(await RetriedAsync(() => groups.CopyAsync(group.GroupId, group.Reader.Revision, cancellationToken)));
+        (TableCopy copy, TableFiles files) = await RetriedAsync(() => OpenAsync(found, cancellationToken));
+        return new Copy(copy, files);
     }
 
     private static async Task<T> RetriedAsync<T>(Func<Task<T>> read)
@@ -46,9 +82,9 @@ internal sealed class NodeTables(ServerOptions options, ServedTables served, IGr
     }
 
     /// <summary>Adapts a snapshot of a local table to the interface from which backups read files.</summary>
-    private sealed class Copy(TableCopy copy) : ICopiedTable
+    private sealed class Copy(TableCopy copy, TableFiles files) : ICopiedTable
     {
-        public TableFiles Files { get; } = CopyMessages.Write(copy.Manifest);
+        public TableFiles Files => files;
 
         public Task<ReadOnlyMemory<byte>> ReadAsync(FilePart part, CancellationToken cancellationToken) =>
             RetriedAsync(() => copy.ReadAsync((int)part.File, (long)part.Offset, (int)part.Count, cancellationToken));

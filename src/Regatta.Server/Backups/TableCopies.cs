@@ -7,20 +7,29 @@ using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
-using Regatta.Tables.Hosting;
 using Regatta.Tables.Snapshots;
 
 namespace Regatta.Server.Backups;
 
 /// <summary>Serves snapshots of tables to clients that make backups, file by file or as a tar archive. Thread-safe.</summary>
 internal sealed class TableCopies(
-    Authorizer access, ServedTables tables, NodeTables source, IGroupHost groups, CallDeadlines deadlines, ServerOptions options,
+    Authorizer access, ServedTables tables, NodeTables source, TableCatalogue catalogue, CallDeadlines deadlines, ServerOptions options,
     TimeProvider time)
 {
-    // One copy of each kind at a time: a client that reads slowly must not keep nodes that lag from their snapshots.
-    private SemaphoreSlim Copying { get; } = new(1);
+    private readonly CopyLimit _limit = new();
 
-    private SemaphoreSlim Archiving { get; } = new(1);
+    /// <summary>
+    /// The tables and access rules. The right to read all tables is enough: a backup job should not be an administrator, and the hash of a
+    /// token grants nothing.
+    /// </summary>
+    public async Task<CatalogueCopy> CopyCatalogueAsync(Call call)
+    {
+        access.Authorize(call, RequiredAccess.ReadAll(Access.AccessRule.AllTables));
+        access.CheckTablesToken(call);
+        using (CallDeadline deadline = deadlines.Start(call))
+            await catalogue.Group.BarrierAsync(deadline);
+        return source.ReadCatalogue();
+    }
 
     /// <summary>Copies the files of a table with every write that was acknowledged before.</summary>
     /// <param name="serve">Gets the list of files, and a function that reads a part of one. The copy is deleted when it ends.</param>
@@ -30,20 +39,16 @@ internal sealed class TableCopies(
     {
         access.Authorize(call, RequiredAccess.ReadAll(name));
         ServedTable table = tables.Get(ByteString.CopyFromUtf8(name));
-        await Copying.WaitAsync(token);
-        try
+        await _limit.RunAsync(ClientOf(call), async () =>
         {
             using (CallDeadline deadline = deadlines.Start(call))
                 await table.Group.BarrierAsync(deadline);
-            await using TableCopy copy = await groups.CopyAsync(table.Group.GroupId, table.Group.Reader.Revision, token);
-            await serve(CopyMessages.Write(copy.Manifest), part => copy.ReadAsync(
-                (int)Math.Min(part.File, int.MaxValue), (long)Math.Min(part.Offset, long.MaxValue), (int)Math.Min(part.Count, int.MaxValue),
-                token));
-        }
-        finally
-        {
-            Copying.Release();
-        }
+            (TableCopy copy, TableFiles files) = await source.OpenAsync(table, token);
+            await using (copy)
+                await serve(files, part => copy.ReadAsync(
+                    (int)Math.Min(part.File, int.MaxValue), (long)Math.Min(part.Offset, long.MaxValue),
+                    (int)Math.Min(part.Count, int.MaxValue), token));
+        });
     }
 
     /// <summary>Sends a backup of a table as a tar archive, followed by its SHA-256 hash.</summary>
@@ -51,7 +56,14 @@ internal sealed class TableCopies(
     public async Task ArchiveAsync(Call call, ByteString name, Func<ReplyHeader, ReadOnlyMemory<byte>, long, CancellationToken, Task> send)
     {
         Action reauthorize = access.AuthorizeStream(call, RequiredAccess.ReadAll(name.ToStringUtf8()));
-        await Archiving.WaitAsync(call.Cancellation);
+        await _limit.RunAsync(ClientOf(call), () => SendArchiveAsync(call, name, reauthorize, send));
+    }
+
+    private string ClientOf(Call call) => access.CallerOf(call) is { Name: { Length: > 0 } name } ? name : call.Peer;
+
+    private async Task SendArchiveAsync(
+        Call call, ByteString name, Action reauthorize, Func<ReplyHeader, ReadOnlyMemory<byte>, long, CancellationToken, Task> send)
+    {
         try
         {
             await using BackupArchive archive = await BackupArchive.OpenAsync(
@@ -78,45 +90,14 @@ internal sealed class TableCopies(
         {
             throw ServerError.Unavailable(e.Message).ToException();
         }
-        finally
-        {
-            Archiving.Release();
-        }
     }
 
     /// <summary>A write-only stream that passes each written buffer to a callback.</summary>
-    private sealed class PartStream(Func<ReadOnlyMemory<byte>, Task> send) : Stream
+    private sealed class PartStream(Func<ReadOnlyMemory<byte>, Task> send) : AsyncStream
     {
-        public override bool CanRead => false;
-
-        public override bool CanSeek => false;
-
         public override bool CanWrite => true;
-
-        public override long Length => throw new NotSupportedException();
-
-        public override long Position
-        {
-            get => throw new NotSupportedException();
-            set => throw new NotSupportedException();
-        }
 
         public override async ValueTask WriteAsync(ReadOnlyMemory<byte> buffer, CancellationToken cancellationToken = default) =>
             await send(buffer);
-
-        public override Task WriteAsync(byte[] buffer, int offset, int count, CancellationToken cancellationToken) =>
-            send(buffer.AsMemory(offset, count));
-
-        public override void Write(byte[] buffer, int offset, int count) => throw new NotSupportedException();
-
-        public override int Read(byte[] buffer, int offset, int count) => throw new NotSupportedException();
-
-        public override long Seek(long offset, SeekOrigin origin) => throw new NotSupportedException();
-
-        public override void SetLength(long value) => throw new NotSupportedException();
-
-        public override void Flush()
-        {
-        }
     }
 }

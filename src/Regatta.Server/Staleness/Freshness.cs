@@ -54,6 +54,9 @@ internal sealed class Freshness(Func<ServedTable, bool> accepts, Func<LeaderSite
     /// </summary>
     public TimeSpan? StalenessSince(long timestamp, ServedTable table) => table.Freshness.Timestamp < timestamp ? null : Age(timestamp);
 
+    /// <summary>As <see cref="Staleness"/>, as of a read barrier that has just succeeded.</summary>
+    public TimeSpan? StalenessAtBarrier(ServedTable table) => accepts(table) ? TimeSpan.Zero : Staleness(table);
+
     /// <summary>Whether the table's current state meets a bound in milliseconds.</summary>
     public bool IsMet(ulong maxStaleness, ServedTable table) => Staleness(table)?.TotalMilliseconds <= maxStaleness;
 

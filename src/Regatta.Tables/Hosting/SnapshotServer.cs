@@ -13,6 +13,7 @@ internal sealed class SnapshotServer : IAsyncDisposable
 {
     private readonly GroupSet _groups;
     private readonly TimeProvider _time;
+    private long _lastReader = SnapshotSource.FirstBackupReader;
 
     /// <param name="bytesPerSecond">0: unlimited.</param>
     public SnapshotServer(GroupContext context, GroupSet groups, long bytesPerSecond)
@@ -25,28 +26,31 @@ internal sealed class SnapshotServer : IAsyncDisposable
     public SnapshotSource Source { get; }
 
     /// <inheritdoc cref="IGroupHost.ServeFilesAsync"/>
-    public async ValueTask<ReadOnlyMemory<byte>> ServeFilesAsync(
-        Guid asker, long groupId, byte call, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
-    {
-        PeerMethod method = (PeerMethod)call;
-        if (method is not (PeerMethod.SnapshotOpen or PeerMethod.SnapshotRead or PeerMethod.SnapshotClose))
-            throw new InvalidDataException($"Call {call} is not a call for files.");
-        _ = _groups.RunningSlot(groupId);
+    public ValueTask<ReadOnlyMemory<byte>> ServeFilesAsync(
+        Guid asker, long groupId, byte call, ReadOnlyMemory<byte> request, CancellationToken cancellationToken) =>
         // Nodes of this site have positive numbers.
-        long node = BitConverter.ToInt64(asker.ToByteArray()) | long.MinValue;
-        return await Source.HandleAsync(node, groupId, method, request, cancellationToken).ConfigureAwait(false);
-    }
+        ServeAsync(BitConverter.ToInt64(asker.ToByteArray()) | long.MinValue, groupId, call, request, cancellationToken);
 
     /// <inheritdoc cref="IGroupHost.CopyAsync"/>
     public Task<TableCopy> CopyAsync(long groupId, long leastRevision, CancellationToken cancellationToken)
     {
-        Guid reader = Guid.NewGuid();
-        RemoteSitePeer here = new((call, request, token) => ServeFilesAsync(reader, groupId, call, request, token).AsTask());
+        long reader = Interlocked.Increment(ref _lastReader);
+        RemoteSitePeer here = new((call, request, token) => ServeAsync(reader, groupId, call, request, token).AsTask());
         return TableCopy.OpenAsync(
             new SnapshotCalls(here, groupId, new SnapshotFetchOptions(), _time), Source.Keep, leastRevision, cancellationToken);
     }
 
     public ValueTask DisposeAsync() => Source.DisposeAsync();
+
+    private async ValueTask<ReadOnlyMemory<byte>> ServeAsync(
+        long reader, long groupId, byte call, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
+    {
+        PeerMethod method = (PeerMethod)call;
+        if (method is not (PeerMethod.SnapshotOpen or PeerMethod.SnapshotRead or PeerMethod.SnapshotClose))
+            throw new InvalidDataException($"Call {call} is not a call for files.");
+        _ = _groups.RunningSlot(groupId);
+        return await Source.HandleAsync(reader, groupId, method, request, cancellationToken).ConfigureAwait(false);
+    }
 
     /// <param name="staged">As <see cref="SnapshotOpenRequest.Staged"/>.</param>
     private SnapshotOrigin? Origin(long groupId, UInt128 staged)

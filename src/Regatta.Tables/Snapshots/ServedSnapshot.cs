@@ -19,6 +19,9 @@ internal sealed class ServedSnapshot(Guid id, long group, UInt128 staged, string
     /// <summary>Nodes that have opened it and not closed it. A set, not a count, because requests may be repeated.</summary>
     public HashSet<long> Users { get; } = [];
 
+    /// <summary>It was created for a backup, and counts towards that limit.</summary>
+    public bool IsForBackup { get; init; }
+
     /// <summary>Reads under way.</summary>
     public int Reading { get; set; }
 

@@ -11,6 +11,7 @@ internal sealed partial class SnapshotSource
                 : $"Group {group} has no staged snapshot {request.Staged:x} on this node.");
         if (!request.IsMetBy(origin.Applied()))
             return new SnapshotOpenReply(SnapshotOpenStatus.Behind, null).Encode();
+        bool isForBackup = node >= FirstBackupReader;
         while (true)
         {
             ServedSnapshot? snapshot;
@@ -19,12 +20,12 @@ internal sealed partial class SnapshotSource
             lock (_gate)
             {
                 ObjectDisposedException.ThrowIf(_stopping.IsCancellationRequested, this);
-                snapshot = Shareable(group, request);
+                snapshot = Shareable(group, request, IsFull(isForBackup));
                 // A node that opens a new snapshot no longer reads its previous one.
                 Leave(node, group, request.Staged, snapshot, unused);
-                if (snapshot is null && _open.Count < options.MaxOpen)
+                if (snapshot is null && !IsFull(isForBackup))
                 {
-                    snapshot = Begin(group, request.Staged, origin);
+                    snapshot = Begin(group, request.Staged, origin, isForBackup);
                     isNew = true;
                 }
 
@@ -52,13 +53,13 @@ internal sealed partial class SnapshotSource
     /// <summary>
     /// A snapshot that is recent enough, or may be when it is complete. An old one is reused only if no further one may be created.
     /// </summary>
-    private ServedSnapshot? Shareable(long group, SnapshotOpenRequest least)
-    {
-        bool isFull = _open.Count >= options.MaxOpen;
-        return _open.Values.Where(snapshot => snapshot.Group == group && snapshot.Staged == least.Staged).FirstOrDefault(snapshot =>
+    private ServedSnapshot? Shareable(long group, SnapshotOpenRequest least, bool isFull) =>
+        _open.Values.Where(snapshot => snapshot.Group == group && snapshot.Staged == least.Staged).FirstOrDefault(snapshot =>
             snapshot.Manifest is not { } manifest
             || (least.IsMetBy(manifest.Applied) && (isFull || time.GetElapsedTime(snapshot.MadeAt) < options.ShareAge)));
-    }
+
+    private bool IsFull(bool isForBackup) =>
+        _open.Values.Count(snapshot => snapshot.IsForBackup == isForBackup) >= (isForBackup ? options.MaxOpenForBackups : options.MaxOpen);
 
     private void Leave(long node, long group, UInt128 staged, ServedSnapshot? except, List<ServedSnapshot> unused)
     {
@@ -67,10 +68,10 @@ internal sealed partial class SnapshotSource
             Leave(node, snapshot, unused);
     }
 
-    private ServedSnapshot Begin(long group, UInt128 staged, SnapshotOrigin origin)
+    private ServedSnapshot Begin(long group, UInt128 staged, SnapshotOrigin origin, bool isForBackup)
     {
         Guid id = Guid.NewGuid();
-        ServedSnapshot snapshot = new(id, group, staged, Path.Combine(scratch, $"snapshot-{id:N}"));
+        ServedSnapshot snapshot = new(id, group, staged, Path.Combine(scratch, $"snapshot-{id:N}")) { IsForBackup = isForBackup };
         _open.Add(id, snapshot);
         CancellationToken stop = _stopping.Token;
         snapshot.Making = Task.Run(() => Make(snapshot, origin, stop), CancellationToken.None);

@@ -18,6 +18,9 @@ internal sealed partial class SnapshotSource(
     string scratch, Func<long, UInt128, SnapshotOrigin?> find, SnapshotSourceOptions options, TimeProvider time,
     ILogger<SnapshotSource> logger) : IAsyncDisposable
 {
+    /// <summary>Readers from this number on are backups. Nodes of the site have lower numbers, and other sites negative ones.</summary>
+    public const long FirstBackupReader = 1L << 32;
+
     private readonly Lock _gate = new();
     private readonly Dictionary<Guid, ServedSnapshot> _open = [];
     private readonly ByteRate _rate = new(options.BytesPerSecond, SnapshotReadRequest.MaxCount, time);

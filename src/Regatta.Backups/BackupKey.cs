@@ -1,0 +1,45 @@
+using System.Security.Cryptography;
+using System.Text;
+
+namespace Regatta.Backups;
+
+/// <summary>The secret that encrypts and authenticates the backups of one place. Immutable and thread-safe.</summary>
+internal sealed class BackupKey
+{
+    public const int IdBytes = 8;
+
+    private const int KeyBytes = 32;
+    private const string HowToCreate = "create one with `head -c 32 /dev/urandom | base64 > FILE`";
+
+    private readonly byte[] _secret;
+
+    private BackupKey(byte[] secret) => (_secret, Id) = (secret, HKDF.Expand(HashAlgorithmName.SHA256, secret, IdBytes, [.. "id"u8]));
+
+    /// <summary>Tells a wrong key from a damaged file. Not secret.</summary>
+    public byte[] Id { get; }
+
+    /// <summary>Reads a file with 32 random bytes in base64. Passwords are refused: they could be guessed from a stolen backup.</summary>
+    /// <exception cref="BackupException">The file cannot be read, or has no such key.</exception>
+    public static BackupKey Read(string path)
+    {
+        string text;
+        try
+        {
+            text = File.ReadAllText(path);
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            throw new BackupException($"the key for backups cannot be read: {e.Message}", e);
+        }
+
+        byte[] secret = new byte[KeyBytes];
+        return Convert.TryFromBase64String(text, secret, out int length) && length == KeyBytes
+            ? new BackupKey(secret)
+            : throw new BackupException($"{path} is no key for backups, which has {KeyBytes} random bytes in base64: {HowToCreate}");
+    }
+
+    /// <summary>The cipher of one file. It depends on the name, so a file that is moved to another name cannot be read.</summary>
+    /// <param name="salt">Random, and new whenever the file is written: no key and nonce are used twice.</param>
+    public AesGcm CipherOf(string name, byte[] salt) =>
+        new(HKDF.DeriveKey(HashAlgorithmName.SHA256, _secret, KeyBytes, salt, Encoding.UTF8.GetBytes(name)), EncryptedFile.TagBytes);
+}

@@ -1,0 +1,80 @@
+namespace Regatta.Backups;
+
+// Deletes old backups and their files.
+public sealed partial class BackupSet
+{
+    private static readonly TimeSpan AbandonedAfter = TimeSpan.FromDays(7);
+
+    /// <summary>Deletes the backups that <see cref="Retention"/> does not keep, and then the files that no backup has.</summary>
+    /// <param name="onlyOfNodes">Leaves alone, and does not count, what commands have made.</param>
+    /// <exception cref="BackupException">One is damaged, so its files are unknown. Nothing was deleted.</exception>
+    public async Task<DeletedBackups> DeleteAsync(int keep, bool onlyOfNodes, CancellationToken token)
+    {
+        DateTimeOffset now = time.GetUtcNow();
+        StoredBackup[] counted =
+            [.. (await ListSoundAsync(token)).Where(backup => IsPast(backup.Id) && (!onlyOfNodes || backup.Manifest.Node is not null))];
+        HashSet<string> kept = Retention.Kept(counted, keep);
+        StoredBackup[] old = [.. counted.Where(backup => !kept.Contains(backup.Id))];
+        foreach (StoredBackup backup in old)
+        {
+            foreach (string name in (await NamesAsync(token)).Where(name => name.StartsWith(backup.Id + "-", StringComparison.Ordinal)))
+                await storage.DeleteAsync($"{Manifests}/{name}", token);
+        }
+
+        HashSet<string> needed = await NeededAsync(token);
+        long bytes = 0;
+        foreach (StoredFile file in await storage.ListAsync(Files, token))
+        {
+            if (needed.Contains(file.Name) || now - file.Written < 2 * LongestBackup)
+                continue;
+            await storage.DeleteAsync($"{Files}/{file.Name}", token);
+            bytes += file.Bytes;
+        }
+
+        return new DeletedBackups(old.Length, bytes);
+    }
+
+    /// <summary>The files of all backups, also of those that are being made.</summary>
+    private async Task<HashSet<string>> NeededAsync(CancellationToken token)
+    {
+        while (true)
+        {
+            IReadOnlyList<string> before = await NamesAsync(token);
+            // In this order: a backup that ceases to be pending is among the others before.
+            IEnumerable<StoredBackup> found = [.. await ListPendingAsync(token), .. await ListSoundAsync(token)];
+            // If another process deleted a backup meanwhile, a pending backup that began after our listing may need its files.
+            if (!before.Except(await NamesAsync(token)).Any())
+                return [.. found.SelectMany(static backup => backup.Manifest.Tables).SelectMany(static table => table.Files)
+                    .Select(static file => file.Stored)];
+        }
+    }
+
+    private async Task<IReadOnlyList<StoredBackup>> ListPendingAsync(CancellationToken token)
+    {
+        List<StoredBackup> found = [];
+        foreach (StoredFile file in await storage.ListAsync(Pending, token))
+        {
+            if (time.GetUtcNow() - file.Written > AbandonedAfter)
+            {
+                // Its process was killed.
+                await storage.DeleteAsync($"{Pending}/{file.Name}", token);
+                continue;
+            }
+
+            if (await LoadAsync(Pending, file.Name, token) is { } backup)
+                found.Add(backup);
+        }
+
+        return found;
+    }
+
+    private async Task<IReadOnlyList<StoredBackup>> ListSoundAsync(CancellationToken token)
+    {
+        List<string> problems = [];
+        IReadOnlyList<StoredBackup> found = await ListAsync(problems, token);
+        return problems.Count == 0
+            ? found
+            : throw new BackupException(
+                $"{problems[0]}; nobody knows which files it needs, so nothing was pruned. Delete it if it is damaged");
+    }
+}

@@ -1,0 +1,152 @@
+using System.Buffers.Binary;
+using System.Security.Cryptography;
+
+namespace Regatta.Backups;
+
+/// <summary>Writes and reads one encrypted and authenticated file of a backup.</summary>
+/// <remarks>
+/// Layout: <c>[magic 8] [key id 8] [salt 32]</c>, then chunks of <c>[64 KiB of AES-256-GCM] [tag 16]</c>. Only the last chunk is shorter;
+/// it may be empty. The nonce is the chunk's number and whether it is the last, so chunks cannot be reordered, dropped or appended.
+/// </remarks>
+internal static class EncryptedFile
+{
+    public const int TagBytes = 16;
+
+    private const int SaltBytes = 32;
+    private const int HeaderBytes = 8 + BackupKey.IdBytes + SaltBytes;
+    private const int NonceBytes = 12;
+    private const int ChunkBytes = 64 << 10;
+    private const int StoredChunkBytes = ChunkBytes + TagBytes;
+
+    /// <summary>The first bytes of every encrypted file; the digit is the version of the layout.</summary>
+    public static ReadOnlySpan<byte> Magic => "RGTENC1\n"u8;
+
+    /// <summary>The size of the content of a file; -1: no encrypted file has this size.</summary>
+    public static long ContentBytes(long storedBytes)
+    {
+        (long full, long last) = Math.DivRem(storedBytes - HeaderBytes, StoredChunkBytes);
+        return last < TagBytes ? -1 : (full * ChunkBytes) + last - TagBytes;
+    }
+
+    /// <param name="write">Writes the content.</param>
+    public static async Task WriteAsync(Stream target, BackupKey key, string name, Func<Stream, Task> write, CancellationToken token)
+    {
+        byte[] salt = RandomNumberGenerator.GetBytes(SaltBytes);
+        await target.WriteAsync((byte[])[.. Magic, .. key.Id, .. salt], token);
+        using AesGcm cipher = key.CipherOf(name, salt);
+        await using Encrypting content = new(target, cipher);
+        await write(content);
+        await content.EndChunkAsync(token);
+    }
+
+    /// <summary>Returns the content, which owns <paramref name="stored"/>. A read throws at any damage.</summary>
+    /// <exception cref="BackupException">The file was not written with this key, or is damaged.</exception>
+    public static async Task<Stream> OpenAsync(Stream stored, BackupKey key, string name, CancellationToken token)
+    {
+        byte[] header = new byte[HeaderBytes];
+        await stored.ReadAtLeastAsync(header, HeaderBytes, throwOnEndOfStream: false, token);
+        if (!header.AsSpan().StartsWith(Magic))
+            throw BackupException.OtherKey($"{name} is not authenticated: it was made without a key, or is forged");
+        if (!header.AsSpan(Magic.Length).StartsWith(key.Id))
+            throw BackupException.OtherKey($"{name} was made with another key");
+        return ContentBytes(stored.Length) is >= 0 and var length
+            ? new Decrypting(stored, key.CipherOf(name, header[^SaltBytes..]), name, length)
+            : throw Damaged(name);
+    }
+
+    private static BackupException Damaged(string name) => new($"{name} is damaged or forged: its authentication failed");
+
+    private static byte[] NonceOf(long chunk, int bytes)
+    {
+        byte[] nonce = new byte[NonceBytes];
+        BinaryPrimitives.WriteInt64BigEndian(nonce, chunk);
+        nonce[^1] = (byte)(bytes < ChunkBytes ? 1 : 0);
+        return nonce;
+    }
+
+    /// <summary>Encrypts what is written to it, chunk by chunk.</summary>
+    private sealed class Encrypting(Stream target, AesGcm cipher) : AsyncStream
+    {
+        private readonly byte[] _chunk = new byte[StoredChunkBytes];
+        private int _filled;
+        private long _number;
+
+        public override bool CanWrite => true;
+
+        public override async ValueTask WriteAsync(ReadOnlyMemory<byte> buffer, CancellationToken cancellationToken = default)
+        {
+            while (!buffer.IsEmpty)
+            {
+                int count = Math.Min(buffer.Length, ChunkBytes - _filled);
+                buffer[..count].CopyTo(_chunk.AsMemory(_filled));
+                buffer = buffer[count..];
+                if ((_filled += count) == ChunkBytes)
+                    await EndChunkAsync(cancellationToken);
+            }
+        }
+
+        public async Task EndChunkAsync(CancellationToken token)
+        {
+            Span<byte> content = _chunk.AsSpan(0, _filled);
+            cipher.Encrypt(NonceOf(_number++, _filled), content, content, _chunk.AsSpan(_filled, TagBytes));
+            await target.WriteAsync(_chunk.AsMemory(0, _filled + TagBytes), token);
+            _filled = 0;
+        }
+    }
+
+    /// <summary>Decrypts from any position. It returns only authenticated bytes, and reports the end only after the last chunk.</summary>
+    private sealed class Decrypting(Stream stored, AesGcm cipher, string name, long length) : AsyncStream
+    {
+        private readonly byte[] _chunk = new byte[StoredChunkBytes];
+        private long _loaded = -1;
+
+        public override bool CanRead => true;
+
+        public override bool CanSeek => true;
+
+        public override long Length => length;
+
+        public override long Position { get; set; }
+
+        public override async ValueTask<int> ReadAsync(Memory<byte> buffer, CancellationToken cancellationToken = default)
+        {
+            (long number, long offset) = Math.DivRem(Math.Min(Position, length), ChunkBytes);
+            int bytes = (int)Math.Min(ChunkBytes, length - (number * ChunkBytes));
+            if (number != _loaded)
+                await LoadAsync(number, bytes, cancellationToken);
+            int count = Math.Min(buffer.Length, bytes - (int)offset);
+            _chunk.AsMemory((int)offset, count).CopyTo(buffer);
+            Position += count;
+            return count;
+        }
+
+        protected override void Dispose(bool disposing)
+        {
+            if (disposing)
+            {
+                cipher.Dispose();
+                stored.Dispose();
+            }
+
+            base.Dispose(disposing);
+        }
+
+        private async Task LoadAsync(long number, int bytes, CancellationToken token)
+        {
+            _loaded = -1;
+            stored.Position = HeaderBytes + (number * StoredChunkBytes);
+            await stored.ReadExactlyAsync(_chunk.AsMemory(0, bytes + TagBytes), token);
+            try
+            {
+                Span<byte> content = _chunk.AsSpan(0, bytes);
+                cipher.Decrypt(NonceOf(number, bytes), content, _chunk.AsSpan(bytes, TagBytes), content);
+            }
+            catch (AuthenticationTagMismatchException)
+            {
+                throw Damaged(name);
+            }
+
+            _loaded = number;
+        }
+    }
+}
