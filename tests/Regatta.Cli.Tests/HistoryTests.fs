@@ -32,16 +32,16 @@ let private reverting =
                 let! shown = rows (run [ "table"; "revert"; "default"; "--to"; "2"; "--dry-run"; "-o"; "simple" ])
                 Expect.equal shown [ [ "a"; "2"; "1" ]; [ "b"; "-"; "1" ]; [ "c"; "3"; "-" ] ] "key, now and then"
                 let! reverted = ok (run [ "table"; "revert"; "default"; "--to"; "2"; "--yes" ])
-                Expect.equal reverted "revision 6\nchanged 3\nas_of_revision 2\n" "one revision"
+                Expect.equal reverted "revision 6\nchanged 3\nskipped 0\nas_of_revision 2\n" "one revision"
                 let! content = rows (run [ "kv"; "range"; "--all"; "-o"; "simple" ])
                 Expect.equal content [ [ "a"; "1" ]; [ "b"; "1" ] ] "the content of revision 2"
                 let! again = ok (run [ "table"; "revert"; "default"; "--to"; "2"; "--yes" ])
-                Expect.equal again "revision 6\nchanged 0\nas_of_revision 2\n" "nothing to do"
+                Expect.equal again "revision 6\nchanged 0\nskipped 0\nas_of_revision 2\n" "nothing to do"
 
                 let! _ = ok (run [ "table"; "create"; "other" ])
                 let! _ = ok (run [ "kv"; "put"; "d"; "4"; "-t"; "other" ])
                 let! like = ok (run [ "table"; "revert"; "default"; "--like"; "other"; "--yes" ])
-                Expect.equal like "revision 7\nchanged 3\nas_of_revision -\n" "two deleted, one written"
+                Expect.equal like "revision 7\nchanged 3\nskipped 0\nas_of_revision -\n" "two deleted, one written"
                 let! copied = rows (run [ "kv"; "range"; "--all"; "-o"; "simple" ])
                 Expect.equal copied [ [ "d"; "4" ] ] "the content of the other table"
 

@@ -18,7 +18,8 @@ internal sealed class HistoryService(TableHistory history) : History.HistoryBase
         await foreach ((ReplyHeader header, PastDifference found) in history.CompareAsync(
             GrpcCall.Of(context), request.Table, State(request)))
         {
-            CompareResponse page = new() { Header = V1Replies.Header(header), Revision = (ulong)found.Then };
+            CompareResponse page =
+                new() { Header = V1Replies.Header(header), Revision = (ulong)found.Then, Skipped = (ulong)found.Skipped };
             page.Differences.AddRange(
                 found.Keys.Select(static key => new Difference { Now = V1Replies.Pair(key.Now), Then = V1Replies.Pair(key.Then) }));
             await responseStream.WriteAsync(page, context.CancellationToken);
@@ -27,8 +28,16 @@ internal sealed class HistoryService(TableHistory history) : History.HistoryBase
 
     public override async Task<RevertResponse> Revert(PastState request, ServerCallContext context)
     {
-        (ReplyHeader header, long revision, int changed) = await history.RevertAsync(GrpcCall.Of(context), request.Table, State(request));
-        return new RevertResponse { Header = V1Replies.Header(header), Revision = (ulong)revision, Changed = (ulong)changed };
+        (ReplyHeader header, PastDifference reverted) = await history.RevertAsync(
+            GrpcCall.Of(context), request.Table, State(request),
+            request.HasPlannedAt ? (long)Math.Min(request.PlannedAt, long.MaxValue) : null);
+        return new RevertResponse
+        {
+            Header = V1Replies.Header(header),
+            Revision = (ulong)reverted.Then,
+            Changed = (ulong)reverted.Keys.Count,
+            Skipped = (ulong)reverted.Skipped,
+        };
     }
 
     public override async Task Key(

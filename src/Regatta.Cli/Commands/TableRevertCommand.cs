@@ -22,8 +22,8 @@ internal static class TableRevertCommand
         Command command = new(
             "revert",
             "Write a table's earlier content as one new revision. Follower sites and watches see an ordinary change; "
-                + "keys that are written meanwhile keep what was written. Prints a plan and asks for confirmation; "
-                + "--dry-run also lists the keys that would change.")
+                + "keys that are written meanwhile keep what was written, and keys that have or had a lease are skipped. "
+                + "Prints a plan and asks for confirmation; --dry-run also lists the keys that would change.")
         {
             name, to, like,
         };
@@ -48,8 +48,9 @@ internal static class TableRevertCommand
             }
 
             await confirmation.ConfirmAsync(run, [.. plan, "--dry-run lists the keys"], run.Get(name), token);
+            state.PlannedAt = pages[0].Header.Revision;
             RevertResponse reply = await run.Client.History.RevertAsync(state, token);
-            await run.PrintFieldsAsync(("revision", reply.Header.Revision), ("changed", reply.Changed),
+            await run.PrintFieldsAsync(("revision", reply.Header.Revision), ("changed", reply.Changed), ("skipped", reply.Skipped),
                 ("as_of_revision", reply.Revision > 0 || state.StateCase != PastState.StateOneofCase.OtherTable ? reply.Revision : null));
         });
     }
@@ -76,6 +77,7 @@ internal static class TableRevertCommand
             $"give table {table}, which is at revision {first.Header.Revision}, the content of "
                 + (like is null ? $"revision {first.Revision}" : $"table {like}"),
             $"delete {KeyCount.Of(deleted)}, overwrite {differences.Length - deleted - created}, bring back {created}",
+            $"skip {KeyCount.Of((long)first.Skipped)} with a lease, now or then",
         ];
     }
 

@@ -46,6 +46,10 @@ public abstract record Change
 
         /// <summary>See <see cref="GrantLeaseCommand"/>.</summary>
         public long LeaseTtl { get; init; }
+
+        /// <summary>The key's metadata after this put.</summary>
+        /// <param name="revision">The revision of the put.</param>
+        public RecordHeader HeaderAt(long revision) => new(CreateRevision, revision, Version) { Lease = Lease };
     }
 
     /// <summary>An existing key was deleted individually.</summary>

@@ -56,8 +56,7 @@ public sealed class KeyHistory(ITableReader table, ReadOnlyMemory<byte> key, lon
             for (int position = 0; position < changes.Length; position++)
             {
                 if (changes[position] is Change.Put put && IsKey(put.Key))
-                    Note(position, record.Revision, new KeyRecord(
-                        put.Key, new RecordHeader(put.CreateRevision, record.Revision, put.Version), put.Value));
+                    Note(position, record.Revision, new KeyRecord(put.Key, put.HeaderAt(record.Revision), put.Value));
                 else if (changes[position] is Change.Delete delete && IsKey(delete.Key))
                     Note(position, record.Revision, null);
             }

@@ -131,7 +131,7 @@ public sealed class PastRecords(ITableReader table, long revision, long until)
             {
                 if (!wanted.Remove(put.Key))
                     continue;
-                KeyRecord found = RecordCopy.Of(put.Key.Span, new RecordHeader(put.CreateRevision, keys.Key, put.Version), put.Value.Span);
+                KeyRecord found = RecordCopy.Of(put.Key.Span, put.HeaderAt(keys.Key), put.Value.Span);
                 _records.Add(found.Key, found);
                 Bytes += found.Value.Length;
             }

@@ -34,7 +34,7 @@ public sealed class PastValues(Func<long, ChangeParts, IChangeReader> open)
         for (int at = _changes.Length - 1; at >= 0; at--)
         {
             if (_changes[at] is Change.Put put && put.Key.Span.SequenceEqual(key.Span))
-                return new KeyRecord(put.Key, new RecordHeader(put.CreateRevision, written, put.Version) { Lease = put.Lease }, put.Value);
+                return new KeyRecord(put.Key, put.HeaderAt(written), put.Value);
         }
 
         if (replaced != _replaced)

@@ -16,7 +16,8 @@ internal readonly record struct KeyDifference(ReadOnlyMemory<byte> Key, KeyRecor
 /// <summary>The result of comparing a table with an earlier revision or another table: the keys that differ.</summary>
 /// <param name="Now">The table's revision at the time of the comparison.</param>
 /// <param name="Then">The earlier revision; 0: the table was compared with another table.</param>
-internal sealed record PastDifference(long Now, long Then, IReadOnlyList<KeyDifference> Keys);
+/// <param name="Skipped">Number of keys that differ and are not in <c>Keys</c>, because they have a lease or had one then.</param>
+internal sealed record PastDifference(long Now, long Then, IReadOnlyList<KeyDifference> Keys, int Skipped);
 
 /// <summary>Compares a table with its earlier state, or with another table. Thread-safe.</summary>
 internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions options)
@@ -68,7 +69,7 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
                             + "restore a backup under another name, and revert to that table").ToException();
                 }
 
-                return new PastDifference(view.Revision, revision, found.Keys);
+                return new PastDifference(view.Revision, revision, found.Keys, found.Skipped);
             },
             token);
 
@@ -108,7 +109,7 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
                         return !hasNow && !hasThen;
                     },
                     isLarge: true, token);
-                return new PastDifference(view.Revision, 0, found.Keys);
+                return new PastDifference(view.Revision, 0, found.Keys, found.Skipped);
             },
             token);
 
@@ -135,10 +136,19 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
 
         public List<KeyDifference> Keys { get; } = [];
 
+        public int Skipped { get; private set; }
+
         public void Add(ReadOnlyMemory<byte> key, KeyRecord? now, KeyRecord? then)
         {
             if (now is null ? then is null : then is not null && now.Value.Span.SequenceEqual(then.Value.Span))
                 return;
+            // Such a key says that its holder is alive. Deleting it breaks a lock that is held; bringing it back makes one that never ends.
+            if (now is { Header.Lease: not 0 } || then is { Header.Lease: not 0 })
+            {
+                Skipped++;
+                return;
+            }
+
             KeyDifference found = new(key, withValues ? now : now is null ? null : new KeyRecord(key, now.Header, default), then);
             Keys.Add(found);
             if (Keys.Count > MostKeys || (_bytes += found.Bytes) > comparison.MostHeld(withValues))

@@ -63,8 +63,10 @@ internal sealed class TableHistory(
     }
 
     /// <summary>Writes the earlier state as one new revision.</summary>
-    /// <returns>The revision of the earlier state, and the number of keys that were changed.</returns>
-    public async Task<(ReplyHeader Header, long Revision, int Changed)> RevertAsync(Call call, ByteString name, EarlierState? state)
+    /// <param name="plannedAt">Keys that were changed after this revision stay as they are; null: the present one.</param>
+    /// <returns>The comparison, with the keys that were changed.</returns>
+    public async Task<(ReplyHeader Header, PastDifference Reverted)> RevertAsync(
+        Call call, ByteString name, EarlierState? state, long? plannedAt)
     {
         access.Authorize(
             call, [.. RequiredToRead(name, state), new RequiredAccess(AccessRights.Write, name.ToStringUtf8(), RequiredAccess.AllKeys)]);
@@ -77,6 +79,8 @@ internal sealed class TableHistory(
         try
         {
             found = await FindAsync(table, state, withValues: false, deadline.Token);
+            if (plannedAt < found.Now)
+                found = await WithoutChangesAfterAsync(plannedAt.Value, found, table, deadline.Token);
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {
@@ -90,12 +94,12 @@ internal sealed class TableHistory(
             if (outcome.Result is not TxnResult written)
                 throw Failures.Proposal(outcome, deadline);
             if (written.Succeeded)
-                return (table.Header(written.Revision), found.Then, left.Length);
+                return (table.Header(written.Revision), found with { Keys = left });
             // Somebody has written to some of the keys since they were compared: those keep what was written.
             left = [.. left.Where(one => ModRevision(table.Group.Reader, one.Key) == (one.Now?.Header.ModRevision ?? 0))];
         }
 
-        return (table.Header(), found.Then, 0);
+        return (table.Header(), found with { Keys = [] });
     }
 
     /// <summary>The changes of a key in pages, oldest first, each with the time by which it was written; null: not known.</summary>
@@ -148,6 +152,15 @@ internal sealed class TableHistory(
     private static RequiredAccess[] RequiredToRead(ByteString table, EarlierState? state) => state is EarlierState.OfTable other
         ? [RequiredAccess.ReadAll(table.ToStringUtf8()), RequiredAccess.ReadAll(other.Name)]
         : [RequiredAccess.ReadAll(table.ToStringUtf8())];
+
+    private async Task<PastDifference> WithoutChangesAfterAsync(
+        long revision, PastDifference found, ServedTable table, CancellationToken token)
+    {
+        // A key that was deleted since has no mod revision.
+        PastDifference since = await comparison.WithRevisionAsync(table.Group.Reader, revision, withValues: false, token);
+        HashSet<ReadOnlyMemory<byte>> changed = new(since.Keys.Select(static one => one.Key), KeyComparer.Instance);
+        return found with { Keys = [.. found.Keys.Where(one => !(one.Now?.Header.ModRevision > revision) && !changed.Contains(one.Key))] };
+    }
 
     private async Task<PastDifference> FindAsync(ServedTable table, EarlierState? state, bool withValues, CancellationToken token)
     {
