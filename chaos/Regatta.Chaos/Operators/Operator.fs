@@ -21,6 +21,8 @@ type Operator(sites: Deployment, tokens: Tokens, backupPlace: string, history: H
     let mutable mayLead = set [ 0 ]
     let mutable replaced: Set<int> = Set.empty
     let mutable revocations = 0
+    /// Only after that may tables be fenced.
+    let mutable wasRolledBack = false
 
     let table site name = V1Table(sites.Endpoints[site], name, tokens.Admin)
     let note (event: Event) = history.Add("operator", history.Now, event)
@@ -89,10 +91,12 @@ type Operator(sites: Deployment, tokens: Tokens, backupPlace: string, history: H
             return Undid(name, since, after)
         }
 
+    let following site =
+        V1Ext.Site.SiteClient(sites.Endpoints[site].V1).FollowingAsync(V1Ext.FollowingRequest(), Calls.options tokens.Admin).ResponseAsync
+
     let isLeader site =
         task {
-            let client = V1Ext.Site.SiteClient sites.Endpoints[site].V1
-            let! reply = client.FollowingAsync(V1Ext.FollowingRequest(), Calls.options tokens.Admin).ResponseAsync
+            let! reply = following site
             return not reply.IsFollower
         }
 
@@ -216,6 +220,36 @@ type Operator(sites: Deployment, tokens: Tokens, backupPlace: string, history: H
             do! start site
         }
 
+    let rollBack site =
+        task {
+            use scratch = new Scratch()
+            let host = sites.Hosts[site]
+            let copy (source: string) (target: string) = Machine.must "cp" [ "-a"; source; target ] |> ignore
+            do! host.Kill()
+            copy host.DataDirectory (scratch.Sub "data")
+            do! start site
+            let! _ = leads site ()
+            do! letClientsWork ()
+            do! host.Kill()
+            host.Wipe()
+            copy (scratch.Sub "data") host.DataDirectory
+            wasRolledBack <- true
+            do! start site
+        }
+
+    let adopt site (name: string) = run site $"table adopt {name} --yes"
+
+    /// Does what the operations guide says about fenced tables.
+    let adoptFenced site =
+        task {
+            let! status = following site
+
+            for followed in status.Tables do
+                if followed.Following.State = V1.Following.Types.State.Fenced then
+                    let! _ = adopt site followed.Name
+                    ()
+        }
+
     let rec perform (siteOf: Role -> int) isAlone (step: Step) : Task =
         match step with
         | Cut role -> sites.Cut(siteOf role)
@@ -239,9 +273,10 @@ type Operator(sites: Deployment, tokens: Tokens, backupPlace: string, history: H
         | Restore role -> restore isAlone (siteOf role)
         | Recreate role -> recreate isAlone (siteOf role)
         | Revert role -> revert isAlone (siteOf role)
-        | Adopt role -> run (siteOf role) $"table adopt {Layout.kept} --yes"
+        | Adopt role -> adopt (siteOf role) Layout.kept
         | Revoke role -> revoke (siteOf role)
         | Recover role -> recover isAlone (siteOf role)
+        | RollBack role -> rollBack (siteOf role)
         | Together(first, second) -> Task.WhenAll(perform siteOf false first, perform siteOf false second)
 
     /// Writes a new value to each table at the only leader site. Returns that site if all sites show the values soon.
@@ -279,6 +314,7 @@ type Operator(sites: Deployment, tokens: Tokens, backupPlace: string, history: H
                                     })
 
                             isAgreed <- shown.IsSome
+                            if wasRolledBack && not isAgreed then do! adoptFenced site.Site
 
                 return if isAgreed then Some leader else None
             | _ -> return None

@@ -33,6 +33,8 @@ type Step =
     | Revoke of Role
     /// Kills its node, runs `site recover` on the directory, and starts it.
     | Recover of Role
+    /// Copies its directory, lets it run, and puts the copy back.
+    | RollBack of Role
     | Together of Step * Step
 
 /// Draws sequences. A sequence has episodes; before each one all faults are healed and the sites agree.
@@ -75,11 +77,17 @@ module Steps =
           one draw [ command (); Recover Leader; Recover(anywhere ()) ]
           Together(command (), one draw [ command (); command (); Force Third; Kill(anywhere ()) ]) ]
 
+    /// The leader site loses writes that its follower sites have, so their tables are fenced.
+    let private rollBack (draw: Random) =
+        [ RollBack Leader
+          one draw [ Adopt Follower; Together(Adopt Follower, Adopt Third); Together(Adopt Follower, Kill Follower) ]
+          one draw [ Backup Third; Revert Leader; Restore Leader; Promote Follower ] ]
+
     /// The episodes of a seed. The first one begins with a backup, so that there is one to restore.
     let ofSeed (seed: int) : Step list list =
         // Neighbouring seeds give Random similar first numbers.
         let draw = Random(BitConverter.ToInt32(Security.Cryptography.SHA256.HashData(BitConverter.GetBytes seed), 0))
         let episode () = one draw [ disaster; disaster; fetch; mixture; mixture ] draw
-        [ Backup Leader :: episode (); episode () ]
+        [ Backup Leader :: episode (); episode (); if draw.Next 5 = 0 then rollBack draw ]
 
     let show (steps: Step list) = steps |> List.map (sprintf "%0A") |> String.concat ", "
