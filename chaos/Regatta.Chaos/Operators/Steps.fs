@@ -52,7 +52,9 @@ module Steps =
           if isLost then Kill Leader
           Start Follower
           Force Follower
-          if draw.Next 2 = 0 then change draw (if isLost then Follower else one draw [ Leader; Leader; Follower ]) ]
+          if draw.Next 2 = 0 then change draw (if isLost then Follower else one draw [ Leader; Leader; Follower ])
+          // This takes it above the revisions of its successor.
+          if not isLost then Restore Leader ]
 
     /// Commands at a site that is fetching a table.
     let private fetch (draw: Random) =
