@@ -35,7 +35,7 @@ let private checks =
     [ passes "lists and writes that agree" [ written 3L "x"; listed 3L "x"; listed 3L "x"; written 4L "y"; listed 4L "y" ]
       passes "one revision in two tables" [ listed 3L "x"; Listed(Layout.recreated, listing 3L []) ]
       fails "revisions" "two lists of one revision that differ" [ listed 3L "x"; listed 3L "y" ]
-      fails "revisions" "two writes with one revision" [ written 3L "x"; written 3L "y" ]
+      fails "revisions" "two writes with one revision, also while two sites lead" [ Split; written 3L "x"; written 3L "y" ]
       fails "revisions" "a list that lacks the write of its revision" [ listed 3L "y"; written 3L "x" ]
 
       passes "a cache that equals the table at an earlier revision" [ CacheAtEnd(table, Some(listing 3L []), listing 4L []) ]
@@ -46,6 +46,7 @@ let private checks =
       passes "fencing numbers that grow in each table" [ locked 4L; locked 9L; Locked(Layout.recreated, 2L) ]
       passes "a fencing number that falls while two sites lead" [ locked 9L; Split; locked 4L; Met; locked 10L ]
       fails "fences" "a fencing number that falls" [ locked 9L; locked 4L ]
+      fails "fences" "a write below an earlier fencing number" [ locked 9L; written 4L "x" ]
       fails "fences" "a fencing number that is used again" [ locked 9L; locked 9L ]
       fails "fences" "a fencing number below the former leader site's after they met" [ Split; locked 9L; Met; locked 4L ]
       testCase "concurrent locks may have their fencing numbers in any order" (fun () ->

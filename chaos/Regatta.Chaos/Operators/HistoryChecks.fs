@@ -81,13 +81,14 @@ let caches (history: Entry list) =
           | _ -> () ]
 
 /// R1: a lock has a higher fencing number than all that were granted before it was asked for. Locks that are taken while two sites lead
-/// are exempt, but those after the sites have met must be above them, too.
+/// are exempt, but those after the sites have met must be above them, too. Each write counts as a lock: its revision could be a fence.
 let fences (history: Entry list) =
     let isSplit = isSplit history
 
     let locks =
         [ for entry in history do
               match entry.Event with
+              | Written(table, fence, _, _)
               | Locked(table, fence) -> entry, table, fence
               | _ -> () ]
 

@@ -54,10 +54,10 @@ let private perform (sites: Deployment) (seed: int) (history: History) (journal:
                 do! operator.Play(episodes[number - 1], leader.Value)
                 let! next = operator.Settle()
                 leader <- next
+                // What clients see after the sites have met, before the next episode can hide it.
+                do! operator.LetClientsWork()
 
         if leader.IsSome then
-            // Locks and sessions must be seen after the last meeting, too.
-            do! operator.LetClientsWork()
             do! applications.StopWork()
             do! operator.Conclude(leader.Value, applications.Caches)
     }
