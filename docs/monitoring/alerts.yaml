@@ -38,6 +38,19 @@ groups:
             their writes fail. The command `regatta site status` shows the tables and the reason.
           runbook: docs/how-to/operations.md#a-follower-site-lags
 
+      - alert: RegattaTableIsMissing
+        # The node may be ready: only the calls to this table fail.
+        expr: max by (site, table) (regatta_table_missing{job="regatta"}) == 1
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Table {{ $labels.table }} has not arrived at site {{ $labels.site }}"
+          description: >-
+            Reads of the table fail there, or get the table from before a restore, and the site cannot back it up. A large table may need
+            longer. The command `regatta site status` shows the progress, and the reason if there is none.
+          runbook: docs/how-to/operations.md#a-follower-site-lags
+
       - alert: RegattaNodeNotReady
         expr: (regatta_ready{job="regatta"} or up{job="regatta"} * 0) == 0
         for: 5m

@@ -17,6 +17,15 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="RegattaNodeRestarts", alertstate="firing"})
         eval_time: 30m
 
+  - interval: 1m
+    input_series:
+      - { series: 'regatta_table_missing{job="regatta", site="far", table="large", instance="1"}', values: "1x30" }
+      - { series: 'regatta_table_missing{job="regatta", site="far", table="small", instance="1"}', values: "1x5 0x25" }
+    promql_expr_test:
+      - expr: count by (table) (ALERTS{alertname="RegattaTableIsMissing", alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{ labels: '{table="large"}', value: 1 }]
+
   - interval: 2m
     input_series:
       - series: 'regatta_backup_age_seconds{job="regatta", site="fails", instance="1"}'

@@ -69,11 +69,12 @@ module Followers =
                     return Some(reply.Kvs |> Seq.tryHead |> Option.map (fun pair -> pair.Value.ToStringUtf8()))
                 with :? RpcException as e when
                     e.StatusCode = StatusCode.NotFound
+                    || e.Status.Detail.Contains "has not arrived at this node yet"
                     || e.Status.Detail.StartsWith(
                         "this node of a new follower site has not received the access rules",
                         StringComparison.Ordinal
                     ) ->
-                    // The catalogue has not brought the table, or not come at all yet.
+                    // The catalogue or the table has not arrived yet.
                     return None
             })
 

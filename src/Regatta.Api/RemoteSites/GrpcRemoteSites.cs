@@ -48,9 +48,7 @@ internal sealed class GrpcRemoteSites(ChannelSet endpoints, CertificateStore cer
             CallOptions call = new(deadline: (time.GetUtcNow() + AnswerTimeout).UtcDateTime, cancellationToken: cancellationToken);
             MetadataResponse reply = await new Metadata.MetadataClient(route.Invoker).GetAsync(new MetadataRequest(), call);
             Guid? history = reply.HistoryId.Length == 16 ? new Guid(reply.HistoryId.Span, bigEndian: true) : null;
-            // Go Regatta has tables and nothing else.
-            bool isEmpty = history is null ? reply.Tables.Count == 0 : reply.CatalogueIsEmpty;
-            return new LeaderSiteTables(history, [.. reply.Tables.Select(static table => table.Name)], isEmpty);
+            return new LeaderSiteTables(history, [.. reply.Tables.Select(static table => table.Name)]);
         }
         catch (RpcException e)
         {

@@ -98,9 +98,12 @@ internal sealed partial class NodeHost(NodeOptions options, ILoggerFactory logge
         IGroupHost groups = await openGroups(directory, options, certificates, _progress, loggers, time, cancellationToken);
         _close.Push(_ => groups.DisposeAsync().AsTask());
         _diskFailure = groups.Failure;
+        ArrivalStore arrivals = new(directory);
+        if (options.Role == NodeRole.Follower && !groups.OnDisk.Contains(CatalogueKeys.CatalogueGroup))
+            arrivals.ExpectCatalogue();
         TableCatalogue catalogue = await TablesStart.OpenCatalogueAsync(groups, directory.Identity.History, time, cancellationToken);
 
-        IHost host = Build(directory, certificates, groups, catalogue);
+        IHost host = Build(directory, certificates, groups, catalogue, arrivals);
         _close.Push(_ => ((IAsyncDisposable)host).DisposeAsync().AsTask());
         // Creates the parts. If one cannot be created, there is nothing to stop yet.
         host.Services.GetServices<IHostedService>();
@@ -110,14 +113,15 @@ internal sealed partial class NodeHost(NodeOptions options, ILoggerFactory logge
         return (host.Services, rest.Address);
     }
 
-    private IHost Build(NodeDirectory directory, NodeCertificates certificates, IGroupHost groups, TableCatalogue catalogue)
+    private IHost Build(
+        NodeDirectory directory, NodeCertificates certificates, IGroupHost groups, TableCatalogue catalogue, ArrivalStore arrivals)
     {
         HostApplicationBuilder builder = Host.CreateEmptyApplicationBuilder(new HostApplicationBuilderSettings());
         builder.Services
             .AddSingleton<IHostLifetime, InertLifetime>()
             .AddSingleton<ILoggerFactory>(new QuietLoggers(loggers))
             .AddSingleton(time).AddSingleton(options).AddSingleton<ServerOptions>(options).AddSingleton(_progress).AddSingleton(_ports)
-            .AddSingleton(directory).AddSingleton(certificates).AddSingleton(catalogue)
+            .AddSingleton(directory).AddSingleton(certificates).AddSingleton(catalogue).AddSingleton(arrivals)
             .AddSingleton(groups).AddSingleton(groups.Site).AddSingleton(groups.Membership)
             .AddNodeMetrics()
             .AddServer(options, catalogue.FollowsGoRegatta)

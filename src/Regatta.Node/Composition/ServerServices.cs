@@ -42,7 +42,9 @@ internal static class ServerServices
         .AddAdministration(options);
 
     private static IServiceCollection AddTables(this IServiceCollection services) => services
-        .AddAll(typeof(ServedTables), typeof(TableReconciler), typeof(TablesStart))
+        .AddSingleton<TablesStart>()
+        .AddSingleton(static parts => new ServedTables { CatalogueArrival = parts.Get<ArrivalStore>().Of(CatalogueKeys.CatalogueGroup) })
+        .AddSingleton(static parts => parts.Create<TableReconciler>((Func<long, bool>)parts.Get<SiteLeadership>().HasCreated))
         .AddSingleton(static parts =>
         {
             NodeIdentity identity = parts.Get<NodeDirectory>().Identity;
@@ -66,7 +68,7 @@ internal static class ServerServices
     {
         services
             .AddAll(typeof(EpochGossip), typeof(TableEpochs), typeof(SiteFollower), typeof(SiteFollowing), typeof(LeaderSiteSnapshots))
-            .AddAll(typeof(TableFeeds), typeof(FollowerRequests), typeof(HistoryBreaks))
+            .AddAll(typeof(TableFeeds), typeof(FollowerRequests), typeof(HistoryBreaks), typeof(TableArrivals))
             .AddAll(typeof(PeerProbe), typeof(LeaderSiteProbe), typeof(WatermarkCollector), typeof(FreshnessProbes))
             .AddSingleton(static parts => parts.Create<ProbeMessages>(parts.Get<TableCatalogue>().History))
             .AddSingleton(parts =>
@@ -75,7 +77,8 @@ internal static class ServerServices
                 return new Freshness(
                     leadership.Accepts, () => leadership.Leads ? null : probe, !followsGoRegatta, parts.Get<TimeProvider>());
             })
-            .AddLoop<SiteFollower>(static follower => follower.RunAsync);
+            .AddLoop<SiteFollower>(static follower => follower.RunAsync)
+            .AddLoop<TableArrivals>(static arrivals => arrivals.RunAsync);
         return followsGoRegatta ? services : services
             .AddLoop<EpochGossip>(static gossip => gossip.RunAsync)
             .AddLoop<TableEpochs>(static epochs => epochs.RunAsync)
@@ -87,7 +90,8 @@ internal static class ServerServices
         .AddSingleton(parts => new AccessControl(
             parts.Get<TableCatalogue>(),
             options.Jwt.KeysFile.Length > 0 ? parts.Create<WebTokens>(options.Jwt) : null,
-            () => parts.Get<SiteFollower>().HasCatalogue,
+            // Go Regatta has no access rules.
+            () => parts.Get<ServedTables>().HasCatalogue || parts.Get<TableCatalogue>().FollowsGoRegatta,
             parts.Get<ILogger<AccessControl>>()))
         .AddSingleton(parts => new Authorizer(
             parts.Get<AccessControl>(), options.AuditFile.Length > 0 ? parts.Get<AuditLog>() : null, options, parts.Get<TimeProvider>()))

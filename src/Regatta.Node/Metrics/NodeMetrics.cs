@@ -53,6 +53,11 @@ internal sealed class NodeMetrics
             null,
             "1 while this node does not serve the table, "
                 + "because its state differs from the leader's or was not compared with it since the start.");
+        meter.CreateObservableGauge(
+            "regatta_table_missing",
+            () => _statuses.Latest.Select(static one => Measure(one.Table, one.Table.HasArrived ? 0 : 1)),
+            null,
+            "1 while the table has not arrived at this node: its first fetch, or the fetch after a restore, is not complete.");
         meter.CreateObservableGauge(StalenessGauge.Name, staleness.Measure, null, StalenessGauge.Description);
         meter.CreateObservableGauge(
             "regatta_ready", () => readiness.Reasons().Count == 0 ? 1 : 0, null, "1 if every table accepts writes.");

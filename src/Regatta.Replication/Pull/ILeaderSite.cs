@@ -27,10 +27,7 @@ public interface ILeaderSite
 /// <summary>The leader site's table names and its history id (a random id from when the first leader site was created).</summary>
 /// <param name="History">The history id; null: the leader site runs Go Regatta, which has none.</param>
 /// <param name="Names">The names of its tables.</param>
-/// <param name="IsCatalogueEmpty">
-/// The leader site's catalogue (the system table that lists tables and access rules) has nothing to replicate.
-/// </param>
-public sealed record LeaderSiteTables(Guid? History, IReadOnlyList<string> Names, bool IsCatalogueEmpty)
+public sealed record LeaderSiteTables(Guid? History, IReadOnlyList<string> Names)
 {
     /// <summary>The name under which a leader site serves its catalogue to follower sites. No table can have it.</summary>
     public const string Catalogue = "$catalogue";

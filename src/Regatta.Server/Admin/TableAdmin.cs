@@ -42,7 +42,7 @@ internal sealed class TableAdmin(
     public async Task<ImmutableArray<CatalogueTable>> ListAsync(Call call)
     {
         access.CheckTablesToken(call);
-        served.ThrowIfClosed();
+        served.ThrowUnlessListed();
         using CallDeadline deadline = deadlines.Start(call);
         await catalogue.Group.BarrierAsync(deadline);
         return catalogue.Read().Tables;

@@ -170,12 +170,13 @@ internal sealed class TableMaintenance(
     private ServedTable Find(ByteString name)
     {
         Validation.ThrowIfEmpty(name);
-        return tables.Get(name);
+        return tables.GetOpen(name);
     }
 
     private async Task<ServedTable> OpenAsync(Call call, ByteString name)
     {
-        ServedTable table = Find(name);
+        Validation.ThrowIfEmpty(name);
+        ServedTable table = tables.FindReplaced(name) ?? tables.Get(name);
         using CallDeadline deadline = deadlines.Start(call);
         if (call.HasEtcdRules)
             await leadership.TakeFirstRevisionAsync(table, deadline);

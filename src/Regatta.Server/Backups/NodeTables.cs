@@ -31,7 +31,7 @@ internal sealed class NodeTables(
     /// <summary>Call it after a read barrier. Lists also tables that cannot be read here: then another node must make the backup.</summary>
     public CatalogueCopy ReadCatalogue()
     {
-        served.ThrowIfClosed();
+        served.ThrowUnlessListed();
         CatalogueState state = catalogue.Read();
         using ITableView view = catalogue.Group.Reader.OpenView();
         return new CatalogueCopy
@@ -60,6 +60,8 @@ internal sealed class NodeTables(
             throw new IOException(fault.Message);
         if (!served.Snapshot.TryGet(Encoding.UTF8.GetBytes(table), out ServedTable? found))
             return null;
+        if (!found.HasArrived)
+            throw new TryAgainException(found.NotArrived);
         ITableGroup group = found.Group;
         // A node that is cut off must not pass old tables off as new.
         BarrierOutcome barrier = await group.ReadBarrierAsync(cancellationToken);

@@ -37,7 +37,11 @@ internal abstract record Query
 /// <summary>The freshness that a read requires: consistency level, minimum revision and maximum staleness.</summary>
 /// <param name="MinRevision">The read must see at least this revision; 0: no minimum.</param>
 /// <param name="MaxStalenessMs">The read must see every write acknowledged more than this many milliseconds ago; 0: no limit.</param>
-internal readonly record struct Recency(ReadConsistency Consistency, long MinRevision = 0, ulong MaxStalenessMs = 0);
+internal readonly record struct Recency(ReadConsistency Consistency, long MinRevision = 0, ulong MaxStalenessMs = 0)
+{
+    /// <summary>The group of the table that answers the read although a restore has replaced it; 0: the present table answers.</summary>
+    public long ReplacedGroup { get; init; }
+}
 
 /// <summary>
 /// The consistency level of a read: which earlier writes it must see. The numbers match those of the gRPC API (regatta.v1).

@@ -54,7 +54,17 @@ internal sealed record SiteNodeRecord(int Format, Guid Site, long NodeId, string
 /// </summary>
 /// <param name="Format">Version of this record; 1.</param>
 /// <param name="Deleted">When the table was deleted, by the clock of the node that took the request; for display only.</param>
-internal sealed record TombstoneRecord(int Format, string Name, long GroupId, DateTimeOffset Deleted);
+/// <param name="ReplacedBy">The group of the restored table that took the name in the same revision; 0: none.</param>
+/// <param name="First">See <see cref="CatalogueTable.First"/>.</param>
+internal sealed record TombstoneRecord(
+    int Format, string Name, long GroupId, DateTimeOffset Deleted,
+    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long ReplacedBy = 0,
+    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long First = 0)
+{
+    /// <summary>The table that was deleted.</summary>
+    [JsonIgnore]
+    public CatalogueTable Table => new(Name, CatalogueKeys.NumberIn(GroupId), Written: 0, Created: default) { First = First };
+}
 
 /// <summary>
 /// Encodes and decodes the records of the catalogue (the site's list of tables). They are JSON: they are few and small, and an operator can

@@ -7,10 +7,14 @@ namespace Regatta.Server.Catalogue;
 
 /// <summary>
 /// A table that is open on this node: its name, its Raft group and its incarnation (the id that tells it from earlier tables of that name).
-/// Immutable; a table that is deleted and created again gets a new object.
+/// A table that is deleted and created again gets a new object. Thread-safe.
 /// </summary>
 internal sealed class ServedTable(string name, Incarnation incarnation, ITableGroup group, long nodeId)
 {
+    private static readonly TimeSpan LookAgain = TimeSpan.FromMilliseconds(10);
+
+    private volatile ServedTable? _replaced;
+
     public string Name { get; } = name;
 
     public Incarnation Incarnation { get; } = incarnation;
@@ -20,10 +24,38 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
     /// <inheritdoc cref="CatalogueTable.First"/>
     public long First { get; init; }
 
-    /// <summary>This node has applied the revision with which the table begins.</summary>
-    public bool HasArrived => Group.Reader.Revision >= First;
-
     public TableFreshness Freshness { get; } = new(group);
+
+    public Arrival Arrival { get; init; } = new(0);
+
+    /// <summary>Timestamp of when this node opened the table.</summary>
+    public long Opened { get; init; }
+
+    /// <summary>Whether this node has a complete state of the table. An incomplete one would show missing keys as deleted.</summary>
+    public bool HasArrived => CompleteAt == 0 || CompleteAt <= Group.Reader.Revision;
+
+    /// <summary>
+    /// The table that had this name before a restore. It changes no more, and is kept until this one has arrived. Null: there is none.
+    /// </summary>
+    public ServedTable? Replaced
+    {
+        get => _replaced;
+        set => _replaced = value;
+    }
+
+    /// <summary>Why the table is not served while it has not arrived.</summary>
+    public string NotArrived => $"table '{Name}' has not arrived at this node yet: " + (CompleteAt < Arrival.Unknown
+        ? $"it has revision {Group.Reader.Revision} of {CompleteAt}"
+        : "it waits for the leader site's first answer");
+
+    private long CompleteAt => Math.Max(First, Arrival.Revision);
+
+    /// <summary>Completes when the table has arrived, or when the wait is cancelled.</summary>
+    public async Task WaitForArrivalAsync(TimeProvider time, CancellationToken cancellationToken)
+    {
+        while (!HasArrived && !cancellationToken.IsCancellationRequested)
+            await Task.Delay(LookAgain, time, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+    }
 
     /// <summary>The header of a reply that shows the table at <paramref name="revision"/>.</summary>
     public ReplyHeader Header(long revision) => new(Group.GroupId, nodeId, revision, Group.Term, Group.LeaderNodeId);

@@ -112,7 +112,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
         byte[] key = CatalogueKeys.Table(table.Name);
         byte[] last = CatalogueRecords.Encode(new DeletedRecord(CatalogueRecords.CurrentFormat, Math.Max(revision, table.First)));
         ImmutableArray<TxnOp> changes = [
-            Tombstone(table.Name, table.GroupId), new TxnOp.Put(CatalogueKeys.Deleted(table.Name), last, WantPrevious: false), Delete(key)];
+            Tombstone(table), new TxnOp.Put(CatalogueKeys.Deleted(table.Name), last, WantPrevious: false), Delete(key)];
         return Group.ProposeAsync(new TxnCommand([Same(key, table.Written)], changes, []), cancellationToken);
     }
 
@@ -145,7 +145,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
         return Group.ProposeAsync(
             new TxnCommand(
                 [Same(from, restore.Revision), replaced is null ? Absent(key) : Same(key, replaced.Written)],
-                replaced is null ? changes : [.. changes, Tombstone(replaced.Name, replaced.GroupId)],
+                replaced is null ? changes : [.. changes, Tombstone(replaced, restore.Table.GroupId)],
                 []),
             cancellationToken);
     }
@@ -155,7 +155,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     {
         byte[] key = CatalogueKeys.Restore(restore.Name);
         return Group.ProposeAsync(
-            new TxnCommand([Same(key, restore.Revision)], [Tombstone(restore.Table.Name, restore.Table.GroupId), Delete(key)], []),
+            new TxnCommand([Same(key, restore.Revision)], [Tombstone(restore.Table), Delete(key)], []),
             cancellationToken);
     }
 
@@ -171,6 +171,13 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     {
         PointRead read = Group.Reader.Get(CatalogueKeys.Table(name), withValue: true);
         return read.Found ? CatalogueTable.Of(name, read.Header, read.Value.Span) : null;
+    }
+
+    /// <summary>The record of a deleted group; null: there is none. Reads this node's state.</summary>
+    public TombstoneRecord? FindTombstone(long groupId)
+    {
+        PointRead read = Group.Reader.Get(CatalogueKeys.Tombstone(groupId), withValue: true);
+        return read.Found ? CatalogueRecords.DecodeTombstone(read.Value.Span) : null;
     }
 
     /// <summary>All tables. Reads this node's state: call a read barrier before.</summary>
@@ -280,9 +287,11 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
 
     private static TxnOp.DeleteRange Delete(byte[] key) => new(KeyRange.Single(key), WantPrevious: false, WantCount: false);
 
-    private TxnOp.Put Tombstone(string name, long groupId) => new(
-        CatalogueKeys.Tombstone(groupId),
-        CatalogueRecords.Encode(new TombstoneRecord(CatalogueRecords.CurrentFormat, name, groupId, time.GetUtcNow())), WantPrevious: false);
+    private TxnOp.Put Tombstone(CatalogueTable table, long replacedBy = 0) => new(
+        CatalogueKeys.Tombstone(table.GroupId),
+        CatalogueRecords.Encode(
+            new TombstoneRecord(CatalogueRecords.CurrentFormat, table.Name, table.GroupId, time.GetUtcNow(), replacedBy, table.First)),
+        WantPrevious: false);
 }
 
 /// <summary>

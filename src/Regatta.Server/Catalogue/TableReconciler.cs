@@ -16,8 +16,10 @@ namespace Regatta.Server.Catalogue;
 /// Data is only deleted if there is a tombstone for its group. A group on disk that the catalogue does not know is quarantined (moved to a
 /// separate directory) before its number can be given to a new table.
 /// </summary>
+/// <param name="hasCreated">Whether this site has created the table with that incarnation number, so that it need not fetch it.</param>
 internal sealed partial class TableReconciler(
-    IGroupHost host, TableCatalogue catalogue, ServerOptions options, ServedTables served, ILogger<TableReconciler> logger)
+    IGroupHost host, TableCatalogue catalogue, ServerOptions options, ServedTables served, ArrivalStore arrivals,
+    Func<long, bool> hasCreated, TimeProvider time, ILogger<TableReconciler> logger)
 {
     // Opening a table is mostly waiting for its files.
     private const int StartedAtOnce = 8;
@@ -68,7 +70,7 @@ internal sealed partial class TableReconciler(
             {
                 // A catalogue that was just replaced by a snapshot may lag. Without a barrier, its newest tables would be quarantined as
                 // unknown.
-                if (!await catalogue.WaitForChangeAsync(_seen, cancellationToken)
+                if (!await WaitForChangeAsync(cancellationToken)
                     && !(await catalogue.Group.ReadBarrierAsync(cancellationToken)).Succeeded)
                     continue;
                 await PassAsync(cancellationToken);
@@ -90,14 +92,17 @@ internal sealed partial class TableReconciler(
         CatalogueState state = await catalogue.ReadAsync(cancellationToken);
         _seen = new CataloguePlace(epoch, state.Revision);
         ForgetRenamed(state);
+        Dictionary<long, ServedTable> before =
+            _running.Values.Concat(Replacing.Select(static table => table.Replaced!)).ToDictionary(static table => table.Group.GroupId);
         await QuarantineUnknownAsync(state, cancellationToken);
         await StartMissingAsync(state, isServedUncompared: false, cancellationToken);
         ImmutableArray<long> gone = [.. _running.Keys.Except(state.Groups.Select(table => table.GroupId))];
         foreach (long groupId in gone)
             _running.Remove(groupId);
+        await KeepReplacedAsync(state, before, cancellationToken);
         // First unpublish a deleted table, then stop its group.
         Publish(state, withheld: []);
-        if (await DropAsync(state, cancellationToken) && !_notOpened.IsEmpty)
+        if (await DropAsync(state.Dropped, cancellationToken) && !_notOpened.IsEmpty)
         {
             await StartMissingAsync(state, isServedUncompared: false, cancellationToken);
             Publish(state, withheld: []);
@@ -119,6 +124,7 @@ internal sealed partial class TableReconciler(
         CatalogueState state = await catalogue.ReadAsync(cancellationToken);
         ILookup<bool, CatalogueTable> isUsable = state.Tables.ToLookup(table => host.HasUsableState(table.GroupId, withWholeLog: false));
         await StartMissingAsync(state with { Tables = [.. isUsable[true]], Restores = [] }, isServedUncompared: true, cancellationToken);
+        await KeepReplacedAsync(state, before: [], cancellationToken);
         Publish(state, withheld: isUsable[false]);
         return true;
     }
@@ -143,6 +149,10 @@ internal sealed partial class TableReconciler(
                 && !(_faults.TryGetValue(table.Name, out var fault) && fault.GroupId == table.GroupId))]);
         if (missing.IsEmpty)
             return;
+        HashSet<long> onDisk = [.. host.OnDisk];
+        arrivals.Expect(
+            [.. missing.Where(table => !onDisk.Contains(table.GroupId) && !hasCreated(table.Number)).Select(static table => table.GroupId)],
+            onDisk);
         ConcurrentBag<ServedTable> started = [];
         await using TableStarts starts = new(catalogue, state, missing, cancellationToken);
         ParallelOptions parallel = new() { MaxDegreeOfParallelism = StartedAtOnce, CancellationToken = starts.Token };
@@ -151,8 +161,15 @@ internal sealed partial class TableReconciler(
             using CancellationTokenSource any = CancellationTokenSource.CreateLinkedTokenSource(token, starts.Deleted(table));
             try
             {
-                if (await StartAsync(table, isServedUncompared, any.Token) is { } running)
-                    started.Add(running);
+                started.Add(await StartAsync(table, isServedUncompared, any.Token));
+                _faults.TryRemove(table.Name, out _);
+            }
+            catch (Exception e) when (e is InvalidDataException or StorageRefusedException)
+            {
+                // A damaged table does not affect the others: calls to it fail with its name. A failing disk, however, stops the node.
+                _faults[table.Name] =
+                    (table.GroupId, new ServerError(ErrorKind.DataLoss, $"table '{table.Name}' cannot be opened: {e.Message}"));
+                LogStartFailed(e, table.Name, table.GroupId);
             }
             catch (OperationCanceledException) when (starts.Deleted(table).IsCancellationRequested && !token.IsCancellationRequested)
             {
@@ -183,29 +200,22 @@ internal sealed partial class TableReconciler(
         return _notOpened.IsEmpty ? missing : [.. missing.Except(_notOpened)];
     }
 
-    // A damaged table does not affect the others: calls to it fail with its name. A failing disk, however, stops the node.
-    private async Task<ServedTable?> StartAsync(CatalogueTable table, bool isServedUncompared, CancellationToken cancellationToken)
+    private async Task<ServedTable> StartAsync(CatalogueTable table, bool isServedUncompared, CancellationToken cancellationToken)
     {
         Incarnation incarnation = new(catalogue.History, table.Number);
-        try
+        GroupSpec spec = new(table.GroupId, table.Name, incarnation)
         {
-            GroupSpec spec = new(table.GroupId, table.Name, incarnation)
-            {
-                KeepsHistory = _withHistory.Contains(table.FinalName),
-                IsServedUncompared = isServedUncompared,
-            };
-            ITableGroup group = await host.StartAsync(spec, cancellationToken);
-            _faults.TryRemove(table.Name, out _);
-            LogStarted(table.Name, table.GroupId, group.Reader.Revision);
-            return new ServedTable(table.Name, incarnation, group, options.RaftNodeId) { First = table.First };
-        }
-        catch (Exception e) when (e is InvalidDataException or StorageRefusedException)
+            KeepsHistory = _withHistory.Contains(table.FinalName),
+            IsServedUncompared = isServedUncompared,
+        };
+        ITableGroup group = await host.StartAsync(spec, cancellationToken);
+        LogStarted(table.Name, table.GroupId, group.Reader.Revision);
+        return new ServedTable(table.Name, incarnation, group, options.RaftNodeId)
         {
-            _faults[table.Name] =
-                (table.GroupId, new ServerError(ErrorKind.DataLoss, $"table '{table.Name}' cannot be opened: {e.Message}"));
-            LogStartFailed(e, table.Name, table.GroupId);
-            return null;
-        }
+            First = table.First,
+            Arrival = arrivals.Of(table.GroupId),
+            Opened = time.GetTimestamp(),
+        };
     }
 
     private void Publish(CatalogueState state, IEnumerable<CatalogueTable> withheld)
@@ -224,14 +234,18 @@ internal sealed partial class TableReconciler(
                 .Concat(_notOpened.Select(table => KeyValuePair.Create(table.Name, _limit.NotOpened(table.Name))))
                 .Concat(withheld.Select(static table => KeyValuePair.Create(table.Name, ServerError.Unavailable(
                     $"table '{table.Name}' is not served by this node until its site has a majority: it has no usable state of it"))))
-                .ToDictionary(StringComparer.Ordinal)));
+                .ToDictionary(StringComparer.Ordinal))
+        { Revision = state.Revision });
     }
 
     /// <returns>Whether a table was dropped.</returns>
-    private async Task<bool> DropAsync(CatalogueState state, CancellationToken cancellationToken)
+    private async Task<bool> DropAsync(ImmutableHashSet<long> dropped, CancellationToken cancellationToken)
     {
+        foreach (ServedTable arrived in Replacing.Where(static table => table.HasArrived))
+            arrived.Replaced = null;
         bool hasDropped = false;
-        foreach (long groupId in host.OnDisk.Where(state.Dropped.Contains).ToArray())
+        long[] kept = [.. Replacing.Select(static table => table.Replaced!.Group.GroupId)];
+        foreach (long groupId in host.OnDisk.Where(dropped.Contains).Except(kept).ToArray())
         {
             try
             {

@@ -28,6 +28,9 @@ internal sealed class TableSnapshot
 
     public static TableSnapshot Empty { get; } = new([], FrozenDictionary<string, ServerError>.Empty);
 
+    /// <summary>The revision of the catalogue that lists these tables.</summary>
+    public long Revision { get; init; }
+
     /// <summary>Sorted by name.</summary>
     public IReadOnlyList<ServedTable> Tables { get; }
 

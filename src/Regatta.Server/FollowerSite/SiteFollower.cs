@@ -9,7 +9,6 @@ using Regatta.Server.Catalogue;
 using Regatta.Server.Members;
 using Regatta.Server.Options;
 using Regatta.Server.Sites;
-using Regatta.Storage.DataDirectory;
 using Regatta.Tables.Hosting;
 
 namespace Regatta.Server.FollowerSite;
@@ -41,11 +40,8 @@ internal sealed class SiteFollower
     private readonly SitePuller _puller;
     private readonly PullHandover _handover;
     private readonly GoCatalogue? _goCatalogue;
-    private readonly EmptyCatalogueCheck _emptyCatalogue;
-    private readonly bool _hasFounded;
     private readonly TimeProvider _time;
     private readonly ILogger _logger;
-    private volatile bool _hasCatalogue;
 
     /// <summary>The epoch whose leader site this node is connected to.</summary>
     private volatile StrongBox<SiteEpoch> _followed = new();
@@ -57,7 +53,7 @@ internal sealed class SiteFollower
     {
         groups.LeaderChanged += _ => _targetsChanged.Raise();
         (_catalogue, _reconciler, _served, _leadership, _gossip) = (catalogue, reconciler, served, leadership, gossip);
-        (_sites, _hasFounded, _time) = (sites, options.Role == NodeRole.Leader, time);
+        (_sites, _time) = (sites, time);
         _findOlder = (command, token) => (command is BreakCommand ? breaks.Support : features).FindOlderAsync(token);
         _logger = loggers.CreateLogger<SiteFollower>();
         bool isGo = catalogue.FollowsGoRegatta;
@@ -77,7 +73,6 @@ internal sealed class SiteFollower
                 catalogue, options.RaftNodeId, sites, options.ReplicationReconcileInterval, time, loggers.CreateLogger<GoCatalogue>())
             : null;
         _handover = new PullHandover(rpc, Targets, Status, time, loggers.CreateLogger<PullHandover>());
-        _emptyCatalogue = new EmptyCatalogueCheck(sites, () => catalogue.Group.Reader.Revision, time);
     }
 
     /// <summary>What the node waits for before it serves its tables; null: nothing.</summary>
@@ -85,52 +80,20 @@ internal sealed class SiteFollower
     {
         get
         {
-            long known = _catalogue.Group.Reader.Revision;
             if (_leadership.MustTakeOver)
                 return "this site was recovered, and is being promoted" + (_leadership.TakeoverObstacle is { } why ? ": " + why : "");
             if (_leadership.Leads)
                 return _served.Snapshot.Tables.All(_leadership.HasBegun) ? null : "waiting for the last writes of the former leader site";
-            if (!HasCatalogue || (known == 0 && !_emptyCatalogue.IsEmpty && CatalogueStatus is not { State: PullState.Following }))
-                return "waiting for the leader site's catalogue"
-                    + (CatalogueStatus is { Reason.Length: > 0 } status ? ": " + status.Reason : "");
-            return _reconciler.Reached < known ? "opening new tables" : null;
+            return _reconciler.Reached < _catalogue.Group.Reader.Revision ? "opening new tables" : null;
         }
     }
-
-    /// <summary>
-    /// The catalogue was received once: before this start, or since. Until then the node knows no access rules, refuses calls, and is not
-    /// ready. Never becomes false again.
-    /// </summary>
-    public bool HasCatalogue
-    {
-        get
-        {
-            if (!_hasCatalogue && IsCatalogueReceived)
-                _hasCatalogue = true;
-            return _hasCatalogue;
-        }
-    }
-
-    /// <summary>Another node of the site may pull the catalogue, which this node learns by the changes that it applies.</summary>
-    private bool IsCatalogueReceived => _emptyCatalogue.IsEmpty || (CatalogueStatus is { } status
-        // The last known revision counts, also if the leader site cannot be reached any more.
-        ? (status.State == PullState.Following || status.LeaderSiteRevision > 0)
-            && _catalogue.Group.Reader.Revision >= status.LeaderSiteRevision
-        : _catalogue.Group.Reader.Revision > 0);
-
-    private PullStatus? CatalogueStatus => Status(CatalogueKeys.CatalogueGroup);
 
     /// <summary>Runs until it is cancelled. Call it after the catalogue has applied its log, and before calls are served.</summary>
-    public Task RunAsync(CancellationToken cancellationToken)
-    {
-        _hasCatalogue = _catalogue.FollowsGoRegatta || _hasFounded || _catalogue.Group.Reader.Revision > 0;
-        return Task.WhenAll(
-            WorkLoop.RunAsync(RefreshAsync, [_leadership.Gossiped, _served.Published], _time, _logger, cancellationToken),
-            _puller.RunAsync(() => _targetsChanged.Next, cancellationToken),
-            _handover.RunAsync(cancellationToken),
-            _hasFounded ? Task.CompletedTask : _emptyCatalogue.RunAsync(cancellationToken),
-            _goCatalogue?.RunAsync(cancellationToken) ?? Task.CompletedTask);
-    }
+    public Task RunAsync(CancellationToken cancellationToken) => Task.WhenAll(
+        WorkLoop.RunAsync(RefreshAsync, [_leadership.Gossiped, _served.Published], _time, _logger, cancellationToken),
+        _puller.RunAsync(() => _targetsChanged.Next, cancellationToken),
+        _handover.RunAsync(cancellationToken),
+        _goCatalogue?.RunAsync(cancellationToken) ?? Task.CompletedTask);
 
     /// <summary>Status of this node's puller of a table; null: another node pulls it.</summary>
     public PullStatus? Status(long groupId) =>

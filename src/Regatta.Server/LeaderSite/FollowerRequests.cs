@@ -33,7 +33,7 @@ internal sealed class FollowerRequests(
     public async Task<MetadataResponse> TablesAsync(Call call)
     {
         access.Authorize(call);
-        served.ThrowIfClosed();
+        served.ThrowUnlessListed();
         using CallDeadline deadline = deadlines.Start(call);
         await catalogue.Group.BarrierAsync(deadline);
         CatalogueState state = catalogue.Read();

@@ -9,7 +9,8 @@ namespace Regatta.Server.Monitoring;
 /// <summary>
 /// Reports, per table, whether this node can serve reads and writes. Thread-safe; cheap enough to be called several times a second.
 /// </summary>
-internal sealed class Readiness(ServedTables served, IGroupHost groups, SiteFollower follower, StartProgress progress)
+internal sealed class Readiness(
+    ServedTables served, IGroupHost groups, SiteFollower follower, TableArrivals arrivals, StartProgress progress)
 {
     private const int MostNames = 10;
 
@@ -31,7 +32,7 @@ internal sealed class Readiness(ServedTables served, IGroupHost groups, SiteFoll
             withDisk && groups.DiskShortage is { } shortage ? [$"writes that add data are refused until there is room: {shortage}"] : [];
         return
         [
-            .. disk, .. follower.Waiting is { } need ? [need] : Array.Empty<string>(),
+            .. disk, .. arrivals.Waiting(), .. follower.Waiting is { } need ? [need] : Array.Empty<string>(),
             .. tables.Faults.Values.Select(static fault => fault.Message), .. tables.Tables.Select(Fault).OfType<string>(),
             .. Leaderless(tables, groups.Site),
         ];
@@ -46,14 +47,17 @@ internal sealed class Readiness(ServedTables served, IGroupHost groups, SiteFoll
     /// <summary>Warnings for the operator; writes are still accepted.</summary>
     public IEnumerable<string> Warnings() => Disks
         .Where(static disk => disk.Level != DiskLevel.Normal)
-        .Select(static disk => $"node {disk.NodeId} is low on disk space: {disk.FreeBytes >> 20} MiB free, less than disk.low-water-bytes");
+        .Select(static disk => $"node {disk.NodeId} is low on disk space: {disk.FreeBytes >> 20} MiB free, less than disk.low-water-bytes")
+        .Concat(arrivals.Missing.Where(table => arrivals.GraceLeft(table) <= TimeSpan.Zero).Take(MostNames).Select(static table =>
+            table.NotArrived + (table.Replaced is null ? "" : "; stale reads get the table from before the restore")));
 
     /// <summary>Null: no such table.</summary>
     public bool? IsReady(string table)
     {
         TableSnapshot tables = served.Snapshot;
         if (tables.Find(table) is { } found)
-            return served.Closed is null && groups.DiskShortage is null && Fault(found) is null && found.Group.LeaderNodeId != 0;
+            return served.Closed is null && groups.DiskShortage is null && Fault(found) is null && found.Group.LeaderNodeId != 0
+                && (found.HasArrived || found.Replaced is not null);
         return tables.Faults.ContainsKey(table) ? false : null;
     }
 

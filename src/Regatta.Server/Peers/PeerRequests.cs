@@ -14,7 +14,7 @@ namespace Regatta.Server.Peers;
 /// <summary>Answers the requests that the other nodes of this site send through <see cref="SiteRpc"/>. Thread-safe.</summary>
 internal sealed class PeerRequests(
     SiteNodes nodes, NodeAddresses addresses, ServedTables tables, TableHashing hashing, SiteFollower follower, SiteFollowing following,
-    FreshnessProbes probes, Lessor lessor, SiteReports reports, HotKeys hotKeys, ServerOptions options)
+    FreshnessProbes probes, Lessor lessor, SiteReports reports, HotKeys hotKeys, TableArrivals arrivals, ServerOptions options)
 {
     private readonly PendingRequests _pending = new();
 
@@ -38,7 +38,7 @@ internal sealed class PeerRequests(
         { HasWithdrawn: true } => Withdraw(request.Withdrawn),
         { Following: not null } => new() { Following = following.Local() },
         { Adopt: { } adopt } =>
-            following.AdoptHere(tables.Get(adopt.Table)) is { } refused ? throw refused.ToException() : new() { Adopt = new() },
+            following.AdoptHere(tables.GetOpen(adopt.Table)) is { } refused ? throw refused.ToException() : new() { Adopt = new() },
         { Reach: { } reach } => new() { Reach = new() { Reaches = await follower.ReachesAsync(reach.Table.ToStringUtf8(), token) } },
         { TableLimit: not null } => new() { TableLimit = new() { Most = options.OpenFiles.MaxTables } },
         { RevisionAt: { } at } => new() { RevisionAt = new() { Revision = (ulong)RevisionAt(at) } },
@@ -49,6 +49,7 @@ internal sealed class PeerRequests(
             : throw Lessor.NoLeader.ToException(),
         { Sites: not null } => new() { Sites = reports.Local() },
         { HotKeys: not null } => new() { HotKeys = hotKeys.Latest() },
+        { Arrivals: { } groups } => new() { Arrivals = arrivals.Answer(groups) },
         { FeatureLevel: not null } => new() { FeatureLevel = new() { Level = FeatureLevel.Current } },
         _ => throw new ServerException(
             ErrorKind.Unimplemented, $"node {options.RaftNodeId} does not support this call; it runs an older version"),
@@ -57,7 +58,7 @@ internal sealed class PeerRequests(
     private async Task<NodeResponse> HashAsync(
         ByteString id, TableHashRequest request, Func<ServedTable, long, CancellationToken, Task<NodeHashes>> hash, CancellationToken token)
     {
-        ServedTable table = tables.Get(request.Table);
+        ServedTable table = tables.GetOpen(request.Table);
         NodeHashes hashes = await _pending.WorkAsync(id, withdrawn => hash(table, (long)request.Revision, withdrawn), token);
         return hashes.Failure is { } failure ? throw failure.ToException() : new NodeResponse { Hash = hashes.ToMessage() };
     }

@@ -3,8 +3,10 @@ using Google.Protobuf;
 using Regatta.Core;
 using Regatta.Core.Admission;
 using Regatta.Core.Queries;
+using Regatta.RaftLog;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.FollowerSite;
 using Regatta.Server.Options;
 using Regatta.Server.Sites;
 using Regatta.Server.Staleness;
@@ -16,7 +18,7 @@ namespace Regatta.Server.Reads;
 /// </summary>
 internal sealed class LocalReads(
     ServedTables tables, SiteLeadership leadership, Freshness freshness, ReadScheduler scheduler, SortedReads sorted, TxnCost cost,
-    CallDeadlines deadlines, ServerOptions options, TimeProvider time)
+    TableArrivals arrivals, CallDeadlines deadlines, ServerOptions options, TimeProvider time)
 {
     private static readonly ServerError NotKept = new(
         ErrorKind.Compacted,
@@ -32,7 +34,9 @@ internal sealed class LocalReads(
     /// <summary>A local read of one key, by far the most frequent call, needs no view, no timer and no other thread.</summary>
     public ValueTask<ReadResult> ReadAsync(Call call, ByteString name, Query query, Recency recency)
     {
-        ServedTable table = tables.Get(name);
+        ServedTable table = tables.GetOpen(name);
+        if (recency.ReplacedGroup != 0 || !table.HasArrived)
+            return FindAndReadAsync(call, name, query, recency);
         if (!IsPoint(query) || !Freshness.NeedsNoWait(recency, table) || (!query.IsBasic() && table.Group.Reader.Revision == 0))
             return WaitAndReadAsync(call, table, query, recency);
         ThrowOnLimits(query);
@@ -60,7 +64,7 @@ internal sealed class LocalReads(
     public async Task<ReadOrigin> IterateAsync(
         Call call, ByteString name, Query.Paged query, Recency recency, Func<ReadResult, CancellationToken, Task> send)
     {
-        ServedTable table = tables.Get(name);
+        ServedTable table = await FindAsync(call, name, recency);
         ThrowOnLimits(query);
         long arrived = time.GetTimestamp();
         while (true)
@@ -75,6 +79,34 @@ internal sealed class LocalReads(
             await SendPagesAsync(call, table, view, query.Range, send);
             return new ReadOrigin(freshness.StalenessSince(timestamp, table));
         }
+    }
+
+    private async ValueTask<ReadResult> FindAndReadAsync(Call call, ByteString name, Query query, Recency recency) =>
+        await WaitAndReadAsync(call, await FindAsync(call, name, recency), query, recency);
+
+    /// <summary>A read waits for a table that has not arrived if it asks for a revision, or if the table was just opened.</summary>
+    private async ValueTask<ServedTable> FindAsync(Call call, ByteString name, Recency recency)
+    {
+        ServedTable table = tables.GetOpen(name);
+        if (recency.ReplacedGroup != 0)
+        {
+            return table.Replaced is { } last && last.Group.GroupId == recency.ReplacedGroup
+                ? last
+                : throw ServerError.TableClosed.ToException();
+        }
+
+        if (table.HasArrived)
+            return table;
+        TimeSpan grace = arrivals.GraceLeft(table);
+        if (recency.MinRevision > 0 || grace > TimeSpan.Zero)
+        {
+            using CallDeadline deadline = deadlines.Start(call);
+            using TimeLimit limit = new(recency.MinRevision > 0 ? Timeout.InfiniteTimeSpan : grace, time, deadline.Token);
+            await table.WaitForArrivalAsync(time, limit.Token);
+        }
+
+        // The session was checked against this table, not against a later one of that name.
+        return tables.Get(name) == table ? table : throw ServerError.TableClosed.ToException();
     }
 
     private static bool IsPoint(Query query) =>

@@ -59,6 +59,14 @@ internal sealed class ReadPipeline(
     private async ValueTask<Recency> PrepareAsync(Call call, ByteString table, Query query, Recency recency)
     {
         hotKeys.Count(table, query);
+        if (tables.FindReplaced(table) is { } replaced && IsRecentEnough(replaced, query, recency) && !call.IsFromSite
+            && sessions.Allows(call, table, replaced))
+        {
+            if (query is Query.Paged range)
+                Validation.ThrowOnForm(table, range.Range);
+            return recency with { ReplacedGroup = replaced.Group.GroupId };
+        }
+
         long least = Math.Max(recency.MinRevision, await sessions.BeginAsync(call, table));
         if (query is Query.Paged paged)
         {
@@ -79,6 +87,10 @@ internal sealed class ReadPipeline(
         return lags ? recency with { Consistency = ReadConsistency.Global } : recency;
     }
 
+    /// <summary>A replaced table gets no more changes, so only a read that needs none can use it.</summary>
+    private static bool IsRecentEnough(ServedTable replaced, Query query, Recency recency) =>
+        Freshness.NeedsNoWait(recency with { MinRevision = Math.Max(recency.MinRevision, query.Revision) }, replaced);
+
     private ValueTask<ReadResult> RouteAsync(Call call, ByteString table, Query query, Recency recency) => router.RunAsync(
         call,
         table,
@@ -95,6 +107,8 @@ internal sealed class ReadPipeline(
         // If the table is unknown or damaged here, the read itself reports that.
         if (tables.Find(name) is not { } table)
             return true;
+        if (!table.HasArrived)
+            return false;
         if (recency.MaxStalenessMs > 0 && !freshness.IsMet(recency.MaxStalenessMs, table))
             return false;
         if (recency.MinRevision <= table.Group.Reader.Revision)

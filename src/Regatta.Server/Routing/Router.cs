@@ -33,6 +33,8 @@ internal sealed class Router(
             {
                 if (Forwards(call))
                     return await there(deadline);
+                if (tables.Find(table) is { HasArrived: false } coming)
+                    await coming.WaitForArrivalAsync(time, deadline.Token);
                 if (call.FollowedState is { } theirs)
                     await historyCheck.ThrowUnlessSharedAsync(table, theirs, deadline);
                 return await here(deadline);

@@ -19,6 +19,13 @@ internal sealed class Sessions(ServedTables tables, TableReconciler reconciler, 
     /// <returns>The revision that the session has seen of the table; 0: none, or the call has no session.</returns>
     public ValueTask<long> BeginAsync(Call call, ByteString name) => call.Session is { } session ? SeenAsync(call, session, name) : default;
 
+    /// <summary>Whether the call's session has seen nothing that is newer than a table which a restore has replaced.</summary>
+    public bool Allows(Call call, ByteString name, ServedTable replaced) => call.Session is not { } session
+        || (session.Find(_history, name.Span) is { } seen
+            ? seen.Number == replaced.Incarnation.Number && seen.Revision <= replaced.Group.Reader.Revision
+                && !replaced.Group.Reader.Break.MaySkip(seen.Revision)
+            : session.HasRoomFor(_history, name.Span) && session.OtherHistory(_history, name.Span) is null);
+
     /// <summary>Adds what a reply shows to the call's session, if it has one.</summary>
     public void Note(Call call, ByteString name, in ReplyHeader header)
     {

@@ -80,6 +80,9 @@ internal sealed partial class SiteLeadership(Guid site, bool hasFounded, TableCa
     /// <summary>Whether the table was created in the catalogue's epoch.</summary>
     public bool IsNew(ServedTable table) => CatalogueKeys.EpochOf(table.Incarnation.Number) == catalogue.Epoch.Number;
 
+    /// <summary>Whether this site has created the table with this incarnation number, and has led since.</summary>
+    public bool HasCreated(long number) => Leads && CatalogueKeys.EpochOf(number) == catalogue.Epoch.Number;
+
     /// <summary>Whether this site accepts writes to the table.</summary>
     public bool Accepts(ServedTable table) => Leads && HasBegun(table);
 

@@ -32,7 +32,7 @@ internal sealed class WatchHub(ServedTables tables, Authorizer access, ServerOpt
     /// <summary>A table's newest revision, and the one before which its clients have compacted it.</summary>
     public (ReplyHeader Newest, long Compacted) Position(ByteString name)
     {
-        ServedTable table = tables.Get(name);
+        ServedTable table = tables.FindReplaced(name) ?? tables.Get(name);
         return (table.Header(), table.Group.Reader.Compacted);
     }
 
@@ -43,7 +43,7 @@ internal sealed class WatchHub(ServedTables tables, Authorizer access, ServerOpt
         Validation.ThrowOnForm(request.Table, new RangeQuery(request.Keys.Range, 0, KeysOnly: false, CountOnly: false));
         Validation.ThrowOnLimits(request.Keys.Range, options.Limits);
         access.Authorize(call, Required(request));
-        ServedTable table = tables.Get(request.Table);
+        ServedTable table = ReplacedFor(request) ?? tables.Get(request.Table);
         // A watch from before a history break ends as compacted, whichever table it has watched.
         bool isBeforeBreak = request.Start.Revision > 0 && request.Start.Revision < table.Group.Reader.Break.Revision;
         if (request.Known is { } known && known != table.Incarnation && !isBeforeBreak)
@@ -128,6 +128,13 @@ internal sealed class WatchHub(ServedTables tables, Authorizer access, ServerOpt
             return null;
         }
     }
+
+    // A client that has seen the replacement starts at a later revision, or names its incarnation.
+    private ServedTable? ReplacedFor(WatchCommand.Create request) =>
+        tables.FindReplaced(request.Table) is { } replaced && request.Start.Revision <= replaced.Group.Reader.Revision + 1
+            && (request.Known ?? replaced.Incarnation) == replaced.Incarnation
+            ? replaced
+            : null;
 
     private long LatestBreak(string name) =>
         tables.Snapshot.Find(name) is { } table ? Math.Max(table.First, table.Group.Reader.Break.Revision) : 0;

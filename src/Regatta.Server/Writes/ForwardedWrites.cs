@@ -56,7 +56,13 @@ internal sealed class ForwardedWrites(
                 await reconciler.WaitForTableAsync(name, CatalogueKeys.NumberIn(header.GroupId), deadline.Token);
             // If it is missing now, or has another incarnation, it was deleted meanwhile.
             if (tables.Find(name) is { } table && (catalogue.FollowsGoRegatta || table.Group.GroupId == header.GroupId))
+            {
                 await table.Group.WaitForRevisionAsync(header.Revision, deadline.Token);
+                // Until then the client's next read could get the table from before a restore.
+                await table.WaitForArrivalAsync(time, deadline.Token);
+                if (!table.HasArrived)
+                    deadline.Token.ThrowIfCancellationRequested();
+            }
         }
         catch (ObjectDisposedException)
         {

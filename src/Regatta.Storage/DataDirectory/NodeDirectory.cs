@@ -14,6 +14,7 @@ namespace Regatta.Storage.DataDirectory;
 /// <code>
 /// node.json              identity and state of the node
 /// place                  inode and creation time, to detect a copy
+/// arrivals.json          from which revision each table of another site is complete
 /// lock                   one process per directory
 /// log/                   RaftLogStore
 /// tables/GROUP/NAME/     TableStore; see TableStates
@@ -56,6 +57,9 @@ public sealed class NodeDirectory : IDisposable
     public string LogPath => Path.Combine(Root, "log");
 
     public string TablesPath => Path.Combine(Root, "tables");
+
+    /// <summary>Need not exist.</summary>
+    public string ArrivalsPath => Path.Combine(Root, "arrivals.json");
 
     /// <summary>Emptied at every start.</summary>
     public string ScratchPath => Path.Combine(Root, "scratch");

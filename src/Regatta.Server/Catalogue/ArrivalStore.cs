@@ -1,0 +1,121 @@
+using System.Text.Json;
+using System.Text.Json.Serialization;
+using Regatta.Storage.DataDirectory;
+using Regatta.Storage.Files;
+
+namespace Regatta.Server.Catalogue;
+
+/// <summary>
+/// Stores the <see cref="Arrival"/> of each Raft group that this node fetches from another site. A group is recorded before it has files.
+/// So a group without a record is complete: this site has created it, or an older version has fetched it. Changes are durable before they
+/// are visible. Thread-safe.
+/// </summary>
+/// <remarks>A record stays when its table has arrived: after a crash the table's state may be older than before.</remarks>
+internal sealed class ArrivalStore
+{
+    private readonly Lock _gate = new();
+    private readonly string _path;
+    private readonly Dictionary<long, Arrival> _groups;
+    private volatile bool _isNew;
+
+    /// <exception cref="InvalidDataException">The file is damaged.</exception>
+    public ArrivalStore(NodeDirectory directory)
+    {
+        _path = directory.ArrivalsPath;
+        ArrivalFile stored = File.Exists(_path) ? Read(_path) : new ArrivalFile(IsNew: false, []);
+        _isNew = stored.IsNew;
+        _groups = stored.Groups.ToDictionary(static group => group.Key, static group => new Arrival(group.Value));
+    }
+
+    /// <summary>The node has not had the catalogue and all tables at the same time yet.</summary>
+    public bool IsNew => _isNew;
+
+    public Arrival Of(long groupId)
+    {
+        lock (_gate)
+            return _groups.GetValueOrDefault(groupId) ?? new Arrival(0);
+    }
+
+    /// <summary>Call this before the catalogue's group is created at a follower site.</summary>
+    public void ExpectCatalogue()
+    {
+        lock (_gate)
+        {
+            _isNew = true;
+            Expect([CatalogueKeys.CatalogueGroup], onDisk: []);
+        }
+    }
+
+    /// <summary>Call this before groups are created. Also forgets deleted groups, whose ids may be used again.</summary>
+    /// <param name="fetched">Those of them whose content comes from another site.</param>
+    /// <param name="onDisk">The groups that exist.</param>
+    public void Expect(IReadOnlyCollection<long> fetched, IReadOnlyCollection<long> onDisk)
+    {
+        lock (_gate)
+        {
+            long[] gone = [.. _groups.Keys.Except(onDisk)];
+            if (gone.Length + fetched.Count == 0)
+                return;
+            foreach (long groupId in gone)
+                _groups.Remove(groupId);
+            foreach (long groupId in fetched)
+                _groups[groupId] = new Arrival(Arrival.Unknown);
+            Write(_isNew, Revisions());
+        }
+    }
+
+    /// <summary>Records revisions at which groups are complete. The lowest one of a group counts.</summary>
+    public void Hear(IEnumerable<(long GroupId, long Revision)> heard)
+    {
+        lock (_gate)
+        {
+            Dictionary<long, long> next = Revisions();
+            bool isChanged = false;
+            foreach ((long groupId, long revision) in heard.Where(one => one.Revision < next.GetValueOrDefault(one.GroupId)))
+                (next[groupId], isChanged) = (revision, true);
+            if (!isChanged)
+                return;
+            Write(_isNew, next);
+            foreach ((long groupId, long revision) in next)
+                _groups[groupId].Revision = revision;
+        }
+    }
+
+    /// <summary>Ends <see cref="IsNew"/>.</summary>
+    public void NoteAllArrived()
+    {
+        lock (_gate)
+        {
+            Write(isNew: false, Revisions());
+            _isNew = false;
+        }
+    }
+
+    private static ArrivalFile Read(string path)
+    {
+        try
+        {
+            return JsonSerializer.Deserialize(File.ReadAllBytes(path), ArrivalJson.Default.ArrivalFile) is { Groups: not null } file
+                ? file
+                : throw new JsonException("It lists no groups.");
+        }
+        catch (JsonException e)
+        {
+            throw new InvalidDataException($"{path} is damaged: {e.Message} Start the node with an empty data directory.", e);
+        }
+    }
+
+    private Dictionary<long, long> Revisions() => _groups.ToDictionary(static group => group.Key, static group => group.Value.Revision);
+
+    private void Write(bool isNew, Dictionary<long, long> groups) =>
+        DurableFile.Replace(_path, JsonSerializer.SerializeToUtf8Bytes(new ArrivalFile(isNew, groups), ArrivalJson.Default.ArrivalFile));
+}
+
+/// <summary>The content of <c>arrivals.json</c>.</summary>
+/// <param name="Groups"><see cref="Arrival.Revision"/> by group id.</param>
+internal sealed record ArrivalFile(bool IsNew, Dictionary<long, long> Groups);
+
+/// <summary>Encodes and decodes <see cref="ArrivalFile"/>.</summary>
+[JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, RespectRequiredConstructorParameters = true)]
+[JsonSerializable(typeof(ArrivalFile))]
+internal sealed partial class ArrivalJson : JsonSerializerContext;
