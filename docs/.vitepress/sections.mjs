@@ -23,6 +23,7 @@ export const sections = {
     'docs/how-to/emergencies/majority-lost.md': 'The majority is lost',
     'docs/how-to/emergencies/damaged-table.md': 'A table is damaged',
     'docs/how-to/emergencies/new-addresses.md': 'New addresses',
+    'docs/how-to/emergencies/leader-site-lost.md': 'The leader site is lost',
     'docs/how-to/emergencies/restore.md': 'Everything is lost but a backup',
     'docs/how-to/backup.md': 'Backups',
     'docs/how-to/backup-by-copy.md': 'Copies of directories',

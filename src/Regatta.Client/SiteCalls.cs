@@ -42,6 +42,10 @@ public sealed class SiteCalls
     public Task<PromoteResponse> PromoteAsync(PromoteRequest request, CancellationToken token) =>
         _runner.ReadAsync((invoker, options) => new Site.SiteClient(invoker).PromoteAsync(request, options), token);
 
+    /// <summary>What a forced promotion of this site would do. Asks all other sites, and changes nothing.</summary>
+    public Task<PromotionPlan> PlanPromotionAsync(PlanPromotionRequest request, CancellationToken token) =>
+        _runner.ReadAsync((invoker, options) => new Site.SiteClient(invoker).PlanPromotionAsync(request, options), token);
+
     /// <summary>Adds a node to the site, gives one another address, or removes one.</summary>
     /// <param name="address">HOST:PORT for the other nodes; empty: the node is removed.</param>
     public Task<ChangeNodeResponse> ChangeNodeAsync(ulong nodeId, string address, CancellationToken token) =>

@@ -184,7 +184,7 @@ let private recovers =
                 do! expectCached ("kept" :: [ for number in 1..9 -> $"lost-{number}" ]) server sites.Leader.Head
                 do! sites.Nodes[0].Kill()
                 do! sites.Restart 1
-                regatta [ "site"; "promote"; "--force" ]
+                regatta [ "site"; "promote"; "--force"; "--yes" ]
                 link.LeadTo(Some sites.Follower.Etcd)
                 do! create server "promoted"
                 do! expectCached [ "kept"; "promoted" ] server sites.Follower

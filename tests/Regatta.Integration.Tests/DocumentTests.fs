@@ -116,6 +116,11 @@ let private operations =
 let private undo =
     withExampleNodes "the commands of docs/how-to/undo.md find a mistake and take it back" "docs/how-to/undo.md"
 
+let private leaderSiteLost =
+    withExampleNodes
+        "the commands of docs/how-to/emergencies/leader-site-lost.md promote a follower site by force, and let the old site follow"
+        "docs/how-to/emergencies/leader-site-lost.md"
+
 let private etcd = withExampleNodes "the commands of docs/how-to/etcd.md use etcdctl at two sites" "docs/how-to/etcd.md"
 
 let private operator =
@@ -222,6 +227,7 @@ let tests =
     testList
         "documents"
         [ links
+          Tier.medium leaderSiteLost
           yield! List.map Tier.medium [ readme; quickstart; security; operations; undo; etcd; backups; restore ]
           Builds.exclusive developer
           yield! List.map Tier.long [ operator; evaluator; copies ] ]

@@ -76,6 +76,7 @@ let private least =
           "Site.Following", ""
           "Site.Adopt", "admin"
           "Site.Promote", "admin"
+          "Site.PlanPromotion", "admin"
           "Site.ChangeNode", "admin"
           "Site.Nodes", ""
           "Site.Surplus", "read"

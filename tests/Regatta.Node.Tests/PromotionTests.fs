@@ -198,16 +198,18 @@ let private planned =
                   Expect.equal leading [| true; false |] "as before"
               }))
 
-      Nodes.test "is refused at a site that others cannot follow" (fun () ->
+      Nodes.test "is refused at a site that others cannot follow, also by force" (fun () ->
           task {
               use home = new Scratch()
               use away = new Scratch()
               use! leader = Nodes.start home.Path [ "tables.names", "t" ]
               use! follower = start away.Path (string leader.Node.ReplicationAddress) [ "replication.enabled", "false" ]
               let! _ = read follower "t" "none" 0UL
-              let! status = Status.ofCall (promote follower false)
-              Expect.equal status.StatusCode StatusCode.FailedPrecondition "it has no address for them"
-              Expect.stringContains status.Detail "replication.address" "what to set"
+
+              for force in [ false; true ] do
+                  let! status = Status.ofCall (promote follower force)
+                  Expect.equal status.StatusCode StatusCode.FailedPrecondition "it has no address for them"
+                  Expect.stringContains status.Detail "replication.address" "what to set"
           })
 
       Nodes.test "is possible without advertise-address at a site that listens on all interfaces" (fun () ->
@@ -257,8 +259,10 @@ let private forced =
                   let! _ = former.Node.Put("t", "alone", "v")
                   let! _ = former.Node.Create "also-alone"
                   let! _ = former.Node.Put("also-alone", "k", "v")
+                  other.Part()
                   do! next.Start()
                   let! reply = promote next.Node true
+                  other.Join()
                   let table = Seq.exactlyOne reply.Tables
                   Expect.equal (table.Name, table.Revision) ("t", both) "what it has"
                   let! _ = next.Node.Put("t", "after", "v")

@@ -170,7 +170,12 @@ let private messages =
       "regatta.v1ext.FollowingResponse",
       [ "1 is_follower bool"; "2 leader_addresses repeated string"; "3 tables repeated regatta.v1ext.FollowedTable" ]
       "regatta.v1ext.FollowedTable", [ "1 name string"; "2 revision uint64"; "3 following regatta.v1.Following" ]
-      "regatta.v1ext.PromoteRequest", [ "1 force bool"; "2 bump_revision uint64" ]
+      "regatta.v1ext.PromoteRequest",
+      [ "1 force bool"
+        "2 bump_revision uint64"
+        "3 give_up_tables repeated string"
+        "4 skip_sites repeated string"
+        "5 planned repeated regatta.v1ext.PlannedTable" ]
       "regatta.v1ext.ChangeNodeRequest", [ "1 node_id uint64"; "2 address string" ]
       "regatta.v1ext.ChangeNodeResponse", [ "1 nodes repeated regatta.v1ext.SiteNode" ]
       "regatta.v1ext.NodesRequest", []
@@ -182,6 +187,18 @@ let private messages =
         "4 votes uint32"
         "5 tables uint32"
         "6 is_connected bool" ]
+      "regatta.v1ext.PlanPromotionRequest", [ "1 skip_sites repeated string" ]
+      "regatta.v1ext.PromotionPlan",
+      [ "1 leads bool"; "2 tables repeated regatta.v1ext.PlannedTable"; "3 sites repeated regatta.v1ext.AskedSite" ]
+      "regatta.v1ext.PlannedTable",
+      [ "1 name string"
+        "2 revision uint64"
+        "3 best_revision uint64"
+        "4 best_site string"
+        "5 former_leader_revision uint64"
+        "6 staleness_ms optional uint64"
+        "7 missing string" ]
+      "regatta.v1ext.AskedSite", [ "1 name string"; "2 problem string"; "3 leads bool" ]
       "regatta.v1ext.PromoteResponse", [ "1 tables repeated regatta.v1ext.PromotedTable" ]
       "regatta.v1ext.PromotedTable", [ "1 name string"; "2 revision uint64"; "3 former_leader_revision uint64" ]
       "regatta.v1ext.SurplusRequest", [ "1 table string" ]
@@ -257,6 +274,20 @@ let private messages =
       "replication.v1.AppointResponse", []
       "replication.v1.BreakRequest", [ "1 table bytes"; "2 history_id bytes"; "3 above uint64" ]
       "replication.v1.BreakResponse", []
+      "replication.v1.InventoryRequest", [ "1 history_id bytes" ]
+      "replication.v1.InventoryResponse",
+      [ "1 node replication.v1.SiteNode"
+        "2 leads bool"
+        "3 catalogue replication.v1.InventoryTable"
+        "4 tables repeated replication.v1.InventoryTable" ]
+      "replication.v1.InventoryTable",
+      [ "1 name string"
+        "2 incarnation uint64"
+        "3 revision uint64"
+        "4 epoch mvcc.v1.SiteEpoch"
+        "5 has_arrived bool"
+        "6 leader_revision uint64"
+        "7 staleness_ms optional uint64" ]
       "replication.v1.MetadataRequest", []
       "replication.v1.MetadataResponse", [ "1 tables repeated replication.v1.Table"; "100 history_id bytes"; "101 catalogue_is_empty bool" ]
       "replication.v1.ProbeRequest", [ "1 table bytes" ]
@@ -266,7 +297,13 @@ let private messages =
       "replication.v1.SnapshotRequest", [ "1 table bytes" ]
       "replication.v1.SnapshotChunk", [ "1 data bytes"; "2 len uint64"; "3 index uint64" ]
       "replication.v1.FilesRequest",
-      [ "1 table bytes"; "2 history_id bytes"; "3 incarnation uint64"; "4 fetch bytes"; "5 call uint32"; "6 request bytes" ]
+      [ "1 table bytes"
+        "2 history_id bytes"
+        "3 incarnation uint64"
+        "4 fetch bytes"
+        "5 call uint32"
+        "6 request bytes"
+        "7 for_promotion bool" ]
       "replication.v1.FilesResponse", [ "1 reply bytes" ]
       "replication.v1.ReplicateRequest",
       [ "1 table bytes"
@@ -274,7 +311,8 @@ let private messages =
         "100 follow bool"
         "101 history_id bytes"
         "102 incarnation uint64"
-        "103 chain_hash bytes" ]
+        "103 chain_hash bytes"
+        "104 for_promotion bool" ]
       "replication.v1.ReplicateResponse",
       [ "1 commands_response oneof response replication.v1.ReplicateCommandsResponse"
         "2 error_response oneof response replication.v1.ReplicateErrResponse"
@@ -510,6 +548,7 @@ let private services =
         "Following(regatta.v1ext.FollowingRequest) -> regatta.v1ext.FollowingResponse"
         "Adopt(regatta.v1ext.AdoptRequest) -> regatta.v1ext.AdoptResponse"
         "Promote(regatta.v1ext.PromoteRequest) -> regatta.v1ext.PromoteResponse"
+        "PlanPromotion(regatta.v1ext.PlanPromotionRequest) -> regatta.v1ext.PromotionPlan"
         "ChangeNode(regatta.v1ext.ChangeNodeRequest) -> regatta.v1ext.ChangeNodeResponse"
         "Nodes(regatta.v1ext.NodesRequest) -> regatta.v1ext.NodesResponse"
         "Surplus(regatta.v1ext.SurplusRequest) -> stream regatta.v1ext.SurplusResponse"
@@ -541,7 +580,8 @@ let private services =
         "Meet(replication.v1.Meeting) -> replication.v1.Meeting"
         "Appoint(replication.v1.AppointRequest) -> replication.v1.AppointResponse"
         "Break(replication.v1.BreakRequest) -> replication.v1.BreakResponse"
-        "Report(regatta.v1ext.SiteReport) -> regatta.v1ext.SitesResponse" ]
+        "Report(regatta.v1ext.SiteReport) -> regatta.v1ext.SitesResponse"
+        "Inventory(replication.v1.InventoryRequest) -> replication.v1.InventoryResponse" ]
       "replication.v1.Snapshot",
       [ "Stream(replication.v1.SnapshotRequest) -> stream replication.v1.SnapshotChunk"
         "Files(replication.v1.FilesRequest) -> replication.v1.FilesResponse" ]

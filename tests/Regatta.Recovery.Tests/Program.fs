@@ -6,7 +6,7 @@ open Regatta.Testing
 
 let private revisions = [ RevisionTests.tests ]
 
-let private missingData = [ ArrivalTests.tests ]
+let private missingData = [ ArrivalTests.tests; ForcedPromotionTests.tests ]
 
 let private commands = [ PlanTests.tests; BackupTests.tests ]
 

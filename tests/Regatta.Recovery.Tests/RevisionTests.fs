@@ -72,7 +72,7 @@ let private renew (node: Node) (lease: int64) =
         return call.ResponseStream.Current.TTL
     }
 
-let private promoteByForce (node: Node) (options: string) = node.Run $"site promote --force {options}" |> succeeds
+let private promoteByForce (node: Node) (options: string) = node.Run $"site promote --force --yes {options}" |> succeeds
 
 let private restore =
     drill "a restored table continues above the replaced one, and watches at both sites end as compacted" (fun fleet ->

@@ -33,6 +33,12 @@ internal sealed class GrpcRemoteSites(ChannelSet endpoints, CertificateStore cer
     private static readonly TimeSpan AnswerTimeout = TimeSpan.FromSeconds(5);
 
     private readonly Dictionary<Uri, ChannelSet> _gossip = [];
+    private readonly Dictionary<Uri, GrpcRemoteSites> _sources = [];
+
+    /// <summary>This client was made by <see cref="SourceAt"/>.</summary>
+    private bool IsForPromotion { get; init; }
+
+    private CallInvoker Current => endpoints.Current.Invoker;
 
     public ImmutableArray<Uri> LeaderAddresses => endpoints.Addresses;
 
@@ -68,6 +74,9 @@ internal sealed class GrpcRemoteSites(ChannelSet endpoints, CertificateStore cer
 
     public async Task<bool> BreakAsync(string table, Guid history, long above, CancellationToken cancellationToken)
     {
+        // The promotion that follows makes the break.
+        if (IsForPromotion)
+            return false;
         BreakRequest request =
             new() { Table = ByteString.CopyFromUtf8(table), HistoryId = CommandMessages.Id(history), Above = (ulong)above };
         CallOptions call = new(deadline: (time.GetUtcNow() + AnswerTimeout).UtcDateTime, cancellationToken: cancellationToken);
@@ -115,8 +124,24 @@ internal sealed class GrpcRemoteSites(ChannelSet endpoints, CertificateStore cer
             cancellationToken);
     }
 
+    public async Task<InventoryResponse> InventoryAsync(Uri node, InventoryRequest request, CancellationToken cancellationToken)
+    {
+        try
+        {
+            return await new Metadata.MetadataClient(Source(node).Current).InventoryAsync(request, cancellationToken: cancellationToken);
+        }
+        catch (RpcException e)
+        {
+            cancellationToken.ThrowIfCancellationRequested();
+            throw new LeaderSiteException(LeaderSiteFailure.Unreachable, BrokenCall.Cause(e) ?? e.Status.Detail, e);
+        }
+    }
+
+    public IRemoteSites SourceAt(Uri node) => Source(node);
+
     public async Task<ReadOnlyMemory<byte>> FilesAsync(FilesRequest request, CancellationToken cancellationToken) => (await CallAsync(
-        endpoints, node => new Snapshot.SnapshotClient(node).FilesAsync(request, cancellationToken: cancellationToken),
+        endpoints, node => new Snapshot.SnapshotClient(node).FilesAsync(
+            new FilesRequest(request) { ForPromotion = IsForPromotion }, cancellationToken: cancellationToken),
         static e => e.StatusCode is StatusCode.Unavailable or StatusCode.DataLoss or StatusCode.Internal || BrokenCall.Broke(e),
         cancellationToken)).Reply.Memory;
 
@@ -126,6 +151,30 @@ internal sealed class GrpcRemoteSites(ChannelSet endpoints, CertificateStore cer
         {
             foreach (ChannelSet channel in _gossip.Values)
                 channel.Dispose();
+        }
+
+        lock (_sources)
+        {
+            foreach (GrpcRemoteSites source in _sources.Values)
+                source.Dispose();
+        }
+
+        if (IsForPromotion)
+            endpoints.Dispose();
+    }
+
+    private GrpcRemoteSites Source(Uri node)
+    {
+        lock (_sources)
+        {
+            if (!_sources.TryGetValue(node, out GrpcRemoteSites? source))
+            {
+                ChannelSet channel = LeaderSiteEndpoints.Open(
+                    [node], (int)options.ReplicationMaxReceiveBytes, first: 0, isPatient: false, certificates, time);
+                _sources[node] = source = new GrpcRemoteSites(channel, certificates, options, time) { IsForPromotion = true };
+            }
+
+            return source;
         }
     }
 
@@ -180,7 +229,7 @@ internal sealed class GrpcRemoteSites(ChannelSet endpoints, CertificateStore cer
         return new LeaderSiteException(failure, LeaderSiteEndpoints.Describe(e, route.Address), e);
     }
 
-    private static ReplicateRequest Request(string table, FeedPosition position)
+    private ReplicateRequest Request(string table, FeedPosition position)
     {
         ReplicateRequest request = new() { Table = ByteString.CopyFromUtf8(table), LeaderIndex = (ulong)position.Next, Follow = true };
         if (position.Incarnation is { } incarnation)
@@ -190,7 +239,7 @@ internal sealed class GrpcRemoteSites(ChannelSet endpoints, CertificateStore cer
         }
 
         request.ChainHash = WireBytes.Hash(position.Chain);
-
+        request.ForPromotion = IsForPromotion;
         return request;
     }
 

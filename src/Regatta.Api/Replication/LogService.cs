@@ -29,7 +29,7 @@ internal sealed class LogService(TableFeeds feeds, OpenStreams streams) : Log.Lo
         streams.RunAsync(context, async token =>
         {
             await foreach (PulledItem item in feeds.ChangesAsync(
-                GrpcCall.Of(context), request.Table, Position(request), request.Follow, token))
+                GrpcCall.Of(context), request.Table, Position(request), request.Follow, request.ForPromotion, token))
                 await responseStream.WriteAsync(Message(item, request), token);
         });
 

@@ -23,6 +23,9 @@ internal sealed class MetadataService(FollowerRequests requests) : Protocol.Repl
     public override Task<SitesResponse> Report(SiteReport request, ServerCallContext context) =>
         requests.ReportAsync(GrpcCall.Of(context), request);
 
+    public override Task<InventoryResponse> Inventory(InventoryRequest request, ServerCallContext context) =>
+        requests.InventoryAsync(GrpcCall.Of(context), request);
+
     public override Task<AppointResponse> Appoint(AppointRequest request, ServerCallContext context) =>
         requests.AppointAsync(GrpcCall.Of(context), request);
 

@@ -38,7 +38,10 @@ internal sealed class SiteService(
         new() { Header = V1Replies.Header(await maintenance.AdoptAsync(GrpcCall.Of(context), request.Table)) };
 
     public override Task<PromoteResponse> Promote(PromoteRequest request, ServerCallContext context) =>
-        promotion.PromoteAsync(GrpcCall.Of(context), request.Force, request.BumpRevision);
+        promotion.PromoteAsync(GrpcCall.Of(context), request);
+
+    public override Task<PromotionPlan> PlanPromotion(PlanPromotionRequest request, ServerCallContext context) =>
+        promotion.PlanAsync(GrpcCall.Of(context), request);
 
     public override async Task<ChangeNodeResponse> ChangeNode(ChangeNodeRequest request, ServerCallContext context)
     {

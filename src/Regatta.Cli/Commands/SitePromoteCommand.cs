@@ -1,5 +1,7 @@
 using System.CommandLine;
 using Regatta.Cli.Input;
+using Regatta.Cli.Running;
+using Regatta.Client;
 using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
@@ -9,11 +11,21 @@ internal static class SitePromoteCommand
 {
     private static readonly string[] Columns = ["table", "revision", "former_leader_revision"];
 
+    // The node waits for sites that do not answer, and then may fetch whole tables.
+    private static readonly TimeSpan LeastPlanTimeout = TimeSpan.FromSeconds(15);
+    private static readonly TimeSpan LeastCatchUpTimeout = TimeSpan.FromMinutes(10);
+
     public static Command Create(CommonOptions common)
     {
         Flag force = new("--force",
-            "The leader site is lost: do not ask it. Writes that only it has are given up; if it returns, "
-                + "it keeps them for `regatta site surplus`.");
+            "The leader site is lost. Prints a plan and asks; then takes what this site lacks from all sites that answer. Writes that none "
+                + "of them has are given up; if the leader site returns, it keeps them for `regatta site surplus`.");
+        ValueOption<string> giveUp = new(
+            "--give-up-tables", "NAMES",
+            "With --force: remove these tables if no site that answers has all of them. Separated by commas.", defaultValue: "");
+        ValueOption<string> skip = new(
+            "--skip-sites", "NAMES", "With --force: take nothing from these sites, as the plan names them. Separated by commas.",
+            defaultValue: "");
         ValueOption<ulong> bump = BumpRevision.Create();
         Command command = new(
             "promote",
@@ -21,12 +33,24 @@ internal static class SitePromoteCommand
                 + "two seconds. Prints for each table the last revision of the former leader site that this site has, "
                 + "and the last one that the former leader site is known to have had. Can be repeated.")
         {
-            force, bump,
+            force, giveUp, skip, bump,
         };
+        Confirmation confirmation = new(command);
         return common.Runs(command, async (run, token) =>
         {
-            PromoteResponse reply =
-                await run.Client.Site.PromoteAsync(new() { Force = run.Get(force), BumpRevision = run.Get(bump) }, token);
+            PromoteRequest request = new()
+            {
+                Force = run.Get(force),
+                BumpRevision = run.Get(bump),
+                GiveUpTables = { CommaList.Split(run.Get(giveUp)) },
+                SkipSites = { CommaList.Split(run.Get(skip)) },
+            };
+            if (!request.Force && (confirmation.IsDryRun(run) || request.GiveUpTables.Count + request.SkipSites.Count > 0))
+                throw CommandException.Usage("--dry-run, --give-up-tables and --skip-sites need --force", "without it no write is lost");
+            if (request.Force && !await ConfirmAsync(run, confirmation, request, token))
+                return;
+            using RegattaClient client = Patient(run, request.Force ? LeastCatchUpTimeout : TimeSpan.Zero);
+            PromoteResponse reply = await client.Site.PromoteAsync(request, token);
             await run.PrintRowsAsync(
                 Columns, reply.Tables.Select(static object?[] (table) => [table.Name, table.Revision, table.FormerLeaderRevision]));
             foreach (PromotedTable table in reply.Tables.Where(static table => table.Revision < table.FormerLeaderRevision))
@@ -35,4 +59,32 @@ internal static class SitePromoteCommand
                         + $"revisions {table.Revision + 1} to {table.FormerLeaderRevision} of the former leader site are missing here");
         });
     }
+
+    /// <summary>Shows the plan, and adds it to the request.</summary>
+    /// <returns>False: there is nothing to do.</returns>
+    private static async Task<bool> ConfirmAsync(Invocation run, Confirmation confirmation, PromoteRequest request, CancellationToken token)
+    {
+        using RegattaClient client = Patient(run, LeastPlanTimeout);
+        PromotionPlan plan = await client.Site.PlanPromotionAsync(new() { SkipSites = { request.SkipSites } }, token);
+        if (plan.Leads)
+        {
+            run.Warn("this site is the leader site and accepts writes; nothing was changed");
+            return false;
+        }
+
+        string[] missing = [.. plan.Tables.Where(static table => table.Missing.Length > 0).Select(static table => table.Name)];
+        if (missing.Except(request.GiveUpTables).Any())
+        {
+            Confirmation.Show(run, PromotionPlanText.Of(plan));
+            throw new CommandException(
+                ExitCode.Failed, $"no site that answers has all of {string.Join(", ", missing)}; nothing was changed",
+                $"start a site that has the data, or go on without it: --give-up-tables {string.Join(',', missing)}");
+        }
+
+        request.Planned.AddRange(plan.Tables);
+        return await confirmation.ConfirmAsync(run, PromotionPlanText.Of(plan), "promote", token);
+    }
+
+    private static RegattaClient Patient(Invocation run, TimeSpan least) =>
+        new(run.Connection.Timeout < least ? run.Connection with { Timeout = least } : run.Connection);
 }

@@ -114,6 +114,7 @@ internal static class ServerServices
     {
         services
             .AddAll(typeof(TableAdmin), typeof(TableMaintenance), typeof(Promotion), typeof(RecoveredSite), typeof(PeerRequests))
+            .AddAll(typeof(SiteInventory), typeof(PromotionCatchUp))
             .AddAll(
                 typeof(Readiness), typeof(NodeStatus), typeof(SiteReports), typeof(NodeTables), typeof(TableCopies), typeof(TableRestores))
             .AddStartStep<IServiceProvider>(static (parts, _) =>

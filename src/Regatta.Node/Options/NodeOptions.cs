@@ -53,9 +53,6 @@ public sealed record NodeOptions : ServerOptions
     /// <summary>Empty: the address that other sites connect to is <see cref="ReplicationAddress"/>.</summary>
     public Uri? ReplicationAdvertiseAddress { get; init; }
 
-    /// <summary>The largest message that is accepted from the leader site.</summary>
-    public long ReplicationMaxReceiveBytes { get; init; } = 64 << 20;
-
     /// <summary>The node serves other sites.</summary>
     internal bool ServesFollowers => ReplicationEnabled && ReplicationAddress is not null;
 

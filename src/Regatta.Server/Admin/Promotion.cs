@@ -21,13 +21,13 @@ namespace Regatta.Server.Admin;
 /// <summary>
 /// Makes a follower site the leader site (<c>regatta site promote</c>). In a planned handover no write is lost: the old leader site writes
 /// a marker that starts the successor's epoch (its period as leader site) into each table, and accepts no writes after it. The successor
-/// accepts writes to a table once it has received the marker. In a forced promotion the successor writes the markers itself, after the last
-/// revisions that it has received.
+/// accepts writes to a table once it has received the marker. In a forced promotion the successor first catches up with all sites that
+/// answer (<see cref="PromotionCatchUp"/>), and then writes the markers itself.
 /// </summary>
 internal sealed partial class Promotion(
     SiteLeadership leadership, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, SiteNodes nodes,
     SiteFollowing following, EpochGossip gossip, IRemoteSites sites, Authorizer access, CallDeadlines deadlines, TimeProvider time,
-    HistoryBreaks breaks, ILogger<Promotion> logger)
+    HistoryBreaks breaks, PromotionCatchUp catchUp, ILogger<Promotion> logger)
 {
     private const string WhatNeedsLevel = "a change of the leader site";
 
@@ -42,22 +42,36 @@ internal sealed partial class Promotion(
     private SemaphoreSlim Turn { get; } = new(1);
 
     /// <summary>This site leads all tables, not only the catalogue.</summary>
-    private bool LeadsAll =>
-        leadership.Leads && reconciler.Reached >= catalogue.Group.Reader.Revision && served.Snapshot.Tables.All(leadership.HasBegun);
+    private bool LeadsAll => leadership.Leads && reconciler.Reached >= catalogue.Group.Reader.Revision
+        && served.Snapshot.Tables.All(table => leadership.HasBegun(table) && table.HasArrived);
+
+    /// <summary>What a forced promotion would do. Changes nothing.</summary>
+    /// <exception cref="ServerException">This site cannot be promoted.</exception>
+    public async Task<PromotionPlan> PlanAsync(Call call, PlanPromotionRequest request)
+    {
+        Admit(call);
+        using CallDeadline deadline = deadlines.Start(call);
+        try
+        {
+            return await NeedsForceAsync(deadline)
+                ? await catchUp.PlanAsync(request.SkipSites, deadline.Token)
+                : new PromotionPlan { Leads = true };
+        }
+        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
+        {
+            throw deadline.Expired("not all sites could be asked; nothing was changed");
+        }
+    }
 
     /// <summary>Makes this site the leader site. Completes when it accepts writes to all tables.</summary>
-    /// <param name="isForced">Do not ask the leader site.</param>
-    /// <param name="bump">Raises the history breaks of a forced promotion.</param>
     /// <exception cref="ServerException">
     /// This site may still become the leader site, if the leader site was asked. The call can be repeated.
     /// </exception>
-    public async Task<PromoteResponse> PromoteAsync(Call call, bool isForced, ulong bump)
+    public async Task<PromoteResponse> PromoteAsync(Call call, PromoteRequest request)
     {
-        access.Authorize(call, RequiredAccess.SiteAdmin);
-        access.CheckTablesToken(call);
-        served.ThrowIfClosed();
+        Admit(call);
         using CallDeadline deadline = deadlines.Start(call);
-        return await RunAsync(isForced, bump, deadline);
+        return await RunAsync(request, deadline);
     }
 
     /// <summary>The forced promotion with which a site completes <c>regatta site recover</c>.</summary>
@@ -65,20 +79,17 @@ internal sealed partial class Promotion(
     public async Task TakeOverAsync(CancellationToken stopping)
     {
         using CallDeadline deadline = deadlines.StartUnlimited(stopping);
-        await RunAsync(isForced: true, bump: 0, deadline);
+        await RunAsync(new PromoteRequest { Force = true }, deadline);
     }
 
-    private async Task<PromoteResponse> RunAsync(bool isForced, ulong bump, CallDeadline deadline)
+    private async Task<PromoteResponse> RunAsync(PromoteRequest request, CallDeadline deadline)
     {
         bool isTurn = false;
         try
         {
             await Turn.WaitAsync(deadline.Token);
             isTurn = true;
-            await ThrowWithoutMajorityAsync(deadline);
-            FollowingResponse before = isForced ? await following.AllAsync(deadline.Token) : await SettledAsync(deadline.Token);
-            if (!leadership.Leads || (isForced && !LeadsAll))
-                await BecomeLeaderAsync(before, isForced, bump, deadline);
+            FollowingResponse before = request.Force ? await ForceAsync(request, deadline) : await AskForHandoverAsync(deadline);
             while (!LeadsAll)
                 await Task.Delay(LookAgain, time, deadline.Token);
             return Describe(before, deadline.Token);
@@ -117,31 +128,70 @@ internal sealed partial class Promotion(
         await BeginAsync(new SiteEpoch(catalogue.Epoch.Number + 1, successor, leadership.Site), deadline);
     }
 
-    /// <summary>A site without a majority may believe that it leads, but accepts no write.</summary>
-    private async Task ThrowWithoutMajorityAsync(CallDeadline deadline)
+    private void Admit(Call call)
     {
-        if (await catalogue.Group.ReadBarrierAsync(deadline.Token) is { Succeeded: false } failed)
-        {
-            throw ServerError.Precondition(
-                $"this site has no majority of its nodes ({failed.Reason?.TrimEnd('.')}); nothing was changed. Start the other nodes, or "
-                    + "promote another site. If they are lost for good, stop this node and run `regatta site recover` "
-                    + "on its data directory").ToException();
-        }
+        access.Authorize(call, RequiredAccess.SiteAdmin);
+        access.CheckTablesToken(call);
+        served.ThrowIfClosed();
     }
 
-    private async Task BecomeLeaderAsync(FollowingResponse before, bool isForced, ulong bump, CallDeadline deadline)
+    /// <returns>How this site has followed the leader site.</returns>
+    private async Task<FollowingResponse> AskForHandoverAsync(CallDeadline deadline)
     {
-        ThrowIfImpossible(before, isForced);
-        await nodes.ThrowIfOlderAsync(FeatureLevel.SiteEpochs, WhatNeedsLevel, deadline.Token);
-        if (isForced)
+        await PromotionCatchUp.ThrowWithoutMajorityAsync(catalogue.Group, deadline);
+        FollowingResponse before = await SettledAsync(deadline.Token);
+        if (leadership.Leads)
+            return before;
+        await ThrowUnlessFitAsync(deadline);
+        ThrowIfLagging(before);
+        await AskLeaderAsync(deadline);
+        return before;
+    }
+
+    /// <summary>Checks that this site can be promoted by force.</summary>
+    /// <returns>False: it accepts writes to all tables already.</returns>
+    private async Task<bool> NeedsForceAsync(CallDeadline deadline)
+    {
+        await catchUp.BarrierAsync(deadline);
+        if (LeadsAll)
+            return false;
+        await ThrowUnlessFitAsync(deadline);
+        await breaks.Support.EnsureAsync(deadline.Token);
+        return true;
+    }
+
+    /// <returns>The revisions that this site had before its epoch, and those of the former leader site.</returns>
+    private async Task<FollowingResponse> ForceAsync(PromoteRequest request, CallDeadline deadline)
+    {
+        if (!await NeedsForceAsync(deadline))
+            return new FollowingResponse();
+        _ = breaks.Above(known: 0, request.BumpRevision);
+        bool isRecovered = leadership.MustTakeOver;
+        PromotionPlan plan = await catchUp.RunAsync(request, deadline);
+        if (isRecovered && !leadership.MustTakeOver)
+            throw new ServerError(ErrorKind.Aborted, "another site was promoted meanwhile, and this one follows it").ToException();
+        await BeginAsync(
+            new SiteEpoch(leadership.Latest.Number + 1, leadership.Site, leadership.Site), deadline, (long)request.BumpRevision);
+        // The epoch does not begin in these tables. So after a crash they are still missing, and the command can be repeated.
+        foreach (PlannedTable missing in plan.Tables.Where(static table => table.Missing.Length > 0))
         {
-            await breaks.Support.EnsureAsync(deadline.Token);
-            _ = breaks.Above(known: 0, bump);
-            await BeginAsync(new SiteEpoch(leadership.Latest.Number + 1, leadership.Site, leadership.Site), deadline, (long)bump);
-            return;
+            if (catalogue.Find(missing.Name) is { } table && await catalogue.ForgetAsync(table, deadline.Token) is { Result: null } failed)
+                throw Failures.Proposal(failed, deadline);
+            LogGivenUp(missing.Name);
         }
 
-        await AskLeaderAsync(deadline);
+        return new FollowingResponse
+        {
+            Tables =
+            {
+                plan.Tables.Select(static table => new FollowedTable
+                {
+                    Name = table.Name,
+                    Revision = table.BestRevision,
+                    Following = new Following { LeaderRevision = table.FormerLeaderRevision },
+                }),
+            },
+        };
     }
 
     /// <summary>How this site follows the leader site. Shortly after another change of leaders that takes a moment to settle.</summary>
@@ -172,16 +222,20 @@ internal sealed partial class Promotion(
         table.Following.State is not (Following.Types.State.Following or Following.Types.State.CatchingUp)
             || table.Following.Reason.Length > 0;
 
-    private void ThrowIfImpossible(FollowingResponse before, bool isForced)
+    private async Task ThrowUnlessFitAsync(CallDeadline deadline)
     {
         if (catalogue.FollowsGoRegatta)
             throw ServerError.Precondition("this site follows a site that runs Go Regatta, which cannot follow others").ToException();
-        if (isForced)
-            return;
+        // A recovered site that never had followers needs no address for them.
+        if (!gossip.HasAddress && !(leadership.MustTakeOver && catalogue.SiteNodes().IsEmpty))
+            throw NoAddress.ToException();
+        await nodes.ThrowIfOlderAsync(FeatureLevel.SiteEpochs, WhatNeedsLevel, deadline.Token);
+    }
+
+    private void ThrowIfLagging(FollowingResponse before)
+    {
         if (served.Snapshot.Faults.Values.FirstOrDefault() is { } fault)
             throw ServerError.Precondition($"this site cannot serve all tables: {fault.Message}").ToException();
-        if (!gossip.HasAddress)
-            throw NoAddress.ToException();
         // Writes wait until this site has everything.
         if (before.Tables.FirstOrDefault(Lags) is { } lagging)
         {
@@ -261,6 +315,9 @@ internal sealed partial class Promotion(
 
         return null;
     }
+
+    [LoggerMessage(LogLevel.Warning, "Table {Table} was given up in a forced promotion, because no site that answers has all of it")]
+    private partial void LogGivenUp(string table);
 
     [LoggerMessage(LogLevel.Warning, "Epoch {Epoch} of site {Site:N} begins at revision {Revision} of the catalogue")]
     private partial void LogBegun(long epoch, Guid site, long revision);

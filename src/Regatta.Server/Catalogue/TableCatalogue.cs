@@ -117,6 +117,16 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     }
 
     /// <summary>
+    /// Removes a table without a tombstone, as if this site had never heard of it. So every site quarantines its copy instead of deleting
+    /// it.
+    /// </summary>
+    public ValueTask<ProposalOutcome> ForgetAsync(CatalogueTable table, CancellationToken cancellationToken)
+    {
+        byte[] key = CatalogueKeys.Table(table.Name);
+        return Group.ProposeAsync(new TxnCommand([Same(key, table.Written)], [Delete(key)], []), cancellationToken);
+    }
+
+    /// <summary>
     /// Begins to restore a table: creates its group on all nodes, which nobody can use. <see cref="TxnResult.Succeeded"/> is false if a
     /// table of that name is being restored already; else the new table's number follows from the result's revision.
     /// </summary>

@@ -36,7 +36,6 @@ internal sealed class SiteFollower
     private readonly SiteLeadership _leadership;
     private readonly EpochGossip _gossip;
     private readonly IRemoteSites _sites;
-    private readonly Func<TableCommand, CancellationToken, Task<string?>> _findOlder;
     private readonly SitePuller _puller;
     private readonly PullHandover _handover;
     private readonly GoCatalogue? _goCatalogue;
@@ -54,7 +53,7 @@ internal sealed class SiteFollower
         groups.LeaderChanged += _ => _targetsChanged.Raise();
         (_catalogue, _reconciler, _served, _leadership, _gossip) = (catalogue, reconciler, served, leadership, gossip);
         (_sites, _time) = (sites, time);
-        _findOlder = (command, token) => (command is BreakCommand ? breaks.Support : features).FindOlderAsync(token);
+        FindOlderAsync = (command, token) => (command is BreakCommand ? breaks.Support : features).FindOlderAsync(token);
         _logger = loggers.CreateLogger<SiteFollower>();
         bool isGo = catalogue.FollowsGoRegatta;
         // Go Regatta has no catalogue to pull: GoCatalogue lists its tables.
@@ -74,6 +73,9 @@ internal sealed class SiteFollower
             : null;
         _handover = new PullHandover(rpc, Targets, Status, time, loggers.CreateLogger<PullHandover>());
     }
+
+    /// <inheritdoc cref="TablePuller.FindOlderAsync"/>
+    public Func<TableCommand, CancellationToken, Task<string?>> FindOlderAsync { get; }
 
     /// <summary>What the node waits for before it serves its tables; null: nothing.</summary>
     public string? Waiting
@@ -145,7 +147,7 @@ internal sealed class SiteFollower
         IEnumerable<PullTarget> tables = _served.Snapshot.Tables
             .Where(table => !_leadership.Leads || !(_leadership.HasBegun(table) || _leadership.IsNew(table)))
             .Select(table =>
-                new PullTarget(table.Name, table.Incarnation, table.Group) { Epoch = epoch, FindOlderAsync = _findOlder });
+                new PullTarget(table.Name, table.Incarnation, table.Group) { Epoch = epoch, FindOlderAsync = FindOlderAsync });
         return _leadership.Leads
             ? tables
             : tables.Prepend(new PullTarget(LeaderSiteTables.Catalogue, _catalogue.Incarnation, _catalogue.Group) { Epoch = epoch });

@@ -20,7 +20,7 @@ namespace Regatta.Server.LeaderSite;
 /// </summary>
 internal sealed class FollowerRequests(
     Authorizer access, Sessions sessions, TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, EpochGossip gossip,
-    Promotion promotion, HistoryBreaks breaks,
+    Promotion promotion, SiteInventory inventory, HistoryBreaks breaks,
     SiteReports reports, WatermarkCollector collector, ProbeMessages messages, CallDeadlines deadlines, TimeProvider time)
 {
     /// <summary>Checks that a forwarded call comes from a node, and from this history, whatever the call is.</summary>
@@ -69,6 +69,15 @@ internal sealed class FollowerRequests(
         if (!leadership.Leads)
             throw ServerError.NotLeaderSite.ToException();
         return await ReadableAsync(() => reports.AnswerAsync(request, call.Cancellation));
+    }
+
+    public Task<InventoryResponse> InventoryAsync(Call call, InventoryRequest request)
+    {
+        access.Authorize(call);
+        served.ThrowIfClosed();
+        return request.HistoryId == CommandMessages.Id(catalogue.History)
+            ? inventory.LocalAsync(call.Cancellation)
+            : throw ServerError.Precondition($"this site has the history {catalogue.History:N}").ToException();
     }
 
     public async Task<AppointResponse> AppointAsync(Call call, AppointRequest request)

@@ -34,11 +34,13 @@ internal sealed class TableFeeds(
 
     /// <summary>A table's changes from a position on.</summary>
     /// <param name="follows">The stream waits for further changes instead of ending.</param>
+    /// <param name="isForPromotion">The caller catches up before its forced promotion.</param>
     public async IAsyncEnumerable<PulledItem> ChangesAsync(
-        Call call, ByteString name, FeedPosition position, bool follows, [EnumeratorCancellation] CancellationToken cancellationToken)
+        Call call, ByteString name, FeedPosition position, bool follows, bool isForPromotion,
+        [EnumeratorCancellation] CancellationToken cancellationToken)
     {
         Action reauthorize = access.AuthorizeStream(call);
-        ServedTable table = await FindCurrentAsync(call, name);
+        ServedTable table = isForPromotion ? FindForPromotion(name) : await FindCurrentAsync(call, name);
         ChangeFeed feed = new(table.Group, table.Incarnation, (int)options.ReplicationMessageBytes, time);
         await foreach (FeedItem item in feed.ReadAsync(position, follows, cancellationToken))
         {
@@ -86,11 +88,11 @@ internal sealed class TableFeeds(
     /// <summary>Answers one request of a follower site that fetches a table's files.</summary>
     /// <param name="fetch">Identifies the transfer in all its requests.</param>
     public async Task<ReadOnlyMemory<byte>> FilesAsync(
-        Call call, ByteString name, Incarnation asked, Guid fetch, byte method, ReadOnlyMemory<byte> request,
+        Call call, ByteString name, Incarnation asked, Guid fetch, byte method, ReadOnlyMemory<byte> request, bool isForPromotion,
         CancellationToken cancellationToken)
     {
         access.Authorize(call);
-        ServedTable table = Find(name);
+        ServedTable table = isForPromotion ? FindForPromotion(name) : Find(name);
         if (asked != table.Incarnation)
             throw ServerError.Precondition($"the table's incarnation here is {table.Incarnation}, not {asked}").ToException();
         try
@@ -116,6 +118,10 @@ internal sealed class TableFeeds(
         await table.Group.BarrierAsync(deadline);
         return table;
     }
+
+    // Any site answers, also without a majority: what a node has applied was committed at the leader site.
+    private ServedTable FindForPromotion(ByteString name) =>
+        name == CatalogueName && tables.Closed is null ? _catalogue : tables.GetOpen(name);
 
     // A site that does not lead would pass on what the leader site may not have. Only its successor still needs something of it.
     private ServedTable Find(ByteString name)

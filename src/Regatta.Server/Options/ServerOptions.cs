@@ -41,6 +41,9 @@ public record ServerOptions
     /// <summary>The nodes of the leader site, for a follower site; http://HOST:PORT each.</summary>
     public ImmutableArray<Uri> ReplicationLeaderAddress { get; init; } = [];
 
+    /// <summary>The largest message that is accepted from the leader site.</summary>
+    public long ReplicationMaxReceiveBytes { get; init; } = 64 << 20;
+
     /// <summary>How many tables a node of a follower site restores from snapshots of the leader site at a time.</summary>
     public long ReplicationMaxRecoveries { get; init; } = 1;
 

@@ -30,6 +30,12 @@ internal interface IRemoteSites : ILeaderSite
     /// <summary>Exchanges site epochs with a node of any site.</summary>
     Task<Meeting> GossipAsync(Uri node, Meeting own, CancellationToken cancellationToken);
 
+    /// <summary>Asks a node of any site what it has.</summary>
+    Task<InventoryResponse> InventoryAsync(Uri node, InventoryRequest request, CancellationToken cancellationToken);
+
+    /// <summary>A client that pulls changes and snapshots from a node of any site, before a forced promotion. This object owns it.</summary>
+    IRemoteSites SourceAt(Uri node);
+
     /// <summary>Makes one request of a snapshot's transfer from the leader site.</summary>
     Task<ReadOnlyMemory<byte>> FilesAsync(FilesRequest request, CancellationToken cancellationToken);
 

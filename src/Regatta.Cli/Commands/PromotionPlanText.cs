@@ -1,0 +1,36 @@
+using Regatta.Protocol.V1Ext;
+
+namespace Regatta.Cli.Commands;
+
+/// <summary>Describes the plan of a forced promotion for the operator, one fact per line.</summary>
+internal static class PromotionPlanText
+{
+    public static string[] Of(PromotionPlan plan) =>
+    [
+        "this site becomes the leader site; all other sites follow it",
+        .. plan.Sites.Select(Line),
+        Line("the catalogue (tables and access rules)", plan.Tables[0], withAge: false),
+        .. plan.Tables.Skip(1).Select(static table => table.Missing.Length > 0
+            ? $"table {table.Name} is missing: {table.Missing}. If you give it up, it is removed, and sites that have a copy quarantine it"
+            : Line($"table {table.Name}", table, withAge: true)),
+    ];
+
+    private static string Line(AskedSite site) => site switch
+    {
+        { Problem.Length: > 0 } => $"site {site.Name}: {site.Problem}; what only it has is given up",
+        { Leads: true } => $"site {site.Name} answers and still accepts writes; without --force none of them is lost",
+        _ => $"site {site.Name} answers",
+    };
+
+    private static string Line(string subject, PlannedTable table, bool withAge)
+    {
+        string better = table.BestSite.Length > 0 ? $", and first fetches up to {table.BestRevision} from site {table.BestSite}" : "";
+        string lost = table.FormerLeaderRevision > table.BestRevision
+            ? $"; revisions {table.BestRevision + 1} to {table.FormerLeaderRevision} are lost"
+            : "";
+        string age = !withAge ? ""
+            : table.HasStalenessMs ? $"; writes of the last {(table.StalenessMs / 1000) + 1} s may be lost"
+            : "; its age is unknown";
+        return $"{subject}: this site has revision {table.Revision}{better}{lost}{age}";
+    }
+}

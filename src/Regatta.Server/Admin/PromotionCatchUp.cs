@@ -1,0 +1,164 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Protocol.Replication;
+using Regatta.Protocol.V1Ext;
+using Regatta.Replication.Pull;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.FollowerSite;
+using Regatta.Server.Options;
+using Regatta.Server.Sites;
+using Regatta.Tables;
+using Regatta.Tables.Hosting;
+
+namespace Regatta.Server.Admin;
+
+/// <summary>
+/// The steps before a forced promotion: asks all other sites what they have, and pulls what this site lacks. That is ordinary replication
+/// from another source, so it may be interrupted and repeated at any time. Thread-safe.
+/// </summary>
+internal sealed partial class PromotionCatchUp(
+    SiteInventory inventory, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, ArrivalStore arrivals,
+    SiteFollower follower, IRemoteSites sites, IGroupHost groups, ServerOptions options, TimeProvider time,
+    ILogger<PromotionCatchUp> logger)
+{
+    private const int Parallelism = 4;
+
+    private const string NotPromoted = "this site was not promoted";
+
+    private static readonly TimeSpan LookAgain = TimeSpan.FromMilliseconds(10);
+
+    // How long a site that has just answered may be unreachable.
+    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(10);
+
+    /// <summary>Runs a read barrier. A site without a majority may believe that it leads, but accepts no write.</summary>
+    public static async Task ThrowWithoutMajorityAsync(ITableGroup group, CallDeadline deadline)
+    {
+        if (await group.ReadBarrierAsync(deadline.Token) is { Succeeded: false } failed)
+        {
+            throw ServerError.Precondition(
+                $"this site has no majority of its nodes ({failed.Reason?.TrimEnd('.')}); {NotPromoted}. Start the other nodes, or "
+                    + "promote another site. If they are lost for good, stop this node and run `regatta site recover` "
+                    + "on its data directory").ToException();
+        }
+    }
+
+    /// <summary>Completes when this node has everything that its site has.</summary>
+    /// <exception cref="ServerException">The site has no majority.</exception>
+    public async Task BarrierAsync(CallDeadline deadline)
+    {
+        await ThrowWithoutMajorityAsync(catalogue.Group, deadline);
+        await reconciler.WaitAsync(catalogue.Group.Reader.Revision, deadline.Token);
+        await Task.WhenAll(served.Snapshot.Tables.Select(table => ThrowWithoutMajorityAsync(table.Group, deadline)));
+        // Such a table would count as missing.
+        while (served.Snapshot.Tables.Any(static table => table.Group.Withheld is not null))
+            await Task.Delay(LookAgain, time, deadline.Token);
+    }
+
+    /// <summary>What <see cref="RunAsync"/> would do. Changes nothing.</summary>
+    public async Task<PromotionPlan> PlanAsync(IList<string> skipped, CancellationToken deadline)
+    {
+        AskedNode[] others = await inventory.AskAsync(before: [], skipped, deadline);
+        return new KnownCopies(await inventory.OwnAsync(deadline), others).Plan(served.Snapshot.Faults);
+    }
+
+    /// <summary>Catches up with all sites that answer: the catalogue first, then its tables.</summary>
+    /// <returns>What this site has afterwards.</returns>
+    /// <exception cref="ServerException">A newer copy could not be fetched, or the result is worse than the request allows.</exception>
+    public async Task<PromotionPlan> RunAsync(PromoteRequest request, CallDeadline deadline)
+    {
+        List<AskedNode> others = [];
+        // A newer catalogue may name further sites.
+        while (await inventory.AskAsync(others, request.SkipSites, deadline.Token) is { Length: > 0 } asked)
+        {
+            others.AddRange(asked);
+            InventoryResponse before = await inventory.LocalAsync(deadline.Token);
+            await PullAsync(catalogue.Group, catalogue.Incarnation, new KnownCopies(before, others).Best(before.Catalogue), deadline);
+        }
+
+        await BarrierAsync(deadline);
+        InventoryResponse own = await inventory.OwnAsync(deadline.Token);
+        KnownCopies copies = new(own, others);
+        PromotionPlan plan = copies.Plan(served.Snapshot.Faults);
+        ThrowUnlessAccepted(plan, request);
+        await Parallel.ForEachAsync(own.Tables, new ParallelOptions { MaxDegreeOfParallelism = Parallelism }, async (listed, _) =>
+        {
+            if (served.Snapshot.Find(listed.Name) is not { } table || table.Incarnation.Number != (long)listed.Incarnation
+                || copies.CompleteAt(listed) is not { } complete)
+                return;
+            await PullAsync(table.Group, table.Incarnation, copies.Best(listed), deadline);
+            arrivals.Hear([(table.Group.GroupId, Math.Min(complete, table.Group.Reader.Revision))]);
+        });
+        return plan;
+    }
+
+    private static void ThrowUnlessAccepted(PromotionPlan plan, PromoteRequest request)
+    {
+        PlannedTable[] all = [.. plan.Tables.Where(static table => table.Missing.Length > 0)];
+        if (all.FirstOrDefault(table => !request.GiveUpTables.Contains(table.Name)) is { } first)
+        {
+            throw ServerError.Precondition(
+                $"table '{first.Name}' is missing: {first.Missing}; {NotPromoted}. Promote another site, or go on without it: "
+                    + $"--give-up-tables {string.Join(',', all.Select(static table => table.Name))}").ToException();
+        }
+
+        Dictionary<string, PlannedTable> now = plan.Tables.ToDictionary(static table => table.Name);
+        foreach (PlannedTable planned in request.Planned.Where(static table => table.Missing.Length == 0))
+        {
+            // If a table is gone, either the catalogue is older than planned, or a newer one has deleted it.
+            if (now.TryGetValue(planned.Name, out PlannedTable? table)
+                && (table.BestRevision < planned.BestRevision || table.Missing.Length > 0))
+            {
+                throw ServerError.Precondition(
+                    $"no site that answers now has revision {planned.BestRevision} of '{planned.Name}', as the plan said; {NotPromoted}. "
+                        + "Repeat the command for a new plan").ToException();
+            }
+        }
+    }
+
+    private async Task PullAsync(ITableGroup group, Incarnation incarnation, KnownCopy best, CallDeadline deadline)
+    {
+        if (best.Node is not { } node)
+            return;
+        string name = best.State.Name;
+        LogCatchingUp(name, group.Reader.Revision, best.Position.Revision, node.Site);
+        IRemoteSites source = sites.SourceAt(node.Address);
+        using LeaderSiteSnapshots snapshots = new(groups, source, options);
+        TablePuller puller = new(
+            group, name, incarnation, comparesHistory: true, source, new PullOptions(), Random.Shared, time, logger, snapshots)
+        {
+            Epoch = best.Position.Epoch,
+            FindOlderAsync = follower.FindOlderAsync,
+        };
+        using CancellationTokenSource ending = new();
+        Task pulling = puller.RunAsync(ending.Token);
+        try
+        {
+            for (long reached = time.GetTimestamp(); (group.Reader.Epoch, group.Reader.Revision).CompareTo(best.Position) < 0;)
+            {
+                PullStatus status = puller.Status;
+                if (status.State != PullState.LeaderUnreachable)
+                    reached = time.GetTimestamp();
+                if (status.State is PullState.Fenced or PullState.LeaderBehind or PullState.Refused || pulling.IsCompleted
+                    || time.GetElapsedTime(reached) > Patience || deadline.Token.IsCancellationRequested)
+                {
+                    throw ServerError.Precondition(
+                        $"site {node.Site} has revision {best.Position.Revision} of '{name}', and this site got only "
+                            + $"{group.Reader.Revision} ({(status.Reason.Length > 0 ? status.Reason : "the deadline passed")}); "
+                            + $"{NotPromoted}. Repeat the command to continue, or give up what only that site has: "
+                            + $"--skip-sites {node.Site}").ToException();
+                }
+
+                await Task.Delay(LookAgain, time, deadline.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            }
+        }
+        finally
+        {
+            await ending.CancelAsync();
+            await pulling;
+        }
+    }
+
+    [LoggerMessage(LogLevel.Information, "Table {Table} catches up from revision {Revision} to {Best} of site {Site}, for a promotion")]
+    private partial void LogCatchingUp(string table, long revision, long best, string site);
+}

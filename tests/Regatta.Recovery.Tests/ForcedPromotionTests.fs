@@ -1,0 +1,147 @@
+/// R3 for `site promote --force`: it says what is lost, and loses nothing that another site has.
+module Regatta.Recovery.Tests.ForcedPromotionTests
+
+open Expecto
+open Regatta.Protocol
+open Regatta.Recovery.Tests.ArrivalTests
+open Regatta.Testing
+
+let private named (name: string) = [ "--memberlist.cluster-name"; name ]
+
+let private knows (node: Node) (site: string) = says node "site promote --force --dry-run" $"site {site} answers"
+
+let private has (node: Node) (table: string) (key: string) (value: string) = says node $"kv get {key} --table {table}" value
+
+let private isFollower (node: Node) =
+    task {
+        let! reply = V1Ext.Site.SiteClient(node.V1).FollowingAsync(V1Ext.FollowingRequest(), patiently ())
+        return reply.IsFollower
+    }
+
+let private ahead =
+    drill "a forced promotion prints a plan, and loses no revision or table of a third site that is ahead" (fun fleet ->
+        task {
+            let! leader = fleet.Leader(named "lost")
+            let! third = fleet.Follower(leader, named "third")
+            use way = new Relay()
+            way.LeadTo(Some leader.Ports.Replication)
+            let site = fleet.Site("follower", 3, [ "--replication.leader-address"; way.Address ])
+            site |> List.iter _.Launch()
+            let next = site.Head
+            let! shared = leader.Put("key", "shared")
+            do! next.Reaches shared
+            do! knows next "third"
+            way.Close()
+
+            let! last = leader.Put("key", "ahead")
+            do! leader.Run "table create young" |> succeeds
+            do! leader.Run "kv put key hatched --table young" |> succeeds
+            // A restored table has no changelog from its beginning, so it needs a snapshot.
+            do! leader.Run $"""backup create {fleet.Path "backups"} --tables default""" |> succeeds
+            do! leader.Run $"""backup restore {fleet.Path "backups"} --tables default --as copy""" |> succeeds
+
+            for table, value in [ "default", "ahead"; "young", "hatched"; "copy", "ahead" ] do
+                do! has third table "key" value
+
+            do! leader.Stop()
+
+            let! plan = next.Run "site promote --force --dry-run" |> output
+            Expect.stringContains plan "site lost: it does not answer" "who was asked"
+
+            Expect.stringContains
+                plan
+                $"table default: this site has revision {shared}, and first fetches up to {last} from site third"
+                plan
+
+            let! without = next.Run "site promote --force --dry-run --skip-sites third" |> output
+            Expect.isFalse (without.Contains "young") "the plan without the third site"
+            let! unconfirmed = next.Run "site promote --force"
+            Expect.equal unconfirmed.Code 2 "no terminal and no --yes"
+
+            // The third site stops answering between the plan and its execution.
+            let! accepted = V1Ext.Site.SiteClient(next.V1).PlanPromotionAsync(V1Ext.PlanPromotionRequest(), patiently ())
+            third.Link.Close()
+            let request = V1Ext.PromoteRequest(Force = true)
+            request.Planned.AddRange accepted.Tables
+
+            try
+                let! _ = V1Ext.Site.SiteClient(next.V1).PromoteAsync(request, patiently ())
+                failtest "promoted with less than the plan said"
+            with :? Grpc.Core.RpcException as e ->
+                Expect.stringContains e.Status.Detail "as the plan said" "the refusal"
+
+            third.Link.LeadTo(Some third.Ports.Replication)
+            let! follows = isFollower next
+            Expect.isTrue follows "nothing has changed so far"
+            do! knows next "third"
+
+            let! promoted = next.Run "site promote --force --yes -o simple" |> output
+            Expect.stringContains promoted $"default\t{last}\t{last}" "what it had before its epoch"
+            let! after = next.Put("after", "v")
+            do! third.Reaches after
+
+            for node in third :: site do
+                for table, value in [ "default", "ahead"; "young", "hatched"; "copy", "ahead" ] do
+                    do! has node table "key" value
+
+            let! surplus = third.Run "site surplus -o simple" |> output
+            Expect.equal surplus "" "the third site has given up nothing"
+        })
+
+let private missing =
+    drill "a forced promotion is refused while a table is missing, unless another site has it or it is given up by name" (fun fleet ->
+        task {
+            let! leader = fleet.Leader smallMessages
+            let! third = fleet.Follower(leader, named "third")
+            let! next = fleet.Follower leader
+            do! knows next "third"
+            do! next.Stop()
+
+            let fill (table: string) =
+                task {
+                    do! leader.Run $"table create {table}" |> succeeds
+
+                    for key, value in [ "early", "v"; "large", large (); "last", "whole" ] do
+                        let put = V1.PutRequest(Table = bytes table, Key = bytes key, Value = bytes value)
+                        let! _ = V1.KV.KVClient(leader.V1).PutAsync(put, patiently ())
+                        ()
+                }
+
+            do! fill "copied"
+            do! has third "copied" "last" "whole"
+            do! third.Stop()
+            do! fill "lost"
+            thin leader
+            next.Launch()
+            do! says next "kv get last --table lost" "has not arrived"
+            do! leader.Stop()
+
+            let isRefused (options: string) (lacking: string) =
+                task {
+                    let! outcome = next.Run $"site promote --force --yes {options}"
+                    Expect.equal outcome.Code 1 outcome.Errors
+                    Expect.stringContains outcome.Errors $"--give-up-tables {lacking}" "the way out"
+                }
+
+            do! isRefused "--give-up-tables lost" "copied,lost"
+
+            try
+                let! _ = V1Ext.Site.SiteClient(next.V1).PromoteAsync(V1Ext.PromoteRequest(Force = true), patiently ())
+                failtest "promoted through the API without its tables"
+            with :? Grpc.Core.RpcException as e ->
+                Expect.stringContains e.Status.Detail "table 'copied' is missing" "the node checks, too"
+
+            do! third.Start()
+            do! knows next "third"
+            do! isRefused "" "lost"
+            do! next.Run "site promote --force --yes --give-up-tables lost" |> succeeds
+            let! copied = next.Run "kv get last --table copied" |> output
+            Expect.equal copied "whole" "the table of the third site"
+            do! says next "kv get early --table lost" "not found"
+
+            // The only whole copy of the table is not deleted.
+            do! leader.Start()
+            do! says leader "site surplus --table lost" "whole"
+        })
+
+let tests = testList "forced promotion" (List.map Tier.medium [ ahead; missing ])
