@@ -35,9 +35,12 @@ public readonly record struct HistoryBreak(long Revision, long Previous, long Ea
     public static long Above(long known, DateTimeOffset now, long clockOffset)
     {
         long time = Math.Min((now - DateTimeOffset.UnixEpoch).Ticks / TimeSpan.TicksPerMicrosecond, LatestTime) + clockOffset;
-        bool followsClock = known > Margin && known <= time + ClockSkew;
+        bool followsClock = MayPrecede(known) && known <= time + ClockSkew;
         return Math.Max(time, known + (followsClock ? SmallMargin : Margin));
     }
+
+    /// <summary>Whether a table at this revision may have had a break.</summary>
+    public static bool MayPrecede(long revision) => revision >= Margin;
 
     /// <summary>Whether this break has jumped over a revision. A client that has seen it has seen a write that was given up.</summary>
     public bool Skips(long revision) => Previous < revision && revision < Revision;

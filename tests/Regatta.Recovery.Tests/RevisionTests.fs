@@ -118,7 +118,7 @@ let private forcedPromotion =
     drill "a forced promotion continues above the lost revisions, and tells watches, sessions and holders of leases" (fun fleet ->
         task {
             let! leader = fleet.Leader()
-            let! follower = fleet.Follower leader
+            let! follower = fleet.Follower(leader, [ "--raft.trace-dir"; fleet.Path "traces" ])
             let! lease = grant leader 600L
             let! shared = leader.Put("lock", "held", lease)
             do! follower.Reaches shared
@@ -127,6 +127,7 @@ let private forcedPromotion =
             leader.Link.Close()
             let! lost = putMany leader 12
             do! leader.Run $"kv get --session {late} key" |> succeeds
+            IO.File.Copy(late, fleet.Path "writer")
             do! leader.Stop()
             let! behind = watch follower (shared + 1L)
             let! ahead = watch follower (lost + 1L)
@@ -145,6 +146,8 @@ let private forcedPromotion =
             let! refused = follower.Run $"kv get --session {late} key"
             Expect.stringContains refused.Errors "given up in a recovery" "a session that has seen a lost write"
             do! follower.Run $"kv get --session {late} key" |> succeeds
+            let! refused = follower.Run $"""kv put --session {fleet.Path "writer"} key unaware"""
+            Expect.stringContains refused.Errors "given up in a recovery" "a write of such a session"
             let! revert = follower.Run $"table revert default --dry-run --to {lost}"
             Expect.stringContains revert.Errors "given up" "a lost revision has no content"
 
@@ -276,6 +279,24 @@ let private copied =
             Expect.equal after (next + 1L) "neither the adoption nor a restart makes another break"
         })
 
+let private waiter =
+    drill "a lock that was awaited across a history break is not granted with its old fencing number" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let! follower = fleet.Follower leader
+            let! holding = grant follower 600L
+            let! waiting = grant follower 600L
+            let locks = Etcd.Lock.LockClient follower.Etcd
+            let! held = locks.LockAsync(Etcd.LockRequest(Name = bytes "lock", Lease = holding), patiently ())
+            let awaited = locks.LockAsync(Etcd.LockRequest(Name = bytes "lock", Lease = waiting), patiently ()).ResponseAsync
+            do! follower.Reaches(held.Header.Revision + 1L)
+            do! leader.Stop()
+            do! promoteByForce follower ""
+            let! _ = locks.UnlockAsync(Etcd.UnlockRequest(Key = held.Key), patiently ())
+            let! _ = Task.WhenAny awaited
+            Expect.isTrue awaited.IsFaulted "the waiting call fails"
+        })
+
 let private clock =
     testCase "a break is above an earlier one that it knows nothing of, and above the known revision at any time" (fun () ->
         let above known (time: DateTimeOffset) = Regatta.Core.HistoryBreak.Above(known, time, 0L)
@@ -301,4 +322,4 @@ let private planned =
         })
 
 let tests =
-    testList "revisions" [ clock; forcedPromotion; yield! List.map Tier.medium [ restore; library; twoLeaders; copied; planned ] ]
+    testList "revisions" [ clock; forcedPromotion; yield! List.map Tier.medium [ restore; library; twoLeaders; copied; waiter; planned ] ]

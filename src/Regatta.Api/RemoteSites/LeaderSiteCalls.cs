@@ -100,9 +100,8 @@ internal sealed class LeaderSiteCalls(ChannelSet leader)
         }
     }
 
-    private static SeenTable Seen(ForwardedCall call) => call.Client.Session?.Find(call.History, call.Table.Span) is { } seen
-        ? seen with { Revision = 0 }
-        : new SeenTable(call.History, SeenTable.NoIncarnation, 0);
+    private static SeenTable Seen(ForwardedCall call) =>
+        call.Client.Session?.Find(call.History, call.Table.Span) ?? new SeenTable(call.History, SeenTable.NoIncarnation, 0);
 
     private static CallOptions Options(ForwardedCall call, DateTime deadline, CancellationToken cancellationToken)
     {
@@ -172,9 +171,10 @@ internal sealed class LeaderSiteCalls(ChannelSet leader)
                     + "`regatta site status` shows what this site is waiting for").ToException();
             }
 
-            // The table that the session has seen was deleted and created again, which this node may not know yet.
-            if (theirs.Find(call.History, call.Table.Span) is { } recreated && recreated.Number > Seen(call).Number)
-                call.Client.Session = call.Client.Session?.With(call.Table.Span, recreated);
+            // The table was recreated, or has given up what the session has seen. This node may not know that yet.
+            if (theirs.Find(call.History, call.Table.Span) is { } restart
+                && (restart.Number, restart.Revision).CompareTo((Seen(call).Number, Seen(call).Revision)) > 0)
+                call.Client.Session = call.Client.Session?.With(call.Table.Span, restart);
         }
 
         return new ServerException(kind, "leader error: " + e.Status.Detail, WriteOutcomes.Of(e));

@@ -78,9 +78,8 @@ internal sealed partial class TablesStart(
         // Run this pass before tables are created: it quarantines unknown groups, whose numbers a new table could get.
         await reconciler.PassAsync(cancellationToken);
         progress.Say(WaitsForMajority);
-        if (directory.MayLackWrites && leadership.Leads)
-            await breaks.BreakAllAsync(cancellationToken);
-        directory.SetMayLackWrites(false);
+        if (directory.MayLackWrites && (!leadership.Leads || await breaks.BreakAllAsync(cancellationToken)))
+            directory.SetMayLackWrites(false);
         if (leadership.Leads)
             await CreateNamedAsync(cancellationToken);
         progress.Say("opening the tables");

@@ -139,6 +139,9 @@ public sealed partial class TablePuller(
                     SetState(interruption, interruption.State is PullState.Snapshot or PullState.LeaderBehind && !adopts ? item : null);
                     if (interruption.State != PullState.Snapshot || snapshots is null)
                         return null;
+                    BreakCommand jump = new(item.LeaderSiteRevision, Epoch, incarnation);
+                    if (HistoryBreak.MayPrecede(jump.Revision) || givesUp || adopts)
+                        await ThrowIfOlderAsync(jump, cancellationToken).ConfigureAwait(false);
                     long least = await LeastRevisionAsync(history.Revision, givesUp, cancellationToken).ConfigureAwait(false);
                     await InstallAsync(snapshots, least, adopts ? history.Revision : null, cancellationToken).ConfigureAwait(false);
                     ClearFork();
@@ -153,8 +156,8 @@ public sealed partial class TablePuller(
                 {
                     TableCommand? newest = batch.Commands.FirstOrDefault(static command => command is BreakCommand)
                         ?? batch.Commands.FirstOrDefault(HasLease);
-                    if (newest is not null && await FindOlderAsync(newest, ending.Token).ConfigureAwait(false) is { } older)
-                        throw new LeaderSiteException(LeaderSiteFailure.Refused, older);
+                    if (newest is not null)
+                        await ThrowIfOlderAsync(newest, ending.Token).ConfigureAwait(false);
                     await window.AddAsync(batch, ending.Token).ConfigureAwait(false);
                 }
 
@@ -189,6 +192,12 @@ public sealed partial class TablePuller(
         using CancellationTokenRegistration cancelled = cancellationToken.UnsafeRegister(
             static over => ((TaskCompletionSource)over!).TrySetResult(), over);
         await over.Task.ConfigureAwait(false);
+    }
+
+    private async Task ThrowIfOlderAsync(TableCommand command, CancellationToken cancellationToken)
+    {
+        if (await FindOlderAsync(command, cancellationToken).ConfigureAwait(false) is { } older)
+            throw new LeaderSiteException(LeaderSiteFailure.Refused, older);
     }
 
     private FeedPosition Position(long revision)

@@ -27,7 +27,8 @@ internal sealed record DeletedRecord(int Format, long Revision);
 /// <summary>The catalogue's note that a leader site was lost, with tables and revisions that nobody knows any more.</summary>
 /// <param name="Format">Version of this record; 1.</param>
 /// <param name="ClockOffset">The sum of the operators' <c>--bump-revision</c>; see <see cref="Core.HistoryBreak.Above"/>.</param>
-internal sealed record RecoveryRecord(int Format, long ClockOffset);
+/// <param name="Bump">That of the latest recovery alone.</param>
+internal sealed record RecoveryRecord(int Format, long ClockOffset, long Bump);
 
 /// <summary>
 /// The stored record of a restore in progress, at the key <c>restore/NAME</c> of the catalogue (the site's list of tables).

@@ -74,11 +74,14 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     /// <summary>The revision for a history break that is made now.</summary>
     public long BreakAbove(long known) => HistoryBreak.Above(known, time.GetUtcNow(), Recovery?.ClockOffset ?? 0);
 
+    /// <summary>What the operator has added to the history breaks of the latest forced promotion.</summary>
+    public long Bump => Recovery?.Bump ?? 0;
+
     /// <summary>The write that notes that the leader site has lost writes. From then on new tables begin with a history break.</summary>
     /// <param name="bump">Raises all later history breaks.</param>
     public PutCommand NoteRecovery(long bump) => new(
         CatalogueKeys.Recovery,
-        CatalogueRecords.Encode(new RecoveryRecord(CatalogueRecords.CurrentFormat, (Recovery?.ClockOffset ?? 0) + bump)),
+        CatalogueRecords.Encode(new RecoveryRecord(CatalogueRecords.CurrentFormat, (Recovery?.ClockOffset ?? 0) + bump, bump)),
         WantPrevious: false);
 
     /// <summary>

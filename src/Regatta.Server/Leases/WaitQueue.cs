@@ -61,9 +61,10 @@ internal sealed class WaitQueue(
                 await DeletedAsync(table, before, call.Cancellation);
             }
 
-            // While it waited its lease may have ended.
+            // While it waited its lease may have ended. After a history break, later holders may have had higher fencing numbers.
             ReadResult last = await reads.ExecuteAsync(call, table, new Query.Sorted(own), _linearizable);
             return last.Page!.Records is [var found] && found.Header.CreateRevision == place.CreateRevision
+                && place.CreateRevision > tables.Get(table).Group.Reader.Break.Revision
                 ? (last.Header, place)
                 : throw new ServerException(ErrorKind.LeaseEndedInQueue, ServerError.LeaseNotFound.Message);
         }

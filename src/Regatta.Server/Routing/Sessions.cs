@@ -37,7 +37,7 @@ internal sealed class Sessions(ServedTables tables, TableReconciler reconciler, 
             call.Session = session.With(name.Span, new SeenTable(_history, incarnation, header.Revision));
     }
 
-    /// <summary>Call this after a read that has waited for a revision: a history break ends that wait, too.</summary>
+    /// <summary>Call this after a call has waited, for a revision or for a leader site: a history break may have come meanwhile.</summary>
     /// <exception cref="ServerException">The table has given up the revision.</exception>
     public void ThrowIfGivenUp(Call call, ByteString name, long revision)
     {

@@ -52,24 +52,38 @@ internal sealed partial class HistoryBreaks(
     /// Makes a break in every table, because this site continues from copied data directories and may have lost writes. Waits for
     /// majorities as long as it takes.
     /// </summary>
-    public async Task BreakAllAsync(CancellationToken cancellationToken)
+    /// <returns>False: some table has no break yet, and the next start has to repeat this.</returns>
+    public async Task<bool> BreakAllAsync(CancellationToken cancellationToken)
     {
         if (await Support.FindOlderAsync(cancellationToken) is { } older)
         {
             LogNoBreak(older);
-            return;
+            return false;
         }
 
         // Tables may have been lost, too.
-        await RepeatAsync(() => leadership.Leads, () => catalogue.Group.ProposeAsync(catalogue.NoteRecovery(bump: 0), cancellationToken));
+        bool isDone = await RepeatAsync(
+            () => leadership.Leads, () => catalogue.Group.ProposeAsync(catalogue.NoteRecovery(bump: 0), cancellationToken));
         foreach (ServedTable table in served.Snapshot.Tables)
-            await RepeatAsync(() => leadership.Accepts(table), () => new(ProposeAsync(table, known: 0, cancellationToken)));
+            isDone &= await RepeatAsync(() => leadership.Accepts(table), () => new(ProposeAsync(table, known: 0, cancellationToken)));
+        return isDone;
 
-        async Task RepeatAsync(Func<bool> isWanted, Func<ValueTask<ProposalOutcome>> propose)
+        async Task<bool> RepeatAsync(Func<bool> isWanted, Func<ValueTask<ProposalOutcome>> propose)
         {
-            while (isWanted() && await propose() is { Failure: GroupFailure.NoLeader or GroupFailure.Unknown }
-                or { Result: ReplicatedResult { IsApplied: false } })
+            while (isWanted())
+            {
+                ProposalOutcome outcome = await propose();
                 cancellationToken.ThrowIfCancellationRequested();
+                if (outcome.Result is PutResult or ReplicatedResult { IsApplied: true })
+                    break;
+                if (outcome.Failure is not (GroupFailure.None or GroupFailure.NoLeader or GroupFailure.Unknown))
+                {
+                    LogNoBreak(outcome.Reason);
+                    return false;
+                }
+            }
+
+            return true;
         }
     }
 
@@ -92,8 +106,8 @@ internal sealed partial class HistoryBreaks(
         return ProposeAsync(table.Name, table.Group, command, cancellationToken);
     }
 
-    [LoggerMessage(LogLevel.Warning, "History break not made, so revisions of lost writes are used again: {Reason}")]
-    private partial void LogNoBreak(string reason);
+    [LoggerMessage(LogLevel.Warning, "History break not made, so revisions of lost writes may be used again until the next start: {Reason}")]
+    private partial void LogNoBreak(string? reason);
 
     [LoggerMessage(LogLevel.Information,
         "History break in table {Table}: it continues at revision {Revision}, and its watches end as compacted")]

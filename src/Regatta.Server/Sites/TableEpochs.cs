@@ -56,9 +56,9 @@ internal sealed partial class TableEpochs(SiteLeadership leadership, TableCatalo
 
     /// <summary>The revision of the history break with which the epoch begins in a table; 0: it begins without one.</summary>
     private long BreakOf(ServedTable table, SiteEpoch epoch) =>
-        epoch.IsForced && !leadership.IsNew(table) ? catalogue.BreakAbove(Math.Max(table.Group.Reader.Revision, table.First))
-        : table.HasArrived ? 0
-        : table.First;
+        epoch.IsForced && !leadership.IsNew(table)
+            ? catalogue.BreakAbove(Math.Max(table.Group.Reader.Revision, table.First) + catalogue.Bump)
+            : table.HasArrived ? 0 : table.First;
 
     [LoggerMessage(LogLevel.Information, "Epoch {Epoch} of site {Site:N} begins in table {Table} at revision {Revision}")]
     private partial void LogBegun(long epoch, Guid site, string table, long revision);

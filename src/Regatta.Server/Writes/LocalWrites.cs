@@ -7,6 +7,7 @@ using Regatta.Server.Catalogue;
 using Regatta.Server.Members;
 using Regatta.Server.Options;
 using Regatta.Server.Reads;
+using Regatta.Server.Routing;
 using Regatta.Server.Sites;
 using Regatta.Tables;
 
@@ -16,13 +17,16 @@ namespace Regatta.Server.Writes;
 /// <param name="features">Checks that the site's nodes are new enough to apply the commands of the etcd API.</param>
 internal sealed class LocalWrites(
     ServedTables tables, SiteLeadership leadership, FeatureCheck features, TxnCost cost, SortedReads sorted, WriteOrigins origins,
-    ServerOptions options)
+    Sessions sessions, ServerOptions options)
 {
     private readonly Limits _limits = options.Limits;
 
-    public async ValueTask<WriteResult> ProposeAsync(Call call, ByteString name, TableCommand command, CallDeadline deadline)
+    /// <param name="seen">The revision that the call's session has seen; 0: none.</param>
+    public async ValueTask<WriteResult> ProposeAsync(Call call, ByteString name, TableCommand command, long seen, CallDeadline deadline)
     {
         ServedTable table = leadership.Writable(tables.Get(name));
+        // The write may have waited for a forced promotion.
+        sessions.ThrowIfGivenUp(call, name, seen);
         ITableReader reader = table.Group.Reader;
         Validation.ThrowOnLimits(command, _limits);
         if (call.HasEtcdRules || !command.IsBasic())

@@ -20,12 +20,12 @@ internal sealed class WritePipeline(
     {
         access.Authorize(call, table, command);
         hotKeys.Count(table, command);
-        await sessions.BeginAsync(call, table);
+        long seen = await sessions.BeginAsync(call, table);
         Validation.ThrowOnForm(table, command);
         WriteResult written = await router.RunAsync(
             call,
             table,
-            here: deadline => local.ProposeAsync(call, table, command, deadline),
+            here: deadline => local.ProposeAsync(call, table, command, seen, deadline),
             there: deadline => forwarded.ForwardAsync(call, table, command, deadline));
         sessions.Note(call, table, written.Header);
         return written;

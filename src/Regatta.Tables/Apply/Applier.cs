@@ -1,6 +1,7 @@
 using System.Runtime.InteropServices;
 using Regatta.Core;
 using Regatta.Core.Apply;
+using Regatta.Core.Changes;
 using Regatta.Core.Codecs;
 using Regatta.RaftLog;
 using Regatta.RaftLog.Engines;
@@ -220,10 +221,11 @@ internal sealed class Applier : IThreadPoolWorkItem
             return;
         AppliedState now = _store.Applied;
         List<(long Revision, ChainHash Chain)> states = [(now.Revision, now.Chain)];
-        for (long revision = before + 1; revision < now.Revision; revision++)
+        IChangeReader changes = _store.OpenChanges(before + 1, ChangeParts.Effects);
+        while (changes.Read(1 << 20) is ChangelogRead.Records { Items: var records })
         {
-            if (_store.ReadChain(revision) is { Found: true, Chain: var chain })
-                states.Add((revision, chain));
+            states.AddRange(records.Where(record => record.Revision < now.Revision)
+                .Select(static record => (record.Revision, ChangeCodec.ReadChain(record.Record))));
         }
 
         trace.Applied(_log.Group, now.Index, CollectionsMarshal.AsSpan(states));
