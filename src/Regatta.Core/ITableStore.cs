@@ -54,6 +54,9 @@ public interface ITableReader
     /// <param name="withKeys">False: without their keys, which may be many.</param>
     IReadOnlyList<TableLease> ReadLeases(bool withKeys) => [];
 
+    /// <summary>The keys of one lease, in order; empty if there is no such lease.</summary>
+    IReadOnlyList<ReadOnlyMemory<byte>> ReadLeaseKeys(long id) => [];
+
     /// <summary>Grows whenever there is another lease, or one less; 0: there has been none since the store was opened.</summary>
     long LeaseChanges => 0;
 

@@ -95,7 +95,7 @@ internal static class ServerServices
             parts.Get<ILogger<AccessControl>>()))
         .AddSingleton(parts => new Authorizer(
             parts.Get<AccessControl>(), options.AuditFile.Length > 0 ? parts.Get<AuditLog>() : null, options, parts.Get<TimeProvider>()))
-        .AddSingleton<AccessAdmin>()
+        .AddAll(typeof(AccessAdmin), typeof(LeaseAccess))
         .AddLoop<AccessControl>(static control =>
         {
             control.Load();

@@ -13,13 +13,16 @@ internal readonly record struct RequiredAccess(AccessRights Right, string Table,
     /// <summary>To administer the whole site, and to follow it.</summary>
     public static readonly RequiredAccess SiteAdmin = new(AccessRights.Admin, AccessRule.AllTables, AllKeys);
 
+    /// <summary>The lease that has these keys, for the error message; 0: the call names the keys itself.</summary>
+    public long Lease { get; init; }
+
     public static RequiredAccess Admin(string table) => new(AccessRights.Admin, table, AllKeys);
 
     /// <summary>To read a whole table, or all tables.</summary>
     public static RequiredAccess ReadAll(string table) => new(AccessRights.Read, table, AllKeys);
 
-    /// <summary>To write at least some keys of a table: every rule covers an empty range.</summary>
-    public static RequiredAccess WriteAny(string table) => new(AccessRights.Write, table, KeyRange.Interval(default, default));
+    /// <summary>To have a right on at least some keys of a table: every rule covers an empty range.</summary>
+    public static RequiredAccess Any(AccessRights right, string table) => new(right, table, KeyRange.Interval(default, default));
 
     /// <summary>What a command needs. It reads whatever its answer can reveal.</summary>
     public static IEnumerable<RequiredAccess> Of(string table, TableCommand command) => command switch
@@ -28,9 +31,8 @@ internal readonly record struct RequiredAccess(AccessRights Right, string Table,
         DeleteRangeCommand delete => Write(table, delete.Range, delete.WantPrevious || delete.WantCount),
         TxnCommand txn => txn.AllCompares.Select(compare => new RequiredAccess(AccessRights.Read, table, compare.Keys))
             .Concat(txn.Operations.SelectMany(operation => Of(table, operation, txn.IsEtcd))),
-        GrantLeaseCommand => [WriteAny(table)],
-        // The lease's keys are deleted, also those of other callers.
-        RevokeLeaseCommand => Write(table, AllKeys, alsoReads: false),
+        // Only the leader site knows the keys of a lease: see LeaseAccess.
+        GrantLeaseCommand or RevokeLeaseCommand => [Any(AccessRights.Write, table)],
         _ => [Admin(table)],
     };
 
@@ -51,6 +53,7 @@ internal readonly record struct RequiredAccess(AccessRights Right, string Table,
         string table = Table.Length > TableName.MaxLength ? Table[..TableName.MaxLength] + "..." : Table;
         return Table == AccessRule.AllTables ? $"{right} all tables"
             : Right == AccessRights.Admin ? $"{right} table '{table}'"
+            : Lease != 0 ? $"{right} all keys of lease {Lease:x} in table '{table}'"
             : $"{right} these keys of table '{table}'";
     }
 

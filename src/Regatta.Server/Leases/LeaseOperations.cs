@@ -18,7 +18,7 @@ namespace Regatta.Server.Leases;
 /// </summary>
 internal sealed class LeaseOperations(
     Authorizer access, WritePipeline writes, Sessions sessions, Router router, IForwarder leaderSite, Lessor lessor, SiteRpc rpc,
-    ServedTables tables, SiteLeadership leadership, ServerOptions options, TimeProvider time)
+    ServedTables tables, SiteLeadership leadership, LeaseAccess leaseAccess, ServerOptions options, TimeProvider time)
 {
     /// <summary>As in etcd: a shorter lease would end during an election.</summary>
     private const long ShortestTtl = 2;
@@ -61,9 +61,10 @@ internal sealed class LeaseOperations(
     {
         long asked = time.GetTimestamp();
         LeaseResult renewed = await RunAsync(
-            call, table, RequiredAccess.WriteAny(table.ToStringUtf8()),
+            call, table, RequiredAccess.Any(AccessRights.Write, table.ToStringUtf8()),
             async (here, deadline) =>
             {
+                await leaseAccess.AuthorizeAsync(call, here, AccessRights.Write, id, deadline);
                 long left = (long)Math.Ceiling((await LeftAsync(here, id, renews: true, deadline.Token)).TotalSeconds);
                 return new LeaseResult(here.Header(), left, left, []);
             },
@@ -75,14 +76,16 @@ internal sealed class LeaseOperations(
     }
 
     public Task<LeaseResult> GetAsync(Call call, ByteString table, long id, bool withKeys) => RunAsync(
-        call, table, RequiredAccess.ReadAll(table.ToStringUtf8()),
+        call, table, RequiredAccess.Any(AccessRights.Read, table.ToStringUtf8()),
         async (here, deadline) =>
         {
+            await leaseAccess.AuthorizeAsync(call, here, AccessRights.Read, id, deadline);
             TimeSpan left = await LeftAsync(here, id, renews: false, deadline.Token);
             // The table's leader has answered after everything that was committed before; this node may lag.
             await here.Group.BarrierAsync(deadline);
             return left > TimeSpan.Zero && here.Group.Reader.ReadLeases(withKeys).FirstOrDefault(lease => lease.Id == id) is { } found
-                ? new LeaseResult(here.Header(), found.Ttl, (long)left.TotalSeconds, withKeys ? found.Keys : [])
+                ? new LeaseResult(
+                    here.Header(), found.Ttl, (long)left.TotalSeconds, withKeys ? leaseAccess.Readable(call, here, found) : [])
                 : new LeaseResult(here.Header(), Ttl: 0, Left: 0, []);
         },
         (forwarded, deadline) => leaderSite.GetLeaseAsync(forwarded, id, withKeys, deadline));

@@ -2,6 +2,7 @@ using Google.Protobuf;
 using Regatta.Core;
 using Regatta.Core.Admission;
 using Regatta.Protocol.Channels;
+using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Members;
@@ -17,7 +18,7 @@ namespace Regatta.Server.Writes;
 /// <param name="features">Checks that the site's nodes are new enough to apply the commands of the etcd API.</param>
 internal sealed class LocalWrites(
     ServedTables tables, SiteLeadership leadership, FeatureCheck features, TxnCost cost, SortedReads sorted, WriteOrigins origins,
-    Sessions sessions, ServerOptions options)
+    Sessions sessions, LeaseAccess leases, ServerOptions options)
 {
     private readonly Limits _limits = options.Limits;
 
@@ -29,6 +30,8 @@ internal sealed class LocalWrites(
         sessions.ThrowIfGivenUp(call, name, seen);
         ITableReader reader = table.Group.Reader;
         Validation.ThrowOnLimits(command, _limits);
+        if (command is TxnCommand or RevokeLeaseCommand)
+            await leases.AuthorizeAsync(call, table, command, deadline);
         if (call.HasEtcdRules || !command.IsBasic())
             await leadership.TakeFirstRevisionAsync(table, deadline);
         if (!command.IsBasic())

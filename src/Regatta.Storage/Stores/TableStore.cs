@@ -311,6 +311,17 @@ public sealed class TableStore : ITableStore, IDisposable
         return leases;
     }
 
+    public IReadOnlyList<ReadOnlyMemory<byte>> ReadLeaseKeys(long id)
+    {
+        using DatabaseLease reference = _database.Lease();
+        List<ReadOnlyMemory<byte>> keys = [];
+        byte[] start = HistoryRecord.LeaseKey(id, default, isOfKey: true);
+        using var records = new FamilyIterator(_database, Family.Meta, 0, start, HistoryRecord.Leases(ofKeys: true).End, bounded: true);
+        while (records.MoveNext() && records.Key.StartsWith(start))
+            keys.Add(HistoryRecord.DecodeLeaseKey(records.Key).UserKey);
+        return keys;
+    }
+
     private Dictionary<long, List<ReadOnlyMemory<byte>>> KeysOfLeases()
     {
         Dictionary<long, List<ReadOnlyMemory<byte>>> keys = [];

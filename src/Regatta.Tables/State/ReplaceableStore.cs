@@ -34,6 +34,8 @@ internal sealed class ReplaceableStore(TableStore first, Func<bool> isDiskLow) :
 
     public IReadOnlyList<TableLease> ReadLeases(bool withKeys) => Use(store => store.ReadLeases(withKeys));
 
+    public IReadOnlyList<ReadOnlyMemory<byte>> ReadLeaseKeys(long id) => Use(store => store.ReadLeaseKeys(id));
+
     public long LeaseChanges => _current.LeaseChanges;
 
     public ITableBatch NewBatch() => _current.NewBatch();
