@@ -29,7 +29,7 @@ public sealed class CertificateAuthority : IDisposable
     public static CertificateAuthority Create(string name, DateTimeOffset now, TimeSpan lifetime)
     {
         using ECDsa key = ECDsa.Create(ECCurve.NamedCurves.nistP256);
-        CertificateRequest request = new(Subject(name), key, HashAlgorithmName.SHA256);
+        CertificateRequest request = new(Subject(name, group: ""), key, HashAlgorithmName.SHA256);
         request.CertificateExtensions.Add(
             new X509BasicConstraintsExtension(certificateAuthority: true, hasPathLengthConstraint: false, 0, critical: true));
         request.CertificateExtensions.Add(
@@ -54,12 +54,14 @@ public sealed class CertificateAuthority : IDisposable
     /// <summary>Issues a certificate with a new key.</summary>
     /// <param name="name">Whom it identifies: the common name.</param>
     /// <param name="hosts">Names and numeric addresses of a node. Empty for a client, which then cannot pose as a node.</param>
+    /// <param name="group">The organization, which access rules call a group; empty: none.</param>
     /// <returns>Certificate and key in PEM format.</returns>
-    public (string Certificate, string Key) Issue(string name, IReadOnlyCollection<string> hosts, DateTimeOffset now, TimeSpan lifetime)
+    public (string Certificate, string Key) Issue(
+        string name, IReadOnlyCollection<string> hosts, DateTimeOffset now, TimeSpan lifetime, string group = "")
     {
         ArgumentNullException.ThrowIfNull(hosts);
         using ECDsa key = ECDsa.Create(ECCurve.NamedCurves.nistP256);
-        CertificateRequest request = new(Subject(name), key, HashAlgorithmName.SHA256);
+        CertificateRequest request = new(Subject(name, group), key, HashAlgorithmName.SHA256);
         request.CertificateExtensions.Add(
             new X509BasicConstraintsExtension(certificateAuthority: false, hasPathLengthConstraint: false, 0, critical: true));
         request.CertificateExtensions.Add(new X509KeyUsageExtension(X509KeyUsageFlags.DigitalSignature, critical: true));
@@ -84,10 +86,12 @@ public sealed class CertificateAuthority : IDisposable
 
     public void Dispose() => _certificate.Dispose();
 
-    private static X500DistinguishedName Subject(string name)
+    private static X500DistinguishedName Subject(string name, string group)
     {
         X500DistinguishedNameBuilder subject = new();
         subject.AddCommonName(name);
+        if (!string.IsNullOrEmpty(group))
+            subject.AddOrganizationName(group);
         return subject.Build();
     }
 

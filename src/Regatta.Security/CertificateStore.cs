@@ -10,6 +10,7 @@ namespace Regatta.Security;
 public sealed partial class CertificateStore
 {
     private readonly ReloadedFiles<Certificates> _files;
+    private readonly TrustedConnections _connections = new();
     private readonly ILogger _logger;
 
     /// <exception cref="CertificateException">The files cannot be used.</exception>
@@ -20,7 +21,7 @@ public sealed partial class CertificateStore
         _logger = logger;
         _files = new ReloadedFiles<Certificates>(
             [files.Certificate, files.Key, files.Authorities],
-            () => Certificates.Load(files, time.GetUtcNow()),
+            () => Certificates.Load(files, time.GetUtcNow(), _connections),
             renewed => LogRenewed(files.Certificate, renewed.NotAfter),
             refused => LogRefused(refused.Message),
             time);
@@ -31,6 +32,19 @@ public sealed partial class CertificateStore
 
     /// <summary>The newest certificates that can be used.</summary>
     public Certificates Current => _files.Current;
+
+    /// <summary>
+    /// Closes the connections whose other side has a certificate of a CA that was removed from the file. Call it regularly, from one thread
+    /// at a time: a connection is closed by the second call after the change.
+    /// </summary>
+    public void CloseUntrusted()
+    {
+        if (_connections.CloseUntrusted(Current))
+            LogClosed();
+    }
+
+    [LoggerMessage(LogLevel.Warning, "Connections closed: their certificates come from a CA that is no longer trusted")]
+    private partial void LogClosed();
 
     [LoggerMessage(LogLevel.Information, "Certificate {File} was read again; it expires at {NotAfter}")]
     private partial void LogRenewed(string file, DateTimeOffset? notAfter);

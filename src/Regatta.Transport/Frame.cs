@@ -24,6 +24,9 @@ internal enum FrameKind : byte
 
     /// <summary>Has no reply.</summary>
     Message = 10,
+
+    /// <summary>The sender closes the connection soon: make no new calls. Older versions close it at once.</summary>
+    Closing = 11,
 }
 
 /// <summary>
@@ -77,7 +80,7 @@ internal readonly record struct Frame(int Length, long Group, uint Call, FrameKi
     {
         uint length = BinaryPrimitives.ReadUInt32LittleEndian(header);
         FrameKind kind = (FrameKind)(header[16] & ~MoreBit);
-        if (kind is < FrameKind.Hello or > FrameKind.Message)
+        if (kind is < FrameKind.Hello or > FrameKind.Closing)
             throw new MalformedFrameException("it sent a frame of an unknown kind");
         if (length > maxBytes)
             throw new MalformedFrameException($"it sent a frame of more than {maxBytes} bytes");

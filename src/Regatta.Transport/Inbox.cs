@@ -23,6 +23,9 @@ internal sealed class Inbox(PeerNetworkOptions options, Outbox outbox, RequestSe
             case FrameKind.Request or FrameKind.Reply or FrameKind.Failure or FrameKind.Message:
                 TakePiece(frame, body);
                 break;
+            case FrameKind.Closing:
+                outbox.RefuseCalls("the other node no longer trusts this node's CA");
+                break;
             case FrameKind.Abandoned:
                 Abandon(frame);
                 break;

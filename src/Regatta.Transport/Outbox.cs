@@ -19,6 +19,7 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
     private TaskCompletionSource? _sleeper;
     private uint _lastId;
     private string? _closed;
+    private string? _refusal;
 
     /// <summary>Calls without an outcome, and cancelled calls whose reply has not arrived.</summary>
     public int CallsUnderWay
@@ -47,8 +48,8 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
         TaskCompletionSource? wake;
         lock (_gate)
         {
-            if (_closed is not null)
-                return Unavailable(nodeId, _closed);
+            if ((_closed ?? _refusal) is { } reason)
+                return Unavailable(nodeId, reason);
             call = new OutgoingCall(this, UnusedId(), group, method, request);
             _calls.Add(call.Id, call);
             if (AdmissionOf(group).Enter(call))
@@ -182,6 +183,13 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
             ready = _sleeper.Task;
             return false;
         }
+    }
+
+    /// <summary>Fails new calls as not sent, so that callers can repeat them on the next connection. Pending calls go on.</summary>
+    public void RefuseCalls(string reason)
+    {
+        lock (_gate)
+            _refusal ??= reason;
     }
 
     /// <summary>Refuses new calls and fails the pending ones.</summary>

@@ -12,6 +12,9 @@ internal sealed class PeerConnection : IDisposable
 {
     private const int UnflushedBytes = 256 << 10;
 
+    // Less than an election timeout: an engine that replicates by calls has no heartbeats meanwhile.
+    private static readonly TimeSpan DrainTime = TimeSpan.FromMilliseconds(500);
+
     private readonly ConnectionContext _context;
     private readonly PeerNetworkOptions _options;
     private readonly TimeProvider _time;
@@ -51,11 +54,13 @@ internal sealed class PeerConnection : IDisposable
     /// <summary>
     /// Completes when the connection is closed and its loops have ended. Handlers of its requests are cancelled and may still run.
     /// </summary>
+    /// <param name="untrusted">See <see cref="PeerTls.Untrusted"/>; null: the connection has no TLS.</param>
     /// <returns>The reason why the connection ended.</returns>
-    public async Task<string> RunAsync(CancellationToken stopping)
+    public async Task<string> RunAsync(Task? untrusted, CancellationToken stopping)
     {
         await using CancellationTokenRegistration stop = stopping.UnsafeRegister(_ => Close("this node stops"), null);
-        Task work = Task.WhenAll(WatchAsync(WriteAsync), WatchAsync(ReadAsync), WatchAsync(KeepAliveAsync));
+        Task work = Task.WhenAll(WatchAsync(WriteAsync), WatchAsync(ReadAsync), WatchAsync(KeepAliveAsync),
+            untrusted is null ? Task.CompletedTask : WatchAsync(() => DrainAsync(untrusted)));
         await _closed.Task.ConfigureAwait(false);
         await _down.CancelAsync().ConfigureAwait(false);
         _context.Abort();
@@ -130,6 +135,17 @@ internal sealed class PeerConnection : IDisposable
             if (result.IsCompleted)
                 return isCut ? "the connection ended in the middle of a frame" : "the other side closed the connection";
         }
+    }
+
+    /// <summary>Lets the calls of both sides end first, so that no write has an unknown outcome when a CA is replaced.</summary>
+    private async Task<string> DrainAsync(Task untrusted)
+    {
+        const string Reason = "the CA of its certificate is no longer trusted";
+        await untrusted.WaitAsync(_down.Token).ConfigureAwait(false);
+        _outbox.RefuseCalls(Reason);
+        _outbox.Reply(FrameKind.Closing, group: 0, id: 0, method: 0, body: default);
+        await Task.Delay(DrainTime, _time, _down.Token).ConfigureAwait(false);
+        return Reason;
     }
 
     private async Task<string> KeepAliveAsync()

@@ -24,7 +24,7 @@ internal sealed class PeerSessions(
         {
             HandshakeOutcome outcome = await ShakeHandsAsync(context, dialled, host, secured => tls = secured, stopping)
                 .ConfigureAwait(false);
-            return await ServeAsync(context, dialled, address, outcome, stopping).ConfigureAwait(false);
+            return await ServeAsync(context, dialled, address, outcome, tls, stopping).ConfigureAwait(false);
         }
         finally
         {
@@ -34,7 +34,7 @@ internal sealed class PeerSessions(
     }
 
     private async Task<bool> ServeAsync(
-        ConnectionContext context, long? dialled, string address, HandshakeOutcome outcome, CancellationToken stopping)
+        ConnectionContext context, long? dialled, string address, HandshakeOutcome outcome, PeerTls? tls, CancellationToken stopping)
     {
         PeerLink? link = outcome.NodeId is { } id ? links.GetValueOrDefault(id) : null;
         if (outcome.Reason is not null || link is null)
@@ -52,7 +52,7 @@ internal sealed class PeerSessions(
         try
         {
             link.Attach(connection);
-            string reason = await connection.RunAsync(stopping).ConfigureAwait(false);
+            string reason = await connection.RunAsync(tls?.Untrusted, stopping).ConfigureAwait(false);
             if (!stopping.IsCancellationRequested)
                 journal.Down(link.NodeId, reason);
         }

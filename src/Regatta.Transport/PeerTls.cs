@@ -18,12 +18,15 @@ internal sealed class PeerTls : IDuplexPipe, IAsyncDisposable
 
     private readonly SslStream _stream;
 
-    private PeerTls(SslStream stream)
+    private PeerTls(SslStream stream, Task untrusted)
     {
-        _stream = stream;
+        (_stream, Untrusted) = (stream, untrusted);
         Input = PipeReader.Create(stream, new StreamPipeReaderOptions(bufferSize: BufferBytes, leaveOpen: true));
         Output = PipeWriter.Create(stream, new StreamPipeWriterOptions(minimumBufferSize: BufferBytes, leaveOpen: true));
     }
+
+    /// <summary>Completes when the CA of <see cref="Remote"/> is no longer trusted.</summary>
+    public Task Untrusted { get; }
 
     public PipeReader Input { get; }
 
@@ -40,12 +43,15 @@ internal sealed class PeerTls : IDuplexPipe, IAsyncDisposable
     {
         SslStream stream = new(new PipeStream(context.Transport));
         string? refused = null;
+        TaskCompletionSource untrusted = new(TaskCreationOptions.RunContinuationsAsynchronously);
         try
         {
             if (dialled is not null)
-                await stream.AuthenticateAsClientAsync(certificates.ForClient(dialled), cancellationToken).ConfigureAwait(false);
+                await stream.AuthenticateAsClientAsync(certificates.ForClient(dialled, _ => untrusted.SetResult()), cancellationToken)
+                    .ConfigureAwait(false);
             else
-                await stream.AuthenticateAsServerAsync(certificates.ForServer(needsClientCertificate: true, reason => refused = reason),
+                await stream.AuthenticateAsServerAsync(
+                    certificates.ForServer(needsClientCertificate: true, reason => refused = reason, untrusted.SetResult),
                     cancellationToken).ConfigureAwait(false);
         }
         catch (Exception e) when ((refused ?? TlsFailure.Describe(e)) is { } reason)
@@ -60,7 +66,7 @@ internal sealed class PeerTls : IDuplexPipe, IAsyncDisposable
             throw;
         }
 
-        PeerTls tls = new(stream);
+        PeerTls tls = new(stream, untrusted.Task);
         context.Transport = tls;
         return tls;
     }

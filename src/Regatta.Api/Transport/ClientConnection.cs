@@ -3,7 +3,6 @@ using Grpc.Core;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Connections.Features;
 using Regatta.RaftLog.Log;
-using Regatta.Security;
 using Regatta.Server.Calls;
 
 namespace Regatta.Api.Transport;
@@ -161,16 +160,17 @@ internal sealed class ClientConnection(ClientConnections all, ConnectionContext 
     }
 
     /// <summary>Whom the client's certificate names, which stays the same on a connection.</summary>
-    public Caller Certified(X509Certificate2? certificate) => _certified ??= certificate is null
-        ? Caller.Unknown
-        : Caller.Of(CertificateNames.CommonName(certificate), CertificateNames.Organizations(certificate));
+    public Caller Certified(X509Certificate2? certificate) => _certified ??= certificate is null ? Caller.Unknown : Caller.Of(certificate);
 
-    /// <summary>Closes an unused connection; calls that are already on their way are still answered.</summary>
-    public void Close(TimeProvider time)
+    /// <summary>The site that the certificate names, on the port for sites.</summary>
+    public Caller CertifiedSite(X509Certificate2? certificate) => _certified ??= Caller.OfSite(certificate);
+
+    /// <summary>Closes the connection; calls that are already on their way are still answered.</summary>
+    public void Close(string reason, TimeProvider time)
     {
         if (!_wasUsed || context.Features.Get<IConnectionLifetimeNotificationFeature>() is not { } lifetime)
         {
-            Abort("it was not used, and others wanted to connect");
+            Abort(reason);
             return;
         }
 
@@ -179,7 +179,7 @@ internal sealed class ClientConnection(ClientConnections all, ConnectionContext 
         timer = time.CreateTimer(
             _ =>
             {
-                Abort("it was not used, and others wanted to connect");
+                Abort(reason);
                 timer?.Dispose();
             },
             null,

@@ -148,7 +148,7 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
             _open.Add(connection);
         }
 
-        replaced?.Close(time);
+        replaced?.Close("it was not used, and others wanted to connect", time);
         return true;
     }
 

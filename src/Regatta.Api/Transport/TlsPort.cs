@@ -26,7 +26,12 @@ internal sealed partial class TlsPort(string option, PortSecurity security, Time
         listen.UseHttps(new TlsHandshakeCallbackOptions
         {
             HandshakeTimeout = HandshakeTimeout,
-            OnConnection = _ => ValueTask.FromResult(security.Certificates.Current.ForServer(security.NeedsClientCertificate, Refused)),
+            OnConnection = context =>
+            {
+                ClientConnection connection = context.Connection.Features.Get<ClientConnection>()!;
+                return ValueTask.FromResult(security.Certificates.Current.ForServer(
+                    security.NeedsClientCertificate, Refused, () => connection.Close("its CA is no longer trusted", time)));
+            },
         });
         listen.Use(static next => connection => BatchedOutput.ServeAsync(connection, next));
     }

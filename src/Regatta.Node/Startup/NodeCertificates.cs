@@ -2,6 +2,7 @@ using Microsoft.Extensions.Logging;
 using Regatta.Api.Transport;
 using Regatta.Node.Options;
 using Regatta.Security;
+using Regatta.Server;
 
 namespace Regatta.Node.Startup;
 
@@ -11,11 +12,16 @@ namespace Regatta.Node.Startup;
 /// </summary>
 internal sealed class NodeCertificates
 {
+    private static readonly TimeSpan CheckInterval = TimeSpan.FromSeconds(1);
+
     private readonly Dictionary<CertificateFiles, CertificateStore> _stores = [];
+    private readonly TimeProvider _time;
+    private readonly ILogger _logger;
 
     /// <exception cref="CertificateException">A file cannot be used.</exception>
     public NodeCertificates(NodeOptions options, TimeProvider time, ILogger logger)
     {
+        (_time, _logger) = (time, logger);
         TlsOptions tls = options.Tls;
         Api = Port(tls.ApiFiles, tls.ApiClientAuth);
         Replication = Port(tls.ReplicationFiles, tls.ReplicationClientAuth);
@@ -49,4 +55,16 @@ internal sealed class NodeCertificates
     public IEnumerable<(string File, DateTimeOffset NotAfter)> Expiry =>
         _stores.Where(static store => store.Key.Certificate.Length > 0)
             .Select(static store => (store.Key.Certificate, store.Value.Current.NotAfter!.Value));
+
+    /// <summary>Closes the connections that a changed CA file no longer allows, until it is cancelled.</summary>
+    public Task RunAsync(CancellationToken cancellationToken) => _stores.Keys.All(static files => files.Authorities.Length == 0)
+        ? Task.CompletedTask
+        : WorkLoop.RunAsync(CloseUntrustedAsync, [], _time, _logger, cancellationToken);
+
+    private Task<TimeSpan> CloseUntrustedAsync(CancellationToken cancellationToken)
+    {
+        foreach (CertificateStore store in _stores.Values)
+            store.CloseUntrusted();
+        return Task.FromResult(CheckInterval);
+    }
 }

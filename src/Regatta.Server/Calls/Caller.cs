@@ -1,4 +1,6 @@
 using System.Collections.Immutable;
+using System.Security.Cryptography.X509Certificates;
+using Regatta.Security;
 
 namespace Regatta.Server.Calls;
 
@@ -12,7 +14,7 @@ internal sealed record Caller(string Name, ImmutableArray<string> Groups)
     /// <summary>Neither a certificate nor a token was sent.</summary>
     public static Caller Unknown { get; } = new("", []);
 
-    /// <summary>Why a token does not identify the caller; null: none was sent, or it does.</summary>
+    /// <summary>Why a token or certificate does not identify the caller; null: none was sent, or it does.</summary>
     public string? Problem { get; private init; }
 
     public bool IsKnown => Name.Length > 0 || !Groups.IsEmpty;
@@ -25,6 +27,16 @@ internal sealed record Caller(string Name, ImmutableArray<string> Groups)
         name.Any(char.IsControl) || groups.Any(static group => group.Any(char.IsControl))
             ? Refused("your name or a group of yours has control characters: use another certificate or token")
             : new Caller(name, groups);
+
+    /// <summary>Whom a valid certificate names.</summary>
+    public static Caller Of(X509Certificate2 certificate) =>
+        Of(CertificateNames.CommonName(certificate), CertificateNames.Organizations(certificate));
+
+    /// <summary>The site whose node has this valid certificate. A client's certificate names no site.</summary>
+    public static Caller OfSite(X509Certificate2? certificate) => certificate is not null && CertificateNames.IsForServers(certificate)
+        ? Of(certificate)
+        : Refused("the nodes of a site need a certificate that is also for servers (extended key usage), "
+            + "as `regatta certs create --nodes` makes it");
 
     public override string ToString() => Name.Length > 0 ? $"'{Name}'" : IsKnown ? $"a member of '{Groups[0]}'" : "an unknown caller";
 }
