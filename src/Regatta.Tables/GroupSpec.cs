@@ -25,6 +25,9 @@ public sealed record GroupSpec(long GroupId, string Name, Incarnation Incarnatio
     /// </summary>
     public bool FlushesAtOnce { get; init; }
 
+    /// <summary>The changelog is compacted by its size only, not by age.</summary>
+    public bool KeepsOldChanges { get; init; }
+
     /// <summary>Commands accepted below the low-water mark because they do not add data. Must be the same on all nodes.</summary>
     public Func<TableCommand, bool> UsesReserve { get; init; } = DiskReserve.Admits;
 }

@@ -169,6 +169,7 @@ let private revoked =
 
             let right = V1Ext.AccessRule(Who = "alice", Tables = Launch.table, Read = true)
             let! _ = root.Access.GrantAsync(V1Ext.AccessRule(Who = "root", Tables = "*", Admin = true))
+            let! _ = root.Access.GrantAsync(V1Ext.AccessRule(Who = "node", Tables = "*", Follow = true))
             do! until false
             let! _ = root.Access.GrantAsync right
             do! until true

@@ -27,6 +27,7 @@ let private untilFollows (node: RunningNode) =
             return if leads then None else Some()
         })
 
+/// The writes to tables that a node has given up.
 let private surplus (node: RunningNode) =
     task {
         use call = node.Clients.Site.Surplus(SurplusRequest())
@@ -35,7 +36,7 @@ let private surplus (node: RunningNode) =
         while! call.ResponseStream.MoveNext CancellationToken.None do
             writes <- writes @ [ for write in call.ResponseStream.Current.Writes -> write.Table, write.Revision, write.Key.ToStringUtf8() ]
 
-        return writes
+        return writes |> List.filter (fun (table, _, _) -> table <> "$catalogue")
     }
 
 /// Waits until the nodes have the same revision of the table, and compares content and history.

@@ -238,7 +238,16 @@ let private messages =
       "regatta.v1ext.KeyHistoryRequest", [ "1 table bytes"; "2 key bytes" ]
       "regatta.v1ext.KeyHistoryResponse", [ "1 changes repeated regatta.v1ext.KeyChange" ]
       "regatta.v1ext.KeyChange", [ "1 revision uint64"; "2 time_ms int64"; "3 author string"; "4 kv mvcc.v1.KeyValue" ]
-      "regatta.v1ext.AccessRule", [ "1 who string"; "2 tables string"; "3 prefix bytes"; "4 read bool"; "5 write bool"; "6 admin bool" ]
+      "regatta.v1ext.AccessRule",
+      [ "1 who string"
+        "2 tables string"
+        "3 prefix bytes"
+        "4 read bool"
+        "5 write bool"
+        "6 admin bool"
+        "7 follow bool"
+        "8 forward bool"
+        "9 promote bool" ]
       "regatta.v1ext.AccessChanged", [ "1 revision uint64" ]
       "regatta.v1ext.ListAccessRequest", []
       "regatta.v1ext.ListAccessResponse", [ "1 rules repeated regatta.v1ext.AccessRule"; "2 tokens repeated string" ]
@@ -268,7 +277,12 @@ let private messages =
       [ "1 history_id bytes"
         "2 epoch mvcc.v1.SiteEpoch"
         "3 leader_addresses repeated string"
-        "4 node replication.v1.SiteNode" ]
+        "4 node replication.v1.SiteNode"
+        "5 signer string"
+        "6 signature bytes" ]
+      "replication.v1.RevokeRequest", [ "1 history_id bytes"; "2 revocations repeated replication.v1.Revocation" ]
+      "replication.v1.Revocation", [ "1 key bytes"; "2 revision uint64"; "3 chain_hash bytes"; "4 remaining_rights uint32" ]
+      "replication.v1.RevokeResponse", [ "1 revision uint64" ]
       "replication.v1.SiteNode", [ "1 site bytes"; "2 node_id uint64"; "3 site_name string"; "4 address string" ]
       "replication.v1.AppointRequest", [ "1 history_id bytes"; "2 node replication.v1.SiteNode" ]
       "replication.v1.AppointResponse", []
@@ -581,7 +595,8 @@ let private services =
         "Appoint(replication.v1.AppointRequest) -> replication.v1.AppointResponse"
         "Break(replication.v1.BreakRequest) -> replication.v1.BreakResponse"
         "Report(regatta.v1ext.SiteReport) -> regatta.v1ext.SitesResponse"
-        "Inventory(replication.v1.InventoryRequest) -> replication.v1.InventoryResponse" ]
+        "Inventory(replication.v1.InventoryRequest) -> replication.v1.InventoryResponse"
+        "Revoke(replication.v1.RevokeRequest) -> replication.v1.RevokeResponse" ]
       "replication.v1.Snapshot",
       [ "Stream(replication.v1.SnapshotRequest) -> stream replication.v1.SnapshotChunk"
         "Files(replication.v1.FilesRequest) -> replication.v1.FilesResponse" ]

@@ -110,6 +110,10 @@ internal sealed class GrpcRemoteSites(ChannelSet endpoints, CertificateStore cer
         node => new Metadata.MetadataClient(node).AppointAsync(request, deadline: deadline.Until, cancellationToken: deadline.Token),
         static e => e.StatusCode == StatusCode.Unavailable, deadline.Token);
 
+    public Task<RevokeResponse> RevokeAsync(RevokeRequest request, CancellationToken cancellationToken) => CallAsync(
+        endpoints, node => new Metadata.MetadataClient(node).RevokeAsync(request, cancellationToken: cancellationToken),
+        static e => e.StatusCode != StatusCode.Unimplemented, cancellationToken);
+
     public Task<Meeting> GossipAsync(Uri node, Meeting own, CancellationToken cancellationToken)
     {
         ChannelSet? channel;

@@ -26,6 +26,9 @@ internal sealed class MetadataService(FollowerRequests requests) : Protocol.Repl
     public override Task<InventoryResponse> Inventory(InventoryRequest request, ServerCallContext context) =>
         requests.InventoryAsync(GrpcCall.Of(context), request);
 
+    public override Task<RevokeResponse> Revoke(RevokeRequest request, ServerCallContext context) =>
+        requests.RevokeAsync(GrpcCall.Of(context), request);
+
     public override Task<AppointResponse> Appoint(AppointRequest request, ServerCallContext context) =>
         requests.AppointAsync(GrpcCall.Of(context), request);
 

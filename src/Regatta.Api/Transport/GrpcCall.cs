@@ -1,8 +1,8 @@
 using Grpc.Core;
 using Microsoft.AspNetCore.Http;
+using Microsoft.AspNetCore.Http.Features;
 using Microsoft.Extensions.Primitives;
 using Regatta.Protocol.Sessions;
-using Regatta.Security;
 using Regatta.Server;
 using Regatta.Server.Calls;
 
@@ -44,8 +44,9 @@ internal sealed class GrpcCall : Call
 
     public override bool IsFromSite => _port.IsForSites;
 
-    public override bool IsFromNode =>
-        !_http.Request.IsHttps || (_http.Connection.ClientCertificate is { } certificate && CertificateNames.IsForServers(certificate));
+    public override Caller? Site => IsFromSite && _http.Features.Get<ITlsConnectionFeature>() is { } tls
+        ? _http.Features.Get<ClientConnection>()!.CertifiedSite(tls.ClientCertificate)
+        : null;
 
     public override string? BearerToken =>
         (string?)Headers.Authorization is { } header && header.StartsWith(BearerScheme, StringComparison.OrdinalIgnoreCase)

@@ -16,7 +16,12 @@ internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
     public Task<TResponse> RunAsync<TRequest, TResponse>(
         UnaryServerMethod<TRequest, TResponse> handler, TRequest request, ServerCallContext context)
         where TRequest : class
-        where TResponse : class => CallSpans.AreWanted ? TraceAsync(handler, request, context) : ServeAsync(handler, request, context);
+        where TResponse : class
+    {
+        if (port.IsForSites)
+            handler = AfterAdmission(handler);
+        return CallSpans.AreWanted ? TraceAsync(handler, request, context) : ServeAsync(handler, request, context);
+    }
 
     /// <summary>Serves a call with a stream.</summary>
     public async Task RunAsync(Func<Task> handler, ServerCallContext context)
@@ -25,6 +30,7 @@ internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
         GrpcCall call = new(port, context);
         try
         {
+            port.AdmitSite?.Invoke(call);
             if (ReplyEncoding.InKind(context) is { } encoding)
                 await ReplyEncoding.UseAsync(encoding, context);
             await handler();
@@ -40,6 +46,14 @@ internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
     /// <summary>A read can be repeated.</summary>
     private static bool IsRead(object request) =>
         request is RangeRequest or Protocol.Etcd.RangeRequest || (request is TxnRequest txn && V1Requests.IsReadOnly(txn));
+
+    private UnaryServerMethod<TRequest, TResponse> AfterAdmission<TRequest, TResponse>(UnaryServerMethod<TRequest, TResponse> handler)
+        where TRequest : class
+        where TResponse : class => (request, context) =>
+        {
+            port.AdmitSite!(GrpcCall.Of(context));
+            return handler(request, context);
+        };
 
     private async Task<TResponse> TraceAsync<TRequest, TResponse>(
         UnaryServerMethod<TRequest, TResponse> handler, TRequest request, ServerCallContext context)

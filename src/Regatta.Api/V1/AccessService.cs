@@ -34,7 +34,9 @@ internal sealed class AccessService(AccessAdmin admin) : Access.AccessBase
         rule.Who,
         rule.Tables,
         rule.Prefix,
-        (rule.Read ? AccessRights.Read : 0) | (rule.Write ? AccessRights.Write : 0) | (rule.Admin ? AccessRights.Admin : 0));
+        (rule.Read ? AccessRights.Read : 0) | (rule.Write ? AccessRights.Write : 0) | (rule.Admin ? AccessRights.Admin : 0)
+            | (rule.Follow ? AccessRights.Follow : 0) | (rule.Forward ? AccessRights.Forward : 0)
+            | (rule.Promote ? AccessRights.Promote : 0));
 
     private static WireRule Write(AccessRule rule) => new()
     {
@@ -44,5 +46,8 @@ internal sealed class AccessService(AccessAdmin admin) : Access.AccessBase
         Read = rule.Rights.HasFlag(AccessRights.Read),
         Write = rule.Rights.HasFlag(AccessRights.Write),
         Admin = rule.Rights.HasFlag(AccessRights.Admin),
+        Follow = rule.Rights.HasFlag(AccessRights.Follow),
+        Forward = rule.Rights.HasFlag(AccessRights.Forward),
+        Promote = rule.Rights.HasFlag(AccessRights.Promote),
     };
 }

@@ -13,6 +13,9 @@ internal static class AccessCommands
     private const string Read = "read";
     private const string Write = "write";
     private const string Admin = "admin";
+    private const string Follow = "follow";
+    private const string Forward = "forward";
+    private const string Promote = "promote";
 
     public static Command Create(CommonOptions common) => common.Connected(new Command(
         "access",
@@ -32,7 +35,9 @@ internal static class AccessCommands
             "The common name of a client certificate, or whom a token was created for; group:NAME for the organization in a certificate; "
                 + "'*' for everybody.");
         Positional<string> tables = new("TABLES", "A table, the beginning of table names with a * after it, or '*'.");
-        Positional<string> rights = new("RIGHTS", "read, write and admin, separated by commas; admin includes the others.");
+        Positional<string> rights = new("RIGHTS",
+            "Separated by commas. For clients: read, write and admin, which includes both. For the nodes of a site, on '*': follow, "
+                + "forward and promote.");
         ValueOption<string?> prefix = new("--prefix", "PREFIX", "Only keys that begin so.");
         Command command = new(name, description) { who, tables };
         if (needsRights)
@@ -63,14 +68,21 @@ internal static class AccessCommands
                 Read => rule.Read = true,
                 Write => rule.Write = true,
                 Admin => rule.Admin = true,
+                Follow => rule.Follow = true,
+                Forward => rule.Forward = true,
+                Promote => rule.Promote = true,
                 _ => throw CommandException.Usage(
-                    $"\"{right}\" is no right", $"write {Read}, {Write} or {Admin}, or several with commas between them"),
+                    $"\"{right}\" is no right",
+                    $"write {Read}, {Write}, {Admin}, {Follow}, {Forward} or {Promote}, or several with commas between them"),
             };
         }
     }
 
-    private static string Rights(AccessRule rule) =>
-        string.Join(',', new[] { rule.Read ? Read : null, rule.Write ? Write : null, rule.Admin ? Admin : null }.OfType<string>());
+    private static string Rights(AccessRule rule) => string.Join(',', new[]
+    {
+        rule.Read ? Read : null, rule.Write ? Write : null, rule.Admin ? Admin : null,
+        rule.Follow ? Follow : null, rule.Forward ? Forward : null, rule.Promote ? Promote : null,
+    }.OfType<string>());
 
     private static Command List(CommonOptions common)
     {

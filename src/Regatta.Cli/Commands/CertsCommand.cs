@@ -25,6 +25,8 @@ internal static class CertsCommand
             "Hosts of the nodes, separated by commas, as in raft.initial-members without ports: a certificate for each. "
                 + "HOST+NAME adds another name by which clients reach it.",
             defaultValue: "");
+        ValueOption<string> site = new("--site", "NAME",
+            "The site of these nodes. Access rules can then name all its nodes as group:NAME.", defaultValue: "");
         ValueOption<string> clients = new(
             "--clients", "NAME,...", "Names of clients, separated by commas: a certificate for each.", defaultValue: "");
         ValueOption<int> days = new(
@@ -32,7 +34,7 @@ internal static class CertsCommand
         Command command = new("create",
             "Create a CA, and certificates for nodes and clients that it signs: FILE.crt with FILE.key for each. Run it again to add more.")
         {
-            directory, nodes, clients, days,
+            directory, nodes, site, clients, days,
         };
         command.SetAction(async (parsed, token) =>
         {
@@ -54,7 +56,8 @@ internal static class CertsCommand
             foreach ((string name, string[] hosts) in wanted)
             {
                 (string certificate, string key) = authority.Issue(
-                    name, hosts, context.Clock.GetUtcNow(), TimeSpan.FromDays(parsed.GetValue(days)));
+                    name, hosts, context.Clock.GetUtcNow(), TimeSpan.FromDays(parsed.GetValue(days)),
+                    group: hosts.Length > 0 ? parsed.GetValue(site)! : "");
                 Write(root, name, certificate, key, output);
             }
 

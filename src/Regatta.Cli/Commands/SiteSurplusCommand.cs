@@ -20,7 +20,8 @@ internal static class SiteSurplusCommand
         Command command = new(
             "surplus",
             "Show the writes that this site had accepted, or received, and gave up because the present leader site did not have them. "
-                + "Decide which of them to write again. "
+                + "Decide which of them to write again. Changes of tables, access rules and tokens are listed under $catalogue; "
+                + "revocations among them are repeated automatically. "
                 + "The node keeps them until its directory that `regatta cluster status` names is deleted.")
         {
             table,

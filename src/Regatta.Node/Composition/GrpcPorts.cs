@@ -9,6 +9,7 @@ using Regatta.Node.Options;
 using Regatta.Node.Startup;
 using Regatta.Protocol.Replication;
 using Regatta.RaftLog;
+using Regatta.Server.Access;
 using Regatta.Server.LeaderSite;
 using Regatta.Server.Members;
 using Regatta.Server.Options;
@@ -20,7 +21,7 @@ namespace Regatta.Node.Composition;
 internal sealed partial class GrpcPorts(
     V1Services v1, EtcdServices etcd, KvService kv, EtcdForwardedService forwarded, LogService log, SnapshotService snapshots,
     MetadataService metadata, LocalReads reads, TableFeeds feeds, NodeAddresses addresses, CallGuard guard, PortFactory factory,
-    NodeCertificates certificates, NodeOptions options, TimeProvider time, ILoggerFactory loggers) : IHostedService
+    Authorizer access, NodeCertificates certificates, NodeOptions options, TimeProvider time, ILoggerFactory loggers) : IHostedService
 {
     // With the time for closing, less than the ten seconds that a stop may take.
     private static readonly TimeSpan DrainTime = TimeSpan.FromSeconds(6);
@@ -43,7 +44,7 @@ internal sealed partial class GrpcPorts(
         if (options.ServesFollowers)
         {
             ReplicationAddress = await StartAsync(
-                "replication.address", options.ReplicationAddress!, certificates.Replication, V1 with { IsForSites = true },
+                "replication.address", options.ReplicationAddress!, certificates.Replication, V1 with { AdmitSite = access.AdmitSite },
                 AddSiteServices,
                 factory.ForSites(), cancellationToken);
             addresses.ForSites = options.ReplicationAdvertiseAddress ?? addresses.UrlOf(ReplicationAddress);

@@ -68,7 +68,7 @@ internal static class ServerServices
     {
         services
             .AddAll(typeof(EpochGossip), typeof(TableEpochs), typeof(SiteFollower), typeof(SiteFollowing), typeof(LeaderSiteSnapshots))
-            .AddAll(typeof(TableFeeds), typeof(FollowerRequests), typeof(HistoryBreaks), typeof(TableArrivals))
+            .AddAll(typeof(TableFeeds), typeof(FollowerRequests), typeof(HistoryBreaks), typeof(TableArrivals), typeof(RevokingSnapshots))
             .AddAll(typeof(PeerProbe), typeof(LeaderSiteProbe), typeof(WatermarkCollector), typeof(FreshnessProbes))
             .AddSingleton(static parts => parts.Create<ProbeMessages>(parts.Get<TableCatalogue>().History))
             .AddSingleton(parts =>
@@ -95,6 +95,8 @@ internal static class ServerServices
             parts.Get<ILogger<AccessControl>>()))
         .AddSingleton(parts => new Authorizer(
             parts.Get<AccessControl>(), options.AuditFile.Length > 0 ? parts.Get<AuditLog>() : null, options, parts.Get<TimeProvider>()))
+        .AddSingleton(static parts =>
+            new PromotionRights(parts.Get<NodeCertificates>().LeaderSite, parts.Get<AccessControl>().PromotionObjection))
         .AddAll(typeof(AccessAdmin), typeof(LeaseAccess))
         .AddLoop<AccessControl>(static control =>
         {

@@ -4,6 +4,7 @@ using System.Globalization;
 using Regatta.Api.Transport;
 using Regatta.Node.Options;
 using Regatta.Node.Startup;
+using Regatta.Server.Access;
 using Regatta.Server.Backups;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Monitoring;
@@ -32,7 +33,7 @@ internal sealed class NodeMetrics
     /// <param name="backups">Null: the node makes none.</param>
     public NodeMetrics(IMeterFactory meters, ServedTables served, SiteLeadership leadership, Readiness readiness, StalenessGauge staleness,
         LocalReads reads, ClientConnections clients, NodeCertificates certificates, NodeOptions options, TimeProvider time,
-        BackupSchedule? backups = null)
+        AccessControl access, BackupSchedule? backups = null)
     {
         _served = served;
         _statuses = new Reading<(ServedTable Table, GroupStatus Status)[]>(() => [.. Statuses()], time);
@@ -67,6 +68,8 @@ internal sealed class NodeMetrics
             "regatta_site_leads", () => leadership.Leads ? 1 : 0, null, "1 if this is the leader site, as this node knows it.");
         meter.CreateObservableGauge("regatta_site_epoch", () => leadership.Latest.Number, null,
             "Number of the site epoch: it grows when another site becomes the leader site.");
+        meter.CreateObservableGauge("regatta_revocations_pending", () => access.Policy.PendingRevocations.Length, null,
+            "Tokens and access rules that a former leader site has revoked, and that are still valid.");
         meter.CreateObservableGauge("regatta_tables", () => served.Snapshot.Tables.Count, null, "Tables served.");
         meter.CreateObservableGauge("regatta_tables_faulty", () => served.Snapshot.Faults.Count, null, "Tables that cannot be opened.");
         meter.CreateObservableGauge("regatta_iterations", () => reads.Iterations.Taken, null, "IterateRange calls in progress.");

@@ -3,6 +3,7 @@ using System.Collections.Immutable;
 using System.Security.Cryptography;
 using Regatta.Core;
 using Regatta.Protocol.Channels;
+using Regatta.Protocol.Replication;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Sites;
@@ -93,6 +94,14 @@ internal sealed partial class AccessAdmin(
             call);
     }
 
+    /// <summary>Repeats the revocations of a site that gives up changes of its catalogue; see <see cref="Revocations"/>.</summary>
+    public Task<long> RevokeAgainAsync(Call call, IReadOnlyCollection<Revocation> revocations)
+    {
+        access.AuthorizeSiteChange(call, AccessRights.Follow, $"{revocations.Count} revocations");
+        bool isTrusted = access.Allows(call, RequiredAccess.OfSite(AccessRights.Promote));
+        return ChangeAsync(policy => Revocations.Repeat(revocations, catalogue.Group.Reader, policy, isTrusted), call);
+    }
+
     private void ThrowIfLockedOut(ImmutableArray<AccessRule> rules, Call call)
     {
         if (AccessPolicy.LockOut(rules, access.CallerOf(call)) is { } lockOut)
@@ -134,10 +143,13 @@ internal sealed partial class AccessAdmin(
             // Before the rules: a change between the two makes the transaction fail.
             PointRead version = catalogue.Group.Reader.Get(AccessRecords.VersionKey, withValue: false);
             AccessPolicy policy = Policy();
+            TxnOp[] wanted = changes(policy);
+            if (wanted.Length == 0)
+                return catalogue.Group.Reader.Revision;
             Compare unchanged = new(KeyRange.Single(AccessRecords.VersionKey), CompareOperator.Equal, CompareTarget.ModRevision, default,
                 version.Found ? version.Header.ModRevision : 0);
             TxnCommand transaction = new(
-                [unchanged], [new TxnOp.Put(AccessRecords.VersionKey, Array.Empty<byte>(), WantPrevious: false), .. changes(policy)], []);
+                [unchanged], [new TxnOp.Put(AccessRecords.VersionKey, Array.Empty<byte>(), WantPrevious: false), .. wanted], []);
             ProposalOutcome outcome = await catalogue.Group.ProposeAsync(transaction, deadline.Token);
             if (outcome.Result is not TxnResult changed)
                 throw Failures.Proposal(outcome, deadline);

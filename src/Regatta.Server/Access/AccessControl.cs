@@ -31,6 +31,13 @@ internal sealed partial class AccessControl(
         ? new Caller(name, [])
         : webTokens?.Read(token) ?? Caller.Refused("the token is unknown to this site: it may have been deleted");
 
+    /// <summary>
+    /// Why a site may not lead; null: it may. A new follower site has no rules yet, and believes the nodes that its configuration names.
+    /// </summary>
+    public ServerError? PromotionObjection(Caller site) => Policy is var policy && policy != AccessPolicy.Pending
+        ? policy.Objection(site, RequiredAccess.OfSite(AccessRights.Promote))
+        : null;
+
     /// <summary>Reads the rules; call it once before calls are served.</summary>
     /// <exception cref="InvalidDataException">They cannot be read.</exception>
     public void Load()

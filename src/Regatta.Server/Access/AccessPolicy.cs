@@ -20,6 +20,9 @@ internal sealed record AccessPolicy(long Revision, ImmutableArray<AccessRule> Ru
     /// <summary>The site epoch at the revision.</summary>
     public SiteEpoch Epoch { get; init; }
 
+    /// <summary>The rules and tokens with <see cref="AccessRecord.IsRevocationPending"/>, as texts for operators.</summary>
+    public ImmutableArray<string> PendingRevocations { get; init; } = [];
+
     public CataloguePlace Place => new(Epoch, Revision);
 
     public static AccessPolicy Open { get; } = new(0, [], FrozenDictionary<string, string>.Empty);
@@ -42,6 +45,8 @@ internal sealed record AccessPolicy(long Revision, ImmutableArray<AccessRule> Ru
                 return null;
         }
 
+        if (access.IsOfSite)
+            return new ServerError(ErrorKind.PermissionDenied, caller.Problem ?? SiteLacks(caller, access.Right));
         return caller.IsKnown
             ? new ServerError(ErrorKind.PermissionDenied,
                 $"{caller} may not {access}; `regatta access list` shows the rules, "
@@ -64,4 +69,11 @@ internal sealed record AccessPolicy(long Revision, ImmutableArray<AccessRule> Ru
                         + "and let another administrator revoke it"
                     : "afterwards you could not change the rules: identify yourself with a client certificate or a token (`regatta access "
                         + "token create YOU`), and grant that name admin on '*' first");
+
+    private static string SiteLacks(Caller site, AccessRights right)
+    {
+        string who = site.Groups.IsEmpty ? site.Name : AccessRule.GroupPrefix + site.Groups[0];
+        return $"the node {site} lacks the right '{AccessRule.Text(right)}'; at the leader site an administrator can give it all rights "
+            + $"of a site with `regatta access grant {who} '*' {AccessRule.Text(AccessRights.OfSites)}`";
+    }
 }

@@ -1,5 +1,6 @@
 using System.Collections.Frozen;
 using System.Collections.Immutable;
+using System.Globalization;
 using System.Security.Cryptography;
 using System.Text;
 using System.Text.Json;
@@ -10,15 +11,38 @@ using AccessCopy = Regatta.Protocol.V1Ext.AccessCopy;
 
 namespace Regatta.Server.Access;
 
+/// <summary>What the stored records of rules and tokens have in common. <c>ToString</c> names the record for operators.</summary>
+/// <param name="Format">Version of the record; 1.</param>
+internal abstract record AccessRecord([property: JsonPropertyOrder(-1)] int Format, [property: JsonPropertyOrder(-1)] string Who)
+{
+    /// <summary>The revision at which an administrator wrote the record; 0: its mod revision. See <see cref="Revocations"/>.</summary>
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
+    public long Granted { get; init; }
+
+    /// <summary>A former leader site has revoked it, but it stays valid until an administrator decides.</summary>
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
+    public bool IsRevocationPending { get; init; }
+}
+
 /// <summary>An access rule as it is stored in the catalogue (the site's system table), in JSON.</summary>
 /// <param name="Format">Version of this record; 1.</param>
-internal sealed record RuleRecord(int Format, string Who, string Tables, byte[] Prefix, AccessRights Rights);
+internal sealed record RuleRecord(int Format, string Who, string Tables, byte[] Prefix, AccessRights Rights) : AccessRecord(Format, Who)
+{
+    [JsonIgnore]
+    public AccessRule Rule => new(Who, Tables, ByteString.CopyFrom(Prefix), Rights);
+
+    public override string ToString() =>
+        $"the rule for {Who} on {Tables}" + (Prefix.Length == 0 ? "" : $" with the prefix {Encoding.UTF8.GetString(Prefix)}");
+}
 
 /// <summary>
 /// The stored record of a bearer token: its owner and creation time. The token itself is not stored, only its hash, in the key.
 /// </summary>
 /// <param name="Format">Version of this record; 1.</param>
-internal sealed record TokenRecord(int Format, string Who, DateTimeOffset Created);
+internal sealed record TokenRecord(int Format, string Who, DateTimeOffset Created) : AccessRecord(Format, Who)
+{
+    public override string ToString() => string.Create(CultureInfo.InvariantCulture, $"the token of {Who} from {Created:u}");
+}
 
 /// <summary>
 /// Encodes and reads the access rules and tokens in the catalogue (the system table that is replicated to all sites). The keys are
@@ -49,31 +73,50 @@ internal sealed partial class AccessRecords : JsonSerializerContext
     public static string HashOf(string token) => Hash(Encoding.UTF8.GetBytes(token));
 
     public static byte[] Encode(AccessRule rule) =>
-        JsonSerializer.SerializeToUtf8Bytes(
-            new RuleRecord(CurrentFormat, rule.Who, rule.Tables, rule.Prefix.ToByteArray(), rule.Rights), Default.RuleRecord);
+        Encode(new RuleRecord(CurrentFormat, rule.Who, rule.Tables, rule.Prefix.ToByteArray(), rule.Rights));
 
-    public static byte[] EncodeToken(string who, DateTimeOffset created) =>
-        JsonSerializer.SerializeToUtf8Bytes(new TokenRecord(CurrentFormat, who, created), Default.TokenRecord);
+    public static byte[] EncodeToken(string who, DateTimeOffset created) => Encode(new TokenRecord(CurrentFormat, who, created));
+
+    public static byte[] Encode(AccessRecord record) => JsonSerializer.SerializeToUtf8Bytes(record, record.GetType(), Default);
+
+    /// <summary>Whether a key of the catalogue is that of a rule or token.</summary>
+    public static bool IsRecord(ReadOnlySpan<byte> key) => key.StartsWith(Rules) || key.StartsWith(Tokens);
+
+    /// <param name="key">See <see cref="IsRecord"/>.</param>
+    /// <exception cref="InvalidDataException">This version cannot read it.</exception>
+    public static AccessRecord Decode(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) =>
+        key.StartsWith(Rules) ? Decode(value, Default.RuleRecord) : Decode(value, Default.TokenRecord);
 
     /// <exception cref="InvalidDataException">This version cannot read a record. Ignoring it could allow what is forbidden.</exception>
     public static AccessPolicy Read(ITableView view)
     {
         ImmutableArray<AccessRule>.Builder rules = ImmutableArray.CreateBuilder<AccessRule>();
+        ImmutableArray<string>.Builder pending = ImmutableArray.CreateBuilder<string>();
         using (ITableCursor cursor = view.Scan(KeyRange.Interval(Rules, RulesEnd)))
         {
             while (cursor.MoveNext())
-                rules.Add(DecodeRule(cursor.Value));
+                rules.Add(Noted(Decode(cursor.Value, Default.RuleRecord)).Rule);
         }
 
         Dictionary<string, string> tokens = [];
         using (ITableCursor cursor = view.Scan(KeyRange.Interval(Tokens, TokensEnd)))
         {
             while (cursor.MoveNext())
-                tokens[Encoding.ASCII.GetString(cursor.Key[Tokens.Length..])] =
-                    Decode(cursor.Value, Default.TokenRecord, static record => record.Format).Who;
+                tokens[Encoding.ASCII.GetString(cursor.Key[Tokens.Length..])] = Noted(Decode(cursor.Value, Default.TokenRecord)).Who;
         }
 
-        return new AccessPolicy(view.Revision, rules.DrainToImmutable(), tokens.ToFrozenDictionary());
+        return new AccessPolicy(view.Revision, rules.DrainToImmutable(), tokens.ToFrozenDictionary())
+        {
+            PendingRevocations = pending.DrainToImmutable(),
+        };
+
+        T Noted<T>(T record)
+            where T : AccessRecord
+        {
+            if (record.IsRevocationPending)
+                pending.Add(record.ToString());
+            return record;
+        }
     }
 
     /// <summary>The rules and tokens as a backup has them.</summary>
@@ -84,19 +127,16 @@ internal sealed partial class AccessRecords : JsonSerializerContext
     };
 
     /// <exception cref="InvalidDataException">This version cannot read it.</exception>
-    public static AccessRule DecodeRule(ReadOnlySpan<byte> json)
-    {
-        RuleRecord record = Decode(json, Default.RuleRecord, static record => record.Format);
-        return new AccessRule(record.Who, record.Tables, ByteString.CopyFrom(record.Prefix), record.Rights);
-    }
+    public static AccessRule DecodeRule(ReadOnlySpan<byte> json) => Decode(json, Default.RuleRecord).Rule;
 
     private static string Hash(ReadOnlySpan<byte> bytes) => Convert.ToHexStringLower(SHA256.HashData(bytes));
 
-    private static T Decode<T>(ReadOnlySpan<byte> json, System.Text.Json.Serialization.Metadata.JsonTypeInfo<T> type, Func<T, int> format)
+    private static T Decode<T>(ReadOnlySpan<byte> json, System.Text.Json.Serialization.Metadata.JsonTypeInfo<T> type)
+        where T : AccessRecord
     {
         try
         {
-            return JsonSerializer.Deserialize(json, type) is { } record && format(record) == CurrentFormat
+            return JsonSerializer.Deserialize(json, type) is { Format: CurrentFormat } record
                 ? record
                 : throw new InvalidDataException("the catalogue has access rules of another format: start a newer version");
         }

@@ -17,8 +17,18 @@ internal sealed record AccessRule(string Who, string Tables, ByteString Prefix, 
     /// <summary>Also those who do not identify themselves.</summary>
     public const string Everybody = "*";
 
+    private static readonly (AccessRights Right, string Text)[] Names =
+    [
+        (AccessRights.Read, "read"), (AccessRights.Write, "write"), (AccessRights.Admin, "admin"),
+        (AccessRights.Follow, "follow"), (AccessRights.Forward, "forward"), (AccessRights.Promote, "promote"),
+    ];
+
     /// <summary>Allows everything: somebody must.</summary>
     public bool IsFullAdmin => Rights.HasFlag(AccessRights.Admin) && Tables == AllTables && Prefix.IsEmpty;
+
+    /// <summary>Rights as `regatta access grant` takes them.</summary>
+    public static string Text(AccessRights rights) =>
+        string.Join(',', Names.Where(name => rights.HasFlag(name.Right)).Select(static name => name.Text));
 
     public bool Concerns(Caller caller)
     {
@@ -36,7 +46,8 @@ internal sealed record AccessRule(string Who, string Tables, ByteString Prefix, 
     }
 
     public bool Allows(RequiredAccess access) =>
-        (Rights.HasFlag(access.Right) || Rights.HasFlag(AccessRights.Admin)) && CoversTable(access.Table) && CoversKeys(access.Keys);
+        (Rights.HasFlag(access.Right) || (Rights.HasFlag(AccessRights.Admin) && !access.IsOfSite))
+        && CoversTable(access.Table) && CoversKeys(access.Keys);
 
     /// <summary>Why this is no valid rule; null: it is one.</summary>
     public string? Problem()
@@ -46,12 +57,15 @@ internal sealed record AccessRule(string Who, string Tables, ByteString Prefix, 
         if (Tables != AllTables && TableName.Problem(Tables.EndsWith('*') ? Tables[..^1] : Tables) is { } problem)
             return $"tables must be a table's name, the beginning of one with a * after it, or *: {problem}";
         if (Rights == AccessRights.None)
-            return "a rule must allow read, write or admin";
+            return "a rule must allow read, write, admin, follow, forward or promote";
+        if ((Rights & AccessRights.OfSites) != 0 && (Tables != AllTables || !Prefix.IsEmpty))
+            return "follow, forward and promote concern all tables: write '*', and leave the prefix out";
         return Rights.HasFlag(AccessRights.Admin) && !Prefix.IsEmpty ? "admin concerns whole tables: leave the prefix out" : null;
     }
 
     /// <summary>For the audit log.</summary>
-    public override string ToString() => $"{Who} {Tables} {Rights}" + (Prefix.IsEmpty ? "" : $" with the prefix {Prefix.ToStringUtf8()}");
+    public override string ToString() => $"{Who} {Tables} {Text(Rights)}"
+        + (Prefix.IsEmpty ? "" : $" with the prefix {Prefix.ToStringUtf8()}");
 
     private bool CoversTable(string table) =>
         Tables.EndsWith('*') ? table.AsSpan().StartsWith(Tables.AsSpan(0, Tables.Length - 1)) : Tables == table;

@@ -7,20 +7,26 @@ namespace Regatta.Server.Access;
 /// <param name="From">The caller's address.</param>
 /// <param name="Call">Service and method, such as <c>Tables.Delete</c>.</param>
 /// <param name="Table">The table; <c>*</c>: all of them; empty: none.</param>
-/// <param name="Result"><c>OK</c>, or a general kind of error such as <c>PermissionDenied</c>.</param>
+/// <param name="Result">
+/// <c>OK</c>, a general kind of error such as <c>PermissionDenied</c>, or <c>Admitted</c>: a site was allowed to begin the call.
+/// </param>
 /// <param name="Reason">Why the call failed.</param>
 /// <param name="Access">For calls that change access: the rule that is changed, or the owner of the tokens.</param>
-/// <param name="Omitted">How many refused calls since the previous line were not logged, because there were too many.</param>
+/// <param name="Omitted">How many refused or admitted calls since the previous such line were not logged.</param>
 internal sealed record AuditEntry(
     DateTimeOffset Time, string Node, string Who, string From, string Call, string Table, string Result, string? Reason, string? Access,
     int? Omitted = null)
 {
     private const int MostLetters = 300;
 
+    /// <summary>The name in the calling node's certificate; null: the call is a client's, or the port has no TLS.</summary>
+    public string? Site { get; init; }
+
     public AuditEntry With(ServerError error) => this with { Result = error.General.ToString(), Reason = error.Message };
 
     /// <summary>With the beginnings of texts that callers have chosen: they may be as long as a request.</summary>
-    public AuditEntry Short() => this with { Who = Cut(Who)!, Table = Cut(Table)!, Reason = Cut(Reason), Access = Cut(Access) };
+    public AuditEntry Short() =>
+        this with { Who = Cut(Who)!, Site = Cut(Site), Table = Cut(Table)!, Reason = Cut(Reason), Access = Cut(Access) };
 
     private static string? Cut(string? text) => text?.Length > MostLetters ? text[..MostLetters] + "..." : text;
 }

@@ -16,6 +16,10 @@ internal sealed partial class AuditLog : IAsyncDisposable
     /// <summary>Lines a second. A client that may do nothing must not push the lines of others out of the file.</summary>
     private const int MostRefused = 10;
 
+    private const int MostRoutines = 10_000;
+
+    private static readonly TimeSpan RoutineInterval = TimeSpan.FromMinutes(10);
+
     private static readonly byte[] LineEnd = [(byte)'\n'];
 
     private readonly string _path;
@@ -24,6 +28,7 @@ internal sealed partial class AuditLog : IAsyncDisposable
         Channel.CreateBounded<(AuditEntry, TaskCompletionSource?)>(new BoundedChannelOptions(MaxWaiting) { SingleReader = true });
 
     private readonly Lock _gate = new();
+    private readonly Dictionary<(string? Site, string Host, string Call), (DateTimeOffset Written, int Omitted)> _routines = [];
     private readonly Task _writing;
     private long _second;
     private int _refused;
@@ -57,6 +62,23 @@ internal sealed partial class AuditLog : IAsyncDisposable
                 _omitted++;
             else
                 _omitted = 0;
+        }
+    }
+
+    /// <summary>
+    /// Records a call that a site makes all the time. A node's first call of each method gets a line, and then one in ten minutes, with the
+    /// number of the others.
+    /// </summary>
+    public void AddRoutine(AuditEntry entry)
+    {
+        (string?, string, string) key = (entry.Site, entry.From[..Math.Max(0, entry.From.LastIndexOf(':'))], entry.Call);
+        lock (_gate)
+        {
+            if (!_routines.TryGetValue(key, out (DateTimeOffset Written, int Omitted) last) && _routines.Count >= MostRoutines)
+                _routines.Clear();
+            bool isWritten = (entry.Time - last.Written).Duration() >= RoutineInterval
+                && _entries.Writer.TryWrite((entry.Short() with { Omitted = last.Omitted > 0 ? last.Omitted : null }, null));
+            _routines[key] = isWritten ? (entry.Time, 0) : (last.Written, last.Omitted + 1);
         }
     }
 

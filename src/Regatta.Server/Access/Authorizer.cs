@@ -14,11 +14,6 @@ namespace Regatta.Server.Access;
 /// <param name="audit">Null: there is no audit log.</param>
 internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerOptions options, TimeProvider time)
 {
-    private static readonly ServerError NoNode = new(
-        ErrorKind.PermissionDenied,
-        "this port is for the nodes of follower sites: they need a certificate that is also for servers (extended key usage), "
-        + "as `regatta certs create --nodes` makes it");
-
     // Hashes have equal length, so the time of the comparison reveals nothing about the token.
     private readonly byte[]? _tablesToken = options.TablesToken.Length > 0 ? Hash(options.TablesToken) : null;
 
@@ -30,6 +25,16 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
 
     /// <summary>Who calls, also while there are no rules.</summary>
     public Caller CallerOf(Call call) => !call.IsFromSite && call.BearerToken is { } token ? control.OwnerOf(token) : call.Identity;
+
+    /// <summary>
+    /// Authorizes a call at the port for sites, before its method runs. So a method that asks for nothing else needs the right to follow.
+    /// </summary>
+    /// <exception cref="ServerException">The calling site may not follow this one.</exception>
+    public void AdmitSite(Call call)
+    {
+        Authorize(call);
+        audit?.AddRoutine(Entry(call, [], subject: null) with { Who = "", Result = "Admitted" });
+    }
 
     /// <summary>Authorizes a write. Allocates nothing while there are neither rules nor an audit log.</summary>
     public void Authorize(Call call, ByteString table, TableCommand command)
@@ -45,13 +50,18 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
             Authorize(call, RequiredAccess.Of(table.ToStringUtf8(), query));
     }
 
-    /// <param name="required">Empty: the call is open to all clients, or to all nodes on the port for sites.</param>
+    /// <param name="required">Empty: the call is open to all clients, or to all sites that may follow.</param>
     /// <exception cref="ServerException">The rules do not allow the call.</exception>
     public void Authorize(Call call, params IEnumerable<RequiredAccess> required) => Authorize(call, required, subject: null);
 
     /// <summary>Authorizes a change of the rules or tokens.</summary>
     /// <param name="subject">The rule, or whose tokens, for the audit log.</param>
     public void AuthorizeAccessChange(Call call, string subject) => Authorize(call, [RequiredAccess.SiteAdmin], subject);
+
+    /// <summary>Authorizes a site's call that changes something, and is always recorded.</summary>
+    /// <param name="subject">What it changes, for the audit log.</param>
+    public void AuthorizeSiteChange(Call call, AccessRights right, string subject) =>
+        Authorize(call, [RequiredAccess.OfSite(right)], subject);
 
     /// <summary>Authorizes a stream of replies.</summary>
     /// <returns>To be called before each reply: throws if the rules have changed and no longer allow the stream.</returns>
@@ -75,9 +85,8 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
         if (policy.IsOpen)
             return null;
         Caller caller = CallerOf(call);
-        ServerError? refusal = call.IsFromSite && !call.IsFromNode
-            ? NoNode
-            : required.Select(access => policy.Objection(caller, access)).FirstOrDefault(static objection => objection is not null);
+        ServerError? refusal = (call.IsFromSite ? WithRightsOfSite(required) : required)
+            .Select(access => Objection(policy, call, caller, access)).FirstOrDefault(static objection => objection is not null);
         if (refusal is not null)
             audit?.AddRefused(Entry(call, required, subject).With(refusal));
         return refusal;
@@ -85,7 +94,7 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
 
     /// <summary>Whether the caller has this right. Records nothing.</summary>
     public bool Allows(Call call, RequiredAccess access) =>
-        control.Policy is not { IsOpen: false } policy || policy.Objection(CallerOf(call), access) is null;
+        control.Policy is not { IsOpen: false } policy || Objection(policy, call, CallerOf(call), access) is null;
 
     /// <summary>Checks the token of the option <c>tables.token</c>, which applies while there are no rules.</summary>
     public void CheckTablesToken(Call call)
@@ -100,6 +109,14 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
 
     private static byte[] Hash(string token) => SHA256.HashData(Encoding.UTF8.GetBytes(token));
 
+    /// <summary>A site must be allowed to follow, and to forward if the call needs rights of a client.</summary>
+    private static IEnumerable<RequiredAccess> WithRightsOfSite(IEnumerable<RequiredAccess> required) =>
+        (required.All(static access => access.IsOfSite) ? required : required.Prepend(RequiredAccess.OfSite(AccessRights.Forward)))
+            .Prepend(RequiredAccess.OfSite(AccessRights.Follow));
+
+    private static ServerError? Objection(AccessPolicy policy, Call call, Caller client, RequiredAccess access) =>
+        (access.IsOfSite ? call.Site : client) is { } caller ? policy.Objection(caller, access) : null;
+
     private void Authorize(Call call, IEnumerable<RequiredAccess> required, string? subject)
     {
         if (Refusal(call, required, subject) is { } refusal)
@@ -111,7 +128,7 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
 
         if (audit is null || call.Audit is not null)
             return;
-        bool isAdmin = required.Any(static access => access.Right == AccessRights.Admin);
+        bool isAdmin = subject is not null || required.Any(static access => access.Right == AccessRights.Admin);
         if (isAdmin || (audit.WithWrites && required.Any(static access => access.Right == AccessRights.Write)))
         {
             AuditEntry entry = Entry(call, required, subject);
@@ -121,5 +138,6 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
 
     private AuditEntry Entry(Call call, IEnumerable<RequiredAccess> required, string? subject) => new(
         time.GetUtcNow(), options.EffectiveNodeName, CallerOf(call).Name, call.Peer, call.Method,
-        required.Select(static access => access.Table).FirstOrDefault(""), Result: "OK", Reason: null, subject);
+        required.Select(static access => access.Table).FirstOrDefault(""), Result: "OK", Reason: null, subject)
+    { Site = call.Site?.Name };
 }

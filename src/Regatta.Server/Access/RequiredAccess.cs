@@ -10,11 +10,17 @@ internal readonly record struct RequiredAccess(AccessRights Right, string Table,
 {
     public static readonly KeyRange AllKeys = KeyRange.From(new byte[1]);
 
-    /// <summary>To administer the whole site, and to follow it.</summary>
+    /// <summary>To administer the whole site.</summary>
     public static readonly RequiredAccess SiteAdmin = new(AccessRights.Admin, AccessRule.AllTables, AllKeys);
 
     /// <summary>The lease that has these keys, for the error message; 0: the call names the keys itself.</summary>
     public long Lease { get; init; }
+
+    /// <summary>The calling site needs it, not the client that it calls for.</summary>
+    public bool IsOfSite => (Right & AccessRights.OfSites) != 0;
+
+    /// <param name="right">One of <see cref="AccessRights.OfSites"/>.</param>
+    public static RequiredAccess OfSite(AccessRights right) => new(right, AccessRule.AllTables, AllKeys);
 
     public static RequiredAccess Admin(string table) => new(AccessRights.Admin, table, AllKeys);
 

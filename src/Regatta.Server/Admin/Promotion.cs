@@ -107,9 +107,10 @@ internal sealed partial class Promotion(
 
     /// <summary>At the leader site: hands over to another one.</summary>
     /// <param name="node">A node of that site.</param>
+    /// <param name="identity">See <see cref="Call.Site"/>.</param>
     /// <exception cref="ServerException">This site does not lead, or others could not follow that one.</exception>
     /// <exception cref="InvalidDataException">The id of the site is malformed.</exception>
-    public async Task AppointAsync(SiteNode node, CallDeadline deadline)
+    public async Task AppointAsync(SiteNode node, Caller? identity, CallDeadline deadline)
     {
         Guid successor = CommandMessages.Id(node.Site);
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
@@ -122,7 +123,7 @@ internal sealed partial class Promotion(
             throw ServerError.Precondition($"the leader site cannot serve all tables: {fault.Message}").ToException();
         await nodes.ThrowIfOlderAsync(FeatureLevel.SiteEpochs, WhatNeedsLevel, deadline.Token);
         // Before the epoch: who learns of the successor also learns where it is.
-        await gossip.RegisterAsync(node, deadline.Token);
+        await gossip.RegisterAsync(node, identity, deadline.Token);
         if (successor == leadership.Site || gossip.AddressesOf(successor).IsEmpty)
             throw NoAddress.ToException();
         await BeginAsync(new SiteEpoch(catalogue.Epoch.Number + 1, successor, leadership.Site), deadline);
@@ -229,6 +230,9 @@ internal sealed partial class Promotion(
         // A recovered site that never had followers needs no address for them.
         if (!gossip.HasAddress && !(leadership.MustTakeOver && catalogue.SiteNodes().IsEmpty))
             throw NoAddress.ToException();
+        // A recovered leader site must get back to work: until it leads, nobody can grant it a right.
+        if (!leadership.MustTakeOver)
+            gossip.ThrowUnlessMayLead();
         await nodes.ThrowIfOlderAsync(FeatureLevel.SiteEpochs, WhatNeedsLevel, deadline.Token);
     }
 

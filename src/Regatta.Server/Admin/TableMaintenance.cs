@@ -1,5 +1,6 @@
 using Google.Protobuf;
 using Regatta.Core;
+using Regatta.Replication.Pull;
 using Regatta.Replication.Watch;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
@@ -141,10 +142,9 @@ internal sealed class TableMaintenance(
     public async IAsyncEnumerable<(string Table, WatchEvent[] Writes)> SurplusAsync(Call call, string name)
     {
         Action reauthorize = access.AuthorizeStream(call, RequiredAccess.ReadAll(name.Length > 0 ? name : AccessRule.AllTables));
-        // The catalogue has access rules, which not everybody may read who may read tables.
         IEnumerable<ReplacedState> found = groups.Replaced
-            .Where(static state => state.History.Epoch > 0 && state.GroupId != CatalogueKeys.CatalogueGroup)
-            .Where(state => name.Length == 0 || state.History.Table == name)
+            .Where(static state => state.History.Epoch > 0)
+            .Where(state => name.Length == 0 || state.History.Table == name || state.GroupId == CatalogueKeys.CatalogueGroup)
             .OrderBy(static state => state.History.Table, StringComparer.Ordinal)
             .ThenBy(static state => state.History.FirstRevision);
         await Turn.WaitAsync(call.Cancellation);
@@ -153,11 +153,14 @@ internal sealed class TableMaintenance(
             foreach (ReplacedState state in found)
             {
                 using TableStore table = groups.OpenReplaced(state);
-                foreach (WatchEvent[] writes in SurplusChanges.Read(table, state.History.FirstRevision, state.History.LastRevision)
-                    .Chunk(WritesPerPage))
+                IEnumerable<WatchEvent> changes = SurplusChanges.Read(table, state.History.FirstRevision, state.History.LastRevision);
+                bool isCatalogue = state.GroupId == CatalogueKeys.CatalogueGroup;
+                if (isCatalogue)
+                    changes = CatalogueSurplus.Describe(table, changes, name, access.Allows(call, RequiredAccess.SiteAdmin));
+                foreach (WatchEvent[] writes in changes.Chunk(WritesPerPage))
                 {
                     reauthorize();
-                    yield return (state.History.Table, writes);
+                    yield return (isCatalogue ? LeaderSiteTables.Catalogue : state.History.Table, writes);
                 }
             }
         }

@@ -29,8 +29,11 @@ internal abstract class Call
     /// <summary>The call came to the port for other sites. It is never forwarded again.</summary>
     public abstract bool IsFromSite { get; }
 
-    /// <summary>The caller has a node's certificate, or the port has no TLS and the network decides who is a node.</summary>
-    public abstract bool IsFromNode { get; }
+    /// <summary>
+    /// The calling site, as its node's certificate names it. Null: the call is a client's, or the port for sites has no TLS and the network
+    /// decides who is a site.
+    /// </summary>
+    public abstract Caller? Site { get; }
 
     /// <summary>The state of the table at the site that has forwarded the call; null: not sent.</summary>
     public abstract FollowedState? FollowedState { get; }

@@ -48,7 +48,12 @@ internal sealed record RestoreRecord(
 /// <param name="Site">The id of the node's site.</param>
 /// <param name="SiteName">The name of the node's site, for display.</param>
 /// <param name="Address">The URL that other sites connect to.</param>
-internal sealed record SiteNodeRecord(int Format, Guid Site, long NodeId, string SiteName, string Address);
+/// <param name="Who">The common name in the node's certificate; null: unknown.</param>
+/// <param name="Groups">The organizations in the node's certificate; null: unknown.</param>
+internal sealed record SiteNodeRecord(
+    int Format, Guid Site, long NodeId, string SiteName, string Address,
+    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] string? Who = null,
+    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] string[]? Groups = null);
 
 /// <summary>
 /// The record of a deleted table in the catalogue (the site's list of tables). It tells every node to delete the table's data.

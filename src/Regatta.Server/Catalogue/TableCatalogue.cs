@@ -34,7 +34,13 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     public static GroupSpec Spec(Guid history)
     {
         GroupSpec spec = new(CatalogueKeys.CatalogueGroup, "catalogue", new Incarnation(history, CatalogueKeys.CatalogueIncarnation));
-        return spec with { FlushesAtOnce = true, UsesReserve = command => IsDeletion(command) || spec.UsesReserve(command) };
+        return spec with
+        {
+            FlushesAtOnce = true,
+            // A lost site may return after weeks, with revocations that only its changelog has.
+            KeepsOldChanges = true,
+            UsesReserve = command => IsDeletion(command) || spec.UsesReserve(command),
+        };
     }
 
     /// <summary>

@@ -47,7 +47,7 @@ internal sealed class SiteFollower
 
     public SiteFollower(
         TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, SiteLeadership leadership, EpochGossip gossip,
-        IRemoteSites sites, LeaderSiteSnapshots snapshots, SiteRpc rpc, FeatureCheck features, ServerOptions options, TimeProvider time,
+        IRemoteSites sites, RevokingSnapshots snapshots, SiteRpc rpc, FeatureCheck features, ServerOptions options, TimeProvider time,
         IGroupHost groups, HistoryBreaks breaks, ILoggerFactory loggers)
     {
         groups.LeaderChanged += _ => _targetsChanged.Raise();

@@ -16,23 +16,19 @@ namespace Regatta.Server.LeaderSite;
 
 /// <summary>
 /// Answers the control requests of other sites: the list of tables, freshness watermarks (the revision and time from which staleness is
-/// calculated), which site leads, status reports, and the handover to a new leader site. <c>TableFeeds</c> sends the data. Thread-safe.
+/// calculated), which site leads, status reports, and the handover to a new leader site. <c>TableFeeds</c> sends the data. The port
+/// has checked the site's right to follow (<see cref="Authorizer.AdmitSite"/>). Thread-safe.
 /// </summary>
 internal sealed class FollowerRequests(
     Authorizer access, Sessions sessions, TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, EpochGossip gossip,
-    Promotion promotion, SiteInventory inventory, HistoryBreaks breaks,
+    Promotion promotion, SiteInventory inventory, HistoryBreaks breaks, AccessAdmin rules,
     SiteReports reports, WatermarkCollector collector, ProbeMessages messages, CallDeadlines deadlines, TimeProvider time)
 {
-    /// <summary>Checks that a forwarded call comes from a node, and from this history, whatever the call is.</summary>
-    public async Task AdmitAsync(Call call, ByteString table)
-    {
-        access.Authorize(call);
-        await sessions.BeginAsync(call, table);
-    }
+    /// <summary>Checks that a forwarded call comes from this history, whatever the call is.</summary>
+    public async Task AdmitAsync(Call call, ByteString table) => await sessions.BeginAsync(call, table);
 
     public async Task<MetadataResponse> TablesAsync(Call call)
     {
-        access.Authorize(call);
         served.ThrowUnlessListed();
         using CallDeadline deadline = deadlines.Start(call);
         await catalogue.Group.BarrierAsync(deadline);
@@ -45,7 +41,6 @@ internal sealed class FollowerRequests(
 
     public async Task<ProbeResponse> ProbeAsync(Call call, ProbeRequest request)
     {
-        access.Authorize(call);
         served.ThrowIfClosed();
         if (!request.Table.IsEmpty)
             return await ProbeAsync(served.Get(request.Table), call);
@@ -58,14 +53,12 @@ internal sealed class FollowerRequests(
 
     public async Task<Meeting> GossipAsync(Call call, Meeting request)
     {
-        access.Authorize(call);
         served.ThrowIfClosed();
-        return await ReadableAsync(() => gossip.AnswerAsync(request, call.Cancellation));
+        return await ReadableAsync(() => gossip.AnswerAsync(request, call.Site, call.Cancellation));
     }
 
     public async Task<SitesResponse> ReportAsync(Call call, SiteReport request)
     {
-        access.Authorize(call);
         if (!leadership.Leads)
             throw ServerError.NotLeaderSite.ToException();
         return await ReadableAsync(() => reports.AnswerAsync(request, call.Cancellation));
@@ -73,7 +66,6 @@ internal sealed class FollowerRequests(
 
     public Task<InventoryResponse> InventoryAsync(Call call, InventoryRequest request)
     {
-        access.Authorize(call);
         served.ThrowIfClosed();
         return request.HistoryId == CommandMessages.Id(catalogue.History)
             ? inventory.LocalAsync(call.Cancellation)
@@ -82,19 +74,19 @@ internal sealed class FollowerRequests(
 
     public async Task<AppointResponse> AppointAsync(Call call, AppointRequest request)
     {
-        access.Authorize(call);
+        access.AuthorizeSiteChange(call, AccessRights.Promote, $"the site '{request.Node?.SiteName}' is to lead");
         using CallDeadline deadline = deadlines.Start(call);
         return await ReadableAsync(async () =>
         {
             ThrowUnlessOwnHistory(request.HistoryId);
-            await promotion.AppointAsync(request.Node ?? throw ServerError.Invalid("node must be set").ToException(), deadline);
+            await promotion.AppointAsync(request.Node ?? throw ServerError.Invalid("node must be set").ToException(), call.Site, deadline);
             return new AppointResponse();
         });
     }
 
     public async Task<BreakResponse> BreakAsync(Call call, BreakRequest request)
     {
-        access.Authorize(call);
+        access.AuthorizeSiteChange(call, AccessRights.Follow, $"a history break in {request.Table.ToStringUtf8()}");
         using CallDeadline deadline = deadlines.Start(call);
         return await ReadableAsync(async () =>
         {
@@ -103,6 +95,12 @@ internal sealed class FollowerRequests(
             return new BreakResponse();
         });
     }
+
+    public Task<RevokeResponse> RevokeAsync(Call call, RevokeRequest request) => ReadableAsync(async () =>
+    {
+        ThrowUnlessOwnHistory(request.HistoryId);
+        return new RevokeResponse { Revision = (ulong)await rules.RevokeAgainAsync(call, request.Revocations) };
+    });
 
     private void ThrowUnlessOwnHistory(ByteString history)
     {

@@ -88,10 +88,9 @@ internal sealed class TableFeeds(
     /// <summary>Answers one request of a follower site that fetches a table's files.</summary>
     /// <param name="fetch">Identifies the transfer in all its requests.</param>
     public async Task<ReadOnlyMemory<byte>> FilesAsync(
-        Call call, ByteString name, Incarnation asked, Guid fetch, byte method, ReadOnlyMemory<byte> request, bool isForPromotion,
+        ByteString name, Incarnation asked, Guid fetch, byte method, ReadOnlyMemory<byte> request, bool isForPromotion,
         CancellationToken cancellationToken)
     {
-        access.Authorize(call);
         ServedTable table = isForPromotion ? FindForPromotion(name) : Find(name);
         if (asked != table.Incarnation)
             throw ServerError.Precondition($"the table's incarnation here is {table.Incarnation}, not {asked}").ToException();

@@ -24,7 +24,7 @@ namespace Regatta.Server.Monitoring;
 /// <summary>Serves the operators' status calls about this node and its tables. Thread-safe.</summary>
 internal sealed class NodeStatus(
     Authorizer access, NodeDirectory directory, IGroupHost groups, ServedTables served, SiteLeadership leadership, SiteFollowing following,
-    Readiness readiness, HotKeys hot, SiteRpc rpc, ServerOptions options, TimeProvider time)
+    Readiness readiness, HotKeys hot, EpochGossip gossip, AccessControl control, SiteRpc rpc, ServerOptions options, TimeProvider time)
 {
     /// <summary>
     /// A part of the store id, enough to tell disks apart. The whole id is part of the key that authenticates members, which clients must
@@ -66,6 +66,10 @@ internal sealed class NodeStatus(
         }
         reply.Errors.AddRange(tables.Faults.Values.Select(static fault => fault.Message));
         reply.Errors.AddRange(readiness.Warnings());
+        reply.Errors.AddRange(gossip.Warnings());
+        reply.Errors.AddRange(control.Policy.PendingRevocations.Select(static what =>
+            $"{what} was revoked at a former leader site, and is still valid, because no administrator would remain or because the site "
+            + "that knows it lacks the right 'promote': revoke it again, or grant it again"));
         reply.Errors.AddRange(
             groups.Replaced.Where(static one => one.History.HasLostRevisions).Select(static one => Lost(one.Directory, one.History)));
         return reply;

@@ -1,5 +1,4 @@
 using System.Collections.Concurrent;
-using System.Collections.Immutable;
 using Microsoft.Extensions.Logging;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1;
@@ -22,7 +21,7 @@ namespace Regatta.Server.Monitoring;
 /// </summary>
 internal sealed class SiteReports(
     ServerOptions options, SiteLeadership leadership, TableCatalogue catalogue, ServedTables served, SiteFollowing following,
-    Readiness readiness, SiteRpc rpc, IRemoteSites remote, TimeProvider time, ILogger<SiteReports> logger)
+    Readiness readiness, EpochGossip gossip, SiteRpc rpc, IRemoteSites remote, TimeProvider time, ILogger<SiteReports> logger)
 {
     private const int MostTables = 100;
     private const int MostProblems = 10;
@@ -49,7 +48,7 @@ internal sealed class SiteReports(
     public SitesResponse Local()
     {
         Dictionary<Guid, SiteReport> sites = _known.ToDictionary(static one => one.Key, one => Aged(one.Value));
-        foreach (SiteNodeRecord silent in Registered())
+        foreach (SiteNodeRecord silent in gossip.Known())
         {
             // The record may have an older name.
             if (!sites.ContainsKey(silent.Site))
@@ -86,19 +85,6 @@ internal sealed class SiteReports(
             && all.Any(other => other.Name == site.Name && Age(other) < Age(site));
 
     private static ulong Age(SiteReport site) => site.HasAgeMs ? site.AgeMs : ulong.MaxValue;
-
-    private ImmutableArray<SiteNodeRecord> Registered()
-    {
-        try
-        {
-            return catalogue.SiteNodes();
-        }
-        catch (ObjectDisposedException)
-        {
-            // The catalogue's state is being replaced, or the node stops.
-            return [];
-        }
-    }
 
     private SiteReport Aged(Report report)
     {
@@ -171,7 +157,7 @@ internal sealed class SiteReports(
                 .SelectMany(static other => (other.Answer.Sites?.Problems ?? []).Select(reason => (other.Node, Reason: reason))))
             .DistinctBy(static problem => problem.Reason)
             .Select(static problem => $"node {problem.Node}: {problem.Reason}")
-            .Concat(readiness.Warnings());
+            .Concat(readiness.Warnings()).Concat(gossip.Warnings());
 
     private static bool IsLate(FollowedTable table) => table.Following.State != Following.Types.State.Following
         || table.Following is { HasStalenessMs: true, StalenessMs: > LateMilliseconds };

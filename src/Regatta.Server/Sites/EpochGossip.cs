@@ -5,6 +5,7 @@ using Regatta.Protocol.Replication;
 using Regatta.RaftLog;
 using Regatta.Replication;
 using Regatta.Replication.Pull;
+using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Members;
 using Regatta.Server.Options;
@@ -16,14 +17,23 @@ namespace Regatta.Server.Sites;
 /// So a former leader site that returns learns that it was replaced, and follower sites find the new one. The leader site keeps the
 /// addresses of all nodes in the catalogue (the replicated system table). Thread-safe.
 /// </summary>
-internal sealed class EpochGossip(
+/// <remarks>
+/// A node signs the epoch that its own catalogue has, if its site may lead. Other nodes pass on the last announcement that they believed.
+/// </remarks>
+internal sealed partial class EpochGossip(
     SiteLeadership leadership, TableCatalogue catalogue, IRemoteSites sites, NodeAddresses own, ServerOptions options, TimeProvider time,
-    ILogger<EpochGossip> logger)
+    PromotionRights rights, ILogger<EpochGossip> logger)
 {
     // With this fan-out, news reaches a hundred sites within a few seconds.
     private const int MostAtOnce = 16;
 
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
+
+    // How long an announcement is not checked again, and how long a refused one is reported.
+    private static readonly TimeSpan Memory = TimeSpan.FromMinutes(1);
+
+    private volatile Believed? _believed;
+    private volatile Doubted? _doubted;
 
     /// <summary>Other sites can connect to this node.</summary>
     public bool HasAddress => own.ForSites is not null;
@@ -36,6 +46,27 @@ internal sealed class EpochGossip(
         SiteName = options.ClusterName,
         Address = own.ForSites is { } address ? Text(address) : "",
     };
+
+    /// <exception cref="ServerException">Other sites would not believe that this one leads.</exception>
+    public void ThrowUnlessMayLead()
+    {
+        if (rights.Objection(rights.Own) is { } objection)
+            throw ServerError.Precondition($"other sites would not follow this one: {objection.Message}").ToException();
+    }
+
+    /// <summary>What keeps sites from changing the leader site, for the operator.</summary>
+    public IEnumerable<string> Warnings()
+    {
+        if (_doubted is { } doubted && doubted.Epoch > leadership.Latest && time.GetElapsedTime(doubted.At) < 2 * Memory)
+            yield return $"another site announces epoch {doubted.Epoch.Number}, which this site does not believe: {doubted.Reason}";
+        SiteNodeRecord[] followers = leadership.Leads ? [.. Known().Where(node => node.Site != leadership.Site)] : [];
+        if (followers.Length == 0)
+            yield break;
+        if (!followers.Any(rights.MayLead))
+            yield return "no follower site may be promoted if this site is lost: give one the right 'promote' with `regatta access grant`";
+        if (rights.Objection(rights.Own) is { } objection)
+            yield return $"other sites would not follow this one after `regatta site recover`: {objection.Message}";
+    }
 
     /// <summary>Runs until it is cancelled.</summary>
     public Task RunAsync(CancellationToken cancellationToken) =>
@@ -50,7 +81,7 @@ internal sealed class EpochGossip(
             known = catalogue.SiteNodes();
             // Alone, a site needs no addresses.
             if (leadership.Leads && known.Any(node => node.Site != leadership.Site))
-                await RegisterAsync(Self, cancellationToken);
+                await StoreAsync(Self, rights.Own, cancellationToken);
         }
         catch (ObjectDisposedException)
         {
@@ -66,33 +97,63 @@ internal sealed class EpochGossip(
     }
 
     /// <summary>Answers a node of another site.</summary>
+    /// <param name="identity">See <see cref="Call.Site"/>.</param>
     /// <exception cref="InvalidDataException">The message is malformed.</exception>
-    public async Task<Meeting> AnswerAsync(Meeting theirs, CancellationToken cancellationToken)
+    public async Task<Meeting> AnswerAsync(Meeting theirs, Caller? identity, CancellationToken cancellationToken)
     {
         if (CommandMessages.Id(theirs.HistoryId) != catalogue.History)
             throw ServerError.Precondition($"this site has the history {catalogue.History:N}").ToException();
         Hear(theirs);
         if (leadership.Leads && theirs.Node is { } node)
-            await RegisterAsync(node, cancellationToken);
+            await RegisterAsync(node, identity, cancellationToken);
         return Message();
     }
 
     /// <summary>At the leader site: makes a node's address known to all sites, if it has one.</summary>
+    /// <param name="identity">See <see cref="Call.Site"/>.</param>
     /// <exception cref="InvalidDataException">The id of its site is malformed.</exception>
-    public async Task RegisterAsync(SiteNode node, CancellationToken cancellationToken)
+    public async Task RegisterAsync(SiteNode node, Caller? identity, CancellationToken cancellationToken)
+    {
+        // Sites follow these addresses. So a site that may not lead must not put its own in the place of one that may.
+        Guid site = CommandMessages.Id(node.Site);
+        if (rights.Objection(identity) is null || (site != leadership.Site
+            && !catalogue.SiteNodes().Any(known => known.Site == site && known.NodeId == (long)node.NodeId && rights.MayLead(known))))
+            await StoreAsync(node, identity, cancellationToken);
+    }
+
+    /// <summary>Replication URLs of a site's nodes; empty: not known.</summary>
+    public ImmutableArray<Uri> AddressesOf(Guid site)
+    {
+        SiteNodeRecord[] nodes = [.. catalogue.SiteNodes().Where(node => node.Site == site)];
+        // Any site can claim to be a further node of another one.
+        return [.. (nodes.Any(rights.MayLead) ? nodes.Where(rights.MayLead) : nodes).Select(static node => new Uri(node.Address))];
+    }
+
+    private static string Text(Uri address) => address.GetLeftPart(UriPartial.Authority);
+
+    /// <summary>The nodes of all sites; empty while the catalogue cannot be read.</summary>
+    public ImmutableArray<SiteNodeRecord> Known()
+    {
+        try
+        {
+            return catalogue.SiteNodes();
+        }
+        catch (ObjectDisposedException)
+        {
+            // The catalogue's state is being replaced, or the node stops.
+            return [];
+        }
+    }
+
+    private async Task StoreAsync(SiteNode node, Caller? identity, CancellationToken cancellationToken)
     {
         if (SiteAddress.TryRead(node.Address, out Uri? address))
             await catalogue.RegisterAsync(
                 new SiteNodeRecord(
-                    CatalogueRecords.CurrentFormat, CommandMessages.Id(node.Site), (long)node.NodeId, node.SiteName, Text(address)),
+                    CatalogueRecords.CurrentFormat, CommandMessages.Id(node.Site), (long)node.NodeId, node.SiteName, Text(address),
+                    identity?.Name, identity?.Groups.ToArray()),
                 cancellationToken);
     }
-
-    /// <summary>Replication URLs of a site's nodes; empty: not known.</summary>
-    public ImmutableArray<Uri> AddressesOf(Guid site) =>
-        [.. catalogue.SiteNodes().Where(node => node.Site == site).Select(static node => new Uri(node.Address))];
-
-    private static string Text(Uri address) => address.GetLeftPart(UriPartial.Authority);
 
     private async Task ExchangeAsync(Uri node, CancellationToken cancellationToken)
     {
@@ -108,9 +169,33 @@ internal sealed class EpochGossip(
         }
     }
 
-    private void Hear(Meeting theirs) => leadership.Hear(
-        CommandMessages.Read(theirs.Epoch),
-        [.. theirs.LeaderAddresses.Select(static text => SiteAddress.TryRead(text, out Uri? address) ? address : null).OfType<Uri>()]);
+    private void Hear(Meeting theirs)
+    {
+        SiteEpoch epoch = CommandMessages.Read(theirs.Epoch);
+        if (epoch.Number == 0 || epoch < leadership.Latest || CommandMessages.Id(theirs.HistoryId) != catalogue.History
+            || (_believed is { } known && known.Epoch == epoch && known.Said.LeaderAddresses.Equals(theirs.LeaderAddresses)
+                && time.GetElapsedTime(known.At) < Memory))
+            return;
+        if (rights.Problem(theirs) is { } problem)
+        {
+            Doubt(epoch, problem);
+            return;
+        }
+
+        leadership.Hear(
+            epoch,
+            [.. theirs.LeaderAddresses.Select(static text => SiteAddress.TryRead(text, out Uri? address) ? address : null).OfType<Uri>()]);
+        if (!theirs.Signature.IsEmpty && epoch == leadership.Latest)
+            _believed = new Believed(epoch, theirs, time.GetTimestamp());
+    }
+
+    private void Doubt(SiteEpoch epoch, string reason)
+    {
+        if (epoch <= leadership.Latest || (_doubted is { } last && time.GetElapsedTime(last.At) < Memory))
+            return;
+        _doubted = new Doubted(epoch, reason, time.GetTimestamp());
+        LogDoubted(epoch.Number, reason);
+    }
 
     private Meeting Message()
     {
@@ -122,10 +207,24 @@ internal sealed class EpochGossip(
             Epoch = CommandMessages.Of(latest),
             Node = Self,
         };
+        bool signs = latest.Number > 0 && latest == catalogue.Epoch && rights.Objection(rights.Own) is null;
+        if (!signs && _believed is { } believed && believed.Epoch == latest)
+            return new Meeting(believed.Said) { Node = Self };
         ImmutableArray<Uri> addresses = AddressesOf(latest.Site);
         if (addresses.IsEmpty)
             addresses = latest.Site == leadership.Site && address is not null ? [address] : leadership.ToldAddresses;
         message.LeaderAddresses.AddRange(addresses.Select(Text));
+        if (signs)
+            rights.Sign(message);
         return message;
     }
+
+    [LoggerMessage(LogLevel.Warning, "Announcement of epoch {Epoch} ignored: {Reason}")]
+    private partial void LogDoubted(long epoch, string reason);
+
+    /// <summary>The last signed announcement that this node has believed, with the timestamp of its check.</summary>
+    private sealed record Believed(SiteEpoch Epoch, Meeting Said, long At);
+
+    /// <summary>An announcement that this node has ignored, with the timestamp of its check.</summary>
+    private sealed record Doubted(SiteEpoch Epoch, string Reason, long At);
 }

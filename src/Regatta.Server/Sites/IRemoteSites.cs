@@ -27,6 +27,9 @@ internal interface IRemoteSites : ILeaderSite
     /// <summary>Asks the leader site to hand over. After <see cref="LeaderSiteFailure.Unreachable"/> its next node is asked.</summary>
     Task AppointAsync(AppointRequest request, CallDeadline deadline);
 
+    /// <summary>Tells the leader site what this site has revoked. <see cref="LeaderSiteFailure.Refused"/>: it is too old.</summary>
+    Task<RevokeResponse> RevokeAsync(RevokeRequest request, CancellationToken cancellationToken);
+
     /// <summary>Exchanges site epochs with a node of any site.</summary>
     Task<Meeting> GossipAsync(Uri node, Meeting own, CancellationToken cancellationToken);
 

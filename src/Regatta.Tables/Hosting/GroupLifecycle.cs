@@ -262,7 +262,8 @@ internal sealed partial class GroupLifecycle(
 
         GroupMembers? first = StateOf(spec.GroupId) is null ? membership.FirstOf(spec.GroupId) : null;
         slot.State = StoredGroupState.Open(
-            spec, directory, StateOf(spec.GroupId), environment, options.Changelog, () => context.Disk.Level != DiskLevel.Normal);
+            spec, directory, StateOf(spec.GroupId), environment,
+            spec.KeepsOldChanges ? options.Changelog with { Age = null } : options.Changelog, () => context.Disk.Level != DiskLevel.Normal);
         slot.Spec = spec;
         return await TableGroup.StartAsync(spec, context, slot.State, isLost || spec.IsServedUncompared, first).ConfigureAwait(false);
     }

@@ -1,0 +1,56 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Protocol.Replication;
+using Regatta.Replication;
+using Regatta.Replication.Pull;
+using Regatta.Server.Access;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Sites;
+using Regatta.Tables;
+
+namespace Regatta.Server.FollowerSite;
+
+/// <summary>
+/// Fetches snapshots from the leader site, but the catalogue of a new leader site only after that site has repeated this site's
+/// <see cref="Revocations"/>. So this site never accepts a token again that it knew as revoked. After a crash it still has its own
+/// catalogue, and sends them again. Thread-safe.
+/// </summary>
+internal sealed partial class RevokingSnapshots(
+    LeaderSiteSnapshots snapshots, IRemoteSites sites, SiteLeadership leadership, ILogger<RevokingSnapshots> logger) : ISnapshotSource
+{
+    public async Task<InstallCommand> StageAsync(
+        ITableGroup group, string table, Incarnation incarnation, long leastRevision, CancellationToken cancellationToken)
+    {
+        // The successor in a planned handover gives up nothing, and the site that it pulls from changes no rules any more.
+        if (group.GroupId != CatalogueKeys.CatalogueGroup || group.Reader.Epoch >= leadership.Latest
+            || leadership.Latest.Site == leadership.Site)
+            return await snapshots.StageAsync(group, table, incarnation, leastRevision, cancellationToken);
+
+        long read = group.Reader.Revision;
+        long repeated = await SendAsync(group.Reader, incarnation.History, cancellationToken);
+        InstallCommand install =
+            await snapshots.StageAsync(group, table, incarnation, Math.Max(leastRevision, repeated), cancellationToken);
+        // A node of this site that has not heard of the new leader site yet may still accept a revocation.
+        return group.Reader.Revision == read ? install : throw new IOException("this site's catalogue has changed meanwhile");
+    }
+
+    /// <returns>A revision of the leader site's catalogue that has the revocations.</returns>
+    private async Task<long> SendAsync(ITableReader catalogue, Guid history, CancellationToken cancellationToken)
+    {
+        RevokeRequest request = new() { HistoryId = CommandMessages.Id(history), Revocations = { Revocations.Of(catalogue) } };
+        try
+        {
+            return request.Revocations.Count == 0 ? 0 : (long)(await sites.RevokeAsync(request, cancellationToken)).Revision;
+        }
+        catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.Refused)
+        {
+            LogNotRepeated();
+            return 0;
+        }
+    }
+
+    [LoggerMessage(
+        LogLevel.Error,
+        "Revocations not repeated: the leader site runs an older version. Repeat those that `regatta site surplus` shows there")]
+    private partial void LogNotRepeated();
+}
