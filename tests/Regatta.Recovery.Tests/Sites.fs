@@ -14,7 +14,8 @@ open Regatta.Protocol
 open Regatta.Testing
 open Regatta.Testing.Nodes
 
-let private http = new HttpClient(new SocketsHttpHandler(UseProxy = false))
+let private http =
+    new HttpClient(new HttpClientHandler(UseProxy = false, ServerCertificateCustomValidationCallback = fun _ _ _ _ -> true))
 
 let bytes (text: string) = ByteString.CopyFromUtf8 text
 
@@ -28,10 +29,13 @@ type Node(command: string, options: string list, ports: Ports) =
     let mutable running: (CancellationTokenSource * Task<int>) option = None
     let mutable clients = None
 
+    let mutable scheme = "http"
+
     let connect () = clients <- Some(Channels.to' ports.Clients None, Channels.to' ports.Etcd None)
 
     member _.Ports = ports
     member _.Link = link
+    member _.AddressForSites = link.Address.Replace("http", scheme)
     member _.Data = scratch.Sub "data"
     member _.Log = log.ToString()
     member _.V1 = (fst clients.Value).Current.Invoker
@@ -65,7 +69,7 @@ type Node(command: string, options: string list, ports: Ports) =
             if (snd running.Value).IsCompleted then failtest $"the node has ended: {log}"
 
             try
-                use! reply = http.GetAsync $"http://127.0.0.1:{ports.Rest}/readyz"
+                use! reply = http.GetAsync $"{scheme}://127.0.0.1:{ports.Rest}/readyz"
                 return reply.IsSuccessStatusCode
             with :? HttpRequestException ->
                 return false
@@ -75,9 +79,11 @@ type Node(command: string, options: string list, ports: Ports) =
 
     /// Starts the node and returns at once.
     member node.Launch(?more: string list) =
+        if List.contains "--tls.cert" (options @ defaultArg more []) then scheme <- "https"
+
         let addresses =
             $"--api.address http://127.0.0.1:{ports.Clients} --rest.address http://127.0.0.1:{ports.Rest} "
-            + $"--replication.address http://127.0.0.1:{ports.Replication} --replication.advertise-address {link.Address} "
+            + $"--replication.address http://127.0.0.1:{ports.Replication} --replication.advertise-address {node.AddressForSites} "
             + $"--raft.address 127.0.0.1:{ports.Raft} --etcd.listen {ports.Etcd}=default"
 
         let arguments = [ command; "--data-dir"; node.Data; yield! addresses.Split ' '; yield! options; yield! defaultArg more [] ]
@@ -157,7 +163,9 @@ type Fleet() =
     /// A follower site of one node that is ready.
     member fleet.Follower(leader: Node, ?options: string list) =
         task {
-            let node = fleet.Site("follower", 1, [ "--replication.leader-address"; leader.Link.Address ] @ defaultArg options []).Head
+            let node =
+                fleet.Site("follower", 1, [ "--replication.leader-address"; leader.AddressForSites ] @ defaultArg options []).Head
+
             do! node.Start()
             return node
         }
