@@ -25,6 +25,7 @@ export const sections = {
     'docs/how-to/emergencies/new-addresses.md': 'New addresses',
     'docs/how-to/emergencies/leader-site-lost.md': 'The leader site is lost',
     'docs/how-to/emergencies/restore.md': 'Everything is lost but a backup',
+    'docs/how-to/emergencies/leaked-key.md': 'A key has leaked',
     'docs/how-to/backup.md': 'Backups',
     'docs/how-to/backup-by-copy.md': 'Copies of directories',
     'docs/how-to/undo.md': 'Undo a mistake',

@@ -128,6 +128,16 @@ groups:
             At a follower site that is cut off, new backups have old data.
           runbook: docs/how-to/backup.md#back-up-regularly
 
+      - alert: RegattaRevocationPending
+        expr: max by (site) (regatta_revocations_pending{job="regatta"}) > 0
+        labels:
+          severity: page
+        annotations:
+          summary: "Site {{ $labels.site }} accepts tokens or rules that a former leader site has revoked"
+          description: >-
+            They were not revoked again automatically, for example because no administrator would remain. `regatta cluster status` names them.
+          runbook: docs/how-to/security.md#after-a-forced-promotion
+
       - alert: RegattaCertificateExpires
         expr: regatta_certificate_not_after_seconds{job="regatta"} - time() < 7 * 24 * 3600
         for: 5m

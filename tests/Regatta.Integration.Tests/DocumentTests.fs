@@ -102,6 +102,11 @@ let private quickstart =
 let private security =
     withExampleNodes "the commands of docs/how-to/security.md start two sites with TLS, and say who may do what" "docs/how-to/security.md"
 
+let private leakedKey =
+    withExampleNodes
+        "the commands of docs/how-to/emergencies/leaked-key.md shut out a token, a client, a site and a CA"
+        "docs/how-to/emergencies/leaked-key.md"
+
 let private backups =
     withExampleNodes "the commands of docs/how-to/backup.md back up a site of three nodes, and restore a table" "docs/how-to/backup.md"
 
@@ -228,6 +233,6 @@ let tests =
         "documents"
         [ links
           Tier.medium leaderSiteLost
-          yield! List.map Tier.medium [ readme; quickstart; security; operations; undo; etcd; backups; restore ]
+          yield! List.map Tier.medium [ readme; quickstart; security; operations; undo; etcd; backups; restore; leakedKey ]
           Builds.exclusive developer
           yield! List.map Tier.long [ operator; evaluator; copies ] ]

@@ -69,3 +69,12 @@ tests:
       - expr: count by (site) (ALERTS{alertname="RegattaSiteIsStale", alertstate="firing"})
         eval_time: 10m
         exp_samples: [{ labels: '{site="is cut off"}', value: 1 }, { labels: '{site="follows Go Regatta"}', value: 1 }]
+
+  - interval: 1m
+    input_series:
+      - { series: 'regatta_revocations_pending{job="regatta", site="has one", instance="1"}', values: "0 0 1 1" }
+      - { series: 'regatta_revocations_pending{job="regatta", site="has none", instance="2"}', values: "0x3" }
+    promql_expr_test:
+      - expr: count by (site) (ALERTS{alertname="RegattaRevocationPending", alertstate="firing"})
+        eval_time: 3m
+        exp_samples: [{ labels: '{site="has one"}', value: 1 }]
