@@ -36,7 +36,7 @@ internal interface IRemoteSites : ILeaderSite
     /// <summary>Asks a node of any site what it has.</summary>
     Task<InventoryResponse> InventoryAsync(Uri node, InventoryRequest request, CancellationToken cancellationToken);
 
-    /// <summary>A client that pulls changes and snapshots from a node of any site, before a forced promotion. This object owns it.</summary>
+    /// <summary>A client that pulls from a node of any site, before a forced promotion. This object owns it.</summary>
     IRemoteSites SourceAt(Uri node);
 
     /// <summary>Makes one request of a snapshot's transfer from the leader site.</summary>
