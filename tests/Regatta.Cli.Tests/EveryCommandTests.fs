@@ -20,6 +20,8 @@ type private Target =
     /// For what a healthy site cannot do: adopt a fenced table, wait for a node that joins.
     | Fake
     | Nowhere
+    /// For commands that work on the data directory {node} of a node, after it has stopped.
+    | Stopped
 
 /// Every command with its arguments, in an order in which all succeed. {dir} is a directory; {format} and {lease} differ by format.
 let private steps =
@@ -82,7 +84,10 @@ let private steps =
       "site list", LeaderSite, ""
       "site status", FollowerSite, ""
       "site surplus", FollowerSite, ""
-      "site promote", FollowerSite, "" ]
+      "site promote", FollowerSite, ""
+      "backup create", Stopped, "{dir}/from-disk --data-dir {node}"
+      "site recover", Stopped, "--data-dir {node} --dry-run"
+      "site recover", Stopped, "--data-dir {node} --yes" ]
 
 /// They run until Ctrl-C.
 let private endless = [ "kv watch"; "lock" ]
@@ -169,10 +174,14 @@ let private everyCommand (directory: string) =
         fake.State.Nodes <- [ [ SiteNode(NodeId = 1UL, Address = "host-1:8445", State = SiteNode.Types.State.Member) ] ]
         File.WriteAllText(Path.Combine(directory, "txn"), "compares:\nexists(\"key\")\nsuccess:\nget key\nput other 1\n")
         let endpoints = Map [ LeaderSite, nodes[0]; FollowerSite, nodes[1]; Fake, fake.Endpoint; Nowhere, "127.0.0.1:1" ]
+        let stopped = lazy (dev.Stop())
+        let node = Regex.Match(dev.Announced, "^data: +(.*)$", RegexOptions.Multiline).Groups[1].Value
         let leases = Collections.Generic.Dictionary<string, string>()
         let problems = ResizeArray()
 
         for command, target, arguments in steps do
+            if target = Stopped then do! stopped.Value :> Tasks.Task
+
             for format in (if commands[command] then formats else [ "" ]) do
                 if arguments = "{lease}" && not (leases.ContainsKey format) then
                     let! granted = ok (Run.at dev.Site [ "lease"; "grant"; "1h" ])
@@ -181,11 +190,14 @@ let private everyCommand (directory: string) =
                 let filled =
                     if arguments = "{lease}" then leases[format] else arguments.Replace("{dir}", directory).Replace("{format}", format)
 
-                let environment = [ "REGATTA_ENDPOINTS", endpoints[target]; "XDG_CONFIG_HOME", directory ]
+                let filled = filled.Replace("{node}", node)
+
+                let environment =
+                    [ "REGATTA_ENDPOINTS", endpoints[if target = Stopped then Nowhere else target]; "XDG_CONFIG_HOME", directory ]
+
                 let! result = run environment command (if format = "" then filled else $"{filled} -o {format}")
                 problem command format result |> Option.iter (fun text -> problems.Add $"{command} {filled} -o {format}: {text}")
 
-        let! _ = dev.Stop()
         Expect.isEmpty problems (String.concat "\n" problems)
     }
 

@@ -19,7 +19,10 @@ let private stopAll (nodes: Node list) : Task = Task.WhenAll [ for node in nodes
 let private raft (ports: Ports) = $"127.0.0.1:{ports.Raft}"
 
 let private identity (id: int) (members: (int * Ports) list) =
-    [ "--raft.node-id"; string id; "--raft.initial-members"; String.concat "," [ for id, ports in members -> $"{id}={raft ports}" ] ]
+    [ "--raft.node-id"
+      string id
+      "--raft.initial-members"
+      String.concat "," [ for id, ports in members -> $"{id}={raft ports}" ] ]
 
 /// A node that is alone in its site, at new addresses.
 let private alone (fleet: Fleet) command id options =
@@ -104,8 +107,12 @@ let private lastNode =
             let site = fleet.Site("leader", 3, withDefault)
             do! startAll site
             let! before = site[0].Put("a", "1")
+            do! site[0].Run "table create gone" |> succeeds
+            do! site[0].Run "kv put -t gone a 1" |> succeeds
             let survivor = alone fleet "leader" 1 withDefault
             crashImage site[0] survivor.Data
+            let groups = DirectoryInfo(Path.Combine(survivor.Data, "tables")).GetDirectories()
+            (groups |> Array.maxBy (fun group -> int64 group.Name)).Delete true
             let! lost = site[0].Put("a", "lost")
             do! regatta $"site recover --data-dir {site[0].Data} --yes" |> fails "is in use"
             do! stopAll site
@@ -113,7 +120,10 @@ let private lastNode =
             let recover = $"site recover --data-dir {survivor.Data}"
             let! plan = regatta $"{recover} --dry-run" |> output
             Expect.stringContains plan $"table default: this disk has it up to revision {before}" "what only the log has counts"
+            Expect.stringContains plan "table gone: MISSING" "a table whose files are lost"
             do! regatta recover |> fails "--yes"
+            let backups = fleet.Path "backups"
+            do! regatta $"backup create {backups} --data-dir {survivor.Data}" |> fails "table 'gone' is missing"
 
             // As after a crash of the command.
             using (NodeDirectory.OpenStopped survivor.Data) _.BeginDetach()
@@ -123,7 +133,11 @@ let private lastNode =
             do! regatta $"{recover} --yes" |> succeeds
             do! regatta $"{recover} --yes" |> succeeds
 
-            do! survivor.Start()
+            survivor.Launch()
+            do! logs survivor "--give-up-tables gone"
+            do! survivor.Run "kv get -t gone a" |> fails "has not arrived"
+            do! survivor.Run "site promote --force --give-up-tables gone --yes" |> succeeds
+            do! survivor.Ready()
             do! survivor.Run "kv get a" |> prints "1"
             let! after = survivor.Put("a", "2")
             Expect.isGreaterThan after lost "no revision is used twice"
@@ -174,7 +188,7 @@ let private withOtherSites =
             Expect.stringContains plan.Errors $"up to revision {replicated - 1L}" "what the disk has"
             do! survivor.Start()
             do! survivor.Run "kv get in-log" |> prints "4"
-            //CATCHUP do! survivor.Run "kv get elsewhere" |> prints "5"
+            do! survivor.Run "kv get elsewhere" |> prints "5"
             let! _ = survivor.Put("a", "6")
             do! shows other "a" "6"
 

@@ -2,6 +2,7 @@ using System.CommandLine;
 using Regatta.Backups;
 using Regatta.Cli.Input;
 using Regatta.Cli.Running;
+using Regatta.Server.Recovery;
 
 namespace Regatta.Cli.Commands;
 
@@ -24,22 +25,26 @@ internal static class BackupCommands
         ValueOption<string> tables = new(
             "--tables", "NAMES", "Tables to back up, separated by commas. When left out: all, and the access rules.",
             defaultValue: "");
+        ValueOption<string?> directory = new(
+            "--data-dir", "DIR", "Read the data directory of a stopped node instead of a running site. Its data time is unknown.");
         Command command = new("create",
             "Back up tables. Files that an earlier backup in the same place has are not sent again; so use the same node each time.")
             {
-                tables,
+                tables, directory,
             };
         place.AddTo(command);
         return common.Runs(command, async (run, token) =>
         {
             using IBackupStorage storage = place.Open(run);
+            using StoppedNode? node = run.Get(directory) is { } path ? await StoppedNode.OpenAsync(path, run.Context.Clock, token) : null;
+            ITableSource source = node?.OpenTables() ?? new SiteBackupSource(run.Client);
             CreatedBackup created = await BackupProgressDisplay.ShowAsync(
                 run.Context, progress => new BackupSet(storage, run.Context.Clock)
-                    .CreateAsync(new SiteBackupSource(run.Client), CommaList.Split(run.Get(tables)), progress, token));
+                    .CreateAsync(source, CommaList.Split(run.Get(tables)), progress, token));
             await run.PrintFieldsAsync(("backup", created.Backup.Id), ("tables", created.Backup.Manifest.Tables.Length),
                 ("bytes", created.Backup.Manifest.Bytes), ("sent_bytes", created.Sent), ("complete", Complete(created.Backup)),
                 ("data_time", BackupPlace.DataTime(created.Backup)));
-            if (created.Backup.Manifest.Created - created.Backup.Manifest.AsOf > StaleAfter)
+            if (node is null && created.Backup.Manifest.Created - created.Backup.Manifest.AsOf > StaleAfter)
                 run.Warn("the site lags or is cut off, so this backup may lack recent writes", "see data_time, and `regatta site status`");
         });
     }

@@ -34,13 +34,16 @@ internal sealed class NodeTables(
         served.ThrowUnlessListed();
         CatalogueState state = catalogue.Read();
         using ITableView view = catalogue.Group.Reader.OpenView();
-        return new CatalogueCopy
-        {
-            Revision = (ulong)state.Revision,
-            Tables = { state.Tables.Select(static table => table.Name) },
-            Access = AccessRecords.Copy(AccessRecords.Read(view)),
-        };
+        return CopyOf(state, view);
     }
+
+    /// <param name="view">The catalogue at the revision of <paramref name="state"/>, or a later one.</param>
+    public static CatalogueCopy CopyOf(CatalogueState state, ITableView view) => new()
+    {
+        Revision = (ulong)state.Revision,
+        Tables = { state.Tables.Select(static table => table.Name) },
+        Access = AccessRecords.Copy(AccessRecords.Read(view)),
+    };
 
     /// <summary>Copies a table, and records its staleness. Call it after a read barrier.</summary>
     public async Task<(TableCopy Copy, TableFiles Files)> OpenAsync(ServedTable table, CancellationToken cancellationToken)

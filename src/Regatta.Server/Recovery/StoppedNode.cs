@@ -1,16 +1,20 @@
 using System.Collections.Immutable;
+using Regatta.Backups;
 using Regatta.Core;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Backups;
 using Regatta.Server.Catalogue;
 using Regatta.Storage;
 using Regatta.Storage.DataDirectory;
 using Regatta.Tables;
 using Regatta.Tables.Hosting;
+using SiteEpoch = Regatta.Core.SiteEpoch;
 
 namespace Regatta.Server.Recovery;
 
 /// <summary>
-/// The data directory of a stopped node, for <c>regatta site recover</c>. Opening it locks it, and applies the logs in a clone: only
-/// <see cref="RecoverAsync"/> changes the directory's data. Not thread-safe.
+/// The data directory of a stopped node, for <c>regatta site recover</c> and for a backup. Opening it locks it, and applies the logs in a
+/// clone: only <see cref="RecoverAsync"/> changes the directory's data. Not thread-safe.
 /// </summary>
 /// <remarks>See docs/design/decisions/0038.</remarks>
 public sealed class StoppedNode : IDisposable
@@ -23,6 +27,7 @@ public sealed class StoppedNode : IDisposable
     private NodeDirectory? _clone;
     private OfflineGroups? _cloned;
     private CatalogueState _catalogue = null!;
+    private ArrivalStore _arrivals = null!;
     private SiteEpoch _epoch;
 
     private StoppedNode(NodeDirectory directory, TimeProvider time) => (_directory, _time) = (directory, time);
@@ -78,6 +83,22 @@ public sealed class StoppedNode : IDisposable
         _directory.CompleteDetach(succeeds: Contents.Leads ? _epoch : Identity.Succeeds);
     }
 
+    /// <summary>The tables and access rules, for a backup. They can be read until this is disposed, but not after a recovery.</summary>
+    /// <exception cref="StorageRefusedException">The node lacks a part of the catalogue.</exception>
+    public ITableSource OpenTables()
+    {
+        OfflineGroups groups = _cloned ?? throw new ObjectDisposedException(nameof(StoppedNode));
+        if (_catalogue.Revision < _arrivals.Of(CatalogueKeys.CatalogueGroup).Revision)
+            throw new StorageRefusedException($"the list of tables had not arrived at the node of {_directory.Root}: use another node");
+        CatalogueCopy catalogue = groups.Read(CatalogueSpec, store =>
+        {
+            using ITableView view = store.OpenView();
+            return NodeTables.CopyOf(_catalogue, view);
+        });
+        return new DiskTables(Contents, catalogue, (name, token) =>
+            groups.Checkpoint(SpecOf(_catalogue.Tables.First(table => table.Name == name).GroupId, name), token));
+    }
+
     public void Dispose()
     {
         try
@@ -92,6 +113,7 @@ public sealed class StoppedNode : IDisposable
 
     private async Task InspectAsync(CancellationToken cancellationToken)
     {
+        _arrivals = new ArrivalStore(_directory);
         _clone = _directory.Clone();
         _cloned = new OfflineGroups(_clone, _time);
         _epoch = (await _cloned.DetachAsync(CatalogueSpec))?.Epoch ?? throw new StorageRefusedException(
@@ -111,7 +133,7 @@ public sealed class StoppedNode : IDisposable
         Contents = new DiskContents(
             Identity.NodeId,
             Leads: Identity.Succeeds == _epoch || (_epoch.Number == 0 ? Identity.LeadsFirstEpoch : _epoch.Site == Identity.Site),
-            [.. _catalogue.Tables.Select(table => found[table.GroupId])],
+            [.. _catalogue.Tables.Select(table => Checked(table, found[table.GroupId]))],
             [.. sites.Where(node => node.Site != Identity.Site).Select(static node => node.Address)]);
     }
 
@@ -131,6 +153,12 @@ public sealed class StoppedNode : IDisposable
         _lost.Add(group.GroupId);
         return new DiskTable(group.Name, 0, problem);
     }
+
+    /// <summary>A part of a table that is being fetched or restored must not pass for all of it.</summary>
+    private DiskTable Checked(CatalogueTable table, DiskTable found) =>
+        found.Problem is null && found.Revision < Math.Max(table.First, _arrivals.Of(table.GroupId).Revision)
+            ? found with { Problem = "it had not arrived at this node yet" }
+            : found;
 
     /// <summary>All groups that a node may open. It may serve a deleted table until the one that replaces it has arrived.</summary>
     private IEnumerable<GroupSpec> Groups() => _catalogue.Groups.Select(table => SpecOf(table.GroupId, table.Name))

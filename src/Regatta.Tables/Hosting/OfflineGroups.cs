@@ -77,6 +77,19 @@ public sealed class OfflineGroups : IDisposable
         return read(store);
     }
 
+    /// <summary>Makes a checkpoint of the group's table in the scratch directory, and reads all its files for their hashes.</summary>
+    /// <exception cref="StorageException">The table is damaged.</exception>
+    public (string Directory, SnapshotManifest Manifest) Checkpoint(GroupSpec spec, CancellationToken cancellationToken) =>
+        Read(spec, store =>
+        {
+            Guid id = Guid.NewGuid();
+            string path = Path.Combine(_directory.ScratchPath, id.ToString("N"));
+            // The hashes would hide the damage.
+            store.Verify();
+            store.Checkpoint(path);
+            return (path, SnapshotManifest.Of(id, path, () => store.Applied.Term, cancellationToken));
+        });
+
     /// <summary>Moves what this node has of a group to quarantine, so that the group begins empty. Can be repeated after a crash.</summary>
     public async Task QuarantineAsync(long groupId)
     {
