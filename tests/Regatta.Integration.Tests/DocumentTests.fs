@@ -118,6 +118,15 @@ let private restore =
 let private operations =
     withExampleNodes "the commands of docs/how-to/operations.md replace nodes, and let a follower site lead" "docs/how-to/operations.md"
 
+let private nodeEmergencies =
+    [ for name, result in
+          [ "node-lost", "replace a lost disk"
+            "majority-lost", "recover a site from one disk, and add a node"
+            "damaged-table", "fetch a damaged table again, or restore it"
+            "new-addresses", "start a site at other addresses" ] do
+          let page = $"docs/how-to/emergencies/{name}.md"
+          withExampleNodes $"the commands of {page} {result}" page ]
+
 let private undo =
     withExampleNodes "the commands of docs/how-to/undo.md find a mistake and take it back" "docs/how-to/undo.md"
 
@@ -234,5 +243,6 @@ let tests =
         [ links
           Tier.medium leaderSiteLost
           yield! List.map Tier.medium [ readme; quickstart; security; operations; undo; etcd; backups; restore; leakedKey ]
+          yield! List.map Tier.medium nodeEmergencies
           Builds.exclusive developer
           yield! List.map Tier.long [ operator; evaluator; copies ] ]

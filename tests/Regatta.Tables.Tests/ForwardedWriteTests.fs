@@ -146,4 +146,43 @@ let private stopped =
             Expect.equal outcome.Failure GroupFailure.Stopped "nothing happened: it can be asked of the next"
         }
 
-let tests = testList "Forwarded writes" [ deposed; held; refused; stopped ]
+let private reelected =
+    taskCase "that wait for a transfer of the leadership go on when the same node is elected again"
+    <| fun () ->
+        task {
+            use directory = new TemporaryDirectory()
+            // No time limit ends the transfer.
+            let options = quickTransferring (TimeSpan.FromHours 1.) ConsensusEngine.Raft (TimeSpan.FromSeconds 60.)
+            use site = new Site(directory.Path, 3, [ 7L ], options)
+            do! site.Start()
+            let! leader = site.Leader(7L, site.Ids)
+            let others = List.except [ leader ] site.Ids
+            let target, third = others[0], others[1]
+            let group = site.Node(leader).Group 7L
+
+            let isolate (nodes: int64 list) =
+                site.Network.Decide <-
+                    fun from receiver method ->
+                        if method = PeerMethod.Frame && (List.contains from nodes || List.contains receiver nodes) then Lost else Delivered
+
+            let steppedDown () =
+                task {
+                    while group.LeaderNodeId <> 0L do
+                        do! Task.Delay 10
+                }
+
+            // The target lacks an entry, so without the third node only the leader can be elected.
+            isolate [ target ]
+            let! _ = put group "before" "1"
+            let transfer = group.TransferLeadershipAsync([| target |], CancellationToken.None)
+            let write = propose group "key" "value"
+            isolate others
+            do! soon (steppedDown ())
+            isolate [ third ]
+            do! soon transfer
+            let! outcome = write
+            Expect.equal outcome.Failure GroupFailure.None "applied"
+            Expect.equal group.LeaderNodeId leader "by the same node"
+        }
+
+let tests = testList "Forwarded writes" [ deposed; held; reelected; refused; stopped ]
