@@ -25,6 +25,8 @@ type Behaviour =
     | RunsAhead
     /// Applies a proposal, and is withheld from then on. The caller learns the outcome, or that it is unknown.
     | WithheldAfterWrite of isKnown: bool
+    /// Applies a proposal. From then on no view of the table can be opened, as while a snapshot replaces it.
+    | ClosedAfterWrite
     /// The next transactions end with these failures. `None` is applied, and so are all later ones.
     | FailsInTurn of GroupFailure list * refusesReads: bool
 
@@ -69,9 +71,22 @@ module private Endless =
                 | real -> shown real
         }
 
+module private Closed =
+    let reader (inner: ITableReader) =
+        { new ITableReader with
+            member _.Revision = inner.Revision
+            member _.Epoch = inner.Epoch
+            member _.Get(key, withValue) = inner.Get(key, withValue)
+            member _.ReadChain revision = inner.ReadChain revision
+            member _.OpenChanges(from, parts) = inner.OpenChanges(from, parts)
+            member _.Times = inner.Times
+            member _.OpenPast _ = raise (ObjectDisposedException "the table")
+            member _.OpenView() = raise (ObjectDisposedException "the table") }
+
 /// A real group with a changed behaviour.
 type FaultyGroup(inner: ITableGroup, behaviour: unit -> Behaviour) =
     let mutable withheld = false
+    let mutable closed = false
     let turns = ref -1
 
     let untilCancelled (token: CancellationToken) =
@@ -87,6 +102,7 @@ type FaultyGroup(inner: ITableGroup, behaviour: unit -> Behaviour) =
         member _.Reader =
             match behaviour () with
             | Endless -> Endless.reader inner.Reader
+            | ClosedAfterWrite when closed -> Closed.reader inner.Reader
             | _ -> inner.Reader
 
         member _.Term = inner.Term
@@ -114,6 +130,7 @@ type FaultyGroup(inner: ITableGroup, behaviour: unit -> Behaviour) =
             | Works
             | RunsAhead
             | WithheldAfterWrite _
+            | ClosedAfterWrite
             | FailsInTurn _
             | Endless -> inner.MoveLeaderAsync(nodeId, token)
             | Refuses(_, reason) -> ValueTask<string | null>(reason: string | null)
@@ -136,6 +153,14 @@ type FaultyGroup(inner: ITableGroup, behaviour: unit -> Behaviour) =
                 match (if command :? TxnCommand then List.tryItem (Interlocked.Increment &turns.contents) failures else None) with
                 | Some failure when failure <> GroupFailure.None -> ValueTask<ProposalOutcome>(ProposalOutcome.Failed(failure, "a test"))
                 | _ -> inner.ProposeAsync(command, token)
+            | ClosedAfterWrite ->
+                ValueTask<ProposalOutcome>(
+                    task {
+                        let! outcome = inner.ProposeAsync(command, token)
+                        closed <- true
+                        return outcome
+                    }
+                )
             | WithheldAfterWrite isKnown ->
                 ValueTask<ProposalOutcome>(
                     task {
@@ -165,6 +190,7 @@ type FaultyGroup(inner: ITableGroup, behaviour: unit -> Behaviour) =
             | Works
             | RunsAhead
             | WithheldAfterWrite _
+            | ClosedAfterWrite
             | FailsInTurn(_, false)
             | Endless -> inner.ReadBarrierAsync token
             | FailsInTurn(_, true) -> ValueTask<BarrierOutcome>(BarrierOutcome(GroupFailure.NoLeader, "a test refuses reads"))

@@ -156,4 +156,64 @@ let private severalSteps =
                       Expect.equal key.IsSome keepsKey "the caller's key"
                   })) ]
 
-let tests = testList "The outcome of a failed write" (outcomes @ neverRepeated @ severalSteps)
+/// A leader site and a follower site, both with an etcd port for the table, which has revision 2 or more.
+let private withEtcd (body: RunningNode -> RunningNode -> Task<unit>) =
+    task {
+        use home = new Scratch()
+        use away = new Scratch()
+        use! leader = Nodes.start home.Path [ "tables.names", "t"; "etcd.listen", "0=t" ]
+        use! follower = start away.Path (string leader.Node.ReplicationAddress) [ "etcd.listen", "0=t" ]
+        let! _ = leader.Put("t", "k", "1")
+        let! _ = leader.Put("t", "k", "2")
+        let! _ = read follower "t" "k" 2UL
+        do! body leader follower
+    }
+
+/// Calls whose write is applied, and whose next step fails or is refused.
+let private afterTheWrite =
+    [ Nodes.test "of an etcd transaction is reported as applied through a follower site" (fun () ->
+          withEtcd (fun leader follower ->
+              task {
+                  let txn = Regatta.Protocol.Etcd.TxnRequest()
+                  txn.Success.Add(Regatta.Protocol.Etcd.RequestOp(RequestPut = Regatta.Protocol.Etcd.PutRequest(Key = request.Key)))
+                  let earlier = Regatta.Protocol.Etcd.RangeRequest(Key = request.Key, Revision = 1L)
+                  txn.Success.Add(Regatta.Protocol.Etcd.RequestOp(RequestRange = earlier))
+                  leader.Host.Set("t", ClosedAfterWrite)
+                  let! status, outcome = failure (Regatta.Protocol.Etcd.KV.KVClient(follower.Clients.Etcd).TxnAsync(txn).ResponseAsync)
+                  Expect.stringContains status.Detail "the transaction was applied" "in words"
+                  Expect.equal outcome (Some "applied") "for programs"
+              }))
+
+      Nodes.test "is success for a forwarded compaction after which the table is withheld" (fun () ->
+          withEtcd (fun leader follower ->
+              task {
+                  leader.Host.Set("t", WithheldAfterWrite true)
+                  let compaction = Regatta.Protocol.Etcd.CompactionRequest(Revision = 2L)
+                  let kv = Regatta.Protocol.Etcd.KV.KVClient follower.Clients.Etcd
+                  let! status = Status.ofCall (kv.CompactAsync(compaction).ResponseAsync)
+                  Expect.equal status.StatusCode StatusCode.OK status.Detail
+              }))
+
+      Nodes.test "is reported as applied if the node cannot read a new access rule back" (fun () ->
+          Nodes.using [] (fun node ->
+              task {
+                  let rule = AccessRule(Who = "*", Tables = "*", Admin = true)
+                  node.Host.Set("catalogue", ClosedAfterWrite)
+                  let! status, outcome = failure (Access.AccessClient(node.Clients.Invoker).GrantAsync(rule).ResponseAsync)
+                  node.Host.Set("catalogue", Works)
+                  Expect.equal status.StatusCode StatusCode.Unknown status.Detail
+                  Expect.equal outcome (Some "applied") "for programs"
+              }))
+
+      Nodes.test "of etcd's Campaign is unknown if its key may still be deleted" (fun () ->
+          Nodes.using [ "tables.names", "t"; "etcd.listen", "0=t" ] (fun node ->
+              task {
+                  let! lease = Leases.LeasesClient(node.Clients.Invoker).GrantAsync(GrantLeaseRequest(Table = t, TtlSeconds = 3600L))
+                  let campaign = Regatta.Protocol.Etcd.CampaignRequest(Name = Bytes.text "chief", Lease = lease.Id)
+                  node.Host.Set("t", FailsInTurn([ GroupFailure.None; GroupFailure.Unknown ], refusesReads = true))
+                  let elections = Regatta.Protocol.Etcd.Election.ElectionClient node.Clients.Etcd
+                  let! status, outcome = failure (elections.CampaignAsync(campaign).ResponseAsync)
+                  Expect.equal (status.StatusCode, outcome) (StatusCode.Unknown, None) status.Detail
+              })) ]
+
+let tests = testList "The outcome of a failed write" (outcomes @ neverRepeated @ severalSteps @ afterTheWrite)
