@@ -279,6 +279,30 @@ let private copied =
             Expect.equal after (next + 1L) "neither the adoption nor a restart makes another break"
         })
 
+let private restoredUnnoticed =
+    drill "a table that a replaced leader site has restored continues above its revisions when the sites meet" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let! follower = fleet.Follower leader
+            let! shared = leader.Put("key", "shared")
+            do! follower.Reaches shared
+            do! leader.Run $"""backup create {fleet.Path "backups"}""" |> succeeds
+
+            // Each site learns the address of the other.
+            for site in [ follower; leader ] do
+                do! site.Run "site promote" |> succeeds
+
+            leader.Link.Close()
+            follower.Link.Close()
+            do! promoteByForce follower ""
+            do! leader.Run $"""backup restore --replace --yes {fleet.Path "backups"}""" |> succeeds
+            let! highest = leader.Put("key", "lost")
+            follower.Link.LeadTo(Some follower.Ports.Replication)
+            do! leader.Reaches(highest + 1L)
+            let! next = follower.Put("key", "new")
+            Expect.isGreaterThan next highest "the new leader site's revisions"
+        })
+
 let private waiter =
     drill "a lock that was awaited across a history break is not granted with its old fencing number" (fun fleet ->
         task {
@@ -322,4 +346,8 @@ let private planned =
         })
 
 let tests =
-    testList "revisions" [ clock; forcedPromotion; yield! List.map Tier.medium [ restore; library; twoLeaders; copied; waiter; planned ] ]
+    testList
+        "revisions"
+        [ clock
+          forcedPromotion
+          yield! List.map Tier.medium [ restore; library; twoLeaders; restoredUnnoticed; copied; waiter; planned ] ]

@@ -91,6 +91,10 @@ internal sealed class GrpcRemoteSites(ChannelSet endpoints, CertificateStore cer
         {
             return false;
         }
+        catch (LeaderSiteException e) when (e.InnerException is RpcException { StatusCode: StatusCode.NotFound })
+        {
+            throw new LeaderSiteException(LeaderSiteFailure.NoTable, e.Message, e);
+        }
     }
 
     public async Task<ProbeResponse> ProbeAsync(ProbeRequest request, TimeSpan timeout, CancellationToken cancellationToken)

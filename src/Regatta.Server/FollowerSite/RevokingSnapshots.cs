@@ -13,10 +13,11 @@ namespace Regatta.Server.FollowerSite;
 /// <summary>
 /// Fetches snapshots from the leader site, but the catalogue of a new leader site only after that site has repeated this site's
 /// <see cref="Revocations"/>. So this site never accepts a token again that it knew as revoked. After a crash it still has its own
-/// catalogue, and sends them again. Thread-safe.
+/// catalogue, and sends them again. Before that it also gets history breaks above this site's revisions. Thread-safe.
 /// </summary>
 internal sealed partial class RevokingSnapshots(
-    LeaderSiteSnapshots snapshots, IRemoteSites sites, SiteLeadership leadership, ILogger<RevokingSnapshots> logger) : ISnapshotSource
+    LeaderSiteSnapshots snapshots, IRemoteSites sites, SiteLeadership leadership, ServedTables served,
+    ILogger<RevokingSnapshots> logger) : ISnapshotSource
 {
     public async Task<InstallCommand> StageAsync(
         ITableGroup group, string table, Incarnation incarnation, long leastRevision, CancellationToken cancellationToken)
@@ -28,10 +29,32 @@ internal sealed partial class RevokingSnapshots(
 
         long read = group.Reader.Revision;
         long repeated = await SendAsync(group.Reader, incarnation.History, cancellationToken);
+        // Only a catalogue that is given up may be replaced by an older one.
+        if (leastRevision <= read || leadership.Latest.IsForced)
+            await AskForBreaksAsync(cancellationToken);
         InstallCommand install =
             await snapshots.StageAsync(group, table, incarnation, Math.Max(leastRevision, repeated), cancellationToken);
         // A node of this site that has not heard of the new leader site yet may still accept a revocation.
         return group.Reader.Revision == read ? install : throw new IOException("this site's catalogue has changed meanwhile");
+    }
+
+    /// <summary>
+    /// A table that this site has restored or recreated unnoticed goes with the catalogue. The leader site's table of that name must
+    /// continue above it.
+    /// </summary>
+    private async Task AskForBreaksAsync(CancellationToken cancellationToken)
+    {
+        foreach (ServedTable table in served.Snapshot.Tables.Where(static table => table.First > 0 && table.HasArrived))
+        {
+            try
+            {
+                await sites.BreakAsync(table.Name, table.Incarnation.History, table.Group.Reader.Revision, cancellationToken);
+            }
+            catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.NoTable)
+            {
+                // If it is created there later, the time makes its revisions higher.
+            }
+        }
     }
 
     /// <returns>A revision of the leader site's catalogue that has the revocations.</returns>
