@@ -54,6 +54,8 @@ let private checks =
           Expect.isEmpty (failing concurrent) "failed checks")
 
       passes "a session whose write was reverted" [ SessionRead(table, 0L, true); Reverted table; SessionRead(table, 0L, false) ]
+      passes "a session that misses its write from while two sites led" [ Split; Met; SessionRead(table, 8L, false) ]
+      fails "sessions" "a session that misses its write from before two sites led" [ Met; Split; SessionRead(table, 0L, false) ]
       fails "sessions" "a session that misses its write from after a revert" [ Reverted table; SessionRead(table, 8L, false) ]
 
       passes "an empty list of a table that was created again" [ Listed(Layout.recreated, empty) ]

@@ -100,11 +100,14 @@ let fences (history: Entry list) =
               $"the fencing number of {table} fell from {higher} ({who earlier}) to {fence} ({who entry})"
           | _ -> () ]
 
-/// R1: a session reads its own write, or is told that it has ended. A revert is an ordinary change, which may delete the key.
+/// R1: a session reads its own write, or is told that it has ended. A revert is an ordinary change, which may delete the key. Writes
+/// while two sites lead are exempt: a token has one revision for a table, and cannot name both histories.
 let sessions (history: Entry list) =
+    let isSplit = isSplit history
+
     [ for entry in history do
           match entry.Event with
-          | SessionRead(table, written, false) ->
+          | SessionRead(table, written, false) when not (isSplit { Began = written; Ended = written }) ->
               let since = { entry.During with Began = written }
 
               if not (history |> List.exists (fun other -> other.Event = Reverted table && overlap other.During since)) then
