@@ -32,9 +32,19 @@ module Planted =
           "stale-cache-after-swap", "left-behind"
           "renewal-forgotten", "move-leader" ]
 
-    /// Selects bugs by name. `all` selects all of them.
+    /// The bugs that only operators' commands trigger, each with the seed of a sequence that does, and the check that must fail.
+    let ofOperators: (string * int * string) list =
+        [ "promotion-without-break", 33, "revisions"
+          "missing-table-shown-empty", 6, "empty answers"
+          "revert-changes-nothing", 33, "commands"
+          "revocation-given-up", 33, "tokens" ]
+
+    let selectOfOperators (names: string list) =
+        ofOperators |> List.filter (fun (name, _, _) -> names = [ "all" ] || List.contains name names)
+
+    /// Selects bugs of `all` by name. The name `all` selects all of them.
     let select (names: string list) : Result<(string * string) list, string> =
-        let unknown = names |> List.filter (fun name -> all |> List.forall (fun (known, _) -> known <> name))
+        let unknown = names |> List.except (List.map fst all @ [ for name, _, _ in ofOperators -> name ])
 
         match names, unknown with
         | [ "all" ], _ -> Ok all

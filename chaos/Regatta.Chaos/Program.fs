@@ -201,11 +201,29 @@ let private plantedCommand () =
 
                     found.IsSome
 
+            let findInSequence (name: string, seed: int, check: string) =
+                match nodes.Build(Some name) with
+                | Error why ->
+                    printfn $"%-28s{name} NOT BUILT: {why}"
+                    false
+                | Ok regatta ->
+                    let options: Operators.Sequences.SequenceOptions =
+                        { Regatta = regatta
+                          Output = Path.Combine(arguments.GetRequiredValue output, name)
+                          Say = say (not (arguments.GetRequiredValue verbose)) }
+
+                    let _, reasons = (Operators.Sequences.play options seed).GetAwaiter().GetResult()
+                    let found = reasons |> List.tryFind _.StartsWith($"{check} (", StringComparison.Ordinal)
+                    printfn "%-28s %s" name (found |> Option.map ((+) $"found with seed {seed}: ") |> Option.defaultValue "NOT FOUND")
+                    found.IsSome
+
             let isControlled = control ()
-            let found = wanted |> List.map find |> List.filter id |> List.length
+            let ofOperators = Planted.selectOfOperators (split (arguments.GetRequiredValue names))
+            let outcomes = List.map find wanted @ List.map findInSequence ofOperators
+            let found = outcomes |> List.filter id |> List.length
             let without = if isControlled then "passed" else "did NOT pass"
-            printfn $"{found} of {wanted.Length} planted bugs were found; the run without a bug {without}"
-            if found = wanted.Length && isControlled then 0 else 1)
+            printfn $"{found} of {outcomes.Length} planted bugs were found; the run without a bug {without}"
+            if found = outcomes.Length && isControlled then 0 else 1)
 
     command
 
