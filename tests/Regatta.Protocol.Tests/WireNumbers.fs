@@ -218,15 +218,21 @@ let private messages =
         "4 chain_hash bytes"
         "5 log_index uint64"
         "6 log_term uint64"
-        "7 files repeated regatta.v1ext.TableFile" ]
+        "7 files repeated regatta.v1ext.TableFile"
+        "8 staleness_ms optional uint64" ]
+      "regatta.v1ext.CopyCatalogueRequest", []
+      "regatta.v1ext.CatalogueCopy", [ "1 revision uint64"; "2 tables repeated string"; "3 access regatta.v1ext.AccessCopy" ]
+      "regatta.v1ext.AccessCopy", [ "1 rules repeated string"; "2 tokens map<string, string>" ]
+      "regatta.v1ext.RestoreAccessRequest", [ "1 access regatta.v1ext.AccessCopy"; "2 dry_run bool" ]
+      "regatta.v1ext.RestoreAccessResponse", [ "1 installed bool" ]
       "regatta.v1ext.TableFile", [ "1 name string"; "2 bytes uint64"; "3 hash bytes" ]
       "regatta.v1ext.FilePart", [ "1 file uint32"; "2 offset uint64"; "3 count uint32" ]
       "regatta.v1ext.PastState",
-      [ "1 table bytes"; "2 revision oneof state uint64"; "3 time_ms oneof state int64"; "4 other_table oneof state string" ]
+      [ "1 table bytes"; "2 revision oneof state uint64"; "3 time_ms oneof state int64"; "4 other_table oneof state string"; "5 planned_at optional uint64" ]
       "regatta.v1ext.CompareResponse",
-      [ "1 header regatta.v1.ResponseHeader"; "2 revision uint64"; "3 differences repeated regatta.v1ext.Difference" ]
+      [ "1 header regatta.v1.ResponseHeader"; "2 revision uint64"; "3 differences repeated regatta.v1ext.Difference"; "4 skipped uint64" ]
       "regatta.v1ext.Difference", [ "1 now mvcc.v1.KeyValue"; "2 then mvcc.v1.KeyValue" ]
-      "regatta.v1ext.RevertResponse", [ "1 header regatta.v1.ResponseHeader"; "2 revision uint64"; "3 changed uint64" ]
+      "regatta.v1ext.RevertResponse", [ "1 header regatta.v1.ResponseHeader"; "2 revision uint64"; "3 changed uint64"; "4 skipped uint64" ]
       "regatta.v1ext.GrantLeaseRequest", [ "1 table bytes"; "2 ttl_seconds int64" ]
       "regatta.v1ext.LeaseRequest", [ "1 table bytes"; "2 id int64" ]
       "regatta.v1ext.LeaseInfo", [ "1 id int64"; "2 ttl_seconds int64"; "3 left_seconds int64"; "4 keys repeated bytes" ]
@@ -570,7 +576,9 @@ let private services =
         "HotKeys(regatta.v1ext.HotKeysRequest) -> regatta.v1ext.HotKeysResponse" ]
       "regatta.v1ext.Backup",
       [ "Copy(stream regatta.v1ext.CopyRequest) -> stream regatta.v1ext.CopyResponse"
-        "Restore(stream regatta.v1ext.RestoreRequest) -> stream regatta.v1ext.RestoreResponse" ]
+        "Restore(stream regatta.v1ext.RestoreRequest) -> stream regatta.v1ext.RestoreResponse"
+        "CopyCatalogue(regatta.v1ext.CopyCatalogueRequest) -> regatta.v1ext.CatalogueCopy"
+        "RestoreAccess(regatta.v1ext.RestoreAccessRequest) -> regatta.v1ext.RestoreAccessResponse" ]
       "regatta.v1ext.History",
       [ "Compare(regatta.v1ext.PastState) -> stream regatta.v1ext.CompareResponse"
         "Revert(regatta.v1ext.PastState) -> regatta.v1ext.RevertResponse"
