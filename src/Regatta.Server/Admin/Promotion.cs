@@ -124,6 +124,7 @@ internal sealed partial class Promotion(
         await nodes.ThrowIfOlderAsync(FeatureLevel.SiteEpochs, WhatNeedsLevel, deadline.Token);
         // Before the epoch: who learns of the successor also learns where it is.
         await gossip.RegisterAsync(node, identity, deadline.Token);
+        await gossip.RegisterSelfAsync(deadline.Token);
         if (successor == leadership.Site || gossip.AddressesOf(successor).IsEmpty)
             throw NoAddress.ToException();
         await BeginAsync(new SiteEpoch(catalogue.Epoch.Number + 1, successor, leadership.Site), deadline);

@@ -81,7 +81,7 @@ internal sealed partial class EpochGossip(
             known = catalogue.SiteNodes();
             // Alone, a site needs no addresses.
             if (leadership.Leads && known.Any(node => node.Site != leadership.Site))
-                await StoreAsync(Self, rights.Own, cancellationToken);
+                await RegisterSelfAsync(cancellationToken);
         }
         catch (ObjectDisposedException)
         {
@@ -120,6 +120,9 @@ internal sealed partial class EpochGossip(
             && !catalogue.SiteNodes().Any(known => known.Site == site && known.NodeId == (long)node.NodeId && rights.MayLead(known))))
             await StoreAsync(node, identity, cancellationToken);
     }
+
+    /// <summary>At the leader site: stores this node's address, so that a successor finds it.</summary>
+    public Task RegisterSelfAsync(CancellationToken cancellationToken) => StoreAsync(Self, rights.Own, cancellationToken);
 
     /// <summary>Replication URLs of a site's nodes; empty: not known.</summary>
     public ImmutableArray<Uri> AddressesOf(Guid site)
