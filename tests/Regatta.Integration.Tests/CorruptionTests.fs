@@ -148,6 +148,8 @@ let private flipOne (scratch: Scratch) (ports: Ports) expected pristine kind (vi
     task {
         let copy = scratch.Sub "copy"
         Machine.must "cp" [ "-a"; pristine; copy ] |> ignore
+        // Or the node would notice the copy, and make a history break.
+        File.Delete(Path.Combine(copy, "place"))
         let name = Path.GetRelativePath(pristine, victim)
         flip (Path.Combine(copy, name)) offset
         use client = Rounds.client ports

@@ -103,9 +103,12 @@ let private majority =
                 let! statuses = site.Clients |> Array.map _.Status() |> Task.WhenAll
                 let errors = statuses |> Seq.collect _.Errors |> List.ofSeq
 
+                // The new history is longer by its breaks. The third node may apply those entries before it has compared its history.
+                let reports = [ for last in before + 10L .. before + 12L -> $"revisions {before + 1L} to {last} were lost at" ]
+
                 Expect.exists
                     errors
-                    (fun error -> error.Contains($"revisions {before + 1L} to {before + 10L} were lost at", StringComparison.Ordinal))
+                    (fun error -> reports |> List.exists (fun report -> error.Contains(report, StringComparison.Ordinal)))
                     $"what the site says: %A{errors}"
             })
 

@@ -106,8 +106,8 @@ let private pulling =
       Nodes.test "a stream with follow ends when the node stops, and when its table is deleted" (fun () ->
           withTable [] (fun node ->
               task {
-                  let follow () =
-                      let request = from 1UL
+                  let follow revision =
+                      let request = from revision
                       request.Follow <- true
                       node.Clients.Log.Replicate request
 
@@ -119,7 +119,7 @@ let private pulling =
                           }
                       )
 
-                  use deleted = follow ()
+                  use deleted = follow 1UL
                   let! _ = node.Put("t", "k", "v")
                   let! isOpen = deleted.ResponseStream.MoveNext CancellationToken.None
                   Expect.isTrue isOpen "it is on its way"
@@ -132,8 +132,16 @@ let private pulling =
                       "deleted"
 
                   let! _ = node.Create "t"
-                  let! _ = node.Put("t", "k", "v")
-                  use stopped = follow ()
+                  let! revision = node.Put("t", "k", "v")
+                  use fromStart = follow 1UL
+                  let! _ = fromStart.ResponseStream.MoveNext CancellationToken.None
+
+                  Expect.equal
+                      fromStart.ResponseStream.Current.ErrorResponse.Error
+                      ReplicateError.UseSnapshot
+                      "Go Regatta knows no breaks"
+
+                  use stopped = follow revision
                   let! isOpen = stopped.ResponseStream.MoveNext CancellationToken.None
                   Expect.isTrue isOpen "it is on its way"
                   let stopping = node.Node.StopAsync()

@@ -228,9 +228,16 @@ let private messages =
       "regatta.v1ext.TableFile", [ "1 name string"; "2 bytes uint64"; "3 hash bytes" ]
       "regatta.v1ext.FilePart", [ "1 file uint32"; "2 offset uint64"; "3 count uint32" ]
       "regatta.v1ext.PastState",
-      [ "1 table bytes"; "2 revision oneof state uint64"; "3 time_ms oneof state int64"; "4 other_table oneof state string"; "5 planned_at optional uint64" ]
+      [ "1 table bytes"
+        "2 revision oneof state uint64"
+        "3 time_ms oneof state int64"
+        "4 other_table oneof state string"
+        "5 planned_at optional uint64" ]
       "regatta.v1ext.CompareResponse",
-      [ "1 header regatta.v1.ResponseHeader"; "2 revision uint64"; "3 differences repeated regatta.v1ext.Difference"; "4 skipped uint64" ]
+      [ "1 header regatta.v1.ResponseHeader"
+        "2 revision uint64"
+        "3 differences repeated regatta.v1ext.Difference"
+        "4 skipped uint64" ]
       "regatta.v1ext.Difference", [ "1 now mvcc.v1.KeyValue"; "2 then mvcc.v1.KeyValue" ]
       "regatta.v1ext.RevertResponse", [ "1 header regatta.v1.ResponseHeader"; "2 revision uint64"; "3 changed uint64"; "4 skipped uint64" ]
       "regatta.v1ext.GrantLeaseRequest", [ "1 table bytes"; "2 ttl_seconds int64" ]

@@ -81,6 +81,8 @@ let private withoutMajority =
 
             last.Launch()
             do! shows last "a" "1"
+            // The port for etcd's clients opens after the others.
+            do! last.Reaches 1L
             let! etcd = Etcd.KV.KVClient(last.Etcd).RangeAsync(Etcd.RangeRequest(Key = bytes "a", Serializable = true), patiently ())
             Expect.equal etcd.Kvs[0].Value (bytes "1") "through etcd's API"
 

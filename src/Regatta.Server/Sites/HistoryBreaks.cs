@@ -106,7 +106,8 @@ internal sealed partial class HistoryBreaks(
         return ProposeAsync(table.Name, table.Group, command, cancellationToken);
     }
 
-    [LoggerMessage(LogLevel.Warning, "History break not made, so revisions of lost writes may be used again until the next start: {Reason}")]
+    [LoggerMessage(LogLevel.Warning,
+        "History break not made, so revisions of lost writes may be used again until the next start: {Reason}")]
     private partial void LogNoBreak(string? reason);
 
     [LoggerMessage(LogLevel.Information,
