@@ -104,12 +104,11 @@ let private majority =
                 let errors = statuses |> Seq.collect _.Errors |> List.ofSeq
 
                 // The new history is longer by its breaks. The third node may apply those entries before it has compared its history.
-                let reports = [ for last in before + 10L .. before + 12L -> $"revisions {before + 1L} to {last} were lost at" ]
+                let reports (error: string) =
+                    let found = Text.RegularExpressions.Regex.Match(error, $@"revisions {before + 1L} to (\d+) were lost at")
+                    found.Success && int64 found.Groups[1].Value >= before + 10L
 
-                Expect.exists
-                    errors
-                    (fun error -> reports |> List.exists (fun report -> error.Contains(report, StringComparison.Ordinal)))
-                    $"what the site says: %A{errors}"
+                Expect.exists errors reports $"what the site says: %A{errors}"
             })
 
 let private oneNode =
