@@ -103,8 +103,8 @@ let private snapshots =
                     etcdctl ports "put key other" |> ignore
                     regatta [ "backup"; "restore"; directory; "--tables"; Launch.table; "--replace"; "--yes" ] |> ignore
                     Expect.equal (regatta [ "kv"; "get"; "key" ]) $"{number}\n" "what was saved"
-                    // The table has its history from the beginning.
-                    let found = Regex.Match(regatta [ "kv"; "get"; "key"; "-o"; "json" ], @"mod_revision\D+(\d+)").Groups[1].Value
+                    // Revisions before the restore's history break are compacted; later ones can be read.
+                    let found = Regex.Match(regatta [ "kv"; "put"; "mark"; "v" ], @"\d{16}").Value
                     etcdctl leader "put key later" |> ignore
                     Expect.equal (regatta [ "kv"; "get"; "key"; "--revision"; found ]) $"{number}\n" "an earlier revision"
 
