@@ -6,21 +6,21 @@ open Regatta.Core
 open Regatta.Core.Queries
 open Regatta.Core.Tests.Build
 
-/// Keys a to e, whose records count 1 + 51 + 48 = 100 bytes each; an answer costs 32. Made by the first test that needs it: a table
-/// that does not work fails tests, not the start of the test program.
-let private filled =
-    lazy
-        (let table = TableUnderTest()
-         table.Apply [ for key in [ "a"; "b"; "c"; "d"; "e" ] -> put key (String('v', 51)) ] |> ignore
-         table)
+/// Keys a to e, whose records count 1 + 51 + 48 = 100 bytes each; an answer costs 32.
+let private filled () =
+    let table = TableUnderTest()
+    table.Apply [ for key in [ "a"; "b"; "c"; "d"; "e" ] -> put key (String('v', 51)) ] |> ignore
+    table
 
 let private all = RangeQuery(everything, 0L, false, false)
 
-let private pages (query: RangeQuery) bytes =
-    use view = filled.Value.Store.OpenView()
+let private pagesOf (table: TableUnderTest) (query: RangeQuery) bytes =
+    use view = table.Store.OpenView()
     use reader = new RangeReader(view, query, bytes)
     let next () = reader.NextPage() |> Option.ofObj |> Option.map (fun page -> page, ())
     [ for page in List.unfold next () -> String.concat "" [ for r in page.Records -> text r.Key ], page.More, page.Count ]
+
+let private pages query bytes = pagesOf (filled ()) query bytes
 
 let private paging =
     [ testCase "a page is filled to the byte" (fun () ->
@@ -44,7 +44,7 @@ let private paging =
 
       testCase "keys_only needs less space and returns no values" (fun () ->
           Expect.equal (pages (RangeQuery(everything, 0L, true, false)) (32 + 5 * 49)) [ "abcde", false, 5L ] "pages"
-          use view = filled.Value.Store.OpenView()
+          use view = filled().Store.OpenView()
           let page = TableQueries.Range(view, RangeQuery(everything, 0L, true, false), PageSize.Default)
           Expect.all page.Records (fun record -> record.Value.IsEmpty) "values")
 
@@ -74,7 +74,7 @@ let private paging =
           Expect.equal (key ()) None "and none after that")
 
       testCase "a page that is read in pieces equals one read at once" (fun () ->
-          use view = filled.Value.Store.OpenView()
+          use view = filled().Store.OpenView()
 
           for query in [ all; RangeQuery(everything, 0L, false, true); RangeQuery(everything, 2L, true, false) ] do
               use reader = new RangeReader(view, query, 332)
@@ -90,12 +90,13 @@ let private paging =
               Expect.isGreaterThan pieces 1 "in pieces")
 
       testCase "readers and views leave nothing open" (fun () ->
-          pages all 100 |> ignore
-          Expect.equal filled.Value.Memory.OpenHandles 0 "open handles") ]
+          let table = filled ()
+          pagesOf table all 100 |> ignore
+          Expect.equal table.Memory.OpenHandles 0 "open handles") ]
 
 let private points =
     let point key (query: RangeQuery) =
-        let read = filled.Value.Store.Get((bytes key).Span, true)
+        let read = filled().Store.Get((bytes key).Span, true)
         let page = TableQueries.Point(&read, query)
         [ for r in page.Records -> text r.Key, r.Header.ModRevision, r.Value.Length ], page.More, page.Count
 
@@ -111,7 +112,7 @@ let private points =
 
 let private transactions =
     [ testCase "a read-only transaction answers from the view, at its revision" (fun () ->
-          use view = filled.Value.Store.OpenView()
+          use view = filled().Store.OpenView()
           let exists key = Compare(single key, CompareOperator.Equal, CompareTarget.Exists, ReadOnlyMemory.Empty, 0L)
 
           let evaluate compares =
@@ -128,7 +129,7 @@ let private transactions =
           Expect.equal (empty.Revision, empty.Succeeded, empty.Responses.Length) (5L, true, 0) "no operations")
 
       testCase "a transaction that writes is not evaluated" (fun () ->
-          use view = filled.Value.Store.OpenView()
+          use view = filled().Store.OpenView()
 
           Expect.throwsT<ArgumentException>
               (fun () -> TableQueries.Evaluate(view, txn [] [] [ putOp "a" "" ], PageSize.Default) |> ignore)
