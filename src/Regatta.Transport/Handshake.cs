@@ -76,8 +76,7 @@ internal sealed class Handshake(PeerNetworkOptions options, IDuplexPipe pipe)
             fault = key is not null && hello.HasProof
                 ? "It does not know the key of this site: its data directory belongs to another site. Give it an empty one, "
                     + "or start it with the members of its own site."
-                : certificate is not null ? null
-                : await unproven.ObjectionAsync(hello.NodeId, remote, cancellationToken).ConfigureAwait(false);
+                : await unproven.ObjectionAsync(hello.NodeId, remote, certificate is not null, cancellationToken).ConfigureAwait(false);
         }
 
         if (fault is not null)

@@ -5,17 +5,20 @@ namespace Regatta.Transport;
 
 /// <summary>
 /// Decides whether to accept a connecting node that cannot be authenticated with the site's shared secret (<c>SiteKey</c>), because one of
-/// the two nodes has an empty disk and so lacks the secret. The peer must connect from its configured address, and no node with its id may
-/// be connected already, so that an impostor cannot displace a working member.
+/// the two nodes has an empty disk and so lacks the secret. The peer must have a certificate for its configured address, or connect from
+/// it. No node with its id may be connected already, so that an impostor cannot displace a working member.
 /// </summary>
 internal sealed class UnprovenMembers(PeerNetworkOptions options, IReadOnlyDictionary<long, PeerLink> links)
 {
     /// <param name="nodeId">A member.</param>
+    /// <param name="hasCertificate">The peer has a certificate for that member's host.</param>
     /// <returns>The reason for refusing it; null: it is accepted.</returns>
-    public async Task<string?> ObjectionAsync(long nodeId, EndPoint? remote, CancellationToken cancellationToken)
+    public async Task<string?> ObjectionAsync(long nodeId, EndPoint? remote, bool hasCertificate, CancellationToken cancellationToken)
     {
         if (links[nodeId].IsConnected)
             return $"It has no proof that it is node {nodeId}, because one of the two disks is empty, and node {nodeId} is connected.";
+        if (hasCertificate)
+            return null;
         if (remote is not IPEndPoint { Address: var source })
             return "Its address is unknown.";
         IPAddress[] known;

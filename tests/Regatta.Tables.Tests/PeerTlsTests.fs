@@ -84,4 +84,25 @@ let private refusals =
                       Expect.isFalse (one[2L].IsConnected || two[1L].IsConnected) "no connection"
                   }) ]
 
-let tests = testList "Raft / peers with TLS" (accepted :: refusals)
+let private impostor =
+    taskCase "a certificate for a node's host does not displace that node without the key of the site"
+    <| fun () ->
+        withCertificates (fun issued ->
+            task {
+                let setting =
+                    { usual [ 1L; 2L ] with
+                        Certificates = fun id -> certificate issued "ours" [ $"node-%d{id}" ] 0.0 }
+
+                use site = new Site(setting)
+                use journal = new Journal()
+                let! two = site.Start(2L, echo, journal)
+                let! _ = site.Start(1L, echo)
+                do! connected two 1L
+                use other = new Site({ setting with Key = fun _ -> None })
+                other.Addresses[2L] <- two.ListensAt
+                let! _ = other.Start(1L, echo)
+                do! journal.Has "node 1 is connected"
+                Expect.isEmpty (journal.About "replaced by a newer connection") "the member keeps its connection"
+            })
+
+let tests = testList "Raft / peers with TLS" (accepted :: impostor :: refusals)
