@@ -34,13 +34,7 @@ internal static class SiteNodeCommands
         return common.Runs(command, async (run, token) =>
         {
             NodeAddress node = run.Get(added);
-            if ((await NodesAsync(run, token)).FirstOrDefault(known => known.NodeId == node.Id) is { Votes: > 0 } member
-                && member.Address != node.Address)
-            {
-                throw new CommandException(ExitCode.Failed, $"node {node.Id} is a node of this site already, at {member.Address}",
-                    $"use an id that is free; to move the node, stop it and run `regatta node replace {node.Id} {node.Id}={node.Address}`");
-            }
-
+            ThrowIfTaken(node, await NodesAsync(run, token));
             ChangeNodeResponse reply = await run.Client.Site.ChangeNodeAsync(node.Id, node.Address, token);
             await PrintAsync(run, reply.Nodes);
             Explain(node, reply.Nodes, run.Context);
@@ -91,8 +85,15 @@ internal static class SiteNodeCommands
             NodeAddress node = run.Get(added);
             // A second run finds the new node there.
             SiteNode[] before = await NodesAsync(run, token);
-            if (before.All(known => known.NodeId != old))
+            if (before.FirstOrDefault(known => known.NodeId == old) is not { } replaced)
                 throw new CommandException(ExitCode.Failed, $"node {old} is no node of this site", "`regatta node list` lists the nodes");
+            if (node.Id != old)
+                ThrowIfTaken(node, before);
+            // Otherwise a mistyped id would remove a node without a plan, and add none.
+            if (node.Id != old && replaced.State != SiteNode.Types.State.Leaving
+                && before.Any(known => known.NodeId == node.Id && known.State == SiteNode.Types.State.Member))
+                throw new CommandException(ExitCode.Failed, $"node {node.Id} has joined already",
+                    $"if it is the new node, finish with `regatta node remove {old}`");
             if (!before.Any(known => known.NodeId == node.Id && known.Address == node.Address))
                 Explain(node, (await run.Client.Site.ChangeNodeAsync(node.Id, node.Address, token)).Nodes, run.Context);
             if (node.Id != old)
@@ -104,6 +105,13 @@ internal static class SiteNodeCommands
 
             await PrintAsync(run, await NodesAsync(run, token));
         });
+    }
+
+    private static void ThrowIfTaken(NodeAddress node, SiteNode[] nodes)
+    {
+        if (nodes.FirstOrDefault(known => known.NodeId == node.Id) is { Votes: > 0 } member && member.Address != node.Address)
+            throw new CommandException(ExitCode.Failed, $"node {node.Id} is a node of this site already, at {member.Address}",
+                $"use an id that is free; to move the node, stop it and run `regatta node replace {node.Id} {node.Id}={node.Address}`");
     }
 
     private static Argument<NodeAddress> Address(string name, string description) => new(name)
