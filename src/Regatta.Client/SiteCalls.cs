@@ -29,12 +29,12 @@ public sealed class SiteCalls
     }
 
     /// <summary>
-    /// Starts to replace a follower site's table with the leader site's. Needed if the table is fenced because the leader site was restored
-    /// from an older backup.
+    /// Replaces a follower site's table with the leader site's, and completes when that is done. Needed if the table is fenced because the
+    /// leader site was restored from an older backup.
     /// </summary>
     public Task<AdoptResponse> AdoptAsync(string table, CancellationToken token)
     {
-        AdoptRequest request = new() { Table = ByteString.CopyFromUtf8(table) };
+        AdoptRequest request = new() { Table = ByteString.CopyFromUtf8(table), Wait = true };
         return _runner.ReadAsync((invoker, options) => new Site.SiteClient(invoker).AdoptAsync(request, options), token);
     }
 

@@ -77,9 +77,9 @@ let private tables =
                   Expect.isEmpty (changes site) "nothing sent"
                   let! confirmed = answer site "default\n" [ "adopt"; "default" ]
                   Expect.equal confirmed.Code ExitCode.Ok confirmed.Errors
-                  Expect.equal confirmed.Output (lines [ "adopting default"; "given_up_revision 7" ]) "what is begun"
+                  Expect.equal confirmed.Output (lines [ "adopted default"; "given_up_revision 7" ]) "what was done"
                   let! sure = answer site "" [ "adopt"; "default"; "--yes"; "-o"; "json" ]
-                  expectOutput "{\"adopting\":\"default\",\"given_up_revision\":7}\n" sure
+                  expectOutput "{\"adopted\":\"default\",\"given_up_revision\":7}\n" sure
                   Expect.sequenceEqual (changes site) [ "Adopt"; "Adopt" ] "what arrived"
                   let! unknown = answer site "" [ "adopt"; "nope"; "--yes" ]
                   Expect.equal unknown.Code ExitCode.Failed "no such table"

@@ -164,7 +164,7 @@ let private messages =
       "regatta.v1ext.TableHashRequest", [ "1 table bytes"; "2 revision uint64" ]
       "regatta.v1ext.TableHashResponse", [ "1 header regatta.v1.ResponseHeader"; "2 nodes repeated regatta.v1ext.NodeHash" ]
       "regatta.v1ext.NodeHash", [ "1 node_id uint64"; "2 revision uint64"; "3 hash bytes"; "4 chain_hash bytes"; "5 error string" ]
-      "regatta.v1ext.AdoptRequest", [ "1 table bytes" ]
+      "regatta.v1ext.AdoptRequest", [ "1 table bytes"; "2 wait bool" ]
       "regatta.v1ext.AdoptResponse", [ "1 header regatta.v1.ResponseHeader" ]
       "regatta.v1ext.FollowingRequest", []
       "regatta.v1ext.FollowingResponse",
@@ -197,7 +197,8 @@ let private messages =
         "4 best_site string"
         "5 former_leader_revision uint64"
         "6 staleness_ms optional uint64"
-        "7 missing string" ]
+        "7 missing string"
+        "8 gives_up_own bool" ]
       "regatta.v1ext.AskedSite", [ "1 name string"; "2 problem string"; "3 leads bool" ]
       "regatta.v1ext.PromoteResponse", [ "1 tables repeated regatta.v1ext.PromotedTable" ]
       "regatta.v1ext.PromotedTable", [ "1 name string"; "2 revision uint64"; "3 former_leader_revision uint64" ]
@@ -219,9 +220,11 @@ let private messages =
         "5 log_index uint64"
         "6 log_term uint64"
         "7 files repeated regatta.v1ext.TableFile"
-        "8 staleness_ms optional uint64" ]
+        "8 staleness_ms optional uint64"
+        "9 epoch uint64" ]
       "regatta.v1ext.CopyCatalogueRequest", []
-      "regatta.v1ext.CatalogueCopy", [ "1 revision uint64"; "2 tables repeated string"; "3 access regatta.v1ext.AccessCopy" ]
+      "regatta.v1ext.CatalogueCopy",
+      [ "1 revision uint64"; "2 tables repeated string"; "3 access regatta.v1ext.AccessCopy"; "4 epoch uint64" ]
       "regatta.v1ext.AccessCopy", [ "1 rules repeated string"; "2 tokens map<string, string>" ]
       "regatta.v1ext.RestoreAccessRequest", [ "1 access regatta.v1ext.AccessCopy"; "2 dry_run bool" ]
       "regatta.v1ext.RestoreAccessResponse", [ "1 installed bool" ]
@@ -295,7 +298,7 @@ let private messages =
         "6 signature bytes" ]
       "replication.v1.RevokeRequest", [ "1 history_id bytes"; "2 revocations repeated replication.v1.Revocation" ]
       "replication.v1.Revocation", [ "1 key bytes"; "2 revision uint64"; "3 chain_hash bytes"; "4 remaining_rights uint32" ]
-      "replication.v1.RevokeResponse", [ "1 revision uint64" ]
+      "replication.v1.RevokeResponse", [ "1 revision uint64"; "2 has_no_rules bool" ]
       "replication.v1.SiteNode", [ "1 site bytes"; "2 node_id uint64"; "3 site_name string"; "4 address string" ]
       "replication.v1.AppointRequest", [ "1 history_id bytes"; "2 node replication.v1.SiteNode" ]
       "replication.v1.AppointResponse", []

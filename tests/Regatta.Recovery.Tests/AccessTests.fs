@@ -215,6 +215,7 @@ let private revocations =
 
                 for node in [ next; leader ] do
                     do! get node "leaked" |> expectStatus StatusCode.Unauthenticated "a deleted token"
+                    do! put node "leaked" |> expectStatus StatusCode.Unauthenticated "a deleted token, through regatta.v1"
                     do! get node "revoked" |> expectStatus StatusCode.PermissionDenied "a revoked rule"
                     do! get node "reduced" |> expectStatus StatusCode.OK "the right that was left"
                     do! put node "reduced" |> expectStatus StatusCode.PermissionDenied "the right that was taken"
@@ -244,4 +245,29 @@ let private revocations =
                 Expect.equal pending 0 "after the administrator has repeated it"
             })
 
-let tests = testList "access rules" [ leases; Tier.medium revocations ]
+let private firstRules =
+    drill "a deposed leader site keeps its access rules until the new leader site has some" (fun fleet ->
+        task {
+            let tokens = Tokens fleet
+            let! leader = fleet.Leader()
+            let! next = fleet.Follower leader
+
+            // Each site learns the address of the other.
+            for site in [ next; leader ] do
+                do! site.Run "site promote" |> succeeds
+
+            do! next.Stop()
+            do! tokens.Found(leader, [])
+            do! leader.Stop()
+            do! next.Start()
+            do! next.Run "site promote --force --yes" |> succeeds
+            leader.Launch()
+            do! untilPrints "this site keeps its own" (fun () -> tokens.Run(leader, "root", "site status"))
+            let read = V1.KV.KVClient(leader.V1).RangeAsync(V1.RangeRequest(Table = table, Key = bytes "a"), patiently ())
+            do! read.ResponseAsync |> expectStatus StatusCode.Unauthenticated "a stranger"
+
+            do! tokens.Found(next, [ "newcomer", "default read" ])
+            do! untilPrints "newcomer" (fun () -> tokens.Run(leader, "root", "access list"))
+        })
+
+let tests = testList "access rules" (leases :: List.map Tier.medium [ revocations; firstRules ])

@@ -144,4 +144,59 @@ let private missing =
             do! says leader "site surplus --table lost" "whole"
         })
 
-let tests = testList "forced promotion" (List.map Tier.medium [ ahead; missing ])
+let private replaced =
+    drill "a table that is given up leaves the table that it was to replace in quarantine" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let! _ = leader.Put("large", large ())
+            do! leader.Run $"""backup create {fleet.Path "backups"}""" |> succeeds
+            let! _ = leader.Put("key", "the-last-copy")
+            let! next = fleet.Follower leader
+            thin leader
+            do! leader.Run $"""backup restore {fleet.Path "backups"} --replace --yes""" |> succeeds
+            do! says next "kv get key --linearizable" "has not arrived"
+            do! leader.Stop()
+            do! next.Run "site promote --force --yes --give-up-tables default" |> succeeds
+            do! says next "site surplus --table default" "the-last-copy"
+        })
+
+let private deposed =
+    drill "a deposed leader site does not give up its catalogue for that of a third site" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let! third = fleet.Follower(leader, named "third")
+            let! next = fleet.Follower leader
+            do! knows next "third"
+            leader.Link.Close()
+            do! leader.Run "table create own" |> succeeds
+            do! leader.Stop()
+            do! next.Run "site promote --force --yes" |> succeeds
+            do! next.Run "table create later" |> succeeds
+            do! next.Run "kv put key whole --table later" |> succeeds
+            do! has third "later" "key" "whole"
+            do! next.Stop()
+
+            leader.Launch()
+            do! says leader "site promote --force --dry-run" "which has followed a later leader site"
+            let! refused = leader.Run "site promote --force --yes"
+            Expect.stringContains refused.Errors "Promote third instead" "the refusal"
+            do! leader.Run "site promote --force --yes --skip-sites third" |> succeeds
+            do! says third "table list" "own"
+        })
+
+let private moved =
+    drill "sites find a promoted site at a new address" (fun fleet ->
+        task {
+            let! first = fleet.Leader()
+            let! next = fleet.Follower first
+            do! next.Run "site promote" |> succeeds
+            let! _ = first.Put("key", "forwarded")
+            do! next.Stop()
+            let elsewhere = fleet.Site("follower", 1, [ "--replication.leader-address"; first.AddressForSites ]).Head
+            System.IO.Directory.Move(next.Data, elsewhere.Data)
+            do! elsewhere.Start()
+            let! revision = elsewhere.Put("key", "moved")
+            do! first.Reaches revision
+        })
+
+let tests = testList "forced promotion" (List.map Tier.medium [ ahead; missing; replaced; deposed; moved ])

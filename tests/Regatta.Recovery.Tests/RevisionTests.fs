@@ -270,7 +270,6 @@ let private copied =
                         return adopted.Code = 0
                     })
 
-            do! follower.Reaches next
             let! value = follower.Run "kv get key" |> output
             Expect.equal value "copied" "the leader site's value"
             do! leader.Stop()
@@ -319,6 +318,36 @@ let private waiter =
             let! _ = locks.UnlockAsync(Etcd.UnlockRequest(Key = held.Key), patiently ())
             let! _ = Task.WhenAny awaited
             Expect.isTrue awaited.IsFaulted "the waiting call fails"
+            let status = ((nonNull awaited.Exception).InnerExceptions[0] :?> RpcException).Status
+            Expect.notEqual status.StatusCode StatusCode.DeadlineExceeded "and not by its deadline"
+        })
+
+let private fencing =
+    drill "fencing numbers rise across a forced promotion, and a lock from before it ends with its lease" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let! follower = fleet.Follower leader
+
+            let lock (node: Node) (name: string) (seconds: int64) =
+                task {
+                    let! lease = grant node seconds
+                    let request = Etcd.LockRequest(Name = bytes name, Lease = lease)
+                    let! held = Etcd.Lock.LockClient(node.Etcd).LockAsync(request, patiently ())
+                    let! key = Etcd.KV.KVClient(node.Etcd).RangeAsync(Etcd.RangeRequest(Key = held.Key), patiently ())
+                    return key.Kvs[0].CreateRevision
+                }
+
+            let! shared = lock leader "kept" 10L
+            do! follower.Reaches shared
+            leader.Link.Close()
+            let! _ = putMany leader 12
+            let! lost = lock leader "lost" 600L
+            do! leader.Stop()
+            do! promoteByForce follower ""
+
+            for name in [ "lost"; "kept" ] do
+                let! next = lock follower name 600L
+                Expect.isGreaterThan next lost $"the next fencing number of the lock that was {name}"
         })
 
 let private clock =
@@ -350,4 +379,4 @@ let tests =
         "revisions"
         [ clock
           forcedPromotion
-          yield! List.map Tier.medium [ restore; library; twoLeaders; restoredUnnoticed; copied; waiter; planned ] ]
+          yield! List.map Tier.medium [ restore; library; twoLeaders; restoredUnnoticed; copied; waiter; fencing; planned ] ]

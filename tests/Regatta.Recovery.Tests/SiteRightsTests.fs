@@ -89,6 +89,8 @@ let private rights =
                 AppointRequest(HistoryId = tables.HistoryId, Node = SiteNode(Site = stranger, Address = "https://127.0.0.1:1"))
 
             do! metadata.AppointAsync(appoint, patiently ()).ResponseAsync |> expectStatus StatusCode.PermissionDenied "a handover"
+            let farAhead = BreakRequest(HistoryId = tables.HistoryId, Table = bytes "default", Above = 4_000_000_000_000_000UL)
+            do! metadata.BreakAsync(farAhead, patiently ()).ResponseAsync |> expectStatus StatusCode.PermissionDenied "a large jump"
             let impostor = IssuedCertificates(fleet.Path "impostor")
             impostor.Found "ca"
             impostor.Issue("ca", "standby", [ "127.0.0.1" ])

@@ -35,7 +35,7 @@ internal sealed class SiteService(
         maintenance.FollowingAsync(GrpcCall.Of(context));
 
     public override async Task<AdoptResponse> Adopt(AdoptRequest request, ServerCallContext context) =>
-        new() { Header = V1Replies.Header(await maintenance.AdoptAsync(GrpcCall.Of(context), request.Table)) };
+        new() { Header = V1Replies.Header(await maintenance.AdoptAsync(GrpcCall.Of(context), request.Table, request.Wait)) };
 
     public override Task<PromoteResponse> Promote(PromoteRequest request, ServerCallContext context) =>
         promotion.PromoteAsync(GrpcCall.Of(context), request);

@@ -25,12 +25,13 @@ internal static class PromotionPlanText
     private static string Line(string subject, PlannedTable table, bool withAge)
     {
         string better = table.BestSite.Length > 0 ? $", and first fetches up to {table.BestRevision} from site {table.BestSite}" : "";
+        string own = table.GivesUpOwn ? ", which has followed a later leader site; changes that only this site has are given up" : "";
         string lost = table.FormerLeaderRevision > table.BestRevision
             ? $"; revisions {table.BestRevision + 1} to {table.FormerLeaderRevision} are lost"
             : "";
         string age = !withAge ? ""
             : table.HasStalenessMs ? $"; writes of the last {(table.StalenessMs / 1000) + 1} s may be lost"
             : "; its age is unknown";
-        return $"{subject}: this site has revision {table.Revision}{better}{lost}{age}";
+        return $"{subject}: this site has revision {table.Revision}{better}{own}{lost}{age}";
     }
 }

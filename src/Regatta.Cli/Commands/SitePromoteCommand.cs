@@ -11,9 +11,8 @@ internal static class SitePromoteCommand
 {
     private static readonly string[] Columns = ["table", "revision", "former_leader_revision"];
 
-    // The node waits for sites that do not answer, and then may fetch whole tables.
+    // The node waits for sites that do not answer.
     private static readonly TimeSpan LeastPlanTimeout = TimeSpan.FromSeconds(15);
-    private static readonly TimeSpan LeastCatchUpTimeout = TimeSpan.FromMinutes(10);
 
     public static Command Create(CommonOptions common)
     {
@@ -49,7 +48,7 @@ internal static class SitePromoteCommand
                 throw CommandException.Usage("--dry-run, --give-up-tables and --skip-sites need --force", "without it no write is lost");
             if (request.Force && !await ConfirmAsync(run, confirmation, request, token))
                 return;
-            using RegattaClient client = Patient(run, request.Force ? LeastCatchUpTimeout : TimeSpan.Zero);
+            using RegattaClient client = PatientClient.Of(run, request.Force ? PatientClient.FetchTimeout : TimeSpan.Zero);
             PromoteResponse reply = await client.Site.PromoteAsync(request, token);
             await run.PrintRowsAsync(
                 Columns, reply.Tables.Select(static object?[] (table) => [table.Name, table.Revision, table.FormerLeaderRevision]));
@@ -64,7 +63,7 @@ internal static class SitePromoteCommand
     /// <returns>False: there is nothing to do.</returns>
     private static async Task<bool> ConfirmAsync(Invocation run, Confirmation confirmation, PromoteRequest request, CancellationToken token)
     {
-        using RegattaClient client = Patient(run, LeastPlanTimeout);
+        using RegattaClient client = PatientClient.Of(run, LeastPlanTimeout);
         PromotionPlan plan = await client.Site.PlanPromotionAsync(new() { SkipSites = { request.SkipSites } }, token);
         if (plan.Leads)
         {
@@ -84,7 +83,4 @@ internal static class SitePromoteCommand
         request.Planned.AddRange(plan.Tables);
         return await confirmation.ConfirmAsync(run, PromotionPlanText.Of(plan), "promote", token);
     }
-
-    private static RegattaClient Patient(Invocation run, TimeSpan least) =>
-        new(run.Connection.Timeout < least ? run.Connection with { Timeout = least } : run.Connection);
 }

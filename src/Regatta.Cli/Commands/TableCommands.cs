@@ -1,5 +1,6 @@
 using System.CommandLine;
 using Regatta.Cli.Input;
+using Regatta.Client;
 using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
 
@@ -64,8 +65,7 @@ internal static class TableCommands
             "adopt",
             "At a follower site: replace a fenced table by the leader site's table. A table is fenced if the leader site was restored from "
                 + "an older backup and has accepted writes since. Changes that only this site has are lost: save them with 'regatta kv "
-                + "dump' first. The command returns at once; 'regatta site status' shows the progress. If the table gets another leader "
-                + "before it is done, it stays fenced: repeat the command. Prints a plan and asks for confirmation.")
+                + "dump' first. Prints a plan, asks for confirmation, and waits until the table has been replaced.")
         {
             name,
         };
@@ -75,8 +75,9 @@ internal static class TableCommands
             string table = run.Get(name);
             if (!await confirmation.ConfirmAsync(run, await AdoptPlanAsync(run, table, token), table, token))
                 return;
-            AdoptResponse reply = await run.Client.Site.AdoptAsync(table, token);
-            await run.PrintFieldsAsync(("adopting", table), ("given_up_revision", reply.Header.Revision));
+            using RegattaClient client = PatientClient.Of(run, PatientClient.FetchTimeout);
+            AdoptResponse reply = await client.Site.AdoptAsync(table, token);
+            await run.PrintFieldsAsync(("adopted", table), ("given_up_revision", reply.Header.Revision));
         });
     }
 

@@ -41,7 +41,7 @@ public sealed partial class TablePuller
             Volatile.Write(ref _forkedAt, revision);
         else if (interruption.State == PullState.LeaderBehind)
             Volatile.Write(ref _adopts, 0);
-        return interruption.IsFork && revision == Volatile.Read(ref _adopts);
+        return interruption.IsFork && revision > 0 && revision == Volatile.Read(ref _adopts);
     }
 
     /// <summary>
@@ -77,6 +77,8 @@ public sealed partial class TablePuller
             PullState.Fenced,
             "fenced: this site has followed a leader site that runs Go Regatta, "
                 + $"but the one at this address does not (its history is {other.History:N})"),
+        FeedItem.Diverged { Theirs: var same } when revision == 0 && same == incarnation =>
+            new Interruption(PullState.Snapshot, "the table was restored from a backup at the leader site; fetching a snapshot"),
         FeedItem.Diverged { Theirs: var theirs } => Difference(theirs, revision),
         _ when comparesHistory && item.Incarnation is null =>
             new Interruption(PullState.Fenced,

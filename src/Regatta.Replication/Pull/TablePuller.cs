@@ -35,6 +35,9 @@ public sealed partial class TablePuller(
     public Func<TableCommand, CancellationToken, Task<string?>> FindOlderAsync { private get; init; } =
         static (_, _) => Task.FromResult<string?>(null);
 
+    /// <summary>How often this puller has begun to fetch a snapshot.</summary>
+    public int SnapshotAttempts { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
+
     /// <summary>As of now.</summary>
     public PullStatus Status
     {
@@ -139,6 +142,7 @@ public sealed partial class TablePuller(
                     SetState(interruption, interruption.State is PullState.Snapshot or PullState.LeaderBehind && !adopts ? item : null);
                     if (interruption.State != PullState.Snapshot || snapshots is null)
                         return null;
+                    SnapshotAttempts++;
                     BreakCommand jump = new(item.LeaderSiteRevision, Epoch, incarnation);
                     if (HistoryBreak.MayPrecede(jump.Revision) || givesUp || adopts)
                         await ThrowIfOlderAsync(jump, cancellationToken).ConfigureAwait(false);

@@ -95,11 +95,19 @@ internal sealed partial class AccessAdmin(
     }
 
     /// <summary>Repeats the revocations of a site that gives up changes of its catalogue; see <see cref="Revocations"/>.</summary>
-    public Task<long> RevokeAgainAsync(Call call, IReadOnlyCollection<Revocation> revocations)
+    public async Task<RevokeResponse> RevokeAgainAsync(Call call, IReadOnlyCollection<Revocation> revocations)
     {
         access.AuthorizeSiteChange(call, AccessRights.Follow, $"{revocations.Count} revocations");
         bool isTrusted = access.Allows(call, RequiredAccess.OfSite(AccessRights.Promote));
-        return ChangeAsync(policy => Revocations.Repeat(revocations, catalogue.Group.Reader, policy, isTrusted), call);
+        RevokeResponse reply = new();
+        reply.Revision = (ulong)await ChangeAsync(
+            policy =>
+            {
+                reply.HasNoRules = policy.IsOpen;
+                return Revocations.Repeat(revocations, catalogue.Group.Reader, policy, isTrusted);
+            },
+            call);
+        return reply;
     }
 
     private void ThrowIfLockedOut(ImmutableArray<AccessRule> rules, Call call)

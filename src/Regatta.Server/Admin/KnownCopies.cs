@@ -57,6 +57,7 @@ internal sealed class KnownCopies(InventoryResponse own, IReadOnlyList<AskedNode
             Revision = here?.State.Revision ?? 0,
             BestRevision = best.State.Revision,
             BestSite = best.Node?.Site ?? "",
+            GivesUpOwn = here is { State.Revision: > 0 } && here.Position.Epoch < best.Position.Epoch,
             FormerLeaderRevision = sameEpoch.Max(static state => Math.Max(state.Revision, state.LeaderRevision)),
             Missing = here is not null && faults.TryGetValue(table.Name, out ServerError? fault)
                 ? $"{fault.Message}; another node of this site may have it"

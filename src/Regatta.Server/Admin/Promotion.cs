@@ -42,7 +42,7 @@ internal sealed partial class Promotion(
     private SemaphoreSlim Turn { get; } = new(1);
 
     /// <summary>This site leads all tables, not only the catalogue.</summary>
-    private bool LeadsAll => leadership.Leads && reconciler.Reached >= catalogue.Group.Reader.Revision
+    private bool LeadsAll => leadership.Leads && reconciler.IsCurrent
         && served.Snapshot.Tables.All(table => leadership.HasBegun(table) && table.HasArrived);
 
     /// <summary>What a forced promotion would do. Changes nothing.</summary>
@@ -124,7 +124,6 @@ internal sealed partial class Promotion(
         await nodes.ThrowIfOlderAsync(FeatureLevel.SiteEpochs, WhatNeedsLevel, deadline.Token);
         // Before the epoch: who learns of the successor also learns where it is.
         await gossip.RegisterAsync(node, identity, deadline.Token);
-        await gossip.RegisterSelfAsync(deadline.Token);
         if (successor == leadership.Site || gossip.AddressesOf(successor).IsEmpty)
             throw NoAddress.ToException();
         await BeginAsync(new SiteEpoch(catalogue.Epoch.Number + 1, successor, leadership.Site), deadline);
@@ -172,12 +171,15 @@ internal sealed partial class Promotion(
         PromotionPlan plan = await catchUp.RunAsync(request, deadline);
         if (isRecovered && !leadership.MustTakeOver)
             throw new ServerError(ErrorKind.Aborted, "another site was promoted meanwhile, and this one follows it").ToException();
+        if (request.BumpRevision > 0)
+            _ = breaks.Above(plan.Tables.Max(static table => (long)table.FormerLeaderRevision), request.BumpRevision);
         await BeginAsync(
             new SiteEpoch(leadership.Latest.Number + 1, leadership.Site, leadership.Site), deadline, (long)request.BumpRevision);
         // The epoch does not begin in these tables. So after a crash they are still missing, and the command can be repeated.
         foreach (PlannedTable missing in plan.Tables.Where(static table => table.Missing.Length > 0))
         {
-            if (catalogue.Find(missing.Name) is { } table && await catalogue.ForgetAsync(table, deadline.Token) is { Result: null } failed)
+            if (catalogue.Find(missing.Name) is { } table
+                && await catalogue.ForgetAsync(table, (long)missing.FormerLeaderRevision, deadline.Token) is { Result: null } failed)
                 throw Failures.Proposal(failed, deadline);
             LogGivenUp(missing.Name);
         }

@@ -24,6 +24,8 @@ internal sealed partial class PromotionCatchUp(
 {
     private const int Parallelism = 4;
 
+    private const int MostSnapshotAttempts = 3;
+
     private const string NotPromoted = "this site was not promoted";
 
     private static readonly TimeSpan LookAgain = TimeSpan.FromMilliseconds(10);
@@ -48,7 +50,8 @@ internal sealed partial class PromotionCatchUp(
     public async Task BarrierAsync(CallDeadline deadline)
     {
         await ThrowWithoutMajorityAsync(catalogue.Group, deadline);
-        await reconciler.WaitAsync(catalogue.Group.Reader.Revision, deadline.Token);
+        while (!reconciler.IsCurrent)
+            await Task.Delay(LookAgain, time, deadline.Token);
         await Task.WhenAll(served.Snapshot.Tables.Select(table => ThrowWithoutMajorityAsync(table.Group, deadline)));
         // Such a table would count as missing.
         while (served.Snapshot.Tables.Any(static table => table.Group.Withheld is not null))
@@ -83,9 +86,10 @@ internal sealed partial class PromotionCatchUp(
         ThrowUnlessAccepted(plan, request);
         await Parallel.ForEachAsync(own.Tables, new ParallelOptions { MaxDegreeOfParallelism = Parallelism }, async (listed, _) =>
         {
-            if (served.Snapshot.Find(listed.Name) is not { } table || table.Incarnation.Number != (long)listed.Incarnation
-                || copies.CompleteAt(listed) is not { } complete)
+            if (served.Snapshot.Faults.ContainsKey(listed.Name) || copies.CompleteAt(listed) is not { } complete)
                 return;
+            if (served.Snapshot.Find(listed.Name) is not { } table || table.Incarnation.Number != (long)listed.Incarnation)
+                throw new ServerException(ErrorKind.Aborted, $"table '{listed.Name}' has just changed; {NotPromoted}. Repeat the command");
             await PullAsync(table.Group, table.Incarnation, copies.Best(listed), deadline);
             arrivals.Hear([(table.Group.GroupId, Math.Min(complete, table.Group.Reader.Revision))]);
         });
@@ -124,8 +128,12 @@ internal sealed partial class PromotionCatchUp(
         LogCatchingUp(name, group.Reader.Revision, best.Position.Revision, node.Site);
         IRemoteSites source = sites.SourceAt(node.Address);
         using LeaderSiteSnapshots snapshots = new(groups, source, options);
+        // Such a snapshot could give up revocations, and there is no leader site that would repeat them.
+        bool keepsOwn = group.GroupId == CatalogueKeys.CatalogueGroup && group.Reader.Revision > 0
+            && group.Reader.Epoch < best.Position.Epoch;
         TablePuller puller = new(
-            group, name, incarnation, comparesHistory: true, source, new PullOptions(), Random.Shared, time, logger, snapshots)
+            group, name, incarnation, comparesHistory: true, source, new PullOptions(), Random.Shared, time, logger,
+            keepsOwn ? null : snapshots)
         {
             Epoch = best.Position.Epoch,
             FindOlderAsync = follower.FindOlderAsync,
@@ -139,8 +147,17 @@ internal sealed partial class PromotionCatchUp(
                 PullStatus status = puller.Status;
                 if (status.State != PullState.LeaderUnreachable)
                     reached = time.GetTimestamp();
+                if (keepsOwn && status.State == PullState.Snapshot)
+                {
+                    throw ServerError.Precondition(
+                        $"site {node.Site} has followed a later leader site, which may lack this site's changes of tables and access "
+                            + $"rules; {NotPromoted}. Promote {node.Site} instead, or give up what only that site has: "
+                            + $"--skip-sites {node.Site}").ToException();
+                }
+
                 if (status.State is PullState.Fenced or PullState.LeaderBehind or PullState.Refused || pulling.IsCompleted
-                    || time.GetElapsedTime(reached) > Patience || deadline.Token.IsCancellationRequested)
+                    || puller.SnapshotAttempts > MostSnapshotAttempts || time.GetElapsedTime(reached) > Patience
+                    || deadline.Token.IsCancellationRequested)
                 {
                     throw ServerError.Precondition(
                         $"site {node.Site} has revision {best.Position.Revision} of '{name}', and this site got only "

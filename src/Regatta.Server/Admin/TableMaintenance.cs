@@ -27,9 +27,12 @@ internal sealed record TableHealth(ReplyHeader Header, long CommitIndex, long Ap
 /// </summary>
 internal sealed class TableMaintenance(
     Authorizer access, ServedTables tables, SiteLeadership leadership, ISiteCalls site, TableComparison comparison, SiteFollowing following,
-    IGroupHost groups, CallDeadlines deadlines)
+    IGroupHost groups, CallDeadlines deadlines, TimeProvider time)
 {
     private const int WritesPerPage = 1000;
+
+    // An order to adopt is void when the table gets another leader, so it is repeated.
+    private static readonly TimeSpan OrderInterval = TimeSpan.FromMilliseconds(200);
 
     // A former state can be opened once at a time.
     private SemaphoreSlim Turn { get; } = new(1);
@@ -119,8 +122,9 @@ internal sealed class TableMaintenance(
     }
 
     /// <summary>At a follower site: gives up the table's state for that of the leader site.</summary>
+    /// <param name="waits">Complete when the table has been replaced, not when that is ordered.</param>
     /// <returns>The header of the state that is given up.</returns>
-    public async Task<ReplyHeader> AdoptAsync(Call call, ByteString name)
+    public async Task<ReplyHeader> AdoptAsync(Call call, ByteString name, bool waits)
     {
         access.Authorize(call, RequiredAccess.Admin(name.ToStringUtf8()));
         access.CheckTablesToken(call);
@@ -128,8 +132,21 @@ internal sealed class TableMaintenance(
         using CallDeadline deadline = deadlines.Start(call);
         try
         {
+            await table.Group.BarrierAsync(deadline);
             long revision = table.Group.Reader.Revision;
-            return await following.AdoptAsync(table, deadline.Token) is { } refused ? throw refused.ToException() : table.Header(revision);
+            ServerError? refused = await following.AdoptAsync(table, deadline.Token);
+            if (refused is not null)
+                throw refused.ToException();
+            while (waits && table.Group.Reader.Revision == revision)
+            {
+                await Task.Delay(OrderInterval, time, deadline.Token);
+                await table.Group.BarrierAsync(deadline);
+                // A new puller refuses until it has compared the histories.
+                if (table.Group.Reader.Revision == revision)
+                    _ = await following.AdoptAsync(table, deadline.Token);
+            }
+
+            return table.Header(revision);
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {

@@ -116,23 +116,25 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     /// table any more.
     /// </summary>
     /// <param name="revision">The table's revision, as far as this node knows it.</param>
-    public ValueTask<ProposalOutcome> DeleteAsync(CatalogueTable table, long revision, CancellationToken cancellationToken)
-    {
-        byte[] key = CatalogueKeys.Table(table.Name);
-        byte[] last = CatalogueRecords.Encode(new DeletedRecord(CatalogueRecords.CurrentFormat, Math.Max(revision, table.First)));
-        ImmutableArray<TxnOp> changes = [
-            Tombstone(table), new TxnOp.Put(CatalogueKeys.Deleted(table.Name), last, WantPrevious: false), Delete(key)];
-        return Group.ProposeAsync(new TxnCommand([Same(key, table.Written)], changes, []), cancellationToken);
-    }
+    public ValueTask<ProposalOutcome> DeleteAsync(CatalogueTable table, long revision, CancellationToken cancellationToken) =>
+        RemoveAsync(table, revision, [Tombstone(table)], cancellationToken);
 
     /// <summary>
-    /// Removes a table without a tombstone, as if this site had never heard of it. So every site quarantines its copy instead of deleting
-    /// it.
+    /// Removes a table without a tombstone, and the tombstones of the tables that it has replaced. So every site quarantines its copies
+    /// instead of deleting them: a replaced table may be the last complete state.
     /// </summary>
-    public ValueTask<ProposalOutcome> ForgetAsync(CatalogueTable table, CancellationToken cancellationToken)
+    /// <param name="revision">The table's highest known revision.</param>
+    public ValueTask<ProposalOutcome> ForgetAsync(CatalogueTable table, long revision, CancellationToken cancellationToken)
     {
-        byte[] key = CatalogueKeys.Table(table.Name);
-        return Group.ProposeAsync(new TxnCommand([Same(key, table.Written)], [Delete(key)], []), cancellationToken);
+        List<long> line = [table.GroupId];
+        // Each replacement has a higher group id than the table before it.
+        foreach (long groupId in Read().Dropped.OrderDescending())
+        {
+            if (FindTombstone(groupId)?.ReplacedBy == line[^1])
+                line.Add(groupId);
+        }
+
+        return RemoveAsync(table, revision, line.Skip(1).Select(static id => Delete(CatalogueKeys.Tombstone(id))), cancellationToken);
     }
 
     /// <summary>
@@ -281,6 +283,17 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     private RecoveryRecord? Recovery => Group.Reader.Get(CatalogueKeys.Recovery.Span, withValue: true) is { Found: true } read
         ? CatalogueRecords.DecodeRecovery(read.Value.Span)
         : null;
+
+    /// <summary>Takes a table's name away, and keeps its last revision for the next table of that name.</summary>
+    private ValueTask<ProposalOutcome> RemoveAsync(
+        CatalogueTable table, long revision, IEnumerable<TxnOp> tombstones, CancellationToken cancellationToken)
+    {
+        byte[] key = CatalogueKeys.Table(table.Name);
+        byte[] last = CatalogueRecords.Encode(new DeletedRecord(CatalogueRecords.CurrentFormat, Math.Max(revision, table.First)));
+        ImmutableArray<TxnOp> changes =
+            [.. tombstones, new TxnOp.Put(CatalogueKeys.Deleted(table.Name), last, WantPrevious: false), Delete(key)];
+        return Group.ProposeAsync(new TxnCommand([Same(key, table.Written)], changes, []), cancellationToken);
+    }
 
     /// <summary>The revision at which a key was last written; 0: it does not exist.</summary>
     private long Written(byte[] key) => Group.Reader.Get(key, withValue: false).Header.ModRevision;

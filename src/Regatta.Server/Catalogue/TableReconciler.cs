@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
 using System.Collections.Immutable;
+using System.Runtime.CompilerServices;
 using Google.Protobuf;
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
@@ -33,6 +34,7 @@ internal sealed partial class TableReconciler(
     private ImmutableHashSet<long> _dropped = [];
     private bool _isNearLimit;
     private CataloguePlace _seen;
+    private volatile StrongBox<CataloguePlace> _done = new();
     private readonly RevisionSignal _reconciled = new();
 
     private readonly TableLimit _limit = new(options.RaftNodeId, options.OpenFiles);
@@ -42,6 +44,11 @@ internal sealed partial class TableReconciler(
 
     /// <summary>The catalogue revision of the last pass.</summary>
     public long Reached => _reconciled.Reached;
+
+    /// <summary>
+    /// Whether the last pass saw the present catalogue. <see cref="Reached"/> cannot tell: a snapshot may lower the revision.
+    /// </summary>
+    public bool IsCurrent => _done.Value == new CataloguePlace(catalogue.Epoch, catalogue.Group.Reader.Revision);
 
     /// <summary>Completes after a pass that saw this catalogue revision.</summary>
     /// <exception cref="ObjectDisposedException">There will be none: the node stops.</exception>
@@ -109,6 +116,7 @@ internal sealed partial class TableReconciler(
         }
 
         Volatile.Write(ref _dropped, state.Dropped);
+        _done = new StrongBox<CataloguePlace>(_seen);
         _reconciled.Set(state.Revision);
     }
 

@@ -16,7 +16,7 @@ namespace Regatta.Server.FollowerSite;
 /// catalogue, and sends them again. Before that it also gets history breaks above this site's revisions. Thread-safe.
 /// </summary>
 internal sealed partial class RevokingSnapshots(
-    LeaderSiteSnapshots snapshots, IRemoteSites sites, SiteLeadership leadership, ServedTables served,
+    LeaderSiteSnapshots snapshots, IRemoteSites sites, SiteLeadership leadership, ServedTables served, AccessControl access,
     ILogger<RevokingSnapshots> logger) : ISnapshotSource
 {
     public async Task<InstallCommand> StageAsync(
@@ -46,9 +46,13 @@ internal sealed partial class RevokingSnapshots(
     {
         foreach (ServedTable table in served.Snapshot.Tables.Where(static table => table.First > 0 && table.HasArrived))
         {
+            long revision = table.Group.Reader.Revision;
+            // Such a table follows the new leader site already.
+            if (leadership.IsCurrent(table))
+                continue;
             try
             {
-                await sites.BreakAsync(table.Name, table.Incarnation.History, table.Group.Reader.Revision, cancellationToken);
+                await sites.BreakAsync(table.Name, table.Incarnation.History, revision, cancellationToken);
             }
             catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.NoTable)
             {
@@ -61,9 +65,17 @@ internal sealed partial class RevokingSnapshots(
     private async Task<long> SendAsync(ITableReader catalogue, Guid history, CancellationToken cancellationToken)
     {
         RevokeRequest request = new() { HistoryId = CommandMessages.Id(history), Revocations = { Revocations.Of(catalogue) } };
+        bool hasRules = !access.Policy.Rules.IsEmpty;
+        if (request.Revocations.Count == 0 && !hasRules)
+            return 0;
         try
         {
-            return request.Revocations.Count == 0 ? 0 : (long)(await sites.RevokeAsync(request, cancellationToken)).Revision;
+            RevokeResponse reply = await sites.RevokeAsync(request, cancellationToken);
+            // The first rule has taken all rights from strangers.
+            return hasRules && reply.HasNoRules
+                ? throw new IOException(
+                    "the leader site has no access rules, so this site keeps its own; add rules there with `regatta access grant`")
+                : (long)reply.Revision;
         }
         catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.Refused)
         {

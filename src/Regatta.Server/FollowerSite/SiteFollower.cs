@@ -86,7 +86,7 @@ internal sealed class SiteFollower
                 return "this site was recovered, and is being promoted" + (_leadership.TakeoverObstacle is { } why ? ": " + why : "");
             if (_leadership.Leads)
                 return _served.Snapshot.Tables.All(_leadership.HasBegun) ? null : "waiting for the last writes of the former leader site";
-            return _reconciler.Reached < _catalogue.Group.Reader.Revision ? "opening new tables" : null;
+            return _reconciler.IsCurrent ? null : "opening new tables";
         }
     }
 
@@ -179,9 +179,8 @@ internal sealed class SiteFollower
     {
         try
         {
-            return _gossip.AddressesOf(site) is { IsEmpty: false } known ? known
-                : site == _leadership.Latest.Site ? _leadership.ToldAddresses
-                : [];
+            // If the site has moved, the catalogue learns its new addresses only from there.
+            return [.. _gossip.AddressesOf(site).Union(site == _leadership.Latest.Site ? _leadership.ToldAddresses : [])];
         }
         catch (ObjectDisposedException)
         {

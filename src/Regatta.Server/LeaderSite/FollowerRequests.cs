@@ -91,7 +91,10 @@ internal sealed class FollowerRequests(
         return await ReadableAsync(async () =>
         {
             ThrowUnlessOwnHistory(request.HistoryId);
-            await breaks.EnsureAboveAsync(leadership.Writable(served.Get(request.Table)), request.Above, deadline);
+            ServedTable table = leadership.Writable(served.Get(request.Table));
+            if (breaks.IsFarAhead(table, request.Above))
+                access.AuthorizeSiteChange(call, AccessRights.Promote, $"a history break in {table.Name} above {request.Above}");
+            await breaks.EnsureAboveAsync(table, request.Above, deadline);
             return new BreakResponse();
         });
     }
@@ -99,7 +102,7 @@ internal sealed class FollowerRequests(
     public Task<RevokeResponse> RevokeAsync(Call call, RevokeRequest request) => ReadableAsync(async () =>
     {
         ThrowUnlessOwnHistory(request.HistoryId);
-        return new RevokeResponse { Revision = (ulong)await rules.RevokeAgainAsync(call, request.Revocations) };
+        return await rules.RevokeAgainAsync(call, request.Revocations);
     });
 
     private void ThrowUnlessOwnHistory(ByteString history)

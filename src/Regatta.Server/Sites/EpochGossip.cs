@@ -116,13 +116,13 @@ internal sealed partial class EpochGossip(
     {
         // Sites follow these addresses. So a site that may not lead must not put its own in the place of one that may.
         Guid site = CommandMessages.Id(node.Site);
+        // This node first: a site that knows any other one also knows where the leader site is.
+        if (node.Address.Length > 0)
+            await RegisterSelfAsync(cancellationToken);
         if (rights.Objection(identity) is null || (site != leadership.Site
             && !catalogue.SiteNodes().Any(known => known.Site == site && known.NodeId == (long)node.NodeId && rights.MayLead(known))))
             await StoreAsync(node, identity, cancellationToken);
     }
-
-    /// <summary>At the leader site: stores this node's address, so that a successor finds it.</summary>
-    public Task RegisterSelfAsync(CancellationToken cancellationToken) => StoreAsync(Self, rights.Own, cancellationToken);
 
     /// <summary>Replication URLs of a site's nodes; empty: not known.</summary>
     public ImmutableArray<Uri> AddressesOf(Guid site)
@@ -147,6 +147,8 @@ internal sealed partial class EpochGossip(
             return [];
         }
     }
+
+    private Task RegisterSelfAsync(CancellationToken cancellationToken) => StoreAsync(Self, rights.Own, cancellationToken);
 
     private async Task StoreAsync(SiteNode node, Caller? identity, CancellationToken cancellationToken)
     {

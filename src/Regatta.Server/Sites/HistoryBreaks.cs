@@ -18,6 +18,8 @@ internal sealed partial class HistoryBreaks(
 {
     private const ulong LargestBump = 1_000_000_000_000_000;
 
+    private const long MicrosecondsPerDay = 86_400_000_000;
+
     private static readonly ServerError TooHigh = ServerError.Invalid(
         $"bump_revision must be at most {LargestBump}, and revisions must stay below {HistoryBreak.HighestRequested}");
 
@@ -32,6 +34,12 @@ internal sealed partial class HistoryBreaks(
             && revision <= HistoryBreak.HighestRequested
             ? revision
             : throw TooHigh.ToException();
+
+    /// <summary>
+    /// Whether a revision needs a new break more than a day ahead of the clock. Such breaks can use up the revisions, and cannot be undone.
+    /// </summary>
+    public bool IsFarAhead(ServedTable table, ulong revision) => revision > (ulong)Math.Max(
+        Math.Max(catalogue.BreakAbove(0), table.First) + MicrosecondsPerDay, table.Group.Reader.Break.Revision - 2);
 
     /// <summary>Completes when the table has a break above a revision that another site gives up.</summary>
     /// <exception cref="ServerException">It is refused, or was not done in time.</exception>

@@ -112,7 +112,7 @@ internal sealed partial class SiteLeadership(Guid site, bool hasFounded, TableCa
         {
             SiteEpoch latest = Latest;
             if (epoch < latest || epoch.Number is 0 or > MostNumber
-                || (epoch == latest && (addresses.IsEmpty || addresses.SequenceEqual(_heard.Addresses))))
+                || (epoch == latest && (addresses.IsEmpty || addresses.SequenceEqual(ToldAddresses))))
                 return;
             _heard = new Heard(epoch, addresses);
             if (epoch > latest)
