@@ -136,13 +136,13 @@ type Applications(sites: Endpoint list, tokens: Tokens, history: History, seed: 
         [ for api, table, client in clients do
               // One for each site, so that a site that is cut off does not hold up the writes at the others.
               for site in sites do
-                  repeat $"{api} writer" [ site ] 400 working (write table client)
+                  repeat $"{api} writer" [ site ] 600 working (write table client)
 
-              repeat $"{api} reader" sites 100 working (read table client)
-              repeat $"{api} lock" sites 300 working (hold table client)
+              repeat $"{api} reader" sites 250 working (read table client)
+              repeat $"{api} lock" sites 600 working (hold table client)
           for table in Layout.tables do
-              repeat "session" sites 150 working (session table)
-          repeat "guest" sites 100 working useTokens ]
+              repeat "session" sites 250 working (session table)
+          repeat "guest" sites 250 working useTokens ]
 
     member _.Caches = List.map fst caches
 
