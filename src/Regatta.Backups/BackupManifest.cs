@@ -26,6 +26,10 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
     [JsonIgnore]
     public DateTimeOffset AsOf => DataTime ?? Created;
 
+    /// <summary>Number of the site epoch that all its parts have reached.</summary>
+    [JsonIgnore]
+    public ulong Epoch => Tables.Select(static table => (ulong?)table.Epoch).Append(Catalogue?.Epoch).Min() ?? 0;
+
     /// <summary>Also true for backups of older versions, which must stay restorable as before.</summary>
     [JsonIgnore]
     public bool CountsAsComplete => IsComplete != false;
@@ -58,8 +62,7 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
         if (earlier.AsOf <= AsOf || earlier.AsOf > Created || !(Catalogue?.Revision >= earlier.Catalogue?.Revision))
             return this;
         ILookup<string, BackedUpTable> before = earlier.Tables.ToLookup(static table => table.Name);
-        bool hasAll = Tables.All(table => before[table.Name].All(
-            old => (table.Incarnation, table.Revision).CompareTo((old.Incarnation, old.Revision)) >= 0));
+        bool hasAll = Tables.All(table => before[table.Name].All(old => !old.IsNewerThan(table)));
         return hasAll ? this with { DataTime = earlier.AsOf } : this;
     }
 
@@ -86,6 +89,9 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
 /// <param name="Rules">As in <see cref="AccessCopy"/>, like the tokens.</param>
 public sealed record BackedUpCatalogue(ulong Revision, ImmutableArray<string> Rules, IReadOnlyDictionary<string, string> Tokens)
 {
+    /// <summary>Number of the catalogue's site epoch; 0 also if it was not recorded.</summary>
+    public ulong Epoch { get; init; }
+
     public AccessCopy Access() => new() { Rules = { Rules }, Tokens = { Tokens.ToDictionary() } };
 }
 
@@ -104,8 +110,17 @@ public sealed record BackedUpTable(
     /// <summary>Upper bound of the table's staleness when it was copied. Null: it was not measured, and counts as 0.</summary>
     public ulong? StalenessMs { get; init; }
 
+    /// <summary>Number of the site epoch that the table had reached; 0 also if it was not recorded.</summary>
+    public ulong Epoch { get; init; }
+
     [JsonIgnore]
     public long Bytes => Files.Sum(static file => file.Bytes);
+
+    /// <summary>Orders the copies of a table.</summary>
+    internal (ulong Epoch, ulong Incarnation, ulong Revision) Position => (Epoch, Incarnation, Revision);
+
+    /// <summary>Whether it is a later state than another copy of the same table.</summary>
+    public bool IsNewerThan(BackedUpTable other) => Position.CompareTo(other.Position) > 0;
 
     /// <param name="stored">The name in the storage for the file of a hash.</param>
     internal static BackedUpTable Of(string name, TableFiles files, Func<string, string> stored) => new(
@@ -113,6 +128,7 @@ public sealed record BackedUpTable(
         [.. files.Files.Select(file => new BackedUpFile(file.Name, (long)file.Bytes, Hex(file.Hash), stored(Hex(file.Hash))))])
     {
         StalenessMs = files.HasStalenessMs ? files.StalenessMs : null,
+        Epoch = files.Epoch,
     };
 
     internal TableFiles Message()

@@ -11,10 +11,10 @@ public sealed partial class BackupSet
     public async Task<DeletedBackups> DeleteAsync(int keep, bool onlyOfNodes, CancellationToken token)
     {
         DateTimeOffset now = time.GetUtcNow();
-        StoredBackup[] counted =
-            [.. (await ListSoundAsync(token)).Where(backup => IsPast(backup.Id) && (!onlyOfNodes || backup.Manifest.Node is not null))];
-        HashSet<string> kept = Retention.Kept(counted, keep);
-        StoredBackup[] old = [.. counted.Where(backup => !kept.Contains(backup.Id))];
+        BackupList backups = new(
+            await ListSoundAsync(token), [], backup => IsPast(backup.Id) && (!onlyOfNodes || backup.Manifest.Node is not null));
+        HashSet<string> kept = Retention.Kept(backups, keep);
+        StoredBackup[] old = [.. backups.Counted.Where(backup => !kept.Contains(backup.Id))];
         foreach (StoredBackup backup in old)
         {
             foreach (string name in (await NamesAsync(token)).Where(name => name.StartsWith(backup.Id + "-", StringComparison.Ordinal)))
@@ -70,11 +70,10 @@ public sealed partial class BackupSet
 
     private async Task<IReadOnlyList<StoredBackup>> ListSoundAsync(CancellationToken token)
     {
-        List<string> problems = [];
-        IReadOnlyList<StoredBackup> found = await ListAsync(problems, token);
-        return problems.Count == 0
-            ? found
-            : throw new BackupException(
-                $"{problems[0]}; nobody knows which files it needs, so nothing was pruned. Delete it if it is damaged");
+        BackupList found = await ListAsync(token);
+        return found.Unreadable is [var first, ..]
+            ? throw new BackupException(
+                $"{first.Problem}; nobody knows which files it needs, so nothing was pruned. Delete it if it is damaged")
+            : found.All;
     }
 }

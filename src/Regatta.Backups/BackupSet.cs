@@ -75,11 +75,11 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         }
     }
 
-    /// <summary>All backups, oldest first.</summary>
-    /// <param name="problems">Gets what is wrong with those that cannot be read.</param>
-    public async Task<IReadOnlyList<StoredBackup>> ListAsync(ICollection<string> problems, CancellationToken token)
+    /// <summary>Reads the manifests of all backups.</summary>
+    public async Task<BackupList> ListAsync(CancellationToken token)
     {
         List<StoredBackup> found = [];
+        List<UnreadableBackup> unreadable = [];
         foreach (string name in await NamesAsync(token))
         {
             try
@@ -89,11 +89,11 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
             }
             catch (BackupException e)
             {
-                problems.Add(e.Message);
+                unreadable.Add(new UnreadableBackup(ManifestName().Match(name).Groups[1].Value, e.Message));
             }
         }
 
-        return found;
+        return new BackupList(found, unreadable, backup => IsPast(backup.Id));
     }
 
     /// <summary>The intact backup that a node has made last by itself; null if there is none.</summary>
@@ -113,14 +113,22 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         return null;
     }
 
-    /// <summary>Among the backups that <paramref name="fits"/> accepts, the one with the newest data; null if there is none.</summary>
-    /// <exception cref="BackupException">One that could be the newest cannot be read.</exception>
-    public Task<StoredBackup?> NewestAsync(Func<BackupManifest, bool> fits, CancellationToken token) =>
-        NewestAsync(fits, name => LoadAsync(Manifests, name, token), token);
+    /// <summary>Of the intact backups that nodes have made in an epoch or later, the one with the latest data time; null: none.</summary>
+    public async Task<StoredBackup?> NewestOfNodesAsync(ulong epoch, CancellationToken token)
+    {
+        StoredBackup? newest = null;
+        foreach (string name in Past(await NamesAsync(token)).Reverse())
+        {
+            // AsOf <= Created: the remaining backups have no newer data.
+            if (newest is not null && string.CompareOrdinal(name, IdOf(newest.Manifest.AsOf)) < 0)
+                break;
+            if (await LoadIntactAsync(name, token) is { Manifest.Node: not null } found && found.Manifest.Epoch >= epoch
+                && !(found.Manifest.AsOf <= newest?.Manifest.AsOf))
+                newest = found;
+        }
 
-    /// <summary>As <see cref="NewestAsync(Func{BackupManifest, bool}, CancellationToken)"/>, but skips what cannot be read.</summary>
-    public Task<StoredBackup?> NewestIntactAsync(Func<BackupManifest, bool> fits, CancellationToken token) =>
-        NewestAsync(fits, name => LoadIntactAsync(name, token), token);
+        return newest;
+    }
 
     /// <exception cref="BackupException">There is no such backup, or it is damaged.</exception>
     public async Task<StoredBackup> FindAsync(string id, CancellationToken token)
@@ -201,22 +209,6 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
 
     private bool IsPast(string name) => string.CompareOrdinal(name, IdOf(time.GetUtcNow() + TimeSpan.FromDays(1))) < 0;
 
-    private async Task<StoredBackup?> NewestAsync(
-        Func<BackupManifest, bool> fits, Func<string, Task<StoredBackup?>> load, CancellationToken token)
-    {
-        StoredBackup? newest = null;
-        foreach (string name in Past(await NamesAsync(token)).Reverse())
-        {
-            // AsOf <= Created: the remaining backups have no newer data.
-            if (newest is not null && string.CompareOrdinal(name, IdOf(newest.Manifest.AsOf)) < 0)
-                break;
-            if (await load(name) is { } found && fits(found.Manifest) && (newest is null || found.Manifest.AsOf > newest.Manifest.AsOf))
-                newest = found;
-        }
-
-        return newest;
-    }
-
     /// <returns>Null also if it cannot be read.</returns>
     private async Task<StoredBackup?> LoadIntactAsync(string name, CancellationToken token)
     {
@@ -241,6 +233,7 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
                 sending.Names[file.Name[..Math.Max(0, file.Name.IndexOf('-'))]] = file.Name;
         }
 
+        BackupException? otherKey = null;
         foreach (string name in manifests)
         {
             try
@@ -255,15 +248,17 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
                         sending.Names[file.Hash] = file.Stored;
                 }
             }
-            catch (BackupException e) when (e.IsOfOtherKey)
+            catch (BackupException e)
             {
-                throw new BackupException($"{e.Message}; all backups in one place have the same key, or none: use another place", e);
-            }
-            catch (BackupException)
-            {
-                // It is damaged. A new backup does not need it.
+                // A new backup does not need one that is damaged.
+                otherKey = e.IsOfOtherKey ? e : otherKey;
             }
         }
+
+        // Beside backups with this key, another key's id is damage, too.
+        if (otherKey is not null && sending.Earlier.Count == 0)
+            throw new BackupException(
+                $"{otherKey.Message}; all backups in one place have the same key, or none: use another place", otherKey);
     }
 
     /// <returns>Null: it was deleted, or completed, after its name was listed.</returns>
@@ -309,8 +304,8 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
             return BackupManifest.Of(created, source.Node, [.. copied], catalogue: null);
         // After the tables: the rules must not be older than the data that they protect.
         AccessCopy access = (await RetriedAsync(() => source.CopyCatalogueAsync(token), token)).Access ?? new AccessCopy();
-        return BackupManifest.Of(
-            created, source.Node, [.. copied], new BackedUpCatalogue(listed.Revision, [.. access.Rules], access.Tokens.ToDictionary()));
+        BackedUpCatalogue catalogue = new(listed.Revision, [.. access.Rules], access.Tokens.ToDictionary()) { Epoch = listed.Epoch };
+        return BackupManifest.Of(created, source.Node, [.. copied], catalogue);
     }
 
     /// <returns>Null: it was deleted after it was listed.</returns>

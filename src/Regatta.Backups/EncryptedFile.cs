@@ -46,7 +46,12 @@ internal static class EncryptedFile
         byte[] header = new byte[HeaderBytes];
         await stored.ReadAtLeastAsync(header, HeaderBytes, throwOnEndOfStream: false, token);
         if (!header.AsSpan().StartsWith(Magic))
-            throw BackupException.OtherKey($"{name} is not authenticated: it was made without a key, or is forged");
+        {
+            string problem = $"{name} is not authenticated: it was made without a key, or is damaged or forged";
+            // So begins a manifest that is not encrypted.
+            throw header[0] == '{' ? BackupException.OtherKey(problem) : new BackupException(problem);
+        }
+
         if (!header.AsSpan(Magic.Length).StartsWith(key.Id))
             throw BackupException.OtherKey($"{name} was made with another key");
         return ContentBytes(stored.Length) is >= 0 and var length

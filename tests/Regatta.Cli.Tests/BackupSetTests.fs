@@ -111,13 +111,12 @@ type private Source(draw: Random) =
 
 /// Backups that were made, and are still there, have all their files.
 let private check (storage: Storage) (backups: BackupSet) (made: HashSet<string>) (turns: Turns) =
-    let problems = List()
-    let listing = backups.ListAsync(problems, CancellationToken.None)
+    let listing = backups.ListAsync(CancellationToken.None)
 
     while turns.Any do
         turns.Next()
 
-    for backup in listing.Result |> Seq.filter (fun backup -> made.Contains backup.Id) do
+    for backup in listing.Result.All |> Seq.filter (fun backup -> made.Contains backup.Id) do
         for table in backup.Manifest.Tables do
             for file in table.Files do
                 let content =

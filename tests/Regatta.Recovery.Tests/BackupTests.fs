@@ -54,6 +54,160 @@ let private newKey (path: string) =
     File.WriteAllText(path, Convert.ToBase64String(RandomNumberGenerator.GetBytes 32) + "\n")
     path
 
+/// A site as a backup sees it. Its tables have no files.
+type private FakeSite =
+    {
+        Epoch: int
+        CatalogueRevision: int
+        Rules: string list
+        /// Name, revision and staleness in minutes.
+        Tables: (string * int * int) list
+    }
+
+let private fakeSite = { Epoch = 0; CatalogueRevision = 1; Rules = []; Tables = [ "a", 1, 0 ] }
+
+/// Makes a backup that began some minutes ago, and returns its id. Without `names` it is complete.
+let private backUp (place: string) (key: string) (minutesAgo: int) (names: string list) (site: FakeSite) =
+    let began = TimeProvider.System.GetUtcNow().AddMinutes(float -minutesAgo)
+
+    let clock =
+        { new TimeProvider() with
+            member _.GetUtcNow() = began }
+
+    let source =
+        { new ITableSource with
+            member _.Node = null
+
+            member _.CopyCatalogueAsync _ =
+                let copy = V1Ext.CatalogueCopy(Epoch = uint64 site.Epoch, Revision = uint64 site.CatalogueRevision)
+                copy.Tables.AddRange [ for name, _, _ in site.Tables -> name ]
+                copy.Access <- V1Ext.AccessCopy()
+                copy.Access.Rules.AddRange site.Rules
+                Tasks.Task.FromResult copy
+
+            member _.CopyAsync(table, _) =
+                let _, revision, staleness = site.Tables |> List.find (fun (name, _, _) -> name = table)
+
+                Tasks.Task.FromResult<ICopiedTable | null>(
+                    { new ICopiedTable with
+                        member _.Files =
+                            V1Ext.TableFiles(
+                                Epoch = uint64 site.Epoch,
+                                Revision = uint64 revision,
+                                StalenessMs = uint64 staleness * 60_000UL
+                            )
+
+                        member _.ReadAsync(_, _) = failtest "the table has no files"
+                        member _.DisposeAsync() = Tasks.ValueTask.CompletedTask }
+                ) }
+
+    use storage = BackupStorage.Open(place, key, clock)
+    BackupSet(storage, clock).CreateAsync(source, Array.ofList names, Progress(), CancellationToken.None).Result.Backup.Id
+
+let private manifestOf (place: string) (id: string) = Directory.GetFiles(Path.Combine(place, "backups"), id + "*") |> Array.exactlyOne
+
+let private pruning =
+    testCaseTask "pruning keeps the backup of the latest epoch, the highest revision of a table, and the newest rules" (fun () ->
+        task {
+            use scratch = new Scratch()
+            let place = scratch.Sub "backups"
+            let promoted = { fakeSite with Epoch = 1; Tables = [ "a", 10, 0; "young", 1, 0 ] }
+            let deposed = { fakeSite with CatalogueRevision = 9; Tables = [ "a", 99, 0 ] }
+            backUp place "" 60 [] { promoted with Tables = [ "a", 9, 0 ] } |> ignore
+            let newestData = backUp place "" 50 [] promoted
+            let newestCopy = backUp place "" 40 [ "a" ] { promoted with Tables = [ "a", 11, 600 ] }
+            let newestRules = backUp place "" 30 [] { promoted with CatalogueRevision = 2; Tables = [ "a", 9, 600 ] }
+            backUp place "" 20 [] deposed |> ignore
+            let madeLast = backUp place "" 10 [] deposed
+
+            let! verified = regatta $"backup verify {place}" |> output
+            Expect.stringContains verified newestData "the newest backup"
+            do! regatta $"backup prune {place} --keep 1" |> succeeds
+            let! kept = ids place
+            Expect.equal kept [ newestData; newestCopy; newestRules; madeLast ] "backups"
+        })
+
+let private damagedManifest =
+    testCase "a damaged manifest does not stop encrypted backups" (fun () ->
+        use scratch = new Scratch()
+        let place, key = scratch.Sub "backups", newKey (scratch.Sub "key")
+        let flipped at (stored: byte array) = Array.updateAt at (stored[at] ^^^ 1uy) stored
+
+        // The first two leave no intact manifest. The last two hit the key's id, which looks like another key.
+        for minutesAgo, damage in [ 9, Array.take 0; 8, flipped 0; 7, id; 6, flipped 8; 5, flipped 15; 4, id ] do
+            let manifest = manifestOf place (backUp place key minutesAgo [] fakeSite)
+            File.WriteAllBytes(manifest, damage (File.ReadAllBytes manifest)))
+
+let private choice =
+    drill "a restore takes the newest copy of a table and the newest rules, and warns of what it may lack" (fun fleet ->
+        task {
+            let place = fleet.Path "backups"
+            let! node = fleet.Leader()
+            let plan (options: string) = node.Run $"backup restore {place} --dry-run {options}" |> output
+            let whole = backUp place "" 50 [] { fakeSite with Tables = [ "a", 1, 0; "b", 1, 0 ] }
+            let ofA = backUp place "" 40 [ "a" ] { fakeSite with Tables = [ "a", 2, 600 ] }
+            let! one = plan "--tables a"
+            Expect.stringContains one $"restore backup {ofA}" "the copy with the highest revision"
+
+            for options in [ ""; "--tables a,b" ] do
+                let! both = plan options
+                Expect.stringContains both $"restore backup {whole}" options
+                Expect.stringContains both $"backup {ofA} has a newer copy of table a" options
+
+            // The rules are real ones. A stale table gives their backup an older data time.
+            let! root = node.Run "access token create root" |> output
+            do! node.Run $"access grant root * admin --token={root}" |> succeeds
+            let! real = create node $"""{fleet.Path "real"} --token={root}"""
+            use storage = BackupStorage.Open(fleet.Path "real", "", TimeProvider.System)
+            let! found = BackupSet(storage, TimeProvider.System).FindAsync(real, CancellationToken.None)
+            let rules = List.ofSeq (nonNull found.Manifest.Catalogue).Rules
+            let ruled = backUp place "" 30 [] { fakeSite with CatalogueRevision = 2; Rules = rules; Tables = [ "a", 0, 600 ] }
+            let! built = fleet.Leader()
+            let! other = built.Run "access token create root" |> output
+            let! guarded = built.Run $"backup restore {place} --dry-run --token={other}" |> output
+            Expect.stringContains guarded $"restore backup {whole}" "the newest data"
+            Expect.stringContains guarded $"install the access rules and tokens of backup {ruled}" "the newest rules"
+
+            File.WriteAllText(manifestOf place ruled, "")
+            do! built.Run $"backup restore {place} --dry-run" |> refused "is damaged"
+            let! blind = built.Run $"backup restore {place} --backup {whole} --dry-run" |> output
+            Expect.stringContains blind $"backup {ruled} cannot be read, and may have newer" "a damaged manifest"
+        })
+
+let private deposed =
+    drill "after a forced promotion the new leader site makes the newest backups, and reverts across the history break" (fun fleet ->
+        task {
+            let place = fleet.Path "backups"
+            let options = [ "--backup.storage"; place; "--backup.interval"; "1s"; "--backup.keep"; "0" ]
+            let! former = fleet.Leader options
+            let! next = fleet.Follower(former, options)
+            let! before = former.Put("a", "shared")
+            do! next.Reaches before
+            former.Link.Close()
+            next.Link.Close()
+            let! lost = former.Put("a", "lost")
+            do! next.Run "site promote --force --yes" |> succeeds
+            let! after = next.Put("a", "promoted")
+
+            do!
+                until "a scheduled backup has the write of the new leader site" (fun () ->
+                    task {
+                        let! listed = rows place
+                        return listed |> List.exists (fun row -> int64 row[2] >= after)
+                    })
+
+            let! _ = create former place
+            do! next.Run $"backup restore {place} --as newest" |> succeeds
+            do! next.Run "kv get a -t newest" |> shows "promoted"
+
+            let! history = next.Run "kv history a -o simple" |> output
+            let changes = [ for line in history.Split '\n' -> int64 (line.Split('\t')[0]), Array.last (line.Split '\t') ]
+            Expect.equal changes [ before, "shared"; after, "promoted" ] "the changes on both sides of the break"
+            do! next.Run $"table revert default --to {lost} --yes" |> refused "a recovery has given up"
+            do! next.Run $"table revert default --to {before} --yes" |> succeeds
+            do! next.Run "kv get a" |> shows "shared"
+        })
+
 let private stale =
     drill "backups of a follower site that is cut off do not become the newest, and the age metric grows" (fun fleet ->
         task {
@@ -162,29 +316,47 @@ let private slowReader =
         task {
             let scheduled = fleet.Path "scheduled"
             let! node = fleet.Leader [ "--backup.storage"; scheduled; "--backup.interval"; "1s" ]
-            let copies = ResizeArray()
+            let! job = node.Run "access token create job" |> output
+            let held = ResizeArray<IDisposable>()
 
-            let opened () =
+            // More than the buffers between node and client hold.
+            for number in 1..8 do
+                let! _ = node.Put($"large/{number}", Convert.ToBase64String(RandomNumberGenerator.GetBytes 600_000))
+                ()
+
+            /// Opens a copy on a connection of its own, and asks for parts that it never reads.
+            let opened (parts: int) =
                 task {
                     // Each is of another revision, so they share no snapshot.
-                    let! _ = node.Put("a", string copies.Count)
-                    let copy = V1Ext.Backup.BackupClient(node.V1).Copy(patiently ())
-                    copies.Add copy
-                    do! copy.RequestStream.WriteAsync(V1Ext.CopyRequest(Table = "default"))
+                    let! _ = node.Put("a", string held.Count)
+                    let connection = Channels.to' node.Ports.Clients None
+                    let copy = V1Ext.Backup.BackupClient(connection.Current.Invoker).Copy()
+                    held.AddRange [ copy :> IDisposable; connection ]
 
                     try
+                        do! copy.RequestStream.WriteAsync(V1Ext.CopyRequest(Table = "default"))
                         let! _ = copy.ResponseStream.MoveNext CancellationToken.None
+                        let index, file = copy.ResponseStream.Current.Files.Files |> Seq.indexed |> Seq.maxBy (snd >> _.Bytes)
+                        let part = V1Ext.FilePart(File = uint32 index, Count = uint32 (min file.Bytes 1_000_000UL))
+
+                        for _ in 1..parts do
+                            do! copy.RequestStream.WriteAsync(V1Ext.CopyRequest(Part = part))
+
                         return StatusCode.OK
                     with :? RpcException as e ->
                         return e.StatusCode
                 }
 
-            for expected in List.replicate 4 StatusCode.OK @ [ StatusCode.ResourceExhausted ] do
-                let! status = opened ()
-                Expect.equal status expected $"copy {copies.Count}"
+            let snapshot = Etcd.Maintenance.MaintenanceClient(node.Etcd).Snapshot(Etcd.SnapshotRequest())
+            held.Add snapshot
+            let! _ = snapshot.ResponseHeadersAsync
+
+            for expected in List.replicate 3 StatusCode.OK @ [ StatusCode.ResourceExhausted ] do
+                let! status = opened 0
+                Expect.equal status expected "a copy beside etcd's snapshot"
 
             let! revision = node.Put("a", "last")
-            let! _ = create node (fleet.Path "backups")
+            let! _ = create node $"""{fleet.Path "backups"} --token={job}"""
 
             do!
                 until "a scheduled backup has the last revision" (fun () ->
@@ -193,8 +365,21 @@ let private slowReader =
                         return listed |> List.exists (fun row -> int64 row[2] = revision)
                     })
 
-            for copy in copies do
-                copy.Dispose()
+            held.ForEach _.Dispose()
+            held.Clear()
+            do! node.Stop()
+            do! node.Start [ "--api.stall-timeout"; "200ms" ]
+
+            // More than the limit: the later ones need the places of those whose client does not read.
+            for _ in 1..5 do
+                do!
+                    until "a copy is opened" (fun () ->
+                        task {
+                            let! status = opened 16
+                            return status = StatusCode.OK
+                        })
+
+            held.ForEach _.Dispose()
         })
 
 let private rules =
@@ -221,13 +406,34 @@ let private rules =
             do! built.Run $"{restore} --token={job}" |> refused "you are no administrator"
             let! nothing = built.Run "kv get a"
             Expect.equal nothing.Code ExitCode.NotFound "no data without its rules"
+            let files, away = Path.Combine(place, "files"), fleet.Path "away"
+            Directory.Move(files, away)
+            let! stopped = built.Run $"{restore} --token={root}"
+            Expect.equal stopped.Code ExitCode.Applied $"the rules are installed, and no table is: {stopped.Errors}"
+            Directory.Move(away, files)
             do! built.Run $"{restore} --token={root}" |> succeeds
             do! built.Run $"kv get a --token={job}" |> shows "secret"
             do! built.Run "kv get a" |> refused "this site has access rules"
             do! built.Run $"kv get a --token={fired}" |> refused "the token is unknown"
             do! built.Run $"kv get a --token={planted}" |> refused "the token is unknown"
-            let read () = Etcd.KV.KVClient(built.Etcd).Range(Etcd.RangeRequest(Key = bytes "a"), patiently ()) |> ignore
-            Expect.throwsT<RpcException> read "a stranger reads through etcd's API"
+
+            let read (headers: Metadata) =
+                try
+                    let request = Etcd.RangeRequest(Key = bytes "a")
+
+                    Ok(
+                        Etcd.KV
+                            .KVClient(built.Etcd)
+                            .Range(request, CallOptions(headers, Nullable(DateTime.UtcNow + patience)))
+                            .Kvs[0].Value
+                    )
+                with :? RpcException as e ->
+                    Error e.StatusCode
+
+            let ofJob = Metadata()
+            ofJob.Add("authorization", $"Bearer {job}")
+            Expect.equal (read ofJob) (Ok(bytes "secret")) "the job reads through etcd's API"
+            Expect.equal (read (Metadata())) (Error StatusCode.Unauthenticated) "a stranger reads through etcd's API"
 
             do! built.Run $"access revoke job * --token={root}" |> succeeds
             do! built.Run $"access grant job copy admin --token={root}" |> succeeds
@@ -328,11 +534,15 @@ let private ofOlderVersion =
             TarFile.ExtractToDirectory(unpacked, place, false)
             do! regatta $"backup prune {place} --keep 1" |> succeeds
             let! node = fleet.Leader()
-            do! node.Run $"backup restore {place}" |> succeeds
+            let! restored = node.Run $"backup restore {place}"
+            Expect.equal restored.Code ExitCode.Ok restored.Errors
+            Expect.stringContains restored.Errors "everybody can read the tables" "a backup without rules"
+            Expect.stringContains restored.Errors "may lack tables" "a backup that does not say whether it is complete"
             do! node.Run "kv get b -t other" |> shows "2"
             do! node.Run $"backup restore {place} --tables default --replace --yes" |> succeeds
             do! node.Run "kv get a" |> shows "1"
         })
 
 let tests =
-    testList "backups" (tampered :: List.map Tier.medium [ stale; partial; halfWay; slowReader; rules; encrypted; ofOlderVersion ])
+    let withNodes = [ choice; deposed; stale; partial; halfWay; slowReader; rules; encrypted; ofOlderVersion ]
+    testList "backups" ([ tampered; pruning; damagedManifest ] @ List.map Tier.medium withNodes)

@@ -127,6 +127,17 @@ let private lastNode =
             let backups = fleet.Path "backups"
             do! regatta $"backup create {backups} --data-dir {survivor.Data}" |> fails "table 'gone' is missing"
 
+            let ofDefault = (groups |> Array.sortByDescending (fun group -> int64 group.Name))[1]
+
+            for state in ofDefault.GetDirectories() do
+                File.WriteAllText(Path.Combine(state.FullName, "diverged"), "")
+
+            let! plan = regatta $"{recover} --dry-run" |> output
+            Expect.stringContains plan "table default: DIVERGED" "a state that differs from its Raft leader's"
+            Expect.stringContains plan "the right `promote`" "what the certificate needs"
+            do! regatta $"backup create {backups} --data-dir {survivor.Data}" |> fails "table 'default' has diverged"
+            do! regatta $"backup create {backups} --data-dir {survivor.Data} --tables default" |> succeeds
+
             // As after a crash of the command.
             using (NodeDirectory.OpenStopped survivor.Data) _.BeginDetach()
             survivor.Launch()
@@ -143,6 +154,8 @@ let private lastNode =
             do! survivor.Run "kv get a" |> prints "1"
             let! after = survivor.Put("a", "2")
             Expect.isGreaterThan after lost "no revision is used twice"
+            do! survivor.Run $"backup restore {backups} --tables default --as before" |> succeeds
+            do! survivor.Run "kv get -t before a" |> prints "1"
 
             // The former node 2 has the right id and address, and is refused.
             do! survivor.Run $"node add 2={raft site[1].Ports}" |> succeeds
@@ -171,7 +184,8 @@ let private withOtherSites =
             let follower = alone fleet "follower" 3 follows
             Directory.Move(site[2].Data, follower.Data)
             let! plan = regatta $"site recover --data-dir {follower.Data} --yes"
-            Expect.stringContains plan.Errors "this is a follower site" "the plan"
+            Expect.stringContains plan.Errors "as far as this disk knows, this is a follower site" "the plan"
+            Expect.stringContains plan.Errors "regatta site promote --force" "what to do if the site was promoted"
             do! follower.Start()
             let! first = other.Put("a", "2")
             let! second = follower.Put("a", "3")
@@ -207,6 +221,8 @@ let private addresses =
             let! _ = site[0].Put("a", "1")
             do! site[0].Run "node add 2=127.0.0.1:1" |> fails "node 2 is a node of this site already"
             do! site[0].Run "node replace 2 2=127.0.0.1:1" |> fails "node 2 is running"
+            do! site[0].Run "node replace 3 2=127.0.0.1:1" |> fails "node 2 is a node of this site already"
+            do! site[0].Run $"node replace 3 2={raft site[1].Ports}" |> fails "regatta node remove 3"
 
             let ports = Ports.Take()
             let fourth = fleet.Node("leader", ports, "--raft.join=true" :: identity 4 [ 1, site[0].Ports; 2, site[1].Ports; 4, ports ])

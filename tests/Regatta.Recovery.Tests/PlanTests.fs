@@ -50,7 +50,7 @@ let private leases =
             let! ended = client.LeaseGrantAsync(Etcd.LeaseGrantRequest(TTL = 3600L), patiently ())
             let! living = client.LeaseGrantAsync(Etcd.LeaseGrantRequest(TTL = 3600L), patiently ())
 
-            for key in [ "deleted"; "plain"; "written" ] do
+            for key in [ "deleted"; "plain"; "taken"; "written" ] do
                 do! node.Run $"kv put {key} old" |> succeeds
 
             do! node.Run "kv put session old --ttl 1h" |> succeeds
@@ -63,10 +63,24 @@ let private leases =
 
             let! reverted = node.Run $"table revert default --to {before} --yes" |> output
             let! found = content ()
-            Expect.equal found "deleted\told\nlock/b\tb\nplain\told\nwritten\told" "the lock that is held stays, and no other returns"
+
+            Expect.equal
+                found
+                "deleted\told\nlock/b\tb\nplain\told\ntaken\told\nwritten\told"
+                "the lock that is held stays, and no other returns"
+
             Expect.stringContains reverted "changed 1\nskipped 3" "the counts"
 
+            let! locks =
+                Etcd.KV.KVClient(node.Etcd).RangeAsync(Etcd.RangeRequest(Key = bytes "lock/", RangeEnd = bytes "lock0"), patiently ())
+
+            Expect.equal [ for lock in locks.Kvs -> lock.Key, lock.Lease ] [ bytes "lock/b", living.ID ] "the locks through etcd's API"
+
+            // The plan skips this key for its lease, and the lease ends before the confirmation.
+            let! brief = client.LeaseGrantAsync(Etcd.LeaseGrantRequest(TTL = 3600L), patiently ())
+            let! _ = node.Put("taken", "leased", brief.ID)
             let! planned = node.Put("plain", "new")
+            let! _ = client.LeaseRevokeAsync(Etcd.LeaseRevokeRequest(ID = brief.ID), patiently ())
             let! _ = node.Put("written", "meanwhile")
             do! node.Run "kv del deleted" |> succeeds
             let request = V1Ext.PastState(Table = bytes "default", Revision = uint64 before, PlannedAt = uint64 planned)

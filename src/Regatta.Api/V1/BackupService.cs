@@ -1,4 +1,4 @@
-using Google.Protobuf;
+using System.Runtime.CompilerServices;
 using Grpc.Core;
 using Regatta.Api.Transport;
 using Regatta.Protocol.V1Ext;
@@ -25,17 +25,7 @@ internal sealed class BackupService(TableCopies copies, TableRestores restores, 
             CopyRequest first = await NextAsync(requestStream, token);
             if (first.RequestCase != CopyRequest.RequestOneofCase.Table)
                 throw TableFirst.ToException();
-            await copies.CopyAsync(GrpcCall.Of(context), first.Table, ServeAsync, token);
-
-            async Task ServeAsync(TableFiles files, Func<FilePart, Task<ReadOnlyMemory<byte>>> read)
-            {
-                await responseStream.WriteAsync(new CopyResponse { Files = files }, token);
-                while (await MovesOnAsync(requestStream, token))
-                {
-                    ReadOnlyMemory<byte> data = await read(requestStream.Current.Part ?? throw TableFirst.ToException());
-                    await responseStream.WriteAsync(new CopyResponse { Data = UnsafeByteOperations.UnsafeWrap(data) }, token);
-                }
-            }
+            await copies.CopyAsync(GrpcCall.Of(context), first.Table, PartsAsync(requestStream, token), responseStream.WriteAsync, token);
         });
 
     public override Task Restore(IAsyncStreamReader<RestoreRequest> requestStream, IServerStreamWriter<RestoreResponse> responseStream,
@@ -59,6 +49,13 @@ internal sealed class BackupService(TableCopies copies, TableRestores restores, 
 
     public override async Task<RestoreAccessResponse> RestoreAccess(RestoreAccessRequest request, ServerCallContext context) =>
         new() { Installed = await access.RestoreAsync(GrpcCall.Of(context), request.Access, request.DryRun) };
+
+    private static async IAsyncEnumerable<FilePart> PartsAsync(
+        IAsyncStreamReader<CopyRequest> requests, [EnumeratorCancellation] CancellationToken token)
+    {
+        while (await MovesOnAsync(requests, token))
+            yield return requests.Current.Part ?? throw TableFirst.ToException();
+    }
 
     private static async Task<T> NextAsync<T>(IAsyncStreamReader<T> requests, CancellationToken token) =>
         await MovesOnAsync(requests, token) ? requests.Current : throw TableFirst.ToException();

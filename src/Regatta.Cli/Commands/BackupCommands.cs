@@ -59,18 +59,18 @@ internal static class BackupCommands
         return common.Runs(command, async (run, token) =>
         {
             using IBackupStorage storage = place.Open(run);
-            List<string> problems = [];
-            IReadOnlyList<StoredBackup> found = await new BackupSet(storage, run.Context.Clock).ListAsync(problems, token);
-            await run.PrintRowsAsync(Columns, found.SelectMany(static backup => backup.Manifest.Tables, static object?[] (backup, table) =>
+            BackupList found = await new BackupSet(storage, run.Context.Clock).ListAsync(token);
+            await run.PrintRowsAsync(Columns, found.All.SelectMany(static one => one.Manifest.Tables, static object?[] (backup, table) =>
             [
                 backup.Id, table.Name, table.Revision, table.Bytes,
                 table.StalenessMs == BackedUpTable.UnknownStaleness ? null : table.StalenessMs, Complete(backup),
                 BackupPlace.DataTime(backup),
             ]));
-            return problems.Count == 0
+            return found.Unreadable.Count == 0
                 ? ExitCode.Ok
                 : throw new CommandException(
-                    ExitCode.Failed, string.Join("; ", problems), "such backups cannot be restored: check the key, or delete these files");
+                    ExitCode.Failed, string.Join("; ", found.Unreadable.Select(static backup => backup.Problem)),
+                    "such backups cannot be restored: check the key, or delete these files");
         });
     }
 
@@ -86,9 +86,7 @@ internal static class BackupCommands
             BackupSet backups = new(storage, run.Context.Clock);
             StoredBackup backup = run.Get(id).Length > 0
                 ? await backups.FindAsync(run.Get(id), token)
-                : await backups.NewestAsync(static one => one.CountsAsComplete, token)
-                    ?? await backups.NewestAsync(static _ => true, token)
-                    ?? throw new CommandException(ExitCode.Failed, "there are no backups");
+                : Newest(await backups.ListAsync(token)) ?? throw new CommandException(ExitCode.Failed, "there are no backups");
             IReadOnlyList<string> problems = await BackupProgressDisplay.ShowAsync(
                 run.Context, progress => backups.VerifyAsync(backup, progress, token));
             if (problems.Count > 0)
@@ -97,6 +95,10 @@ internal static class BackupCommands
             await run.PrintFieldsAsync(("intact", backup.Id), ("bytes", backup.Manifest.Bytes));
         });
     }
+
+    /// <summary>The newest complete backup, or else the newest of all.</summary>
+    private static StoredBackup? Newest(BackupList backups) =>
+        backups.Certain(backups.NewestFirst.OrderByDescending(static backup => backup.Manifest.CountsAsComplete).FirstOrDefault());
 
     private static Command MakePrune(CommonOptions common)
     {
@@ -111,8 +113,9 @@ internal static class BackupCommands
                 result.AddError("--keep must be at least 1");
         });
         Command command = new("prune",
-            "Delete the backups with the oldest data, and the files that only they had. The backup that was made last stays, and so does "
-                + "the last copy of a table that still exists. Files younger than a day stay until the next time.") { keep };
+            "Delete the backups with the oldest data, and the files that only they had. The backup that was made last stays, and so do "
+                + "the newest access rules and the newest copy of each table that still exists. "
+                + "Files younger than a day stay until the next time.") { keep };
         place.AddTo(command);
         return common.Runs(command, async (run, token) =>
         {

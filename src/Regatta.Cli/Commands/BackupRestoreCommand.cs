@@ -28,7 +28,7 @@ internal static class BackupRestoreCommand
         Command command = new(
             "restore",
             "Restore tables from a backup, at the leader site; its follower sites get them from there. A site without access rules first "
-                + "gets those of the newest complete backup; rules that exist never change. "
+                + "gets the newest rules of any backup; rules that exist never change. "
                 + "A restored table is a new one for sessions and watches.")
         {
             id, tables, name, replace, withoutAccess, bump,
@@ -40,8 +40,8 @@ internal static class BackupRestoreCommand
             using IBackupStorage storage = place.Open(run);
             BackupSet backups = new(storage, run.Context.Clock);
             string[] names = CommaList.Split(run.Get(tables));
-            StoredBackup backup =
-                await (run.Get(id).Length > 0 ? backups.FindAsync(run.Get(id), token) : NewestAsync(backups, names, token));
+            BackupList all = await backups.ListAsync(token);
+            StoredBackup backup = run.Get(id).Length > 0 ? await backups.FindAsync(run.Get(id), token) : Newest(all, names);
             ImmutableArray<BackedUpTable> chosen = Choose(backup, names);
             if (run.Get(name) is not null && chosen.Length != 1)
                 throw CommandException.Usage($"--as is for one table, and {chosen.Length} are to be restored", "name one with --tables");
@@ -54,23 +54,53 @@ internal static class BackupRestoreCommand
                 throw new CommandException(ExitCode.Failed, $"table {taken.Name} exists, and nothing was changed",
                     "restore under another name with --as, or replace it with --replace");
             // Not the rules of an older backup: they may have rights and tokens that were revoked since.
-            StoredBackup? newest = await backups.NewestIntactAsync(static one => one.IsComplete == true, token);
-            StoredBackup? rules = !run.Get(withoutAccess) && await RestoreAccessAsync(run, newest, isDryRun: true, token) ? newest : null;
-            if ((run.Get(replace) || confirmation.IsDryRun(run))
-                && !await confirmation.ConfirmAsync(run, await PlanAsync(run, backup, newest, rules, steps, token), "replace", token))
-                return;
-            if (await RestoreAccessAsync(run, rules, isDryRun: false, token))
+            StoredBackup? rules =
+                !run.Get(withoutAccess) && await RestoreAccessAsync(run, all.NewestRules, isDryRun: true, token) ? all.NewestRules : null;
+            string[] caveats = [.. Caveats(all, backup, chosen, isWhole: names.Length == 0)];
+            if (run.Get(replace) || confirmation.IsDryRun(run))
+            {
+                if (!await confirmation.ConfirmAsync(run, await PlanAsync(run, backup, caveats, rules, steps, token), "replace", token))
+                    return;
+            }
+            else if (caveats.Length > 0)
+            {
+                run.Warn(string.Join("; ", caveats), "`regatta backup list` shows what each backup has");
+            }
+
+            bool hasInstalled = await RestoreAccessAsync(run, rules, isDryRun: false, token);
+            if (hasInstalled)
                 run.Warn($"the access rules and tokens of backup {rules!.Id} are installed", "`regatta access list` shows them");
-            await RestoreAsync(run, backups, backup, steps, run.Get(bump), token);
+            await RestoreAsync(run, backups, backup, steps, run.Get(bump), hasInstalled, token);
         });
     }
 
-    private static async Task<StoredBackup> NewestAsync(BackupSet backups, string[] names, CancellationToken token) =>
-        await backups.NewestAsync(
-            one => names.Length == 0 ? one.CountsAsComplete : !names.Except(one.Tables.Select(static table => table.Name)).Any(), token)
+    private static StoredBackup Newest(BackupList all, string[] names) =>
+        all.Certain(names switch
+        {
+            [] => all.NewestFirst.FirstOrDefault(static one => one.Manifest.CountsAsComplete),
+            [var name] => all.Copies()[name].FirstOrDefault().Backup,
+            _ => all.NewestFirst.FirstOrDefault(one => !names.Except(one.Manifest.Tables.Select(static table => table.Name)).Any()),
+        })
         ?? throw new CommandException(
             ExitCode.Failed, names.Length == 0 ? "there is no complete backup" : $"no backup has {string.Join(" and ", names)}",
             "`regatta backup list` shows what each backup has; choose with --tables or --backup");
+
+    /// <summary>What the restored tables may lack.</summary>
+    /// <param name="isWhole">No tables were named, so the operator expects all of the site's.</param>
+    private static IEnumerable<string> Caveats(BackupList all, StoredBackup backup, ImmutableArray<BackedUpTable> chosen, bool isWhole)
+    {
+        ILookup<string, (StoredBackup Backup, BackedUpTable Table)> copies = all.Copies();
+        foreach (IGrouping<string, string> newer in chosen
+            .SelectMany(table => copies[table.Name].Take(1).Where(copy => copy.Table.IsNewerThan(table)))
+            .GroupBy(static copy => copy.Backup.Id, static copy => copy.Table.Name))
+            yield return $"backup {newer.Key} has a newer copy of table {string.Join(", ", newer)}";
+        foreach (UnreadableBackup other in all.UnreadableAfter(backup))
+            yield return $"backup {other.Id} cannot be read, and may have newer data or access rules";
+        if (isWhole && backup.Manifest.IsComplete != true)
+            yield return $"backup {backup.Id} is not known to be complete, and may lack tables";
+        if (all.NewestRules is null)
+            yield return "no backup here records access rules: unless this site has rules, everybody can read the tables";
+    }
 
     /// <returns>Whether the site gets the rules of <paramref name="backup"/>: it has some, and the site has none.</returns>
     private static async Task<bool> RestoreAccessAsync(Invocation run, StoredBackup? backup, bool isDryRun, CancellationToken token)
@@ -96,23 +126,19 @@ internal static class BackupRestoreCommand
         return names.Length == 0 ? backup.Manifest.Tables : [.. backup.Manifest.Tables.Where(table => names.Contains(table.Name))];
     }
 
-    /// <param name="newest">The complete backup with the newest data.</param>
     /// <param name="rules">The backup whose access rules the site gets.</param>
     private static async Task<List<string>> PlanAsync(
-        Invocation run, StoredBackup backup, StoredBackup? newest, StoredBackup? rules, Step[] steps, CancellationToken token)
+        Invocation run, StoredBackup backup, string[] caveats, StoredBackup? rules, Step[] steps, CancellationToken token)
     {
         TimeSpan age = run.Context.Clock.GetUtcNow() - backup.Manifest.AsOf;
         List<string> plan =
         [
             $"restore backup {backup.Id}, whose data is "
                 + (BackupPlace.DataTime(backup) is { } time ? $"of {time}, {age.TotalMinutes:0} min ago" : "of unknown age"),
+            .. caveats,
         ];
-        if (newest?.Manifest.AsOf > backup.Manifest.AsOf)
-            plan.Add($"backup {newest.Id} has newer data, of {BackupPlace.DataTime(newest)}");
         if (rules is not null)
             plan.Add($"first install the access rules and tokens of backup {rules.Id}: this site has no rules");
-        else if (newest is null)
-            plan.Add("no backup here records access rules: unless this site has rules, everybody can read the tables");
         foreach (Step step in steps)
             plan.Add(step.Replaces
                 ? $"replace table {step.Name}, which has {await KeyCount.ReadAsync(run, step.Name, KeySelection.All, token)}, "
@@ -123,8 +149,9 @@ internal static class BackupRestoreCommand
         return plan;
     }
 
+    /// <param name="hasChanged">The command has changed the site already.</param>
     private static async Task RestoreAsync(
-        Invocation run, BackupSet backups, StoredBackup backup, Step[] steps, ulong bump, CancellationToken token)
+        Invocation run, BackupSet backups, StoredBackup backup, Step[] steps, ulong bump, bool hasChanged, CancellationToken token)
     {
         RestoreCall call = (table, read, cancelled) => run.Client.Backups.RestoreAsync(new(table) { BumpRevision = bump }, read, cancelled);
         List<object?[]> rows = [];
@@ -137,9 +164,9 @@ internal static class BackupRestoreCommand
                 rows.Add([step.Name, restored.Revision, backup.Id]);
             }
         }
-        catch (Exception e) when (steps.Length > 1)
+        catch (Exception e) when (steps.Length > 1 || hasChanged)
         {
-            throw Stopped(ErrorReport.Describe(e, token), backup, [.. steps.Select(static step => step.Name)], rows.Count);
+            throw Stopped(ErrorReport.Describe(e, token), backup, [.. steps.Select(static step => step.Name)], rows.Count, hasChanged);
         }
         finally
         {
@@ -149,7 +176,8 @@ internal static class BackupRestoreCommand
     }
 
     /// <summary>Says what a restore has done before it failed. The exit code promises "nothing was changed" only if that is true.</summary>
-    private static CommandException Stopped((int Code, string Message, string Hint) failure, StoredBackup backup, string[] names, int done)
+    private static CommandException Stopped(
+        (int Code, string Message, string Hint) failure, StoredBackup backup, string[] names, int done, bool hasChanged)
     {
         bool isUnchanged = failure.Code is ExitCode.Failed or ExitCode.Usage or ExitCode.Unreachable;
         string[] left = names[(failure.Code == ExitCode.Applied ? done + 1 : done)..];
@@ -159,7 +187,7 @@ internal static class BackupRestoreCommand
                 : $"unknown: {left[0]}; not restored: {List(left[1..])}");
         string next = left.Length == 0 ? "" : $"continue with --backup {backup.Id} --tables {string.Join(',', left)}";
         return new CommandException(
-            isUnchanged && done > 0 ? ExitCode.Applied : failure.Code,
+            isUnchanged && (done > 0 || hasChanged) ? ExitCode.Applied : failure.Code,
             $"the restore stopped ({state}). Table {names[done]}: {failure.Message}",
             string.Join("; ", ((string[])[failure.Hint, next]).Where(static part => part.Length > 0)));
 

@@ -56,18 +56,24 @@ internal static class SiteRecoverCommand
         yield return $"node {disk.NodeId} becomes the only node of its site; the data directories of the other nodes can never join it";
         foreach (DiskTable table in disk.Tables)
         {
-            yield return table.Problem is { } problem
-                ? $"table {table.Name}: MISSING on this disk: {problem}"
-                : $"table {table.Name}: this disk has it up to revision {table.Revision}";
+            yield return table switch
+            {
+                { Problem: { } problem } => $"table {table.Name}: MISSING on this disk: {problem}",
+                { HasDiverged: true } => $"table {table.Name}: DIVERGED from the other nodes, so its revision {table.Revision} may be "
+                    + "wrong; prefer another disk, or restore the table from a backup afterwards",
+                _ => $"table {table.Name}: this disk has it up to revision {table.Revision}",
+            };
         }
 
         if (!disk.Leads)
         {
-            yield return "this is a follower site: nothing is lost, and it fetches what it lacks from the leader site";
+            yield return "as far as this disk knows, this is a follower site: it fetches what it lacks from the leader site";
+            yield return "if the site was promoted after this node stopped, run `regatta site promote --force` when the node runs";
             yield break;
         }
 
         yield return "this is the leader site: at its start the node promotes it by force, and later writes of the lost nodes are given up";
+        yield return "with TLS between sites, the node's certificate must keep the right `promote`";
         yield return disk.OtherSites.IsEmpty
             ? "no other site is known; the disk of another node may have more: compare with --dry-run"
             : $"before that it takes what it lacks from the sites that it reaches at {string.Join(", ", disk.OtherSites)}";

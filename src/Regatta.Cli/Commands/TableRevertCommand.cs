@@ -48,6 +48,9 @@ internal static class TableRevertCommand
             }
 
             await confirmation.ConfirmAsync(run, [.. plan, "--dry-run lists the keys"], run.Get(name), token);
+            // A time could mean another revision by now.
+            if (state.StateCase == PastState.StateOneofCase.TimeMs)
+                state.Revision = pages[0].Revision;
             state.PlannedAt = pages[0].Header.Revision;
             RevertResponse reply = await run.Client.History.RevertAsync(state, token);
             await run.PrintFieldsAsync(("revision", reply.Header.Revision), ("changed", reply.Changed), ("skipped", reply.Skipped),

@@ -72,8 +72,9 @@ internal sealed partial class BackupSchedule(
         int rank = site.Nodes.IndexOf(server.RaftNodeId);
         TimeSpan turn = _options.Interval / 4;
         StoredBackup? last = await backups.LastOfNodesAsync(catalogue.History, token);
-        if (last is null || await backups.NewestIntactAsync(static one => one.Node is not null, token) is not { } newest)
-            return _start + rank * turn - time.GetUtcNow();
+        // The backups of a deposed leader site do not count.
+        if (last is null || await backups.NewestOfNodesAsync((ulong)catalogue.Group.Reader.Epoch.Number, token) is not { } newest)
+            return (_lastOwn > _start ? _lastOwn + _options.Interval : _start + rank * turn) - time.GetUtcNow();
         Volatile.Write(ref _newest, newest.Manifest.AsOf.UtcTicks);
         // A stale node would otherwise repeat its backup without a pause.
         bool isFresh = tables.IsFresherThan(_options.Interval);

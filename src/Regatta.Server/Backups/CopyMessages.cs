@@ -3,6 +3,7 @@ using Google.Protobuf;
 using Regatta.Core;
 using Regatta.Protocol.V1Ext;
 using Regatta.Replication;
+using Regatta.Server.Catalogue;
 using Regatta.Tables.Snapshots;
 
 namespace Regatta.Server.Backups;
@@ -15,7 +16,8 @@ internal static class CopyMessages
     private const int HashBytes = 16;
     private const ulong MostBytes = 1UL << 40;
 
-    public static TableFiles Write(SnapshotManifest manifest)
+    /// <param name="epoch">Number of a site epoch that the table had reached. Manifests do not record it.</param>
+    public static TableFiles Write(SnapshotManifest manifest, long epoch)
     {
         AppliedState state = manifest.Applied;
         TableFiles message = new()
@@ -26,6 +28,7 @@ internal static class CopyMessages
             ChainHash = WireBytes.Hash(state.Chain.Value),
             LogIndex = (ulong)state.Index,
             LogTerm = (ulong)state.Term,
+            Epoch = (ulong)Math.Max(epoch, CatalogueKeys.EpochOf(state.Incarnation.Number)),
         };
         message.Files.AddRange(manifest.Files.Select(
             static file => new TableFile { Name = file.Name, Bytes = (ulong)file.Bytes, Hash = WireBytes.Hash(file.Hash) }));

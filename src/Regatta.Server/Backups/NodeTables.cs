@@ -32,14 +32,17 @@ internal sealed class NodeTables(
     public CatalogueCopy ReadCatalogue()
     {
         served.ThrowUnlessListed();
+        // Before the content: a copy must not claim an epoch that it lacks.
+        long epoch = catalogue.Group.Reader.Epoch.Number;
         CatalogueState state = catalogue.Read();
         using ITableView view = catalogue.Group.Reader.OpenView();
-        return CopyOf(state, view);
+        return CopyOf(state, epoch, view);
     }
 
     /// <param name="view">The catalogue at the revision of <paramref name="state"/>, or a later one.</param>
-    public static CatalogueCopy CopyOf(CatalogueState state, ITableView view) => new()
+    public static CatalogueCopy CopyOf(CatalogueState state, long epoch, ITableView view) => new()
     {
+        Epoch = (ulong)epoch,
         Revision = (ulong)state.Revision,
         Tables = { state.Tables.Select(static table => table.Name) },
         Access = AccessRecords.Copy(AccessRecords.Read(view)),
@@ -50,8 +53,9 @@ internal sealed class NodeTables(
     {
         // Before the revision is read: the copy has at least what the bound promises.
         TimeSpan? staleness = freshness.StalenessAtBarrier(table);
+        long epoch = table.Group.Reader.Epoch.Number;
         TableCopy copy = await groups.CopyAsync(table.Group.GroupId, table.Group.Reader.Revision, cancellationToken);
-        TableFiles files = CopyMessages.Write(copy.Manifest);
+        TableFiles files = CopyMessages.Write(copy.Manifest, epoch);
         if (freshness.IsKnown)
             files.StalenessMs = staleness is { } known ? (ulong)Freshness.Milliseconds(known) : BackedUpTable.UnknownStaleness;
         return (copy, files);

@@ -32,10 +32,11 @@ internal sealed class TableCopies(
     }
 
     /// <summary>Copies the files of a table with every write that was acknowledged before.</summary>
-    /// <param name="serve">Gets the list of files, and a function that reads a part of one. The copy is deleted when it ends.</param>
+    /// <param name="parts">What the client asks for after it has the list of files. The copy is deleted when this ends.</param>
+    /// <param name="send">Gets the list of files, and then the bytes of each part.</param>
     /// <exception cref="IOException">The node cannot make a copy now.</exception>
     public async Task CopyAsync(
-        Call call, string name, Func<TableFiles, Func<FilePart, Task<ReadOnlyMemory<byte>>>, Task> serve, CancellationToken token)
+        Call call, string name, IAsyncEnumerable<FilePart> parts, Func<CopyResponse, CancellationToken, Task> send, CancellationToken token)
     {
         access.Authorize(call, RequiredAccess.ReadAll(name));
         ServedTable table = tables.Get(ByteString.CopyFromUtf8(name));
@@ -45,10 +46,23 @@ internal sealed class TableCopies(
                 await table.Group.BarrierAsync(deadline);
             (TableCopy copy, TableFiles files) = await source.OpenAsync(table, token);
             await using (copy)
-                await serve(files, part => copy.ReadAsync(
-                    (int)Math.Min(part.File, int.MaxValue), (long)Math.Min(part.Offset, long.MaxValue),
-                    (int)Math.Min(part.Count, int.MaxValue), token));
+            {
+                await SendAsync(new CopyResponse { Files = files });
+                await foreach (FilePart part in parts.WithCancellation(token))
+                {
+                    ReadOnlyMemory<byte> data = await copy.ReadAsync(
+                        (int)Math.Min(part.File, int.MaxValue), (long)Math.Min(part.Offset, long.MaxValue),
+                        (int)Math.Min(part.Count, int.MaxValue), token);
+                    await SendAsync(new CopyResponse { Data = UnsafeByteOperations.UnsafeWrap(data) });
+                }
+            }
         });
+
+        async Task SendAsync(CopyResponse reply)
+        {
+            using TimeLimit stalled = new(options.ApiStallTimeout, time, token);
+            await send(reply, stalled.Token);
+        }
     }
 
     /// <summary>Sends a backup of a table as a tar archive, followed by its SHA-256 hash.</summary>
@@ -59,7 +73,9 @@ internal sealed class TableCopies(
         await _limit.RunAsync(ClientOf(call), () => SendArchiveAsync(call, name, reauthorize, send));
     }
 
-    private string ClientOf(Call call) => access.CallerOf(call) is { Name: { Length: > 0 } name } ? name : call.Peer;
+    /// <summary>Its name, or else its address without the port: one client can open many connections.</summary>
+    private string ClientOf(Call call) =>
+        access.CallerOf(call) is { Name: { Length: > 0 } name } ? name : call.Peer[..(call.Peer.LastIndexOf(':') + 1)];
 
     private async Task SendArchiveAsync(
         Call call, ByteString name, Action reauthorize, Func<ReplyHeader, ReadOnlyMemory<byte>, long, CancellationToken, Task> send)

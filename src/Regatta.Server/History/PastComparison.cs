@@ -19,6 +19,19 @@ internal readonly record struct KeyDifference(ReadOnlyMemory<byte> Key, KeyRecor
 /// <param name="Skipped">Number of keys that differ and are not in <c>Keys</c>, because they have a lease or had one then.</param>
 internal sealed record PastDifference(long Now, long Then, IReadOnlyList<KeyDifference> Keys, int Skipped);
 
+/// <summary>What a comparison returns.</summary>
+internal enum Compared
+{
+    /// <summary>The keys without a lease, with their earlier values.</summary>
+    Keys,
+
+    /// <summary>Also their present values.</summary>
+    PresentValues,
+
+    /// <summary>Also the keys that have a lease or had one.</summary>
+    LeasedKeys,
+}
+
 /// <summary>Compares a table with its earlier state, or with another table. Thread-safe.</summary>
 internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions options)
 {
@@ -33,10 +46,9 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
     /// <summary>Each holds what it has found.</summary>
     private SemaphoreSlim Turns { get; } = new(2);
 
-    /// <param name="withValues">Also the present values.</param>
     /// <exception cref="ServerException">The changelog does not reach back so far, or too much has changed.</exception>
     /// <exception cref="OperationCanceledException">Cancelled.</exception>
-    public Task<PastDifference> WithRevisionAsync(ITableReader table, long revision, bool withValues, CancellationToken token) =>
+    public Task<PastDifference> WithRevisionAsync(ITableReader table, long revision, Compared compared, CancellationToken token) =>
         InTurnAsync(
             async () =>
             {
@@ -44,7 +56,7 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
                 if (revision > view.Revision)
                     throw ServerError.Invalid($"the table is at revision {view.Revision}, and has no revision {revision} yet")
                         .ToException();
-                Differences found = new(this, withValues);
+                Differences found = new(this, compared);
                 try
                 {
                     PastRecords past = new(table, revision, view.Revision);
@@ -74,7 +86,7 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
             token);
 
     /// <inheritdoc cref="WithRevisionAsync"/>
-    public Task<PastDifference> WithTableAsync(ITableReader table, ITableReader other, bool withValues, CancellationToken token) =>
+    public Task<PastDifference> WithTableAsync(ITableReader table, ITableReader other, Compared compared, CancellationToken token) =>
         InTurnAsync(
             async () =>
             {
@@ -82,7 +94,7 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
                 using ITableView past = other.OpenView();
                 using ITableCursor now = view.Scan(KeyRange.From(default));
                 using ITableCursor then = past.Scan(KeyRange.From(default));
-                Differences found = new(this, withValues);
+                Differences found = new(this, compared);
                 bool hasNow = now.MoveNext();
                 bool hasThen = then.MoveNext();
                 await scheduler.RunAsync(
@@ -114,7 +126,7 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
             token);
 
     /// <summary>What is only shown may be larger by the present values.</summary>
-    private long MostHeld(bool withValues) => withValues ? 8 * options.MaxRequestBytes : options.MaxRequestBytes;
+    private long MostHeld(Compared compared) => compared == Compared.PresentValues ? 8 * options.MaxRequestBytes : options.MaxRequestBytes;
 
     private async Task<PastDifference> InTurnAsync(Func<Task<PastDifference>> compare, CancellationToken token)
     {
@@ -130,7 +142,7 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
     }
 
     /// <summary>Collects the keys that differ, and fails the comparison when they exceed the limits on count or size.</summary>
-    private sealed class Differences(PastComparison comparison, bool withValues)
+    private sealed class Differences(PastComparison comparison, Compared compared)
     {
         private long _bytes;
 
@@ -143,15 +155,16 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
             if (now is null ? then is null : then is not null && now.Value.Span.SequenceEqual(then.Value.Span))
                 return;
             // Such a key says that its holder is alive. Deleting it breaks a lock that is held; bringing it back makes one that never ends.
-            if (now is { Header.Lease: not 0 } || then is { Header.Lease: not 0 })
+            if (compared != Compared.LeasedKeys && (now is { Header.Lease: not 0 } || then is { Header.Lease: not 0 }))
             {
                 Skipped++;
                 return;
             }
 
-            KeyDifference found = new(key, withValues ? now : now is null ? null : new KeyRecord(key, now.Header, default), then);
+            KeyDifference found = new(
+                key, compared == Compared.PresentValues || now is null ? now : new KeyRecord(key, now.Header, default), then);
             Keys.Add(found);
-            if (Keys.Count > MostKeys || (_bytes += found.Bytes) > comparison.MostHeld(withValues))
+            if (Keys.Count > MostKeys || (_bytes += found.Bytes) > comparison.MostHeld(compared))
                 throw comparison._tooMuch.ToException();
         }
     }

@@ -44,7 +44,7 @@ internal sealed class TableHistory(
         ServedTable table = tables.Get(name);
         using (CallDeadline deadline = deadlines.Start(call))
             await table.Group.BarrierAsync(deadline);
-        PastDifference found = await FindAsync(table, state, withValues: true, call.Cancellation);
+        PastDifference found = await FindAsync(table, state, Compared.PresentValues, call.Cancellation);
 
         List<KeyDifference> page = [];
         long bytes = 0;
@@ -78,7 +78,7 @@ internal sealed class TableHistory(
         PastDifference found;
         try
         {
-            found = await FindAsync(table, state, withValues: false, deadline.Token);
+            found = await FindAsync(table, state, Compared.Keys, deadline.Token);
             if (plannedAt < found.Now)
                 found = await WithoutChangesAfterAsync(plannedAt.Value, found, table, deadline.Token);
         }
@@ -157,27 +157,27 @@ internal sealed class TableHistory(
         long revision, PastDifference found, ServedTable table, CancellationToken token)
     {
         // A key that was deleted since has no mod revision.
-        PastDifference since = await comparison.WithRevisionAsync(table.Group.Reader, revision, withValues: false, token);
+        PastDifference since = await comparison.WithRevisionAsync(table.Group.Reader, revision, Compared.LeasedKeys, token);
         HashSet<ReadOnlyMemory<byte>> changed = new(since.Keys.Select(static one => one.Key), KeyComparer.Instance);
         return found with { Keys = [.. found.Keys.Where(one => !(one.Now?.Header.ModRevision > revision) && !changed.Contains(one.Key))] };
     }
 
-    private async Task<PastDifference> FindAsync(ServedTable table, EarlierState? state, bool withValues, CancellationToken token)
+    private async Task<PastDifference> FindAsync(ServedTable table, EarlierState? state, Compared compared, CancellationToken token)
     {
         switch (state)
         {
             case EarlierState.AtRevision at:
-                return await comparison.WithRevisionAsync(table.Group.Reader, at.Revision, withValues, token);
+                return await comparison.WithRevisionAsync(table.Group.Reader, at.Revision, compared, token);
             case EarlierState.AtTime at:
                 return await comparison.WithRevisionAsync(
-                    table.Group.Reader, await RevisionAtAsync(table, at.Milliseconds, token), withValues, token);
+                    table.Group.Reader, await RevisionAtAsync(table, at.Milliseconds, token), compared, token);
             case EarlierState.OfTable of:
                 ServedTable other = tables.Get(ByteString.CopyFromUtf8(of.Name));
                 BarrierOutcome barrier = await other.Group.ReadBarrierAsync(token);
                 if (!barrier.Succeeded)
                     throw new ServerError(ErrorKind.Unavailable, $"table '{other.Name}' cannot be read now: {barrier.Reason}")
                         .ToException();
-                return await comparison.WithTableAsync(table.Group.Reader, other.Group.Reader, withValues, token);
+                return await comparison.WithTableAsync(table.Group.Reader, other.Group.Reader, compared, token);
             default:
                 throw NoState.ToException();
         }

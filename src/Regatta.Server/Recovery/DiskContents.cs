@@ -11,4 +11,11 @@ public sealed record DiskContents(long NodeId, bool Leads, ImmutableArray<DiskTa
 /// <summary>One table in the data directory of a stopped node.</summary>
 /// <param name="Revision">The last revision that the disk has.</param>
 /// <param name="Problem">Why the disk has no complete state of the table; null: it has one.</param>
-public sealed record DiskTable(string Name, long Revision, string? Problem);
+public sealed record DiskTable(string Name, long Revision, string? Problem)
+{
+    /// <summary>The node has found that its state differs from that of the other nodes, so it may be wrong.</summary>
+    public bool HasDiverged { get; init; }
+
+    /// <summary>Number of the site epoch that the table has reached.</summary>
+    internal long Epoch { get; init; }
+}

@@ -13,7 +13,11 @@ internal sealed class DiskTables(
 {
     public string? Node => null;
 
-    public Task<CatalogueCopy> CopyCatalogueAsync(CancellationToken cancellationToken) => Task.FromResult(catalogue);
+    public Task<CatalogueCopy> CopyCatalogueAsync(CancellationToken cancellationToken) =>
+        disk.Tables.FirstOrDefault(static table => table.HasDiverged) is { } diverged
+            ? throw new IOException(
+                $"table '{diverged.Name}' has diverged from the other nodes on this disk: use another disk, or name tables with --tables")
+            : Task.FromResult(catalogue);
 
     public Task<ICopiedTable?> CopyAsync(string table, CancellationToken cancellationToken)
     {
@@ -22,7 +26,7 @@ internal sealed class DiskTables(
         if (found.Problem is { } problem)
             throw new IOException($"table '{table}' is missing on this disk: {problem.TrimEnd('.')}. Name the others with --tables");
         (string directory, SnapshotManifest manifest) = checkpoint(table, cancellationToken);
-        TableFiles files = CopyMessages.Write(manifest);
+        TableFiles files = CopyMessages.Write(manifest, found.Epoch);
         files.StalenessMs = BackedUpTable.UnknownStaleness;
         return Task.FromResult<ICopiedTable?>(new Copy(directory, files));
     }

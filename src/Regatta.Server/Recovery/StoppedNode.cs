@@ -93,7 +93,7 @@ public sealed class StoppedNode : IDisposable
         CatalogueCopy catalogue = groups.Read(CatalogueSpec, store =>
         {
             using ITableView view = store.OpenView();
-            return NodeTables.CopyOf(_catalogue, view);
+            return NodeTables.CopyOf(_catalogue, _epoch.Number, view);
         });
         return new DiskTables(Contents, catalogue, (name, token) =>
             groups.Checkpoint(SpecOf(_catalogue.Tables.First(table => table.Name == name).GroupId, name), token));
@@ -143,7 +143,13 @@ public sealed class StoppedNode : IDisposable
         try
         {
             if (await groups.DetachAsync(group) is { } state)
-                return new DiskTable(group.Name, state.Revision, Problem: null);
+            {
+                return new DiskTable(group.Name, state.Revision, Problem: null)
+                {
+                    HasDiverged = groups.HasDiverged(group.GroupId),
+                    Epoch = groups.Read(group, static store => store.Epoch.Number),
+                };
+            }
         }
         catch (Exception e) when (e is StorageException or InvalidDataException)
         {

@@ -66,6 +66,10 @@ public sealed class OfflineGroups : IDisposable
         return flushed;
     }
 
+    /// <summary>Whether the node has found that its state of a group differs from its Raft leader's.</summary>
+    public bool HasDiverged(long groupId) =>
+        _log.ReadHardState(groupId) is { } hard && DivergedMark.IsIn(_directory.States(groupId).PathOf(hard.State));
+
     /// <summary>Opens the group's table for the time of one read.</summary>
     /// <exception cref="StorageException">The table is damaged.</exception>
     public T Read<T>(GroupSpec spec, Func<TableStore, T> read)
