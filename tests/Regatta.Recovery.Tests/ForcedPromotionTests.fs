@@ -177,7 +177,7 @@ let private deposed =
             do! next.Stop()
 
             leader.Launch()
-            do! says leader "site promote --force --dry-run" "which has followed a later leader site"
+            do! says leader "site promote --force --dry-run" "later leader site; the promotion is refused if"
             let! refused = leader.Run "site promote --force --yes"
             Expect.stringContains refused.Errors "Promote third instead" "the refusal"
             do! leader.Run "site promote --force --yes --skip-sites third" |> succeeds

@@ -9,10 +9,10 @@ internal static class PromotionPlanText
     [
         "this site becomes the leader site; all other sites follow it",
         .. plan.Sites.Select(Line),
-        Line("the catalogue (tables and access rules)", plan.Tables[0], withAge: false),
+        Line("the catalogue (tables and access rules)", plan.Tables[0], isCatalogue: true),
         .. plan.Tables.Skip(1).Select(static table => table.Missing.Length > 0
             ? $"table {table.Name} is missing: {table.Missing}. If you give it up, it is removed, and sites that have a copy quarantine it"
-            : Line($"table {table.Name}", table, withAge: true)),
+            : Line($"table {table.Name}", table, isCatalogue: false)),
     ];
 
     private static string Line(AskedSite site) => site switch
@@ -22,14 +22,17 @@ internal static class PromotionPlanText
         _ => $"site {site.Name} answers",
     };
 
-    private static string Line(string subject, PlannedTable table, bool withAge)
+    private static string Line(string subject, PlannedTable table, bool isCatalogue)
     {
+        string ownChanges = isCatalogue
+            ? "the promotion is refused if this site has changes that the other lacks"
+            : "changes that only this site has are given up";
         string better = table.BestSite.Length > 0 ? $", and first fetches up to {table.BestRevision} from site {table.BestSite}" : "";
-        string own = table.GivesUpOwn ? ", which has followed a later leader site; changes that only this site has are given up" : "";
+        string own = table.GivesUpOwn ? $", which has followed a later leader site; {ownChanges}" : "";
         string lost = table.FormerLeaderRevision > table.BestRevision
             ? $"; revisions {table.BestRevision + 1} to {table.FormerLeaderRevision} are lost"
             : "";
-        string age = !withAge ? ""
+        string age = isCatalogue ? ""
             : table.HasStalenessMs ? $"; writes of the last {(table.StalenessMs / 1000) + 1} s may be lost"
             : "; its age is unknown";
         return $"{subject}: this site has revision {table.Revision}{better}{own}{lost}{age}";

@@ -88,12 +88,15 @@ internal static class SiteNodeCommands
             if (before.FirstOrDefault(known => known.NodeId == old) is not { } replaced)
                 throw new CommandException(ExitCode.Failed, $"node {old} is no node of this site", "`regatta node list` lists the nodes");
             if (node.Id != old)
+            {
                 ThrowIfTaken(node, before);
-            // Otherwise a mistyped id would remove a node without a plan, and add none.
-            if (node.Id != old && replaced.State != SiteNode.Types.State.Leaving
-                && before.Any(known => known.NodeId == node.Id && known.State == SiteNode.Types.State.Member))
-                throw new CommandException(ExitCode.Failed, $"node {node.Id} has joined already",
-                    $"if it is the new node, finish with `regatta node remove {old}`");
+                // Otherwise a mistyped id would remove a node without a plan, and add none.
+                if (replaced.State != SiteNode.Types.State.Leaving
+                    && before.Any(known => known.NodeId == node.Id && known.State == SiteNode.Types.State.Member))
+                    throw new CommandException(ExitCode.Failed, $"node {node.Id} has joined already",
+                        $"if it is the new node, finish with `regatta node remove {old}`");
+            }
+
             if (!before.Any(known => known.NodeId == node.Id && known.Address == node.Address))
                 Explain(node, (await run.Client.Site.ChangeNodeAsync(node.Id, node.Address, token)).Nodes, run.Context);
             if (node.Id != old)
