@@ -21,8 +21,10 @@ let private put (recent: RecentHeaders) (key: string) (number: int64) =
     let written = header number
     recent.Put(ReadOnlySpan(utf8 key), &written)
 
+/// All tables of a process share the cache, so a test that runs at the same time could push out a header that was just put.
 let tests =
-    testList
+    testSequenced
+    <| testList
         "Recent headers"
         [ testCase "contain the last put, and never an older one"
           <| fun () ->
