@@ -9,6 +9,7 @@ let main argv =
     let tests =
         [ Tier.medium DifferentialTests.tests
           ClientTests.tests
+          Tier.medium LargeRevisionTests.tests
           LeaseTests.tests
           Tier.medium ObjectTests.tests
           Tier.medium LockTests.tests

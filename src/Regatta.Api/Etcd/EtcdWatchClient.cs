@@ -235,7 +235,7 @@ internal sealed class EtcdWatchClient(
                     CancelReason = end.Error.Kind != ErrorKind.Cancelled && end.Oldest == 0 ? end.Error.Message : "",
                 };
                 break;
-            case WatchMessage.Changes { Events.IsEmpty: false } changes:
+            case WatchMessage.Changes changes:
                 if (!watch.Add(changes.Events))
                     throw TooLarge.ToException();
                 // All events of a revision are in one message, unless the client wants large ones in parts.
@@ -247,9 +247,8 @@ internal sealed class EtcdWatchClient(
                     yield return part;
                 }
 
-                break;
-            case WatchMessage.Changes progress when watch.Request.ProgressNotify:
-                yield return new WatchResponse { Header = table.Header(progress.Header), WatchId = watch.Id };
+                if (changes.Events.IsEmpty && watch.Request.ProgressNotify)
+                    yield return new WatchResponse { Header = table.Header(changes.Header), WatchId = watch.Id };
                 break;
         }
     }
@@ -284,6 +283,9 @@ internal sealed class EtcdWatchClient(
         private readonly bool _wantsDeletes = !request.Filters.Contains(WatchCreateRequest.Types.FilterType.Nodelete);
         private readonly List<Event> _events = [];
         private long _bytes;
+
+        /// <summary>The last message was a fragment, so the client waits for the rest.</summary>
+        private bool _owesFragment;
 
         public long Id => id;
 
@@ -330,8 +332,12 @@ internal sealed class EtcdWatchClient(
             }
 
             part.Fragment = more;
-            if (_events.Count > 0)
+            if (_events.Count > 0 || (_owesFragment && !more))
+            {
+                _owesFragment = more;
                 yield return part;
+            }
+
             _events.Clear();
             _bytes = 0;
         }

@@ -59,6 +59,9 @@ public sealed class Watch
     /// <summary>The same with the last item.</summary>
     private (long Revision, long Events) _withLast;
 
+    /// <summary>The last item did not complete its revision.</summary>
+    private bool _isRevisionOpen;
+
     /// <param name="isReady">Called when <see cref="Next"/> may return something, once until it is called. Must not block.</param>
     internal Watch(TableWatches table, WatchedKeys keys, WatchStart start, Action<Watch> isReady)
     {
@@ -115,7 +118,8 @@ public sealed class Watch
         lock (_gate)
             _isScheduled = false;
         WatchItem? item = _rest ?? NextEvents();
-        if (item is WatchItem.Events all && (_previous is not null || all.Items.Sum(static change => (long)change.Bytes) > MessageBytes))
+        if (item is WatchItem.Events all
+            && (_rest is not null || _previous is not null || all.Items.Sum(static change => (long)change.Bytes) > MessageBytes))
             item = Piece(all);
         if (item is WatchItem.Events events)
             Count(events);
@@ -139,7 +143,7 @@ public sealed class Watch
 
     private void Count(WatchItem.Events events)
     {
-        _beforeLast = _withLast;
+        (_beforeLast, _isRevisionOpen) = (_withLast, !events.IsComplete);
         int ofLast = events.Items.Count(change => change.Revision == events.Revision);
         _withLast =
             events.IsComplete ? default : (events.Revision, ofLast + (_beforeLast.Revision == events.Revision ? _beforeLast.Events : 0));
@@ -258,6 +262,11 @@ public sealed class Watch
                     case ChangelogRead.Records { Items: var records } when Events(records) is { } events:
                         Schedule();
                         return events;
+                    // The last item has announced more events of its revision, and the rest of that revision has none for these keys.
+                    case ChangelogRead.Records when _isRevisionOpen && _next > _withLast.Revision:
+                        _isRevisionOpen = false;
+                        Schedule();
+                        return new WatchItem.Progress(_next - 1, _before);
                     case ChangelogRead.Compacted compacted:
                         return Ended(new WatchEnd.Compacted(compacted.Oldest));
                     case ChangelogRead.CaughtUp:
