@@ -75,6 +75,14 @@ let all =
                       "in the end"
               })
 
+          testCaseTask "removes no node if its replacement is a member already" (fun () ->
+              task {
+                  use! site = seeing [ two @ [ joined ]; [ two[0]; joined ] ]
+                  let! refused = Run.at site [ "node"; "replace"; "2"; "4=host-4:8445" ]
+                  Expect.stringContains refused.Errors "node 4 has joined already" "the refusal"
+                  Expect.isEmpty (changes site) "changes of the site"
+              })
+
           testCaseTask "gives a node another address" (fun () ->
               task {
                   use! site = seeing [ two ]
