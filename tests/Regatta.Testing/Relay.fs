@@ -110,7 +110,8 @@ type Relay() =
             with
             | :? OperationCanceledException
             | :? SocketException
-            | :? ObjectDisposedException -> ()
+            // The listener was stopped between two connections.
+            | :? InvalidOperationException -> ()
         }
 
     member _.Address = $"http://127.0.0.1:{(listener.LocalEndpoint :?> IPEndPoint).Port}"
