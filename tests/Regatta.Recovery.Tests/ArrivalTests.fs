@@ -180,6 +180,10 @@ let private replacement =
                     Expect.equal found "before" "in a session that has seen it"
                     let! watch = etcdWatch follower (before + 1L)
                     Expect.isTrue (watch.Created && not watch.Canceled) "a watch after that read"
+                    let soon = Grpc.Core.CallOptions(deadline = Nullable(DateTime.UtcNow.AddSeconds 3.))
+                    let newest = Etcd.KV.KVClient(follower.Etcd).RangeAsync(Etcd.RangeRequest(Key = bytes "always"), soon).ResponseAsync
+                    let! _ = Task.WhenAny newest
+                    Expect.isTrue newest.IsFaulted "a linearizable read of etcd's API: the next serializable one would be older"
                     do! isRefused follower "kv get always --linearizable"
                     do! isRefused follower "kv get always --max-staleness 1ms"
                 }

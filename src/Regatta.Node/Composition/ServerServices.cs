@@ -105,7 +105,7 @@ internal static class ServerServices
         });
 
     private static IServiceCollection AddData(this IServiceCollection services) => services
-        .AddAll(typeof(Router), typeof(Sessions), typeof(FollowerHistoryCheck), typeof(HotKeys))
+        .AddAll(typeof(Router), typeof(Sessions), typeof(CatchUp), typeof(FollowerHistoryCheck), typeof(HotKeys))
         .AddAll(typeof(WritePipeline), typeof(LocalWrites), typeof(ForwardedWrites), typeof(WriteOrigins))
         .AddAll(typeof(ReadPipeline), typeof(LocalReads), typeof(SortedReads), typeof(TxnCost), typeof(WatchHub))
         .AddAll(typeof(LeaseOperations), typeof(Lessor), typeof(WaitQueue), typeof(TableHistory), typeof(PastComparison))

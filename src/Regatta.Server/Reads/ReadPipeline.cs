@@ -16,7 +16,7 @@ namespace Regatta.Server.Reads;
 /// </summary>
 internal sealed class ReadPipeline(
     Authorizer access, HotKeys hotKeys, Sessions sessions, Router router, LocalReads local, IForwarder leaderSite, ServedTables tables,
-    SiteLeadership leadership, Freshness freshness, TimeProvider time)
+    SiteLeadership leadership, Freshness freshness, CatchUp catchUp, TimeProvider time)
 {
     // Changes that are on their way arrive sooner than an answer of the leader site; waiting longer is not worth it.
     private static readonly TimeSpan ForwardAfter = TimeSpan.FromMilliseconds(100);
@@ -95,9 +95,27 @@ internal sealed class ReadPipeline(
         call,
         table,
         deadline => local.WaitAndReadAsync(call, tables.Get(table), query, recency, deadline),
-        // Clients under etcd's rules have no session that would notice a leader site with another history.
-        deadline =>
-            leaderSite.ReadAsync(router.Prepare(call, table, comparesHistory: !query.IsBasic()), query, recency.MinRevision, deadline));
+        deadline => ForwardAsync(call, table, query, recency, deadline));
+
+    /// <summary>
+    /// Clients under etcd's rules have no session that would notice a leader site with another history, or make their next local read wait
+    /// for what they have seen. So the histories are compared, and the answer waits until this node has its revision, as that of a write.
+    /// </summary>
+    private async Task<ReadResult> ForwardAsync(Call call, ByteString table, Query query, Recency recency, CallDeadline deadline)
+    {
+        ReadResult result = await leaderSite.ReadAsync(
+            router.Prepare(call, table, comparesHistory: !query.IsBasic()), query, recency.MinRevision, deadline);
+        try
+        {
+            return !call.HasEtcdRules || await catchUp.WaitAsync(table, result.Header, deadline.Token)
+                ? result
+                : throw ServerError.Stopping.ToException();
+        }
+        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
+        {
+            throw deadline.NotArrived($"the leader site has revision {result.Header.Revision} of the table, and this node does not");
+        }
+    }
 
     /// <summary>
     /// Waits briefly for the revision. It does not wait for a bound on staleness: that takes as long as a forwarded read.

@@ -13,7 +13,7 @@ namespace Regatta.Server.Writes;
 /// so, and the write is not repeated. Thread-safe.
 /// </summary>
 internal sealed class ForwardedWrites(
-    Router router, IForwarder leaderSite, Sessions sessions, ServedTables tables, TableCatalogue catalogue, TableReconciler reconciler,
+    Router router, IForwarder leaderSite, Sessions sessions, ServedTables tables, TableCatalogue catalogue, CatchUp catchUp,
     TimeProvider time)
 {
     // A compaction takes no revision, so nothing signals its arrival.
@@ -49,44 +49,16 @@ internal sealed class ForwardedWrites(
         string applied = $"the write was applied at the leader site at revision {header.Revision}";
         try
         {
-            // The leader site's table may be newer than this node's catalogue.
-            if (catalogue.FollowsGoRegatta)
-                await CreatedAsync(name, applied, deadline.Token);
-            else
-                await reconciler.WaitForTableAsync(name, CatalogueKeys.NumberIn(header.GroupId), deadline.Token);
-            // If it is missing now, or has another incarnation, it was deleted meanwhile.
-            if (tables.Find(name) is { } table && (catalogue.FollowsGoRegatta || table.Group.GroupId == header.GroupId))
+            // Without the table's incarnation a session token could not make other nodes wait for the write.
+            if (!await catchUp.WaitAsync(name, header, deadline.Token))
             {
-                await table.Group.WaitForRevisionAsync(header.Revision, deadline.Token);
-                // Until then the client's next read could get the table from before a restore.
-                await table.WaitForArrivalAsync(time, deadline.Token);
-                if (!table.HasArrived)
-                    deadline.Token.ThrowIfCancellationRequested();
+                throw new ServerException(
+                    ErrorKind.Unknown, $"{applied}; this node is stopping before the write has arrived", WriteOutcome.Applied);
             }
-        }
-        catch (ObjectDisposedException)
-        {
-            // The table was deleted meanwhile, or this node stops. The write was done, so the call must not fail as unavailable.
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {
             throw deadline.Expired($"{applied}, but has not arrived at this node yet", WriteOutcome.Applied);
-        }
-    }
-
-    /// <summary>Waits for a table of Go Regatta, which is created here after the next listing of its tables.</summary>
-    private async Task CreatedAsync(ByteString name, string applied, CancellationToken cancellationToken)
-    {
-        try
-        {
-            for (long reached = reconciler.Reached; tables.Find(name) is null; reached = reconciler.Reached)
-                await reconciler.WaitAsync(reached + 1, cancellationToken);
-        }
-        catch (ObjectDisposedException)
-        {
-            // Its incarnation here is not known yet, so a session token could not make other nodes wait for it.
-            throw new ServerException(
-                ErrorKind.Unknown, $"{applied}; this node is stopping before the write has arrived", WriteOutcome.Applied);
         }
     }
 
