@@ -51,4 +51,14 @@ internal enum ErrorKind
     /// <summary>The caller's lease ended while it waited for a lock or an election.</summary>
     LeaseEndedInQueue = 115,
     NodeNotFound = 116,
+
+    /// <summary>The site has access rules, and the client has sent neither a certificate nor a token.</summary>
+    IdentityMissing = 117,
+
+    /// <summary>The client's token or certificate identifies nobody.</summary>
+    IdentityRefused = 118,
+
+    /// <summary>No rule gives the client a right that the call needs.</summary>
+    RightMissing = 119,
+    WrongPassword = 120,
 }

@@ -14,6 +14,8 @@ internal sealed record ServerError(ErrorKind Kind, string Message)
     public static readonly ServerError NotLeaderSite =
         new(ErrorKind.NotLeaderSite, "the leader site is changing; nothing was written, try again");
 
+    public static readonly ServerError NoLeader = new(ErrorKind.NoLeader, "the table has no leader that answers; try again");
+
     public static readonly ServerError LeaseNotFound = new(ErrorKind.LeaseNotFound, "there is no such lease, or it has ended");
 
     // These two have the texts of Go Regatta, whose clients may compare them.
@@ -30,6 +32,8 @@ internal sealed record ServerError(ErrorKind Kind, string Message)
         ErrorKind.DiskFull or ErrorKind.Overloaded => ErrorKind.ResourceExhausted,
         ErrorKind.ProposalLost => ErrorKind.Unknown,
         ErrorKind.FutureRevision or ErrorKind.Compacted or ErrorKind.LeaseTtlTooLarge => ErrorKind.OutOfRange,
+        ErrorKind.IdentityMissing or ErrorKind.IdentityRefused or ErrorKind.WrongPassword => ErrorKind.Unauthenticated,
+        ErrorKind.RightMissing => ErrorKind.PermissionDenied,
         _ => Kind,
     };
 

@@ -209,7 +209,7 @@ let statusOf (port: CallInvoker) (method: MethodDescriptor) (headers: Metadata) 
                             // etcd has no code for it, only a text.
                             match Regatta.Protocol.Etcd.WatchResponse.Parser.ParseFrom(call.ResponseStream.Current).CancelReason with
                             | "" -> ()
-                            | reason when reason.Contains "identify yourself" ->
+                            | reason when reason.Contains "user name is empty" ->
                                 raise (RpcException(Status(StatusCode.Unauthenticated, reason)))
                             | reason -> raise (RpcException(Status(StatusCode.PermissionDenied, reason)))
                         elif method.Name = "Watch" then
@@ -231,8 +231,11 @@ let statusOf (port: CallInvoker) (method: MethodDescriptor) (headers: Metadata) 
         return status
     }
 
-let private isForbidden (status: Grpc.Core.Status) =
-    status.StatusCode = StatusCode.PermissionDenied || status.StatusCode = StatusCode.Unauthenticated
+/// etcd's code for it is INVALID_ARGUMENT.
+let private isAnonymous (status: Grpc.Core.Status) =
+    status.StatusCode = StatusCode.Unauthenticated || status.Detail = "etcdserver: user name is empty"
+
+let private isForbidden (status: Grpc.Core.Status) = status.StatusCode = StatusCode.PermissionDenied || isAnonymous status
 
 let private rights =
     Nodes.test "every call is open to exactly those who have the right that it needs" (fun () ->
@@ -258,7 +261,7 @@ let private rights =
                             if isForbidden status <> (needed <> "" && not (List.contains needed has)) then
                                 wrong <- $"{name} by {who}: {status.StatusCode} {status.Detail}" :: wrong
 
-                            if isForbidden status && (who = "unknown") <> (status.StatusCode = StatusCode.Unauthenticated) then
+                            if isForbidden status && (who = "unknown") <> isAnonymous status then
                                 wrong <- $"{name} by {who}: {status.StatusCode}" :: wrong
 
                 Expect.isEmpty wrong "calls with another result"

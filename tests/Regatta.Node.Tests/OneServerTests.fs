@@ -169,12 +169,17 @@ let private puts =
             let mutable before = 1L, ""
 
             for site, node in [ "leader", leader; "follower", follower ] do
-                for api, put, tooLarge, noLease in
-                    [ "regatta.v1", nativePut, (StatusCode.FailedPrecondition, "value has 101 bytes"), "there is no such lease"
+                for api, put, tooLarge, noLease, anonymous in
+                    [ "regatta.v1",
+                      nativePut,
+                      (StatusCode.FailedPrecondition, "value has 101 bytes"),
+                      "there is no such lease",
+                      (StatusCode.Unauthenticated, "identify yourself")
                       "etcd",
                       etcdPut,
                       (StatusCode.InvalidArgument, "etcdserver: request is too large"),
-                      "etcdserver: requested lease not found" ] do
+                      "etcdserver: requested lease not found",
+                      (StatusCode.InvalidArgument, "etcdserver: user name is empty") ] do
                     let refused headers value lease (code, text: string) =
                         task {
                             let! status = Status.ofCall (put node headers "k" value lease)
@@ -188,7 +193,7 @@ let private puts =
 
                     for lease in [ 0L; granted.Id ] do
                         let value = $"{api} at the {site} site with lease {lease}"
-                        do! refused (Metadata()) ByteString.Empty lease (StatusCode.Unauthenticated, "identify yourself")
+                        do! refused (Metadata()) ByteString.Empty lease anonymous
                         do! refused root (Bytes.ofLength 101) lease tooLarge
                         let! written = put node root "k" (Bytes.text value) lease
                         Expect.equal written (fst before + 1L, snd before) $"{value}: the next revision, and the value before"

@@ -193,6 +193,7 @@ let tests =
                           | "raft.engine" -> "dotnext"
                           | "log-format" -> "json"
                           | "etcd.reads" -> "site"
+                          | "etcd.has-leader" -> "global"
                           | "etcd.listen" -> "2379=t"
                           | "limits.max-key-bytes" -> "2048"
                           | _ when option.Range = "1024 to 1048576" -> "2048"

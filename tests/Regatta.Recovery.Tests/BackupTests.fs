@@ -433,7 +433,7 @@ let private rules =
             let ofJob = Metadata()
             ofJob.Add("authorization", $"Bearer {job}")
             Expect.equal (read ofJob) (Ok(bytes "secret")) "the job reads through etcd's API"
-            Expect.equal (read (Metadata())) (Error StatusCode.Unauthenticated) "a stranger reads through etcd's API"
+            Expect.equal (read (Metadata())) (Error StatusCode.InvalidArgument) "a stranger reads through etcd's API"
 
             do! built.Run $"access revoke job * --token={root}" |> succeeds
             do! built.Run $"access grant job copy admin --token={root}" |> succeeds

@@ -1,9 +1,11 @@
 using Google.Protobuf;
 using Grpc.Core;
+using Regatta.Api.Messages;
 using Regatta.Api.Transport;
 using Regatta.Core;
 using Regatta.Protocol.Etcd;
 using Regatta.Server;
+using Regatta.Server.Access;
 using Regatta.Server.Admin;
 using Regatta.Server.Backups;
 using Regatta.Server.Calls;
@@ -15,16 +17,13 @@ namespace Regatta.Api.Etcd;
 internal sealed class EtcdMaintenanceService(EtcdTable table, TableMaintenance maintenance, TableCopies copies)
     : Maintenance.MaintenanceBase
 {
-    /// <summary>The version of etcd whose API this is. Clients such as Kubernetes turn on features by it.</summary>
-    public const string Version = "3.5.21";
-
     public override async Task<StatusResponse> Status(StatusRequest request, ServerCallContext context)
     {
         TableHealth health = await maintenance.HealthAsync(GrpcCall.Of(context), table.Name);
         return new StatusResponse
         {
             Header = table.Header(health.Header),
-            Version = Version,
+            Version = EtcdReplies.Version,
             DbSize = health.StoreBytes,
             DbSizeInUse = health.StoreBytes,
             Leader = (ulong)health.Header.LeaderNodeId,
@@ -81,22 +80,24 @@ internal sealed class EtcdClusterService(EtcdTable table, TableMaintenance maint
 
     private async Task<Member> DescribeAsync(long node, CancellationToken cancellationToken)
     {
-        Protocol.V1.Member known = await site.DescribeAsync(node, cancellationToken);
-        Member member = new() { ID = (ulong)node, Name = known.Name, PeerURLs = { known.PeerURLs } };
-        if (await site.EtcdUrlAsync(node, table.Name.ToStringUtf8(), cancellationToken) is { Length: > 0 } url)
-            member.ClientURLs.Add(url);
-        return member;
+        Protocol.V1.Member known = await site.LastKnownAsync(node, table.Name.ToStringUtf8(), cancellationToken);
+        return new Member { ID = (ulong)node, Name = known.Name, PeerURLs = { known.PeerURLs }, ClientURLs = { known.ClientURLs } };
     }
 }
 
-/// <summary>
-/// Stub of etcd's Auth gRPC service that reports authentication as disabled. Regatta identifies callers by certificates and tokens instead.
-/// </summary>
-internal sealed class EtcdAuthService : Auth.AuthBase
+/// <summary>Implements the part of etcd's Auth gRPC service that clients need to log in. Users and roles are the access rules.</summary>
+internal sealed class EtcdAuthService(EtcdTable table, TableMaintenance maintenance, Authorizer access) : Auth.AuthBase
 {
-    public override Task<AuthStatusResponse> AuthStatus(AuthStatusRequest request, ServerCallContext context) =>
-        Task.FromResult(new AuthStatusResponse { Header = new ResponseHeader() });
+    public override async Task<AuthStatusResponse> AuthStatus(AuthStatusRequest request, ServerCallContext context) =>
+        new() { Header = table.Header(await maintenance.HeaderAsync(GrpcCall.Of(context), table.Name)), Enabled = access.HasRules };
 
-    public override Task<AuthenticateResponse> Authenticate(AuthenticateRequest request, ServerCallContext context) =>
-        throw ServerError.Precondition("etcdserver: authentication is not enabled").ToException();
+    /// <summary>The token is the password itself, so it works at every node of every site until it is deleted.</summary>
+    public override async Task<AuthenticateResponse> Authenticate(AuthenticateRequest request, ServerCallContext context)
+    {
+        if (!access.HasRules)
+            throw ServerError.Precondition("etcdserver: authentication is not enabled").ToException();
+        GrpcCall call = GrpcCall.Of(context);
+        access.Authenticate(call, request.Name, request.Password);
+        return new() { Header = table.Header(await maintenance.HeaderAsync(call, table.Name)), Token = request.Password };
+    }
 }

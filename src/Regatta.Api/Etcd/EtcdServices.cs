@@ -4,6 +4,7 @@ using Grpc.Health.V1;
 using Grpc.Reflection;
 using Regatta.Api.Transport;
 using Regatta.Protocol.Etcd;
+using Regatta.Server.Access;
 using Regatta.Server.Admin;
 using Regatta.Server.Backups;
 using Regatta.Server.Catalogue;
@@ -20,7 +21,8 @@ namespace Regatta.Api.Etcd;
 /// <summary>Creates the etcd-compatible gRPC services: one set for each table that is exposed on an etcd port.</summary>
 internal sealed class EtcdServices(
     WritePipeline writes, ReadPipeline reads, LeaseOperations leases, WaitQueue queue, WatchHub watches, TableMaintenance maintenance,
-    TableCopies copies, SiteNodes nodes, TableCatalogue catalogue, HealthService health, OpenStreams streams, ServerOptions options)
+    TableCopies copies, SiteNodes nodes, TableCatalogue catalogue, HealthService health, OpenStreams streams,
+    Authorizer access, ServerOptions options)
 {
     public EtcdKvService Kv(ByteString table) => new(Table(table), writes, reads, options.Etcd);
 
@@ -31,14 +33,15 @@ internal sealed class EtcdServices(
     {
         EtcdTable table = Table(ByteString.CopyFromUtf8(name));
         EtcdKvService kv = Kv(table.Name);
+        EtcdWatchService watch = new(table, watches, maintenance, streams);
         port.Add<EtcdKvService>(binder => KV.BindService(binder, kv));
         port.Add<EtcdLeaseService>(binder => Lease.BindService(binder, Leases(table.Name)));
         port.Add<EtcdLockService>(binder => Protocol.Etcd.Lock.BindService(binder, new EtcdLockService(table, queue, kv)));
         port.Add<EtcdElectionService>(binder => Election.BindService(binder, new EtcdElectionService(table, queue)));
-        port.Add<EtcdWatchService>(binder => Watch.BindService(binder, new EtcdWatchService(table, watches, maintenance, streams)));
+        port.Add<EtcdWatchService>(binder => Watch.BindService(binder, watch));
         port.Add<EtcdClusterService>(binder => Cluster.BindService(binder, new EtcdClusterService(table, maintenance, nodes)));
         port.Add<EtcdMaintenanceService>(binder => Maintenance.BindService(binder, new EtcdMaintenanceService(table, maintenance, copies)));
-        port.Add<EtcdAuthService>(binder => Auth.BindService(binder, new EtcdAuthService()));
+        port.Add<EtcdAuthService>(binder => Auth.BindService(binder, new EtcdAuthService(table, maintenance, access)));
         port.Add<HealthService>(binder => Health.BindService(binder, health));
         ServiceDescriptor[] descriptors =
         [

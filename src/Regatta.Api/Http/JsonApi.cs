@@ -1,64 +1,63 @@
-using System.Net;
+using System.Text;
+using System.Text.Json;
 using Google.Protobuf;
+using Google.Protobuf.Reflection;
 using Grpc.Core;
 using Microsoft.AspNetCore.Http;
 using Regatta.Api.Messages;
 using Regatta.Api.Transport;
 using Regatta.Server;
 using Regatta.Server.Access;
-using Regatta.Server.Options;
 
 namespace Regatta.Api.Http;
 
 /// <summary>
-/// Serves the client API as JSON over HTTP, for browsers and curl: <c>POST /SERVICE/METHOD</c>, using the Connect protocol
-/// (connectrpc.com). Access rules, limits and metrics apply as they do to gRPC calls.
+/// Serves gRPC services as JSON over HTTP, for browsers, curl and clients without gRPC. Access rules, limits and metrics apply as they do
+/// to gRPC calls.
 /// </summary>
 /// <param name="needsName">
-/// True if anonymous calls must be refused, because the gRPC port for clients requires a client certificate. This HTTP port asks for no
-/// certificate by default, so its callers then need a token.
+/// True if anonymous calls must be refused, because the gRPC port for clients requires a client certificate and this port asks for none.
+/// Its callers then need a token.
 /// </param>
-internal sealed class JsonApi(Port port, Authorizer access, bool needsName, TimeProvider time) : ServiceBinderBase, IServicePort
+internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer access, bool needsName, TimeProvider time)
+    : ServiceBinderBase, IServicePort
 {
+    /// <summary>In the body of one stream. Each takes a hundred times the memory of its shortest text.</summary>
+    private const int MostRequests = 10_000;
+
+    /// <summary>A double holds every integer of so many digits.</summary>
+    private const int ExactDigits = 15;
+
     private static readonly ServerError NoName = new(
         ErrorKind.Unauthenticated,
         "this port does not ask for your certificate: send a token, `authorization: Bearer TOKEN`; "
             + "`regatta access token create NAME` makes one");
-
-    private static readonly ServerError Rebound = new(ErrorKind.PermissionDenied,
-        "call this port as localhost, or by an IP address: a web page may have given its own name to this machine");
 
     private readonly Dictionary<string, RequestDelegate> _methods = new(StringComparer.Ordinal);
 
     /// <inheritdoc/>
     public void Add<TService>(Action<ServiceBinderBase> bind) => bind(this);
 
-    public Task ServeAsync(HttpContext http)
-    {
-        if (IsRebound(http))
-            return JsonReplies.RefuseAsync(http, Rebound.ToRpcException());
-        return _methods.TryGetValue(http.Request.Path.Value ?? "", out RequestDelegate? call)
-            ? call(http)
-            : JsonReplies.RefuseAsync(http, new RpcException(
-                new Status(StatusCode.Unimplemented, $"there is no method {http.Request.Path}; one is /regatta.v1.KV/Range")));
-    }
+    public Task ServeAsync(HttpContext http) => _methods.TryGetValue(http.Request.Path.Value ?? "", out RequestDelegate? call)
+        ? call(http)
+        : protocol.RefuseAsync(http, new RpcException(
+            new Status(StatusCode.Unimplemented, $"there is no method {http.Request.Path}; one is {protocol.ExamplePath}")));
 
     public override void AddMethod<TRequest, TResponse>(Method<TRequest, TResponse> method, UnaryServerMethod<TRequest, TResponse>? handler)
     {
         GuardedMethod guarded = port.Method(method);
-        JsonRequests<TRequest> requests = new();
-        Add(method, JsonRequests.Single, async (http, call) =>
+        Add(method, async (http, call) =>
         {
             try
             {
                 Admit(call);
-                TRequest request = requests.Parse(await JsonRequests.ReadAsync(http));
+                TRequest request = Parse<TRequest>(await HttpBodies.ReadAsync(http));
                 TResponse reply = await guarded.RunAsync(handler!, request, call);
-                await JsonReplies.AnswerAsync(http, (IMessage)reply, call.ResponseTrailers);
+                await protocol.AnswerAsync(http, (IMessage)reply, call.ResponseTrailers);
             }
             catch (RpcException e)
             {
-                await JsonReplies.RefuseAsync(http, e);
+                await protocol.RefuseAsync(http, e);
             }
         });
     }
@@ -67,8 +66,7 @@ internal sealed class JsonApi(Port port, Authorizer access, bool needsName, Time
         Method<TRequest, TResponse> method, ServerStreamingServerMethod<TRequest, TResponse>? handler)
     {
         GuardedMethod guarded = port.Method(method);
-        JsonRequests<TRequest> requests = new();
-        AddStream(method, requests, (sent, replies, call) =>
+        AddStream(method, (sent, replies, call) =>
         {
             TRequest request = sent.Length == 1
                 ? sent[0]
@@ -86,31 +84,45 @@ internal sealed class JsonApi(Port port, Authorizer access, bool needsName, Time
         Method<TRequest, TResponse> method, DuplexStreamingServerMethod<TRequest, TResponse>? handler)
     {
         GuardedMethod guarded = port.Method(method);
-        AddStream(method, new JsonRequests<TRequest>(), (sent, replies, call) =>
+        AddStream(method, (sent, replies, call) =>
             guarded.RunAsync(() => handler!(new SentRequests<TRequest>(sent), new GuardedWriter<TResponse>(replies, call), call), call));
     }
 
-    // A page of another site could have its own name resolved to this machine, and then call with the rights of a local user.
-    private static bool IsRebound(HttpContext http) =>
-        !http.Request.IsHttps && http.Connection.LocalIpAddress is { } local && IPAddress.IsLoopback(local)
-            && !HostPort.IsLoopback(http.Request.Host.Host) && !IPAddress.TryParse(http.Request.Host.Host, out _);
-
-    private void AddStream<TRequest, TResponse>(Method<TRequest, TResponse> method, JsonRequests<TRequest> requests,
-        Func<TRequest[], IServerStreamWriter<TResponse>, ServerCallContext, Task> serve)
-        where TRequest : class
-        where TResponse : class => Add(method, JsonRequests.Stream, async (http, call) =>
+    /// <summary>Puts long integers in quotes. The parser would read them as doubles, and round the id of a lease or a revision.</summary>
+    private static string WithExactIntegers(ReadOnlySpan<byte> json)
+    {
+        StringBuilder text = new();
+        Utf8JsonReader reader = new(json, new JsonReaderOptions { MaxDepth = HttpBodies.MostLevels });
+        int copied = 0;
+        while (reader.Read())
         {
-            JsonStream<TResponse> replies = new(http);
+            if (reader.TokenType != JsonTokenType.Number || reader.ValueSpan.Length <= ExactDigits || reader.ValueSpan.ContainsAny(".eE"u8))
+                continue;
+            text.Append(Encoding.UTF8.GetString(json[copied..(int)reader.TokenStartIndex]))
+                .Append('"').Append(Encoding.UTF8.GetString(reader.ValueSpan)).Append('"');
+            copied = (int)reader.BytesConsumed;
+        }
+
+        return text.Append(Encoding.UTF8.GetString(json[copied..])).ToString();
+    }
+
+    private void AddStream<TRequest, TResponse>(
+        Method<TRequest, TResponse> method, Func<TRequest[], IServerStreamWriter<TResponse>, ServerCallContext, Task> serve)
+        where TRequest : class
+        where TResponse : class => Add(method, async (http, call) =>
+        {
             try
             {
                 Admit(call);
-                TRequest[] sent = [.. (await JsonRequests.ReadStreamAsync(http)).Select(requests.Parse)];
-                await serve(sent, replies, call);
-                await replies.EndAsync(error: null, call.ResponseTrailers);
+                TRequest[] sent = [.. protocol.Split(await HttpBodies.ReadAsync(http)).Take(MostRequests + 1).Select(Parse<TRequest>)];
+                if (sent.Length > MostRequests)
+                    throw ServerError.Invalid($"a body can have at most {MostRequests} requests; use several calls").ToRpcException();
+                await serve(sent, new Replies<TResponse>(http, protocol), call);
+                await protocol.EndAsync(http, error: null, call.ResponseTrailers);
             }
             catch (RpcException e) when (!http.RequestAborted.IsCancellationRequested)
             {
-                await replies.EndAsync(e, e.Trailers);
+                await protocol.EndAsync(http, e, e.Trailers);
             }
             catch (RpcException)
             {
@@ -118,18 +130,35 @@ internal sealed class JsonApi(Port port, Authorizer access, bool needsName, Time
             }
         });
 
-    private void Add(IMethod method, string contentType, Func<HttpContext, JsonCall, Task> serve) =>
-        _methods.Add(method.FullName, CallMemory.Counting(
-            http => http.Request.ContentType?.Split(';')[0].Trim() == contentType
-                ? serve(http, new JsonCall(http, method.FullName, time.GetUtcNow()))
-                // Browsers ask before they send this type to another site, and are refused.
-                : JsonReplies.RefuseAsync(http, ServerError.Invalid($"content-type must be {contentType}").ToRpcException()),
-            JsonReplies.RefuseAsync));
+    private void Add(IMethod method, Func<HttpContext, JsonCall, Task> serve)
+    {
+        RequestDelegate call = CallMemory.Counting(
+            http => protocol.Objection(http, isStream: method.Type != MethodType.Unary) is { } objection
+                ? protocol.RefuseAsync(http, objection.ToRpcException())
+                : serve(http, new JsonCall(http, method.FullName, time.GetUtcNow())),
+            protocol.RefuseAsync);
+        foreach (string path in protocol.PathsOf(method))
+            _methods.Add(path, call);
+    }
 
     private void Admit(JsonCall call)
     {
         if (needsName && !access.CallerOf(new GrpcCall(port, call)).IsKnown)
             throw NoName.ToRpcException();
+    }
+
+    /// <exception cref="RpcException">INVALID_ARGUMENT: it is no such message.</exception>
+    private T Parse<T>(ReadOnlyMemory<byte> json)
+    {
+        MessageDescriptor type = ((IMessage)Activator.CreateInstance<T>()!).Descriptor;
+        try
+        {
+            return (T)protocol.Parser.Parse(json.IsEmpty ? "{}" : WithExactIntegers(json.Span), type);
+        }
+        catch (Exception e) when (e is InvalidProtocolBufferException or InvalidJsonException or JsonException or FormatException)
+        {
+            throw ServerError.Invalid($"the request is no {type.FullName} in JSON: {e.Message} (bytes are in base64)").ToRpcException();
+        }
     }
 
     /// <summary>Presents requests that were already received in full as a gRPC request stream.</summary>
@@ -140,5 +169,16 @@ internal sealed class JsonApi(Port port, Authorizer access, bool needsName, Time
         public T Current => requests[_next - 1];
 
         public Task<bool> MoveNext(CancellationToken cancellationToken) => Task.FromResult(++_next <= requests.Length);
+    }
+
+    /// <summary>Presents the response's body as a gRPC reply stream. Used by one thread at a time.</summary>
+    private sealed class Replies<T>(HttpContext http, IJsonProtocol protocol) : IServerStreamWriter<T>
+    {
+        public WriteOptions? WriteOptions { get; set; }
+
+        public Task WriteAsync(T message) => WriteAsync(message, CancellationToken.None);
+
+        public Task WriteAsync(T message, CancellationToken cancellationToken) =>
+            protocol.SendAsync(http, (IMessage)message!, cancellationToken);
     }
 }

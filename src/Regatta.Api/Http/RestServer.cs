@@ -1,4 +1,3 @@
-using System.Text;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Routing;
@@ -50,7 +49,7 @@ internal static class RestServer
         application.MapGet(
             "/metrics", (RequestDelegate)(context => handlers()?.Metrics(context) ?? Answer(context, StatusCodes.Status200OK, "")));
         application.MapPost("/{service}/{method}", (RequestDelegate)(context =>
-            handlers()?.Json.ServeAsync(context) ?? JsonReplies.RefuseAsync(context, Starting.ToRpcException())));
+            handlers()?.Json.ServeAsync(context) ?? ConnectProtocol.Instance.RefuseAsync(context, Starting.ToRpcException())));
         mapMore(application);
         return new WebServer("rest.address", address, application);
     }
@@ -65,12 +64,6 @@ internal static class RestServer
 
     private static string Lines(IEnumerable<string> lines) => string.Concat(lines.Select(static line => line + "\n"));
 
-    private static Task Answer(HttpContext context, int status, string text)
-    {
-        byte[] body = Encoding.UTF8.GetBytes(text);
-        context.Response.StatusCode = status;
-        context.Response.ContentType = "text/plain; charset=utf-8";
-        context.Response.ContentLength = body.Length;
-        return context.Response.Body.WriteAsync(body, context.RequestAborted).AsTask();
-    }
+    private static Task Answer(HttpContext context, int status, string text) =>
+        HttpBodies.WriteAsync(context, status, HttpBodies.Text, text);
 }

@@ -28,7 +28,17 @@ internal static class EtcdErrors
         [ErrorKind.LeaseTtlTooLarge] = new(StatusCode.OutOfRange, "etcdserver: too large lease TTL"),
         [ErrorKind.LeaseEndedInQueue] = new(StatusCode.Unknown, "mutex: session is expired"),
         [ErrorKind.NodeNotFound] = new(StatusCode.FailedPrecondition, "etcdserver: bad leader transferee"),
+        [ErrorKind.IdentityMissing] = new(StatusCode.InvalidArgument, "etcdserver: user name is empty"),
+        [ErrorKind.IdentityRefused] = new(StatusCode.Unauthenticated, "etcdserver: invalid auth token"),
+        [ErrorKind.RightMissing] = new(StatusCode.PermissionDenied, "etcdserver: permission denied"),
+        [ErrorKind.WrongPassword] = new(StatusCode.InvalidArgument, "etcdserver: authentication failed, invalid user ID or password"),
     }.ToFrozenDictionary();
+
+    /// <summary>Why a watch was cancelled. Clients compare the refusals of access with the text that Go gives a gRPC status.</summary>
+    public static string ReasonOf(ServerError error) =>
+        error.General is ErrorKind.Unauthenticated or ErrorKind.PermissionDenied && StatusOf(error) is var status
+            ? $"rpc error: code = {status.StatusCode} desc = {status.Detail}"
+            : error.Message;
 
     public static Status StatusOf(ServerError error) => Table.GetValueOrDefault(error.Kind) ?? V1Errors.StatusOf(error);
 }

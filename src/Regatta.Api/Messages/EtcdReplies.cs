@@ -12,6 +12,9 @@ namespace Regatta.Api.Messages;
 /// </summary>
 internal static class EtcdReplies
 {
+    /// <summary>The version of etcd whose API this is. Clients such as Kubernetes turn on features by it.</summary>
+    public const string Version = "3.5.21";
+
     public static RangeResponse Range(RangePage page, ResponseHeader header)
     {
         RangeResponse reply = new() { Header = header, More = page.More, Count = page.Count };

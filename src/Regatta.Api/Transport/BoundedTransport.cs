@@ -1,6 +1,8 @@
 using System.IO.Pipelines;
 using System.Net;
+using System.Net.Sockets;
 using Microsoft.AspNetCore.Connections;
+using Microsoft.AspNetCore.Connections.Features;
 using Microsoft.AspNetCore.Http.Features;
 
 namespace Regatta.Api.Transport;
@@ -15,8 +17,26 @@ namespace Regatta.Api.Transport;
 /// </remarks>
 internal sealed class BoundedTransport(IConnectionListenerFactory inner, int most) : IConnectionListenerFactory
 {
+    private const int ProbeSeconds = 30;
+
+    /// <param name="endpoint">An address, or a <see cref="PrefaceRouter.NoSocket"/>.</param>
     public async ValueTask<IConnectionListener> BindAsync(EndPoint endpoint, CancellationToken cancellationToken = default) =>
-        new Listener(await inner.BindAsync(endpoint, cancellationToken), most);
+        endpoint as IConnectionListener ?? new Listener(await inner.BindAsync(endpoint, cancellationToken), most);
+
+    /// <summary>Turns TCP keep-alive on. HTTP/1.1 has no pings, so a silent watch of a dead host would keep its place for ever.</summary>
+    private static void Probe(Socket socket)
+    {
+        try
+        {
+            socket.SetSocketOption(SocketOptionLevel.Socket, SocketOptionName.KeepAlive, optionValue: true);
+            socket.SetSocketOption(SocketOptionLevel.Tcp, SocketOptionName.TcpKeepAliveTime, ProbeSeconds);
+            socket.SetSocketOption(SocketOptionLevel.Tcp, SocketOptionName.TcpKeepAliveInterval, ProbeSeconds);
+        }
+        catch (Exception e) when (e is SocketException or ObjectDisposedException)
+        {
+            // The client has left already.
+        }
+    }
 
     /// <summary>Accepts a connection only while the number of open sockets is below the limit.</summary>
     private sealed class Listener(IConnectionListener inner, int most) : IConnectionListener
@@ -38,7 +58,10 @@ internal sealed class BoundedTransport(IConnectionListenerFactory inner, int mos
                 return null;
             }
 
-            return await inner.AcceptAsync(cancellationToken) is { } accepted ? new Connection(accepted, _places) : null;
+            if (await inner.AcceptAsync(cancellationToken) is not { } accepted)
+                return null;
+            Probe(accepted.Features.GetRequiredFeature<IConnectionSocketFeature>().Socket);
+            return new Connection(accepted, _places);
         }
 
         public async ValueTask UnbindAsync(CancellationToken cancellationToken = default)

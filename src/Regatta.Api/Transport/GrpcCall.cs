@@ -48,10 +48,16 @@ internal sealed class GrpcCall : Call
         ? _http.Features.Get<ClientConnection>()!.CertifiedSite(tls.ClientCertificate)
         : null;
 
-    public override string? BearerToken =>
-        (string?)Headers.Authorization is { } header && header.StartsWith(BearerScheme, StringComparison.OrdinalIgnoreCase)
-            ? header[BearerScheme.Length..]
-            : null;
+    /// <summary>etcd's clients send it as <c>token</c>, or as <c>authorization</c> without a scheme.</summary>
+    public override string? BearerToken => (string?)Headers.Authorization switch
+    {
+        { } header when header.StartsWith(BearerScheme, StringComparison.OrdinalIgnoreCase) => header[BearerScheme.Length..],
+        var header when _port.HasEtcdRules && ((string?)Headers["token"] ?? header) is { Length: > 0 } token => token,
+        _ => null,
+    };
+
+    /// <summary>The second name is that of etcd's JSON gateway.</summary>
+    public override bool RequiresLeader => Headers["hasleader"] == "true" || Headers["grpc-metadata-hasleader"] == "true";
 
     public override Caller Identity => IsFromSite
         ? SiteMetadata.ReadCaller(Headers)

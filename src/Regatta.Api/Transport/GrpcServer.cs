@@ -3,6 +3,7 @@ using Grpc.AspNetCore.Server;
 using Grpc.AspNetCore.Server.Model;
 using Grpc.Core;
 using Microsoft.AspNetCore.Builder;
+using Microsoft.AspNetCore.Hosting;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Routing;
 using Microsoft.AspNetCore.Server.Kestrel.Core;
@@ -36,6 +37,7 @@ internal static class GrpcServer
     /// <param name="option">The option that contains the address.</param>
     /// <param name="tls">Null: none.</param>
     /// <param name="addServices">Adds the services.</param>
+    /// <param name="http">Serves all other requests, also over HTTP/1.1; null: there are none.</param>
     public static WebServer Build(
         string option,
         ListenAddress address,
@@ -43,9 +45,11 @@ internal static class GrpcServer
         Port port,
         Action<IServicePort> addServices,
         ClientConnections connections,
-        ILoggerFactory loggers)
+        ILoggerFactory loggers,
+        RequestDelegate? http = null)
     {
-        WebApplicationBuilder builder = WebServer.NewBuilder(address, tls, HttpProtocols.Http2, connections, loggers, limits =>
+        HttpProtocols protocols = http is null ? HttpProtocols.Http2 : HttpProtocols.Http1AndHttp2;
+        WebApplicationBuilder builder = WebServer.NewBuilder(address, tls, protocols, connections, loggers, limits =>
         {
             limits.MaxRequestBodySize = connections.Limits.RequestBytes + BodyOverhead;
             limits.MaxRequestBufferSize = SocketBufferBytes;
@@ -55,6 +59,8 @@ internal static class GrpcServer
             limits.Http2.InitialConnectionWindowSize = ConnectionWindowBytes;
             limits.Http2.InitialStreamWindowSize = StreamWindowBytes;
         });
+        if (port.HasEtcdRules)
+            builder.WebHost.ConfigureKestrel(static kestrel => kestrel.RequestHeaderEncodingSelector = AnyAuthority.Select);
         builder.Services.AddGrpc(grpc =>
         {
             grpc.MaxReceiveMessageSize = (int)connections.Limits.RequestBytes;
@@ -65,6 +71,8 @@ internal static class GrpcServer
         addServices(endpoints);
         WebApplication application = builder.Build();
         endpoints.Map(application);
+        if (http is not null)
+            application.MapFallback("{**path}", http);
         return new WebServer(option, address, application);
     }
 

@@ -16,12 +16,7 @@ internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
     public Task<TResponse> RunAsync<TRequest, TResponse>(
         UnaryServerMethod<TRequest, TResponse> handler, TRequest request, ServerCallContext context)
         where TRequest : class
-        where TResponse : class
-    {
-        if (port.IsForSites)
-            handler = AfterAdmission(handler);
-        return CallSpans.AreWanted ? TraceAsync(handler, request, context) : ServeAsync(handler, request, context);
-    }
+        where TResponse : class => CallSpans.AreWanted ? TraceAsync(handler, request, context) : ServeAsync(handler, request, context);
 
     /// <summary>Serves a call with a stream.</summary>
     public async Task RunAsync(Func<Task> handler, ServerCallContext context)
@@ -30,7 +25,7 @@ internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
         GrpcCall call = new(port, context);
         try
         {
-            port.AdmitSite?.Invoke(call);
+            port.Admit?.Invoke(call);
             if (ReplyEncoding.InKind(context) is { } encoding)
                 await ReplyEncoding.UseAsync(encoding, context);
             await handler();
@@ -46,14 +41,6 @@ internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
     /// <summary>A read can be repeated.</summary>
     private static bool IsRead(object request) =>
         request is RangeRequest or Protocol.Etcd.RangeRequest || (request is TxnRequest txn && V1Requests.IsReadOnly(txn));
-
-    private UnaryServerMethod<TRequest, TResponse> AfterAdmission<TRequest, TResponse>(UnaryServerMethod<TRequest, TResponse> handler)
-        where TRequest : class
-        where TResponse : class => (request, context) =>
-        {
-            port.AdmitSite!(GrpcCall.Of(context));
-            return handler(request, context);
-        };
 
     private async Task<TResponse> TraceAsync<TRequest, TResponse>(
         UnaryServerMethod<TRequest, TResponse> handler, TRequest request, ServerCallContext context)
@@ -84,12 +71,13 @@ internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
         GrpcCall call = new(port, context);
         if (context.GetHttpContext().Request.Headers.GrpcEncoding.Count > 0 && CallMemory.LargeSize(request) is > 0 and var bytes)
             call.Memory.TakeDecompressed(bytes);
-        if (IsRead(request) && call.Memory.HasReplyQueue)
-            return FinishAsync(pending: null, handler, request, call, context, started);
 
         Task<TResponse> reply;
         try
         {
+            port.Admit?.Invoke(call);
+            if (IsRead(request) && call.Memory.HasReplyQueue)
+                return FinishAsync(pending: null, handler, request, call, context, started);
             reply = handler(request, context);
         }
         catch (Exception e)

@@ -1,4 +1,5 @@
 using Grpc.Core;
+using Regatta.Server;
 
 namespace Regatta.Api.Transport;
 
@@ -50,6 +51,11 @@ internal sealed class GuardedReader<T>(IAsyncStreamReader<T> inner, ServerCallCo
         catch (Exception e) when (MalformedFrames.StatusOf(e) is { } status)
         {
             throw new RpcException(status);
+        }
+        catch (IOException)
+        {
+            // The stream was reset; the call's token may be cancelled only later.
+            throw new ServerException(ErrorKind.Cancelled, "the client has left the stream");
         }
         catch (InvalidOperationException e) when (CallEnd.HasEnded(context))
         {

@@ -10,11 +10,11 @@ namespace Regatta.Api.Transport;
 /// <param name="StatusOf">Maps a server error to the gRPC status that this port's API (native or etcd) uses for it.</param>
 internal sealed record Port(CallGuard Guard, Func<ServerError, Status> StatusOf)
 {
-    /// <summary>Runs before every call, and throws unless the calling site may use the port. Null: for clients.</summary>
-    public Action<Call>? AdmitSite { get; init; }
+    /// <summary>Runs before every call, and throws if the port does not accept it now. Null: it accepts all.</summary>
+    public Action<Call>? Admit { get; init; }
 
     /// <summary>The port is for the nodes of other sites, which name the clients that they call for.</summary>
-    public bool IsForSites => AdmitSite is not null;
+    public bool IsForSites { get; init; }
 
     /// <summary>See <see cref="Call.HasEtcdRules"/>.</summary>
     public bool HasEtcdRules { get; init; }

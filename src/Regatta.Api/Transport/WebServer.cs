@@ -40,11 +40,16 @@ internal sealed class WebServer(string option, ListenAddress address, WebApplica
         builder.WebHost.ConfigureKestrel(kestrel =>
         {
             kestrel.AddServerHeader = false;
+            // With TLS the handshake selects the protocol.
+            PrefaceRouter? router = protocols == HttpProtocols.Http1AndHttp2 && tls is null ? new(kestrel) : null;
             kestrel.Listen(address.EndPoint, listen =>
             {
-                listen.Protocols = protocols;
+                listen.Protocols = router is null ? protocols : HttpProtocols.Http2;
                 listen.Use(next => connection => connections.ServeAsync(connection, next));
-                if (protocols == HttpProtocols.Http2)
+                if (router is not null)
+                    listen.Use(next => connection =>
+                        router.ServeAsync(connection, next, kestrel.Limits.KeepAliveTimeout, connections.Time));
+                if (protocols.HasFlag(HttpProtocols.Http2))
                     listen.Use(next => connection => LingeringClose.ServeAsync(connection, next, connections.Time));
                 tls?.Use(listen);
             });
@@ -64,7 +69,7 @@ internal sealed class WebServer(string option, ListenAddress address, WebApplica
         {
             throw new IOException(ListenFailure.Describe(option, Address, e), e);
         }
-        string bound = application.Services.GetRequiredService<IServer>().Features.Get<IServerAddressesFeature>()!.Addresses.First();
+        string bound = application.Services.GetRequiredService<IServer>().Features.Get<IServerAddressesFeature>()!.Addresses.Last();
         Uri uri = new(bound);
         Address = Address with { Port = uri.Port, UsesTls = uri.Scheme == Uri.UriSchemeHttps };
     }

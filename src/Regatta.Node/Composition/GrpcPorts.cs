@@ -1,6 +1,9 @@
+using Google.Protobuf;
+using Microsoft.AspNetCore.Http;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
 using Regatta.Api.Etcd;
+using Regatta.Api.Http;
 using Regatta.Api.Messages;
 using Regatta.Api.Replication;
 using Regatta.Api.Transport;
@@ -12,6 +15,7 @@ using Regatta.RaftLog;
 using Regatta.Server.Access;
 using Regatta.Server.LeaderSite;
 using Regatta.Server.Members;
+using Regatta.Server.Monitoring;
 using Regatta.Server.Options;
 using Regatta.Server.Reads;
 
@@ -21,7 +25,8 @@ namespace Regatta.Node.Composition;
 internal sealed partial class GrpcPorts(
     V1Services v1, EtcdServices etcd, KvService kv, EtcdForwardedService forwarded, LogService log, SnapshotService snapshots,
     MetadataService metadata, LocalReads reads, TableFeeds feeds, NodeAddresses addresses, CallGuard guard, PortFactory factory,
-    Authorizer access, NodeCertificates certificates, NodeOptions options, TimeProvider time, ILoggerFactory loggers) : IHostedService
+    EtcdHttpApi etcdHttp, LeaderPresence leaders, Authorizer access, NodeCertificates certificates, NodeOptions options, TimeProvider time,
+    ILoggerFactory loggers) : IHostedService
 {
     // With the time for closing, less than the ten seconds that a stop may take.
     private static readonly TimeSpan DrainTime = TimeSpan.FromSeconds(6);
@@ -44,20 +49,16 @@ internal sealed partial class GrpcPorts(
         if (options.ServesFollowers)
         {
             ReplicationAddress = await StartAsync(
-                "replication.address", options.ReplicationAddress!, certificates.Replication, V1 with { AdmitSite = access.AdmitSite },
-                AddSiteServices,
-                factory.ForSites(), cancellationToken);
+                "replication.address", options.ReplicationAddress!, certificates.Replication,
+                V1 with { Admit = access.AdmitSite, IsForSites = true }, AddSiteServices, factory.ForSites(), http: null,
+                cancellationToken);
             addresses.ForSites = options.ReplicationAdvertiseAddress ?? addresses.UrlOf(ReplicationAddress);
         }
 
-        addresses.Api = await StartAsync("api.address", options.ApiAddress, certificates.Api, V1, v1.AddTo, Clients, cancellationToken);
+        addresses.Api = await StartAsync(
+            "api.address", options.ApiAddress, certificates.Api, V1, v1.AddTo, Clients, http: null, cancellationToken);
         foreach (EtcdPort table in options.Etcd.Ports)
-        {
-            addresses.BoundEtcd(table.Table, await StartAsync(
-                "etcd.listen", options.ApiAddress with { Port = table.Number }, certificates.Api,
-                new Port(guard, EtcdErrors.StatusOf) { HasEtcdRules = true }, port => etcd.AddTo(port, table.Table), Clients,
-                cancellationToken));
-        }
+            addresses.BoundEtcd(table.Table, await StartEtcdAsync(table, cancellationToken));
     }
 
     /// <summary>Accepts no new calls and waits for running ones; aborts them when cancelled.</summary>
@@ -86,12 +87,22 @@ internal sealed partial class GrpcPorts(
         port.Add<EtcdForwardedService>(binder => Protocol.V1Ext.Etcd.BindService(binder, forwarded));
     }
 
+    private Task<ListenAddress> StartEtcdAsync(EtcdPort table, CancellationToken cancellationToken)
+    {
+        ByteString name = ByteString.CopyFromUtf8(table.Table);
+        Port port = new(guard, EtcdErrors.StatusOf) { HasEtcdRules = true, Admit = call => leaders.Admit(call, name) };
+        return StartAsync(
+            "etcd.listen", options.ApiAddress with { Port = table.Number }, certificates.Api, port, AddServices, Clients,
+            etcdHttp.For(table.Table, port, AddServices), cancellationToken);
+
+        void AddServices(IServicePort services) => etcd.AddTo(services, table.Table);
+    }
+
     private async Task<ListenAddress> StartAsync(
         string option, ListenAddress address, PortSecurity? security, Port port, Action<IServicePort> addServices,
-        ClientConnections connections,
-        CancellationToken cancellationToken)
+        ClientConnections connections, RequestDelegate? http, CancellationToken cancellationToken)
     {
-        WebServer server = GrpcServer.Build(option, address, factory.Tls(option, security), port, addServices, connections, loggers);
+        WebServer server = GrpcServer.Build(option, address, factory.Tls(option, security), port, addServices, connections, loggers, http);
         _servers.Add(server);
         await factory.StartAsync(server, option, cancellationToken);
         return server.Address;

@@ -1,5 +1,7 @@
 using System.Diagnostics.Metrics;
+using Microsoft.AspNetCore.Http;
 using Microsoft.Extensions.DependencyInjection;
+using Regatta.Api.Http;
 using Regatta.Api.Transport;
 using Regatta.Node.Metrics;
 
@@ -14,5 +16,7 @@ internal static class MetricsServices
         .AddStartStep<PrometheusExport>(static (_, _) => Task.CompletedTask)
         .AddSingleton(static parts => new CallStatistics(parts.Get<IMeterFactory>().Create(CallStatistics.MeterName)))
         .AddSingleton(static parts => parts.Create<NodeMetrics>(parts.Get<GrpcPorts>().Clients))
+        // Resolved at each request: the metrics need the ports.
+        .AddSingleton(static parts => parts.Create<EtcdHttpApi>(new RequestDelegate(http => parts.Get<MetricsEndpoint>().ServeAsync(http))))
         .AddAll(typeof(StalenessGauge), typeof(FollowingMetrics), typeof(MetricsEndpoint));
 }

@@ -135,7 +135,9 @@ internal sealed partial class NodeHost(NodeOptions options, ILoggerFactory logge
     private RestHandlers Handlers(IServiceProvider parts, NodeCertificates certificates)
     {
         GrpcPorts ports = parts.Get<GrpcPorts>();
-        JsonApi json = new(ports.V1, parts.Get<Authorizer>(), needsName: certificates.Api is { NeedsClientCertificate: true }, time);
+        JsonApi json = new(
+            ports.V1, ConnectProtocol.Instance, parts.Get<Authorizer>(),
+            needsName: certificates.Api is { NeedsClientCertificate: true }, time);
         parts.Get<V1Services>().AddTo(json);
         StalenessGauge staleness = parts.Get<StalenessGauge>();
         SiteLeadership leadership = parts.Get<SiteLeadership>();

@@ -119,6 +119,7 @@ internal static class ServerServices
             .AddAll(typeof(SiteInventory), typeof(PromotionCatchUp))
             .AddAll(
                 typeof(Readiness), typeof(NodeStatus), typeof(SiteReports), typeof(NodeTables), typeof(TableCopies), typeof(TableRestores))
+            .AddSingleton(parts => parts.Create<LeaderPresence>(options.Groups.ElectionTimeout))
             .AddStartStep<IServiceProvider>(static (parts, _) =>
             {
                 parts.Get<ISiteLink>().AnswerBy(parts.Get<PeerRequests>().AnswerAsync);

@@ -207,12 +207,19 @@ public static partial class OptionCatalog
             o with { Etcd = o.Etcd with { ReadsSite = v == "site" } },
             "Follower sites only: global: etcd's clients read what the leader site has committed, unless they ask for serializable reads; "
                 + "site: what this site has.",
-            static value => value is "global" or "site" ? null : $"must be global or site, not \"{value}\""),
+            GlobalOrSite),
+        Option("etcd.has-leader", OptionKinds.Text, o => o.Etcd.NeedsLeaderSite ? "global" : "site", (o, v) =>
+            o with { Etcd = o.Etcd with { NeedsLeaderSite = v == "global" } },
+            "Follower sites only: what etcd's clients require with the metadata hasleader. site: a leader of the table in this site; "
+                + "global: also a table that is at most 10 seconds stale.",
+            GlobalOrSite),
         Ranged("etcd.max-txn-ops", OptionKinds.Number, o => o.Etcd.MaxTxnOperations, (o, v) =>
             o with { Etcd = o.Etcd with { MaxTxnOperations = v } },
             1, 10_000, "Maximum number of compares in a transaction of etcd's API, and of operations in each of its branches.",
             "operations"),
     ];
+
+    private static string? GlobalOrSite(string value) => value is "global" or "site" ? null : $"must be global or site, not \"{value}\"";
 
     private static OptionDefinition[] Backups() =>
     [

@@ -13,7 +13,7 @@ namespace Regatta.Server.Access;
 /// <param name="Tokens">Maps the hash of each bearer token to the name of its owner.</param>
 internal sealed record AccessPolicy(long Revision, ImmutableArray<AccessRule> Rules, FrozenDictionary<string, string> Tokens)
 {
-    private static readonly ServerError NotReceived =
+    public static readonly ServerError NotReceived =
         new(ErrorKind.Unavailable,
             "this node of a new follower site has not received the access rules from the leader site yet; try again, or use another site");
 
@@ -48,10 +48,10 @@ internal sealed record AccessPolicy(long Revision, ImmutableArray<AccessRule> Ru
         if (access.IsOfSite)
             return new ServerError(ErrorKind.PermissionDenied, caller.Problem ?? SiteLacks(caller, access.Right));
         return caller.IsKnown
-            ? new ServerError(ErrorKind.PermissionDenied,
+            ? new ServerError(ErrorKind.RightMissing,
                 $"{caller} may not {access}; `regatta access list` shows the rules, "
                     + "and an administrator can add one with `regatta access grant`")
-            : new ServerError(ErrorKind.Unauthenticated, caller.Problem
+            : new ServerError(caller.Problem is null ? ErrorKind.IdentityMissing : ErrorKind.IdentityRefused, caller.Problem
                 ?? $"this site has access rules: identify yourself with a client certificate or a token to {access}");
     }
 

@@ -20,11 +20,29 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
     /// <inheritdoc cref="AccessControl.Changed"/>
     public Signal Changed => control.Changed;
 
+    /// <summary>Whether callers must identify themselves. True while a new follower site does not know its rules.</summary>
+    public bool HasRules => !control.Policy.IsOpen;
+
     /// <summary>There are neither rules nor an audit log, so a call needs no check.</summary>
     private bool IsIdle => audit is null && control.Policy.IsOpen;
 
     /// <summary>Who calls, also while there are no rules.</summary>
     public Caller CallerOf(Call call) => !call.IsFromSite && call.BearerToken is { } token ? control.OwnerOf(token) : call.Identity;
+
+    /// <summary>Checks a name and a password, for clients that know no other way. The password is a token of that name.</summary>
+    /// <exception cref="ServerException">They do not match. The refusal is recorded.</exception>
+    public void Authenticate(Call call, string name, string password)
+    {
+        if (control.Policy == AccessPolicy.Pending)
+            throw AccessPolicy.NotReceived.ToException();
+        if (name.Length > 0 && control.OwnerOf(password).Name == name)
+            return;
+        ServerError refusal =
+            new(ErrorKind.WrongPassword, "the password is no token of that name; `regatta access token create` makes one");
+        // Without the name: a user may have typed the password there by mistake.
+        audit?.AddRefused(Entry(call, [], subject: null).With(refusal));
+        throw refusal.ToException();
+    }
 
     /// <summary>
     /// Authorizes a call at the port for sites, before its method runs. So a method that asks for nothing else needs the right to follow.

@@ -41,6 +41,9 @@ internal abstract class Call
     /// <summary>A read may go to the leader site if this site is too stale for it.</summary>
     public abstract bool AllowsForwarding { get; }
 
+    /// <summary>The caller wants an error, not a silent stream, at a node without a leader.</summary>
+    public abstract bool RequiresLeader { get; }
+
     /// <summary>
     /// What the caller has seen; null: it has no session. Once this was read, the caller gets its last value with the reply.
     /// </summary>

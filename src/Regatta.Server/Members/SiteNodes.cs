@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using System.Collections.Immutable;
 using System.Globalization;
 using Google.Protobuf;
@@ -19,6 +20,8 @@ internal sealed class SiteNodes(SiteRpc rpc, ISiteLink link, ServerOptions optio
 {
     // Limits how long a member list waits for a node that is down.
     private static readonly TimeSpan DescribeTimeout = TimeSpan.FromSeconds(1);
+
+    private readonly ConcurrentDictionary<(long Node, string Table), (string Name, string Url)> _etcdMembers = new();
 
     public ImmutableArray<long> Members => link.Nodes;
 
@@ -58,17 +61,21 @@ internal sealed class SiteNodes(SiteRpc rpc, ISiteLink link, ServerOptions optio
             : int.MaxValue;
     }
 
-    /// <summary>Where a node serves a table to etcd's clients; empty: nowhere, or it does not answer quickly.</summary>
+    /// <summary>
+    /// A node with the URL at which it serves a table to etcd's clients. One that does not answer is described as it last was, or has its
+    /// id for a name: those clients take a member without a name for one that was never started.
+    /// </summary>
     /// <param name="nodeId">One of <see cref="Members"/>.</param>
-    public async Task<string> EtcdUrlAsync(long nodeId, string table, CancellationToken deadline)
+    public async Task<Member> LastKnownAsync(long nodeId, string table, CancellationToken deadline)
     {
-        if (nodeId == options.RaftNodeId)
-            return addresses.EtcdUrlOf(table);
-        EtcdUrlRequest asked = new() { Table = ByteString.CopyFromUtf8(table) };
-        return await AskSoonAsync(
-            nodeId, new NodeRequest { EtcdUrl = asked }, deadline) is { ResponseCase: NodeResponse.ResponseOneofCase.EtcdUrl } answer
-            ? answer.EtcdUrl.Url
-            : "";
+        Task<string> asking = EtcdUrlAsync(nodeId, table, deadline);
+        Member member = await DescribeAsync(nodeId, deadline);
+        (string name, string url) = _etcdMembers.GetValueOrDefault((nodeId, table), (Text(nodeId), ""));
+        name = member.Name.Length > 0 ? member.Name : name;
+        url = await asking is { Length: > 0 } answer ? answer : url;
+        _etcdMembers[(nodeId, table)] = (name, url);
+        string[] urls = url.Length > 0 ? [url] : [];
+        return new Member { Id = member.Id, Name = name, PeerURLs = { member.PeerURLs }, ClientURLs = { urls } };
     }
 
     /// <summary>Throws unless all nodes that answer have a level. Others cannot start until they have it, too.</summary>
@@ -99,6 +106,15 @@ internal sealed class SiteNodes(SiteRpc rpc, ISiteLink link, ServerOptions optio
 
     public async Task<ServerError?> MoveLeaderAsync(ServedTable table, long nodeId, CancellationToken deadline) =>
         await table.Group.MoveLeaderAsync(nodeId, deadline) is { } obstacle ? new ServerError(ErrorKind.Unavailable, obstacle) : null;
+
+    /// <returns>Empty: the node has no such port, or does not answer quickly.</returns>
+    private async Task<string> EtcdUrlAsync(long nodeId, string table, CancellationToken deadline)
+    {
+        if (nodeId == options.RaftNodeId)
+            return addresses.EtcdUrlOf(table);
+        EtcdUrlRequest asked = new() { Table = ByteString.CopyFromUtf8(table) };
+        return (await AskSoonAsync(nodeId, new NodeRequest { EtcdUrl = asked }, deadline))?.EtcdUrl?.Url ?? "";
+    }
 
     /// <returns>Null: there was no answer in time.</returns>
     private Task<NodeResponse?> AskSoonAsync(long nodeId, NodeRequest question, CancellationToken deadline) =>

@@ -12,6 +12,9 @@ public sealed record EtcdOptions
     /// <summary>Reads are up to date within their site only, and need no other one.</summary>
     public bool ReadsSite { get; init; }
 
+    /// <summary>For clients that require a leader, a follower site whose table is stale has none.</summary>
+    public bool NeedsLeaderSite { get; init; }
+
     /// <summary>Maximum number of compares in a transaction, and of operations in each branch.</summary>
     public long MaxTxnOperations { get; init; } = 128;
 

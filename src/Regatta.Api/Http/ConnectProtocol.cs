@@ -1,0 +1,106 @@
+using System.Buffers.Binary;
+using System.Net;
+using System.Text;
+using System.Text.Json;
+using Google.Protobuf;
+using Grpc.Core;
+using Microsoft.AspNetCore.Http;
+using Regatta.Api.Messages;
+using Regatta.Server;
+using Regatta.Server.Options;
+
+namespace Regatta.Api.Http;
+
+/// <summary>
+/// The Connect protocol (connectrpc.com): <c>POST /SERVICE/METHOD</c>. Each message of a stream follows a byte of flags and its length. The
+/// last one carries the trailers and the error, if any.
+/// </summary>
+internal sealed class ConnectProtocol : IJsonProtocol
+{
+    private const string StreamType = "application/connect+json";
+    private const int FrameHeader = 5;
+    private const byte LastFrame = 2;
+
+    private static readonly ServerError Rebound = new(ErrorKind.PermissionDenied,
+        "call this port as localhost, or by an IP address: a web page may have given its own name to this machine");
+
+    private static readonly ServerError BadFrame =
+        ServerError.Invalid("a message must come after a zero byte and its length in four bytes, big endian");
+
+    public static ConnectProtocol Instance { get; } = new();
+
+    public JsonParser Parser => JsonParser.Default;
+
+    public string ExamplePath => "/regatta.v1.KV/Range";
+
+    public IEnumerable<string> PathsOf(IMethod method) => [method.FullName];
+
+    public ServerError? Objection(HttpContext http, bool isStream)
+    {
+        if (IsRebound(http))
+            return Rebound;
+        // Browsers ask before they send this type to another site, and are refused.
+        string type = isStream ? StreamType : HttpBodies.Json;
+        return http.Request.ContentType?.Split(';')[0].Trim() == type ? null : ServerError.Invalid($"content-type must be {type}");
+    }
+
+    public IEnumerable<ReadOnlyMemory<byte>> Split(byte[] body)
+    {
+        for (int at = 0; at < body.Length;)
+        {
+            int start = at + FrameHeader;
+            long length = start <= body.Length ? BinaryPrimitives.ReadUInt32BigEndian(body.AsSpan(at + 1)) : long.MaxValue;
+            if (length > body.Length - start || body[at] != 0)
+                throw BadFrame.ToRpcException();
+            yield return body.AsMemory(start, (int)length);
+            at = start + (int)length;
+        }
+    }
+
+    public Task AnswerAsync(HttpContext http, IMessage reply, Metadata trailers)
+    {
+        foreach (Metadata.Entry trailer in trailers)
+            http.Response.Headers.Append("trailer-" + trailer.Key, Text(trailer));
+        return HttpBodies.WriteAsync(http, StatusCodes.Status200OK, HttpBodies.Json, JsonFormatter.Default.Format(reply));
+    }
+
+    public Task RefuseAsync(HttpContext http, RpcException error) =>
+        HttpBodies.WriteAsync(http, HttpBodies.StatusOf(error.StatusCode), HttpBodies.Json, JsonSerializer.Serialize(Fields(error)));
+
+    public Task SendAsync(HttpContext http, IMessage reply, CancellationToken cancellationToken) =>
+        WriteFrameAsync(http, flags: 0, JsonFormatter.Default.Format(reply), cancellationToken);
+
+    public Task EndAsync(HttpContext http, RpcException? error, Metadata trailers)
+    {
+        Dictionary<string, object> end = [];
+        if (error is not null)
+            end["error"] = Fields(error);
+        if (trailers.Count > 0)
+            end["metadata"] = trailers.GroupBy(static trailer => trailer.Key)
+                .ToDictionary(static same => same.Key, static same => same.Select(Text).ToArray());
+        return WriteFrameAsync(http, LastFrame, JsonSerializer.Serialize(end), http.RequestAborted);
+    }
+
+    // A page of another site could have its own name resolved to this machine, and then call with the rights of a local user.
+    private static bool IsRebound(HttpContext http) =>
+        !http.Request.IsHttps && http.Connection.LocalIpAddress is { } local && IPAddress.IsLoopback(local)
+            && !HostPort.IsLoopback(http.Request.Host.Host) && !IPAddress.TryParse(http.Request.Host.Host, out _);
+
+    private static Dictionary<string, string> Fields(RpcException error) => new()
+    {
+        ["code"] =
+            error.StatusCode == StatusCode.Cancelled ? "canceled" : JsonNamingPolicy.SnakeCaseLower.ConvertName($"{error.StatusCode}"),
+        ["message"] = error.Status.Detail,
+    };
+
+    private static string Text(Metadata.Entry trailer) => trailer.IsBinary ? Convert.ToBase64String(trailer.ValueBytes) : trailer.Value;
+
+    private static Task WriteFrameAsync(HttpContext http, byte flags, string json, CancellationToken cancellationToken)
+    {
+        byte[] frame = new byte[FrameHeader + Encoding.UTF8.GetByteCount(json)];
+        frame[0] = flags;
+        BinaryPrimitives.WriteUInt32BigEndian(frame.AsSpan(1), (uint)(frame.Length - FrameHeader));
+        Encoding.UTF8.GetBytes(json, frame.AsSpan(FrameHeader));
+        return HttpBodies.WritePartAsync(http, StreamType, frame, cancellationToken);
+    }
+}

@@ -1,0 +1,138 @@
+using System.Collections.Frozen;
+using System.Text;
+using System.Text.Encodings.Web;
+using System.Text.Json;
+using Google.Protobuf;
+using Grpc.Core;
+using Microsoft.AspNetCore.Http;
+using Microsoft.AspNetCore.WebUtilities;
+using Regatta.Api.Messages;
+using Regatta.Server;
+
+namespace Regatta.Api.Http;
+
+/// <summary>
+/// The protocol of etcd's JSON gateway: <c>POST /v3/kv/range</c> and so on, with the field names of the .proto files. The requests of a
+/// stream follow each other in the body, and each reply is a line <c>{"result":...}</c>. Errors have the fields of both etcd 3.5 and 3.6.
+/// </summary>
+internal sealed class EtcdGatewayProtocol : IJsonProtocol
+{
+    private static readonly ServerError FromBrowser =
+        new(ErrorKind.PermissionDenied, "web pages may not call this port: send the request without the header Origin");
+
+    private static readonly JsonFormatter Formatter = new(JsonFormatter.Settings.Default.WithPreserveProtoFieldNames(true));
+
+    // Scripts search the text, so it has neither spaces nor escapes that etcd's lacks.
+    private static readonly JsonSerializerOptions Compact =
+        new() { Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping, MaxDepth = HttpBodies.MostLevels };
+
+    private static readonly FrozenDictionary<string, string[]> Paths = new Dictionary<string, string[]>
+    {
+        ["/etcdserverpb.KV/Range"] = ["kv/range"],
+        ["/etcdserverpb.KV/Put"] = ["kv/put"],
+        ["/etcdserverpb.KV/DeleteRange"] = ["kv/deleterange"],
+        ["/etcdserverpb.KV/Txn"] = ["kv/txn"],
+        ["/etcdserverpb.KV/Compact"] = ["kv/compaction"],
+        ["/etcdserverpb.Watch/Watch"] = ["watch"],
+        ["/etcdserverpb.Lease/LeaseGrant"] = ["lease/grant"],
+        ["/etcdserverpb.Lease/LeaseRevoke"] = ["lease/revoke", "kv/lease/revoke"],
+        ["/etcdserverpb.Lease/LeaseKeepAlive"] = ["lease/keepalive"],
+        ["/etcdserverpb.Lease/LeaseTimeToLive"] = ["lease/timetolive", "kv/lease/timetolive"],
+        ["/etcdserverpb.Lease/LeaseLeases"] = ["lease/leases", "kv/lease/leases"],
+        ["/etcdserverpb.Cluster/MemberList"] = ["cluster/member/list"],
+        ["/etcdserverpb.Maintenance/Alarm"] = ["maintenance/alarm"],
+        ["/etcdserverpb.Maintenance/Status"] = ["maintenance/status"],
+        ["/etcdserverpb.Maintenance/Defragment"] = ["maintenance/defragment"],
+        ["/etcdserverpb.Maintenance/Hash"] = ["maintenance/hash"],
+        ["/etcdserverpb.Maintenance/HashKV"] = ["maintenance/hashkv"],
+        ["/etcdserverpb.Maintenance/Snapshot"] = ["maintenance/snapshot"],
+        ["/etcdserverpb.Maintenance/MoveLeader"] = ["maintenance/transfer-leadership"],
+        ["/etcdserverpb.Auth/AuthStatus"] = ["auth/status"],
+        ["/etcdserverpb.Auth/Authenticate"] = ["auth/authenticate"],
+        ["/v3lockpb.Lock/Lock"] = ["lock/lock"],
+        ["/v3lockpb.Lock/Unlock"] = ["lock/unlock"],
+        ["/v3electionpb.Election/Campaign"] = ["election/campaign"],
+        ["/v3electionpb.Election/Proclaim"] = ["election/proclaim"],
+        ["/v3electionpb.Election/Leader"] = ["election/leader"],
+        ["/v3electionpb.Election/Observe"] = ["election/observe"],
+        ["/v3electionpb.Election/Resign"] = ["election/resign"],
+    }.ToFrozenDictionary(StringComparer.Ordinal);
+
+    public JsonParser Parser { get; } = new(JsonParser.Settings.Default.WithIgnoreUnknownFields(true));
+
+    public string ExamplePath => "/v3/kv/range";
+
+    public IEnumerable<string> PathsOf(IMethod method) =>
+        Paths.GetValueOrDefault(method.FullName, []).SelectMany(static path => new[] { "/v3/" + path, "/v3beta/" + path });
+
+    /// <summary>Clients send any content type, so browsers do not ask first. But they send Origin with every POST.</summary>
+    public ServerError? Objection(HttpContext http, bool isStream) => http.Request.Headers.Origin.Count > 0 ? FromBrowser : null;
+
+    public IEnumerable<ReadOnlyMemory<byte>> Split(byte[] body)
+    {
+        ReadOnlyMemory<byte> rest = body;
+        do
+        {
+            int length = FirstLength(rest.Span);
+            yield return rest[..length];
+            rest = rest[length..].TrimStart(" \t\r\n"u8);
+        }
+        while (!rest.IsEmpty);
+    }
+
+    public Task AnswerAsync(HttpContext http, IMessage reply, Metadata trailers) =>
+        HttpBodies.WriteAsync(http, StatusCodes.Status200OK, HttpBodies.Json, Format(reply));
+
+    public Task RefuseAsync(HttpContext http, RpcException error) => HttpBodies.WriteAsync(
+        http, HttpBodies.StatusOf(error.StatusCode), HttpBodies.Json,
+        JsonSerializer.Serialize(
+            new { error = error.Status.Detail, code = (int)error.StatusCode, message = error.Status.Detail }, Compact));
+
+    public Task SendAsync(HttpContext http, IMessage reply, CancellationToken cancellationToken) =>
+        WriteLineAsync(http, $"{{\"result\":{Format(reply)}}}", cancellationToken);
+
+    public Task EndAsync(HttpContext http, RpcException? error, Metadata trailers)
+    {
+        if (error is null)
+            return Task.CompletedTask;
+        int status = HttpBodies.StatusOf(error.StatusCode);
+        if (!http.Response.HasStarted)
+            http.Response.StatusCode = status;
+        var fields = new
+        {
+            code = (int)error.StatusCode,
+            grpc_code = (int)error.StatusCode,
+            http_code = status,
+            message = error.Status.Detail,
+            http_status = ReasonPhrases.GetReasonPhrase(status),
+        };
+        return WriteLineAsync(http, JsonSerializer.Serialize(new { error = fields }, Compact), http.RequestAborted);
+    }
+
+    /// <summary>The length of the first JSON value; 0: there is none.</summary>
+    private static int FirstLength(ReadOnlySpan<byte> values)
+    {
+        Utf8JsonReader reader = new(values, new JsonReaderOptions { AllowMultipleValues = true });
+        try
+        {
+            if (values.IsEmpty || !reader.Read())
+                return 0;
+            reader.Skip();
+            return (int)reader.BytesConsumed;
+        }
+        catch (JsonException e)
+        {
+            throw ServerError.Invalid($"the request is not JSON: {e.Message}").ToRpcException();
+        }
+    }
+
+    private static string Format(IMessage reply)
+    {
+        using JsonDocument spaced =
+            JsonDocument.Parse(Formatter.Format(reply), new JsonDocumentOptions { MaxDepth = HttpBodies.MostLevels });
+        return JsonSerializer.Serialize(spaced, Compact);
+    }
+
+    private static Task WriteLineAsync(HttpContext http, string json, CancellationToken cancellationToken) =>
+        HttpBodies.WritePartAsync(http, HttpBodies.Json, Encoding.UTF8.GetBytes(json + "\n"), cancellationToken);
+}

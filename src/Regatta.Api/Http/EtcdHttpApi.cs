@@ -1,0 +1,76 @@
+using System.Text.Json;
+using Google.Protobuf;
+using Microsoft.AspNetCore.Http;
+using Microsoft.AspNetCore.Http.Features;
+using Regatta.Api.Messages;
+using Regatta.Api.Transport;
+using Regatta.Server;
+using Regatta.Server.Access;
+using Regatta.Server.Monitoring;
+
+namespace Regatta.Api.Http;
+
+/// <summary>Serves what an etcd port has beside gRPC: the version, health checks, metrics and the JSON gateway. Thread-safe.</summary>
+/// <param name="metrics">Answers /metrics.</param>
+internal sealed class EtcdHttpApi(
+    Readiness readiness, LeaderPresence leaders, Authorizer access, RequestDelegate metrics, TimeProvider time)
+{
+    private static readonly EtcdGatewayProtocol Gateway = new();
+
+    private static readonly string Versions = JsonSerializer.Serialize(
+        new { etcdserver = EtcdReplies.Version, etcdcluster = Version.Parse(EtcdReplies.Version).ToString(fieldCount: 2) + ".0" });
+
+    /// <summary>The handler of one table's port.</summary>
+    /// <param name="addServices">Adds the gRPC services that the gateway calls.</param>
+    public RequestDelegate For(string table, Port port, Action<IServicePort> addServices)
+    {
+        JsonApi json = new(port, Gateway, access, needsName: false, time);
+        addServices(json);
+        RequestDelegate guardedMetrics = CallMemory.Counting(http => MetricsAsync(http, table, port), Gateway.RefuseAsync);
+        return http => (HttpMethods.IsPost(http.Request.Method), http.Request.Path.Value) switch
+        {
+            (true, _) => CallAsync(http, json),
+            (_, "/version") => HttpBodies.WriteAsync(http, StatusCodes.Status200OK, HttpBodies.Json, Versions),
+            (_, "/health") => HealthAsync(http, Problem(table, needsLeader: http.Request.Query["serializable"] != "true")),
+            (_, "/livez") => CheckAsync(http, Problem(table, needsLeader: false)),
+            (_, "/readyz") => CheckAsync(http, Problem(table, needsLeader: true)),
+            (_, "/metrics") => guardedMetrics(http),
+            _ => HttpBodies.WriteAsync(http, StatusCodes.Status404NotFound, HttpBodies.Text,
+                "this port has GET /version, /health, /livez, /readyz and /metrics, and etcd's API as POST /v3/...\n"),
+        };
+    }
+
+    private static Task CallAsync(HttpContext http, JsonApi json)
+    {
+        // Bytes are in base64 here.
+        if (http.Features.Get<IHttpMaxRequestBodySizeFeature>() is { } body)
+            body.MaxRequestBodySize *= 2;
+        return json.ServeAsync(http);
+    }
+
+    private static Task HealthAsync(HttpContext http, string? problem) => HttpBodies.WriteAsync(
+        http, StatusOf(problem), HttpBodies.Json,
+        JsonSerializer.Serialize(new { health = problem is null ? "true" : "false", reason = problem ?? "" }));
+
+    private static Task CheckAsync(HttpContext http, string? problem) =>
+        HttpBodies.WriteAsync(http, StatusOf(problem), HttpBodies.Text, (problem ?? "ok") + "\n");
+
+    private static int StatusOf(string? problem) => problem is null ? StatusCodes.Status200OK : StatusCodes.Status503ServiceUnavailable;
+
+    /// <param name="needsLeader">False: only what a restart could mend.</param>
+    /// <returns>Null: none.</returns>
+    private string? Problem(string table, bool needsLeader) => readiness.IsStopping ? ServerError.Stopping.Message
+        : !needsLeader ? null
+        : !leaders.HasLeader(ByteString.CopyFromUtf8(table)) ? "RAFT NO LEADER"
+        : readiness.IsReady(table) != true ? "the table is not ready; /readyz at rest.address says why"
+        : null;
+
+    /// <summary>The metrics name all tables of the node, and clients can reach this port.</summary>
+    private Task MetricsAsync(HttpContext http, string table, Port port)
+    {
+        GrpcCall call = new(port, new JsonCall(http, "/metrics", time.GetUtcNow()));
+        return access.Refusal(call, [RequiredAccess.Any(AccessRights.Read, table)]) is { } refusal
+            ? Gateway.RefuseAsync(http, refusal.ToRpcException())
+            : metrics(http);
+    }
+}

@@ -1,0 +1,77 @@
+using System.Buffers;
+using System.IO.Pipelines;
+using System.Text;
+using Grpc.Core;
+using Microsoft.AspNetCore.Http;
+using Regatta.Api.Messages;
+using Regatta.Server;
+
+namespace Regatta.Api.Http;
+
+/// <summary>Reads and writes the bodies of HTTP calls.</summary>
+internal static class HttpBodies
+{
+    public const string Json = "application/json";
+    public const string Text = "text/plain; charset=utf-8";
+
+    /// <summary>Of JSON. The most deeply nested transaction that can be parsed has fewer, and so has its reply.</summary>
+    public const int MostLevels = 256;
+
+    private const int StatusClientClosed = 499;
+
+    /// <exception cref="RpcException">INVALID_ARGUMENT: the body is too large or incomplete.</exception>
+    public static async Task<byte[]> ReadAsync(HttpContext http)
+    {
+        PipeReader body = http.Request.BodyReader;
+        try
+        {
+            ReadResult read;
+            while (!(read = await body.ReadAsync(http.RequestAborted)).IsCompleted)
+                body.AdvanceTo(read.Buffer.Start, read.Buffer.End);
+            byte[] all = read.Buffer.ToArray();
+            body.AdvanceTo(read.Buffer.End);
+            return all;
+        }
+        catch (BadHttpRequestException e)
+        {
+            throw ServerError.Invalid(e.Message).ToRpcException();
+        }
+    }
+
+    /// <summary>Sends a whole response, unless the client is gone.</summary>
+    public static async Task WriteAsync(HttpContext http, int status, string contentType, string text)
+    {
+        if (http.RequestAborted.IsCancellationRequested)
+            return;
+        byte[] body = Encoding.UTF8.GetBytes(text);
+        http.Response.StatusCode = status;
+        http.Response.ContentType = contentType;
+        http.Response.ContentLength = body.Length;
+        await http.Response.Body.WriteAsync(body, http.RequestAborted);
+    }
+
+    /// <summary>Sends a part of a response at once.</summary>
+    public static async Task WritePartAsync(HttpContext http, string contentType, byte[] part, CancellationToken cancellationToken)
+    {
+        if (!http.Response.HasStarted)
+            http.Response.ContentType = contentType;
+        await http.Response.Body.WriteAsync(part, cancellationToken);
+        await http.Response.Body.FlushAsync(cancellationToken);
+    }
+
+    /// <summary>The HTTP status of a gRPC status code, as in google/rpc/code.proto.</summary>
+    public static int StatusOf(StatusCode code) => code switch
+    {
+        StatusCode.Cancelled => StatusClientClosed,
+        StatusCode.InvalidArgument or StatusCode.FailedPrecondition or StatusCode.OutOfRange => StatusCodes.Status400BadRequest,
+        StatusCode.Unauthenticated => StatusCodes.Status401Unauthorized,
+        StatusCode.PermissionDenied => StatusCodes.Status403Forbidden,
+        StatusCode.NotFound => StatusCodes.Status404NotFound,
+        StatusCode.AlreadyExists or StatusCode.Aborted => StatusCodes.Status409Conflict,
+        StatusCode.ResourceExhausted => StatusCodes.Status429TooManyRequests,
+        StatusCode.Unimplemented => StatusCodes.Status501NotImplemented,
+        StatusCode.Unavailable => StatusCodes.Status503ServiceUnavailable,
+        StatusCode.DeadlineExceeded => StatusCodes.Status504GatewayTimeout,
+        _ => StatusCodes.Status500InternalServerError,
+    };
+}

@@ -1,0 +1,66 @@
+using System.Buffers;
+using System.IO.Pipelines;
+using System.Net;
+using Microsoft.AspNetCore.Connections;
+using Microsoft.AspNetCore.Connections.Features;
+using Microsoft.AspNetCore.Server.Kestrel.Core;
+
+namespace Regatta.Api.Transport;
+
+/// <summary>
+/// Serves HTTP/1.1 beside HTTP/2 on a port without TLS, where the first bytes of a connection tell the protocol (RFC 9113, section 3.3).
+/// Kestrel has only one protocol for such a port. So it gets a second endpoint for HTTP/1.1, which has no socket, and connections that do
+/// not begin with the HTTP/2 preface are passed to that endpoint's handler.
+/// </summary>
+internal sealed class PrefaceRouter
+{
+    private ConnectionDelegate? _http1;
+
+    /// <summary>Adds the endpoint for HTTP/1.1. Call this before the port is added: Kestrel starts them in that order.</summary>
+    public PrefaceRouter(KestrelServerOptions kestrel) => kestrel.Listen(new NoSocket(), listen =>
+    {
+        listen.Protocols = HttpProtocols.Http1;
+        listen.Use(next => _http1 = next);
+    });
+
+    private static ReadOnlySpan<byte> Preface => "PRI "u8;
+
+    public async Task ServeAsync(ConnectionContext connection, ConnectionDelegate http2, TimeSpan patience, TimeProvider time)
+    {
+        PipeReader input = connection.Transport.Input;
+        ReadResult read;
+        try
+        {
+            using CancellationTokenSource late = new(patience, time);
+            using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(
+                late.Token, connection.Features.Get<IConnectionLifetimeNotificationFeature>()?.ConnectionClosedRequested ?? default);
+            read = await input.ReadAtLeastAsync(Preface.Length, ending.Token);
+        }
+        catch (Exception e) when (e is OperationCanceledException or IOException)
+        {
+            return;
+        }
+
+        bool isHttp2 = new SequenceReader<byte>(read.Buffer).IsNext(Preface);
+        input.AdvanceTo(read.Buffer.Start);
+        await (isHttp2 ? http2 : _http1!)(connection);
+    }
+
+    /// <summary>An endpoint, and its listener, that never gets a connection.</summary>
+    internal sealed class NoSocket : EndPoint, IConnectionListener
+    {
+        private readonly TaskCompletionSource<ConnectionContext?> _unbound = new(TaskCreationOptions.RunContinuationsAsynchronously);
+
+        public EndPoint EndPoint => this;
+
+        public ValueTask<ConnectionContext?> AcceptAsync(CancellationToken cancellationToken = default) => new(_unbound.Task);
+
+        public ValueTask UnbindAsync(CancellationToken cancellationToken = default) => DisposeAsync();
+
+        public ValueTask DisposeAsync()
+        {
+            _unbound.TrySetResult(null);
+            return ValueTask.CompletedTask;
+        }
+    }
+}
