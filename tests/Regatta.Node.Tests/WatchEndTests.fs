@@ -139,7 +139,7 @@ let private endings =
               }))
 
       Nodes.test "clients that disconnect at any time cause no log messages, and leave nothing open" (fun () ->
-          Nodes.using [ "tables.names", "t"; "limits.max-watches", "40" ] (fun node ->
+          Nodes.using [ "tables.names", "t"; "limits.max-watches", "41" ] (fun node ->
               task {
                   for round in 1..20 do
                       let clients = new Clients(node.Node)
@@ -159,18 +159,18 @@ let private endings =
                       for stream in streams do
                           (stream :> IDisposable).Dispose()
 
-                  // Ended watches do not count towards the limit.
+                  // Ended watches do not count towards the limit: a connection gets 37 only if no other watch is open.
                   let! _ =
                       until (fun () ->
                           task {
                               use streams = watching node
 
-                              for id in 1L .. 40L do
+                              for id in 1L .. 37L do
                                   do! streams.Create(Watching.all id "t" 0UL)
 
                               let mutable isOpen = true
 
-                              for _ in 1..40 do
+                              for _ in 1..37 do
                                   let! message = streams.Next()
                                   isOpen <- isOpen && message.Created
 
@@ -185,8 +185,28 @@ let private endings =
                           member _.Current = raise (NotSupportedException())
                           member _.MoveNext _ = Task.FromException<bool>(IO.IOException "The client reset the request stream.") }
 
-                  let! status = serve node TimeProvider.System reset (fun _ -> Task.CompletedTask)
+                  let! status = serve node TimeProvider.System (GuardedReader(reset, direct ())) (fun _ -> Task.CompletedTask)
                   Expect.equal status.StatusCode StatusCode.Cancelled "not a fault of the node"
+              }))
+
+      Nodes.test "one connection cannot take all watches of a node" (fun () ->
+          Nodes.using [ "tables.names", "t"; "limits.max-watches", "20" ] (fun node ->
+              task {
+                  use greedy = watching node
+
+                  for id in 1L .. 18L do
+                      do! greedy.Create(Watching.all id "t" 0UL)
+                      let! _ = created greedy
+                      ()
+
+                  do! greedy.Create(Watching.all 19L "t" 0UL)
+                  let! refusal = greedy.Next()
+                  Expect.stringContains (string refusal) "the rest is kept for other clients" "the 19th watch"
+                  use others = new Clients(node.Node)
+                  use other = new Watching(others.Kv)
+                  do! other.Create(Watching.all 1L "t" 0UL)
+                  let! _ = created other
+                  ()
               }))
 
       Nodes.test "watches end with a status when the node stops" (fun () ->

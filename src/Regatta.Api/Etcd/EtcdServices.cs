@@ -10,6 +10,7 @@ using Regatta.Server.Backups;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Leases;
 using Regatta.Server.Members;
+using Regatta.Server.Monitoring;
 using Regatta.Server.Options;
 using Regatta.Server.Reads;
 using Regatta.Server.Watches;
@@ -21,7 +22,7 @@ namespace Regatta.Api.Etcd;
 /// <summary>Creates the etcd-compatible gRPC services: one set for each table that is exposed on an etcd port.</summary>
 internal sealed class EtcdServices(
     WritePipeline writes, ReadPipeline reads, LeaseOperations leases, WaitQueue queue, WatchHub watches, TableMaintenance maintenance,
-    TableCopies copies, SiteNodes nodes, TableCatalogue catalogue, HealthService health, OpenStreams streams,
+    TableCopies copies, SiteNodes nodes, TableCatalogue catalogue, HealthService health, OpenStreams streams, LeaderPresence leaders,
     Authorizer access, ServerOptions options)
 {
     public EtcdKvService Kv(ByteString table) => new(Table(table), writes, reads, options.Etcd);
@@ -33,7 +34,7 @@ internal sealed class EtcdServices(
     {
         EtcdTable table = Table(ByteString.CopyFromUtf8(name));
         EtcdKvService kv = Kv(table.Name);
-        EtcdWatchService watch = new(table, watches, maintenance, streams);
+        EtcdWatchService watch = new(table, watches, maintenance, leaders, streams);
         port.Add<EtcdKvService>(binder => KV.BindService(binder, kv));
         port.Add<EtcdLeaseService>(binder => Lease.BindService(binder, Leases(table.Name)));
         port.Add<EtcdLockService>(binder => Protocol.Etcd.Lock.BindService(binder, new EtcdLockService(table, queue, kv)));

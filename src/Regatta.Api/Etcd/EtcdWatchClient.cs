@@ -8,12 +8,15 @@ using Regatta.Protocol.Etcd;
 using Regatta.Replication.Watch;
 using Regatta.Server;
 using Regatta.Server.Admin;
+using Regatta.Server.Calls;
+using Regatta.Server.Monitoring;
 using Regatta.Server.Watches;
 
 namespace Regatta.Api.Etcd;
 
 /// <summary>Implements etcd's Watch gRPC service for one table.</summary>
-internal sealed class EtcdWatchService(EtcdTable table, WatchHub watches, TableMaintenance maintenance, OpenStreams streams)
+internal sealed class EtcdWatchService(
+    EtcdTable table, WatchHub watches, TableMaintenance maintenance, LeaderPresence leaders, OpenStreams streams)
     : Protocol.Etcd.Watch.WatchBase
 {
     public override async Task Watch(
@@ -23,7 +26,8 @@ internal sealed class EtcdWatchService(EtcdTable table, WatchHub watches, TableM
         // Fails without a table, and brings an empty one to its first revision.
         await maintenance.HeaderAsync(call, table.Name);
         using EtcdWatchClient client = new(table, watches, requestStream, responseStream);
-        await streams.RunAsync(context, token => watches.RunAsync(call, client, token));
+        await streams.RunAsync(
+            context, token => leaders.WhileLedAsync(call, table.Name, led => watches.RunAsync(call, client, led), token));
     }
 }
 
@@ -56,46 +60,45 @@ internal sealed class EtcdWatchClient(
     private static volatile Translation? _last;
 
     private readonly System.Threading.Lock _gate = new();
-    private readonly Queue<WatchCommand> _next = new();
 
     /// <summary>The open watches by their ids in the inner stream, which are never used again.</summary>
     private readonly Dictionary<long, OpenedWatch> _open = [];
+
+    /// <summary>Maps the client's ids of open watches to the inner ones.</summary>
+    private readonly Dictionary<long, long> _innerIds = [];
     private long _lastInner;
-    private long _lastId = NoId;
-
-    /// <summary>Watches that have not sent everything since the client has asked for progress; null: it has not asked.</summary>
-    private HashSet<long>? _awaited;
-
-    /// <summary>Up to where all others have sent everything.</summary>
-    private long _sent;
+    private long _nextId;
 
     private SemaphoreSlim Writing { get; } = new(1);
 
     public async ValueTask<WatchCommand?> ReceiveAsync(CancellationToken cancellationToken)
     {
-        while (_next.Count == 0)
+        while (await requests.MoveNext(cancellationToken))
         {
-            if (!await requests.MoveNext(cancellationToken))
-                return null;
-            switch (requests.Current.RequestUnionCase)
+            WatchResponse[] refusal = [];
+            WatchCommand? command = requests.Current switch
             {
-                case WatchRequest.RequestUnionOneofCase.CreateRequest:
-                    await SendAsync(Create(requests.Current.CreateRequest), cancellationToken);
-                    break;
-                case WatchRequest.RequestUnionOneofCase.CancelRequest:
-                    Cancel(requests.Current.CancelRequest.WatchId);
-                    break;
-                case WatchRequest.RequestUnionOneofCase.ProgressRequest:
-                    await SendAsync(AskForProgress(), cancellationToken);
-                    break;
-            }
+                { CreateRequest: { } create } => Create(create, out refusal),
+                { CancelRequest: { } cancel } => Cancel(cancel.WatchId),
+                { ProgressRequest: not null } => new WatchCommand.StreamProgress(),
+                _ => null,
+            };
+            if (command is not null)
+                return command;
+            await SendAsync(refusal, cancellationToken);
         }
 
-        return _next.Dequeue();
+        return null;
     }
 
     public async Task SendAsync(WatchMessage message, CancellationToken cancellationToken)
     {
+        if (message is WatchMessage.StreamProgress all)
+        {
+            await SendAsync(Progress(all.Header), cancellationToken);
+            return;
+        }
+
         OpenedWatch? watch;
         lock (_gate)
             watch = _open.GetValueOrDefault(message.Id);
@@ -111,87 +114,72 @@ internal sealed class EtcdWatchClient(
         }
 
         // Nothing may come between the parts of a revision.
-        await SendAsync([.. Translate(message, watch), .. Progress(message)], cancellationToken);
+        await SendAsync([.. Translate(message, watch)], cancellationToken);
     }
 
     public void Dispose() => Writing.Dispose();
 
-    /// <returns>The answers to a watch that ends at once; empty: it is on its way.</returns>
-    private WatchResponse[] Create(WatchCreateRequest request)
+    /// <param name="refusal">The answers to a watch that ends at once.</param>
+    /// <returns>Null: it ends at once.</returns>
+    private WatchCommand.Create? Create(WatchCreateRequest request, out WatchResponse[] refusal)
     {
         ByteString key = request.Key.IsEmpty ? Zero : request.Key;
         lock (_gate)
         {
-            if (request.RangeEnd.Length > 0 && request.RangeEnd != Zero && key.Span.SequenceCompareTo(request.RangeEnd.Span) >= 0)
-                return [Refused("mvcc: watcher range is empty")];
             long id = request.WatchId;
-            if (id != 0 && _open.Values.Any(watch => watch.Id == id))
-                return [Refused("mvcc: duplicate watch ID provided on the WatchStream")];
-            while (id == 0 && (_lastId == NoId || _open.Values.Any(watch => watch.Id == _lastId)))
-                _lastId++;
+            bool isEmpty =
+                request.RangeEnd.Length > 0 && request.RangeEnd != Zero && key.Span.SequenceCompareTo(request.RangeEnd.Span) >= 0;
+            refusal = isEmpty ? [Refused("mvcc: watcher range is empty")]
+                : id != 0 && _innerIds.ContainsKey(id) ? [Refused("mvcc: duplicate watch ID provided on the WatchStream")]
+                : [];
+            if (refusal.Length > 0)
+                return null;
+            while (id == 0 && _innerIds.ContainsKey(_nextId))
+                _nextId++;
             if (id == 0)
-                id = _lastId++;
+                id = _nextId++;
             if (request.StartRevision > 0 && watches.Position(table.Name).Compacted is var compacted && request.StartRevision < compacted)
-                return
+            {
+                refusal =
                 [
                     new() { Header = Newest(), WatchId = id, Created = true },
                     new() { Header = Newest(), WatchId = id, Canceled = true, CompactRevision = compacted },
                 ];
+                return null;
+            }
+
             _open.Add(++_lastInner, new OpenedWatch(id, request));
+            _innerIds.Add(id, _lastInner);
             WatchedKeys keys = new(KeyRange.FromWire(key.Memory, request.RangeEnd.Memory), request.PrevKv);
             WatchStart start = new(Math.Max(0, request.StartRevision), Skip: 0, Chain: null);
-            _next.Enqueue(new WatchCommand.Create(_lastInner, table.Name, keys, start, request.ProgressNotify));
-            return [];
+            return new WatchCommand.Create(_lastInner, table.Name, keys, start, request.ProgressNotify);
         }
     }
 
     private WatchResponse Refused(string reason) =>
         new() { Header = Newest(), WatchId = NoId, Created = true, Canceled = true, CancelReason = reason };
 
-    private void Cancel(long id)
+    private WatchCommand.Cancel? Cancel(long id)
     {
         lock (_gate)
-        {
-            foreach ((long inner, OpenedWatch watch) in _open)
-            {
-                if (watch.Id == id)
-                    _next.Enqueue(new WatchCommand.Cancel(inner));
-            }
-        }
+            return _innerIds.TryGetValue(id, out long inner) ? new WatchCommand.Cancel(inner) : null;
     }
 
-    /// <returns>The answer, if there is nothing to wait for.</returns>
-    private WatchResponse[] AskForProgress()
+    /// <summary>The events that watches have collected, and then the notification that everything was sent.</summary>
+    private WatchResponse[] Progress(ReplyHeader reached)
     {
         lock (_gate)
-        {
-            if (_open.Count == 0)
-                return [new WatchResponse { Header = Newest(), WatchId = NoId }];
-            (_awaited, _sent) = ([.. _open.Keys], long.MaxValue);
-            foreach (long inner in _awaited)
-                _next.Enqueue(new WatchCommand.Progress(inner));
-            return [];
-        }
+            return [.. _open.Values.SelectMany(watch => Take(watch, reached, more: false)), Progress(reached, NoId)];
     }
 
-    /// <returns>The answer to a request for progress, when the last watch has sent everything.</returns>
-    private WatchResponse[] Progress(WatchMessage message)
+    private WatchResponse Progress(ReplyHeader reached, long id) => new() { Header = table.Header(reached), WatchId = id };
+
+    private IEnumerable<WatchResponse> Take(OpenedWatch watch, ReplyHeader header, bool more)
     {
-        long? reached = message is WatchMessage.Changes { Events.IsEmpty: true } progress ? progress.Header.Revision : null;
-        lock (_gate)
+        foreach (WatchResponse part in watch.Take(FragmentBytes, more))
         {
-            if ((reached is null && message is not WatchMessage.Ended) || _awaited is null || !_awaited.Remove(message.Id))
-                return [];
-            _sent = Math.Min(_sent, reached ?? long.MaxValue);
-            if (_awaited.Count > 0)
-                return [];
-            _awaited = null;
-            return _sent == long.MaxValue
-                ? []
-                : [new WatchResponse
-                {
-                    Header = table.Header(watches.Position(table.Name).Newest with { Revision = _sent }), WatchId = NoId,
-                }];
+            part.Header = table.Header(header);
+            yield return part;
         }
     }
 
@@ -224,7 +212,11 @@ internal sealed class EtcdWatchClient(
                 break;
             case WatchMessage.Ended end:
                 lock (_gate)
+                {
                     _open.Remove(message.Id);
+                    _innerIds.Remove(watch.Id);
+                }
+
                 yield return new WatchResponse
                 {
                     Header = Newest(),
@@ -232,7 +224,7 @@ internal sealed class EtcdWatchClient(
                     Created = !watch.IsCreated,
                     Canceled = true,
                     CompactRevision = end.Oldest,
-                    CancelReason = end.Error.Kind != ErrorKind.Cancelled && end.Oldest == 0 ? end.Error.Message : "",
+                    CancelReason = end.Error.Kind != ErrorKind.Cancelled && end.Oldest == 0 ? EtcdErrors.ReasonOf(end.Error) : "",
                 };
                 break;
             case WatchMessage.Changes changes:
@@ -241,14 +233,11 @@ internal sealed class EtcdWatchClient(
                 // All events of a revision are in one message, unless the client wants large ones in parts.
                 if (changes.More && !watch.Request.Fragment)
                     break;
-                foreach (WatchResponse part in watch.Take(FragmentBytes, changes.More))
-                {
-                    part.Header = table.Header(changes.Header);
+                foreach (WatchResponse part in Take(watch, changes.Header, changes.More))
                     yield return part;
-                }
-
-                if (changes.Events.IsEmpty && watch.Request.ProgressNotify)
-                    yield return new WatchResponse { Header = table.Header(changes.Header), WatchId = watch.Id };
+                // A watch that waits for a future revision reports the one before its start, which etcd's clients take for the table's.
+                if (changes.Events.IsEmpty && watch.Request.ProgressNotify && changes.Header.Revision <= Newest().Revision)
+                    yield return Progress(changes.Header, watch.Id);
                 break;
         }
     }

@@ -24,6 +24,7 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
     private readonly Dictionary<ReadOnlyMemory<byte>, List<Watch>> _byKey = new(KeyComparer.Instance);
     private readonly List<Watch> _byRange = [];
     private readonly List<Watch> _unproven = [];
+    private readonly HashSet<Watch> _awaitingProgress = [];
     private readonly Dictionary<Watch, List<WatchEvent>> _touched = [];
     private readonly List<WatchEvent> _events = [];
     private RevisionEvents _reading = new(null);
@@ -116,7 +117,12 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
     internal WatchItem.Progress? Progress(Watch watch)
     {
         lock (_gate)
-            return watch.TakeProgress(_next, _reading.Chain);
+        {
+            WatchItem.Progress? progress = watch.TakeProgress(_next, _reading.Chain);
+            if (watch.IsProgressDue && !watch.IsClosed)
+                _awaitingProgress.Add(watch);
+            return progress;
+        }
     }
 
     [SuppressMessage("Design", "CA1031", Justification = "Every error of the reader is reported to the watches.")]
@@ -235,6 +241,9 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
                 _next = _reading.Revision + 1;
             }
 
+            foreach (Watch watch in _awaitingProgress)
+                watch.Start();
+            _awaitingProgress.Clear();
             return true;
         }
     }
@@ -321,6 +330,7 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
     private void Remove(Watch watch)
     {
         _unproven.Remove(watch);
+        _awaitingProgress.Remove(watch);
         if (!watch.Keys.IsSingle)
         {
             _byRange.Remove(watch);

@@ -35,11 +35,12 @@ public sealed class Watch
     private bool _isScheduled;
     private bool _isLive;
     private bool _isProgressDue;
+    private long _leastProgress;
     private WatchEnd? _end;
     private IChangeReader? _changes;
     private RevisionEvents _reading = new(null);
 
-    /// <summary>Events without their previous values yet.</summary>
+    /// <summary>Events that were read and not returned yet, without their previous values.</summary>
     private WatchItem.Events? _rest;
 
     /// <summary>The next revision.</summary>
@@ -98,29 +99,47 @@ public sealed class Watch
     /// </summary>
     internal long Awaited => _next;
 
-    /// <summary>Starts the watch.</summary>
+    /// <summary>True while a requested progress item has not been returned.</summary>
+    internal bool IsProgressDue => Volatile.Read(ref _isProgressDue);
+
+    /// <summary>Starts the watch, or continues it after <see cref="Next"/> has held events back.</summary>
     public void Start() => Schedule();
 
     /// <summary>Ends the watch.</summary>
     public void Close() => _table.Leave(this);
 
     /// <summary>Requests a <see cref="WatchItem.Progress"/>, which follows when all events were sent.</summary>
-    public void AskForProgress()
+    /// <param name="least">It reports this revision or a later one. The table must have it.</param>
+    public void AskForProgress(long least = 0)
     {
         lock (_gate)
-            _isProgressDue = true;
+            (_isProgressDue, _leastProgress) = (true, Math.Max(least, _leastProgress));
         Schedule();
     }
 
     /// <summary>The next item to send; null: none now. Blocks only for the disk.</summary>
-    public WatchItem? Next()
+    /// <param name="until">
+    /// Events of later revisions are held back. If only such are left, the item is a progress notification of this revision, and the watch
+    /// waits for <see cref="Start"/>.
+    /// </param>
+    public WatchItem? Next(long until = long.MaxValue)
     {
         lock (_gate)
             _isScheduled = false;
         WatchItem? item = _rest ?? NextEvents();
-        if (item is WatchItem.Events all
-            && (_rest is not null || _previous is not null || all.Items.Sum(static change => (long)change.Bytes) > MessageBytes))
-            item = Piece(all);
+        if (item is not WatchItem.Events all)
+            return item;
+        if (all.Items[0].Revision > until)
+        {
+            _rest = all;
+            lock (_gate)
+                _isProgressDue = false;
+            return new WatchItem.Progress(until, Chain: null);
+        }
+
+        if (_rest is not null || _previous is not null || all.Items[^1].Revision > until
+            || all.Items.Sum(static change => (long)change.Bytes) > MessageBytes)
+            item = Piece(all, until);
         if (item is WatchItem.Events events)
             Count(events);
         return item;
@@ -137,7 +156,7 @@ public sealed class Watch
         long sent = _beforeLast.Revision == first.Number ? _beforeLast.Events : 0;
         Watch again = new(_table, new WatchedKeys(Keys, _previous is not null), new WatchStart(first.Number, sent, first.Before), _isReady);
         lock (_gate)
-            again._isProgressDue = _isProgressDue;
+            (again._isProgressDue, again._leastProgress) = (_isProgressDue, _leastProgress);
         return again;
     }
 
@@ -167,11 +186,13 @@ public sealed class Watch
     }
 
     /// <summary>The first events, with their previous values if those are wanted, as many as fit into a message; the others wait.</summary>
-    private WatchItem Piece(WatchItem.Events events)
+    private WatchItem Piece(WatchItem.Events events, long until)
     {
         try
         {
-            ImmutableArray<WatchEvent> piece = _previous is null ? First(events.Items) : WithPrevious(events.Items, _previous);
+            ImmutableArray<WatchEvent> due =
+                events.Revision <= until ? events.Items : [.. events.Items.TakeWhile(change => change.Revision <= until)];
+            ImmutableArray<WatchEvent> piece = _previous is null ? First(due) : WithPrevious(due, _previous);
             // The values come from the current state, which may have been replaced.
             switch (_previous is null ? true : _table.Has(piece[^1].In))
             {
@@ -428,7 +449,7 @@ public sealed class Watch
     {
         lock (_gate)
         {
-            if (!_isProgressDue || !_isLive || _queue.Count > 0)
+            if (!_isProgressDue || !_isLive || _queue.Count > 0 || Math.Max(next, _next) <= _leastProgress)
                 return null;
             _isProgressDue = false;
             return next >= _next ? new WatchItem.Progress(next - 1, before) : new WatchItem.Progress(_next - 1, _before);

@@ -3,13 +3,14 @@ using System.Globalization;
 using System.Text;
 using Google.Protobuf;
 using Regatta.Core;
+using Regatta.Replication.Watch;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
 using Regatta.Server.Reads;
+using Regatta.Server.Watches;
 using Regatta.Server.Writes;
-using Regatta.Tables;
 
 namespace Regatta.Server.Leases;
 
@@ -22,7 +23,8 @@ internal sealed record QueuePlace(ReadOnlyMemory<byte> Key, long CreateRevision,
 /// lowest create revision is first and holds the lock. etcd's client libraries use the same keys. Works at any site. Thread-safe.
 /// </summary>
 internal sealed class WaitQueue(
-    Authorizer access, WritePipeline writes, ReadPipeline reads, LeaseOperations leases, ServedTables tables, ServerOptions options)
+    Authorizer access, WritePipeline writes, ReadPipeline reads, LeaseOperations leases, WatchHub watches, ServedTables tables,
+    ServerOptions options)
 {
     /// <summary>In seconds, for callers without a lease, as in etcd.</summary>
     private const long DefaultTtl = 60;
@@ -55,10 +57,11 @@ internal sealed class WaitQueue(
         {
             if (present is not null && !present.Value.Span.SequenceEqual(value.Span))
                 await ProclaimAsync(call, table, place, value);
-            while (await FirstAsync(call, table, name, place.CreateRevision - 1) is (_, { } before))
+            // Each waiter watches only its predecessor, so a release wakes one waiter.
+            while (await OneAsync(call, table, name, SelectionOrder.Descending, place.CreateRevision - 1) is (var seen, { } before))
             {
                 mayHaveBeenFirst = false;
-                await DeletedAsync(table, before, call.Cancellation);
+                await DeletedAsync(table, before.Key, seen.Revision, call.Cancellation);
             }
 
             // While it waited its lease may have ended. After a history break, later holders may have had higher fencing numbers.
@@ -76,18 +79,8 @@ internal sealed class WaitQueue(
     }
 
     /// <summary>The first in a queue; null: it is empty.</summary>
-    /// <param name="until">Only of those who came at this revision or earlier; 0: of all.</param>
-    public async Task<(ReplyHeader Header, KeyRecord? First)> FirstAsync(Call call, ByteString table, ByteString name, long until = 0)
-    {
-        Selection first = new(KeysOf(name), Limit: 1)
-        {
-            Target = SelectionTarget.CreateRevision,
-            Order = SelectionOrder.Ascending,
-            MaxCreateRevision = until,
-        };
-        ReadResult read = await reads.ExecuteAsync(call, table, new Query.Sorted(first), _linearizable);
-        return (read.Header, read.Page!.Records.FirstOrDefault());
-    }
+    public Task<(ReplyHeader Header, KeyRecord? First)> FirstAsync(Call call, ByteString table, ByteString name) =>
+        OneAsync(call, table, name, SelectionOrder.Ascending, until: 0);
 
     /// <summary>The first in a queue, whenever it or its value changes. Ends only with the call.</summary>
     public async IAsyncEnumerable<(ReplyHeader Header, KeyRecord First)> ObserveAsync(Call call, ByteString table, ByteString name)
@@ -101,7 +94,16 @@ internal sealed class WaitQueue(
             reauthorize();
             if (first is not null && !(first.Header == last?.Header && first.Key.Span.SequenceEqual(last.Key.Span)))
                 yield return (header, last = first);
-            await tables.Get(table).Group.WaitForRevisionAsync(header.Revision + 1, call.Cancellation);
+            await foreach ((ReplyHeader at, WatchEvent change) in
+                watches.ChangesAsync(table, KeysOf(name), header.Revision, call.Cancellation))
+            {
+                if (first is not null && !first.Key.Span.SequenceEqual(change.Key.Span))
+                    continue;
+                if (change.IsDelete)
+                    break;
+                reauthorize();
+                yield return (at, last = first = change.Record);
+            }
         }
     }
 
@@ -124,6 +126,16 @@ internal sealed class WaitQueue(
     // The slash, and the byte after it.
     private static KeyRange KeysOf(ByteString name) =>
         KeyRange.Interval((byte[])[.. name.Span, (byte)'/'], (byte[])[.. name.Span, (byte)'/' + 1]);
+
+    /// <summary>The first or the last in a queue; null: it is empty.</summary>
+    /// <param name="until">Only of those who came at this revision or earlier; 0: of all.</param>
+    private async Task<(ReplyHeader Header, KeyRecord? Found)> OneAsync(
+        Call call, ByteString table, ByteString name, SelectionOrder order, long until)
+    {
+        Selection one = new(KeysOf(name), Limit: 1) { Target = SelectionTarget.CreateRevision, Order = order, MaxCreateRevision = until };
+        ReadResult read = await reads.ExecuteAsync(call, table, new Query.Sorted(one), _linearizable);
+        return (read.Header, read.Page!.Records.FirstOrDefault());
+    }
 
     private async Task<(ReplyHeader Header, TxnResult Result)> IfCreatedAtAsync(
         Call call, ByteString table, ReadOnlyMemory<byte> key, long revision, TxnOp then, ImmutableArray<TxnOp> otherwise)
@@ -152,18 +164,13 @@ internal sealed class WaitQueue(
         }
     }
 
-    /// <summary>Completes when this node has applied that the key was deleted.</summary>
-    private async Task DeletedAsync(ByteString name, KeyRecord key, CancellationToken cancellationToken)
+    /// <summary>Completes when the key was deleted after a revision, or may have been.</summary>
+    private async Task DeletedAsync(ByteString table, ReadOnlyMemory<byte> key, long after, CancellationToken cancellationToken)
     {
-        while (true)
+        await foreach ((_, WatchEvent change) in watches.ChangesAsync(table, KeyRange.Single(key), after, cancellationToken))
         {
-            ITableGroup group = tables.Get(name).Group;
-            long revision = group.Reader.Revision;
-            PointRead now = group.Reader.Get(key.Key.Span, withValue: false);
-            // This node may not have the key yet.
-            if (now.Found ? now.Header.CreateRevision > key.Header.CreateRevision : revision >= key.Header.CreateRevision)
+            if (change.IsDelete)
                 return;
-            await group.WaitForRevisionAsync(revision + 1, cancellationToken);
         }
     }
 }

@@ -39,6 +39,12 @@ internal abstract record WatchCommand(long Id)
 
     /// <summary>Asks up to which revision the watch has sent everything.</summary>
     public sealed record Progress(long Id) : WatchCommand(Id);
+
+    /// <summary>
+    /// Asks for a <see cref="WatchMessage.StreamProgress"/>. There is none unless the stream has watches, all of one table, and the table
+    /// has reached the start of each.
+    /// </summary>
+    public sealed record StreamProgress() : WatchCommand(0);
 }
 
 /// <summary>A message from the server to a client about one watch. Immutable: watches of the same keys may get the same object.</summary>
@@ -60,6 +66,9 @@ internal abstract record WatchMessage(long Id)
     /// </param>
     public sealed record Changes(long Id, ReplyHeader Header, ImmutableArray<WatchEvent> Events, bool More, ChainHash? Chain)
         : WatchMessage(Id);
+
+    /// <summary>All watches of the stream have sent their events up to the header's revision, and none has sent a later one.</summary>
+    public sealed record StreamProgress(ReplyHeader Header) : WatchMessage(0);
 
     /// <summary>Reports why the watch has ended; its last message, and the only one of a watch that was refused.</summary>
     /// <param name="Oldest">After <see cref="ErrorKind.Compacted"/>: the oldest revision that a watch can start at.</param>

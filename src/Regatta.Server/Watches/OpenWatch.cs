@@ -31,9 +31,15 @@ internal sealed class OpenWatch
 
     public ServedTable Table { get; }
 
+    /// <summary>The client's address and port.</summary>
+    public required string Connection { get; init; }
+
     public WatchStart Start { get; }
 
     public Watch Watch { get; private set; }
+
+    /// <summary>The revision of the last event that was sent; 0: none. For the stream's sending loop.</summary>
+    public long LastSent { get; set; }
 
     /// <summary>Restarts the watch at events that were not sent.</summary>
     public void Repeat(WatchItem.Events unsent)

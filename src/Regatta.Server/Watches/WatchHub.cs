@@ -1,4 +1,6 @@
 using System.Collections.Concurrent;
+using System.Runtime.CompilerServices;
+using System.Threading.Channels;
 using Google.Protobuf;
 using Regatta.Core;
 using Regatta.Replication.Watch;
@@ -19,7 +21,7 @@ internal sealed class WatchHub(ServedTables tables, Authorizer access, ServerOpt
     private const string ReadAgain = "read the table, then watch from the revision after that read";
 
     private readonly ConcurrentDictionary<long, TableWatches> _tables = new();
-    private int _open;
+    private readonly WatchLimit _limit = new(options.MaxWatches);
 
     /// <summary>Serves a client's stream until it is cancelled or a request cannot be received.</summary>
     public async Task RunAsync(Call call, IWatchClient client, CancellationToken cancellationToken)
@@ -51,21 +53,47 @@ internal sealed class WatchHub(ServedTables tables, Authorizer access, ServerOpt
 
         long first = request.Start.Revision > 0 ? request.Start.Revision : table.Group.Reader.Revision + 1;
         WatchStart start = request.Start with { Revision = first, Chain = request.Start.Chain ?? ChainAt(table, first - 1) };
-        if (Interlocked.Increment(ref _open) > options.MaxWatches)
-        {
-            Interlocked.Decrement(ref _open);
-            throw new ServerException(
-                ErrorKind.ResourceExhausted,
-                $"{options.MaxWatches} watches are open on this node, which is the limit; cancel some, or use another node");
-        }
-
-        return new OpenWatch(request, table, WatchesOf(table), start, isReady) { HasHashes = MayHash(call, table) };
+        OpenWatch watch =
+            new(request, table, WatchesOf(table), start, isReady) { HasHashes = MayHash(call, table), Connection = call.Peer };
+        _limit.Take(watch.Connection);
+        return watch;
     }
 
     public void Close(OpenWatch watch)
     {
         watch.Watch.Close();
-        Interlocked.Decrement(ref _open);
+        _limit.Release(watch.Connection);
+    }
+
+    /// <summary>
+    /// The changes of some keys after a revision, for the server's own use: they are neither authorized nor counted. The sequence ends if
+    /// the table cannot provide the next change; the caller then reads the keys again.
+    /// </summary>
+    /// <exception cref="ServerException">The table is not served, or cannot be read.</exception>
+    public async IAsyncEnumerable<(ReplyHeader Header, WatchEvent Change)> ChangesAsync(
+        ByteString name, KeyRange keys, long after, [EnumeratorCancellation] CancellationToken cancellationToken)
+    {
+        ServedTable table = tables.Get(name);
+        Channel<Watch> ready = Channel.CreateUnbounded<Watch>();
+        Watch watch = WatchesOf(table).Watch(
+            new WatchedKeys(keys, WithPrevious: false), new WatchStart(after + 1, Skip: 0, Chain: null), one => ready.Writer.TryWrite(one));
+        try
+        {
+            watch.Start();
+            WatchItem? item;
+            while ((item = (await ready.Reader.ReadAsync(cancellationToken)).Next()) is not WatchItem.Ended)
+            {
+                foreach (WatchEvent change in (item as WatchItem.Events)?.Items ?? [])
+                    yield return (table.Header(change.Revision), change);
+            }
+
+            if (item is WatchItem.Ended { End: WatchEnd.Failed failed })
+                throw new ServerException(ErrorKind.DataLoss, failed.Cause.Message);
+        }
+        finally
+        {
+            watch.Close();
+        }
     }
 
     /// <summary>Applies the present access rules to an open watch.</summary>

@@ -29,6 +29,9 @@ internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, 
     // Bounded in practice: each watch is in it at most once, and the number of answers is limited.
     private readonly Channel<Work> _work = Channel.CreateUnbounded<Work>(new UnboundedChannelOptions { SingleReader = true });
 
+    /// <summary>The stream's progress that is being established, and who waits for it; null: none.</summary>
+    private (ProgressBarrier Barrier, TaskCompletionSource Answered)? _progress;
+
     public async Task RunAsync(CancellationToken cancellationToken)
     {
         using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
@@ -53,7 +56,7 @@ internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, 
 
     private async Task ReadAsync(CancellationToken cancellationToken)
     {
-        while (await ReceiveAsync(cancellationToken) is { } request)
+        while (await client.ReceiveAsync(cancellationToken) is { } request)
         {
             switch (request)
             {
@@ -68,6 +71,12 @@ internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, 
                     await AnswerAsync(new WatchMessage.Ended(request.Id, cancelled), cancellationToken);
                     break;
                 case WatchCommand.Progress when TryAskForProgress(request.Id):
+                    break;
+                case WatchCommand.StreamProgress:
+                    // No watch is created meanwhile: the answer would not be true of it.
+                    TaskCompletionSource answered = new(TaskCreationOptions.RunContinuationsAsynchronously);
+                    _work.Writer.TryWrite(new Work(null, null, answered));
+                    await answered.Task.WaitAsync(cancellationToken);
                     break;
                 default:
                     ServerError unknown = ServerError.NotFound($"no watch {request.Id} is open on this stream");
@@ -98,19 +107,6 @@ internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, 
         hub.Reauthorize(call, watch);
         if (watch.Forbidden is not null)
             _work.Writer.TryWrite(new Work(watch, null));
-    }
-
-    private async Task<WatchCommand?> ReceiveAsync(CancellationToken cancellationToken)
-    {
-        try
-        {
-            return await client.ReceiveAsync(cancellationToken);
-        }
-        catch (IOException)
-        {
-            // The stream was reset; the call's token may be cancelled only later.
-            throw new ServerException(ErrorKind.Cancelled, "the client has left the stream");
-        }
     }
 
     private async Task CreateAsync(WatchCommand.Create request, CancellationToken cancellationToken)
@@ -170,10 +166,42 @@ internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, 
             {
                 await WriteNextAsync(watch, cancellationToken);
             }
+            else if (work.Progress is { } answered)
+            {
+                BeginProgress(answered);
+            }
+
+            if (_progress is not null)
+                await ContinueProgressAsync(work.Watch, cancellationToken);
         }
 
         // The loop only ends if reading requests has failed: throw its error.
         await reading;
+    }
+
+    private void BeginProgress(TaskCompletionSource answered)
+    {
+        OpenWatch[] watches;
+        lock (_gate)
+            watches = [.. _open.Values];
+        if (ProgressBarrier.Begin(watches) is { } barrier)
+            _progress = (barrier, answered);
+        else
+            answered.SetResult();
+    }
+
+    /// <param name="last">The watch that has just had its turn.</param>
+    private async Task ContinueProgressAsync(OpenWatch? last, CancellationToken cancellationToken)
+    {
+        (ProgressBarrier barrier, TaskCompletionSource answered) = _progress!.Value;
+        if (last is not null && !IsOpen(last))
+            barrier.Arrive(last);
+        if (!barrier.IsReached)
+            return;
+        await client.SendAsync(new WatchMessage.StreamProgress(barrier.Header), cancellationToken);
+        _progress = null;
+        barrier.Release();
+        answered.SetResult();
     }
 
     private async ValueTask WriteNextAsync(OpenWatch watch, CancellationToken cancellationToken)
@@ -202,7 +230,14 @@ internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, 
     /// <returns>0; or the size of a message that did not fit in the memory limit: it was dropped and will be read again.</returns>
     private long TakeNext(OpenWatch watch, out WatchMessage? message)
     {
-        WatchItem? item = watch.Watch.Next();
+        ProgressBarrier? barrier = _progress?.Barrier;
+        WatchItem? item = watch.Watch.Next(until: barrier?.Header.Revision ?? long.MaxValue);
+        if (item is WatchItem.Progress reached && reached.Revision >= barrier?.Header.Revision)
+        {
+            barrier.Arrive(watch);
+            item = null;
+        }
+
         message = item is null ? null : Message(watch, item);
         long bytes = item is WatchItem.Events large ? LargeSize(large) : 0;
         _memory.TrimReply(bytes);
@@ -225,6 +260,7 @@ internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, 
         switch (item)
         {
             case WatchItem.Events events:
+                watch.LastSent = events.Items[^1].Revision;
                 return _last is { } last && last.IsFor(watch, events)
                     ? last.Message
                     : (_last = new SharedMessage(watch, events, Changes(watch, events))).Message;
@@ -318,6 +354,6 @@ internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, 
             && ofOther.Items.AsSpan().SequenceEqual(events.Items.AsSpan());
     }
 
-    /// <summary>An item in the queue of the sending loop: a watch with changes, or an answer to a request.</summary>
-    private readonly record struct Work(OpenWatch? Watch, WatchMessage? Answer);
+    /// <summary>An item in the queue of the sending loop: a watch with changes, an answer, or a request for progress.</summary>
+    private readonly record struct Work(OpenWatch? Watch, WatchMessage? Answer, TaskCompletionSource? Progress = null);
 }
