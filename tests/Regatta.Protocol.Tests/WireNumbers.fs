@@ -514,7 +514,8 @@ let private messages =
         "8 lease_revoke oneof call etcdserverpb.LeaseRevokeRequest"
         "9 lease_keep_alive oneof call etcdserverpb.LeaseKeepAliveRequest"
         "10 lease_time_to_live oneof call etcdserverpb.LeaseTimeToLiveRequest"
-        "11 lease_leases oneof call etcdserverpb.LeaseLeasesRequest" ]
+        "11 lease_leases oneof call etcdserverpb.LeaseLeasesRequest"
+        "12 more_leases repeated int64" ]
       "regatta.v1ext.EtcdReply",
       [ "1 header regatta.v1.ResponseHeader"
         "2 range oneof reply etcdserverpb.RangeResponse"
@@ -527,7 +528,8 @@ let private messages =
         "9 lease_keep_alive oneof reply etcdserverpb.LeaseKeepAliveResponse"
         "10 lease_time_to_live oneof reply etcdserverpb.LeaseTimeToLiveResponse"
         "11 lease_leases oneof reply etcdserverpb.LeaseLeasesResponse"
-        "12 error oneof reply regatta.v1ext.EtcdError" ]
+        "12 error oneof reply regatta.v1ext.EtcdError"
+        "13 more_ttls repeated int64" ]
       "regatta.v1ext.EtcdError", [ "1 code int32"; "2 message string"; "3 kind int32"; "4 reason string" ] ]
 
 let private enums =

@@ -125,6 +125,38 @@ let private leases =
                     Expect.isEmpty left.Kvs "the keys have gone with the lease"
         })
 
+let private renewals =
+    drill "renewals before a forbidden lease on the same stream are answered" (fun fleet ->
+        task {
+            let tokens = Tokens fleet
+            let! leader = fleet.Leader()
+            do! tokens.Found(leader, [ "alice", "default read,write --prefix alice/" ])
+            let! follower = fleet.Follower leader
+            let root = tokens.Call "root"
+
+            for id in 1L .. 51L do
+                let! _ = Etcd.Lease.LeaseClient(leader.Etcd).LeaseGrantAsync(Etcd.LeaseGrantRequest(ID = id, TTL = 600L), root)
+                let key = if id <= 50L then $"alice/{id}" else "other"
+                let! _ = Etcd.KV.KVClient(leader.Etcd).PutAsync(Etcd.PutRequest(Key = bytes key, Lease = id), root)
+                ()
+
+            for node in [ leader; follower ] do
+                use stream = Etcd.Lease.LeaseClient(node.Etcd).LeaseKeepAlive(tokens.Call "alice")
+                let renewed = ResizeArray()
+
+                for id in 1L .. 51L do
+                    do! stream.RequestStream.WriteAsync(Etcd.LeaseKeepAliveRequest(ID = id))
+
+                do!
+                    task {
+                        while! stream.ResponseStream.MoveNext Threading.CancellationToken.None do
+                            renewed.Add stream.ResponseStream.Current.ID
+                    }
+                    |> expectStatus StatusCode.PermissionDenied "the forbidden lease"
+
+                Expect.sequenceEqual renewed [ 1L .. 50L ] "the leases before it"
+        })
+
 let private pendingRevocations (node: Node) =
     task {
         use http = new HttpClient(new SocketsHttpHandler(UseProxy = false))
@@ -270,4 +302,4 @@ let private firstRules =
             do! untilPrints "newcomer" (fun () -> tokens.Run(leader, "root", "access list"))
         })
 
-let tests = testList "access rules" (leases :: List.map Tier.medium [ revocations; firstRules ])
+let tests = testList "access rules" (leases :: List.map Tier.medium [ renewals; revocations; firstRules ])

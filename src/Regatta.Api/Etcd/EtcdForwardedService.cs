@@ -59,7 +59,7 @@ internal sealed class EtcdForwardedService(EtcdServices services, FollowerReques
             { Compact: { } compact } => new() { Compact = await kv.Compact(compact, context) },
             { LeaseGrant: { } grant } => new() { LeaseGrant = await leases.LeaseGrant(grant, context) },
             { LeaseRevoke: { } revoke } => new() { LeaseRevoke = await leases.LeaseRevoke(revoke, context) },
-            { LeaseKeepAlive: { } renew } => new() { LeaseKeepAlive = await leases.KeepAliveAsync(renew, context) },
+            { LeaseKeepAlive: { } renew } => await leases.KeepAliveAsync([renew.ID, .. call.MoreLeases], context),
             { LeaseTimeToLive: { } get } => new() { LeaseTimeToLive = await leases.LeaseTimeToLive(get, context) },
             { LeaseLeases: { } list } => new() { LeaseLeases = await leases.LeaseLeases(list, context) },
             _ => throw ServerError.Invalid("the message has no call that this version knows").ToException(),

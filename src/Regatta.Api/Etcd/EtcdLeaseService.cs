@@ -8,7 +8,7 @@ using Regatta.Server.Leases;
 namespace Regatta.Api.Etcd;
 
 /// <summary>Implements etcd's Lease gRPC service for one table.</summary>
-internal sealed class EtcdLeaseService(EtcdTable table, LeaseOperations leases) : Lease.LeaseBase
+internal sealed class EtcdLeaseService(EtcdTable table, LeaseOperations leases, OpenStreams streams) : Lease.LeaseBase
 {
     public override async Task<LeaseGrantResponse> LeaseGrant(LeaseGrantRequest request, ServerCallContext context)
     {
@@ -19,19 +19,20 @@ internal sealed class EtcdLeaseService(EtcdTable table, LeaseOperations leases) 
     public override async Task<LeaseRevokeResponse> LeaseRevoke(LeaseRevokeRequest request, ServerCallContext context) =>
         new() { Header = table.Header(await leases.RevokeAsync(GrpcCall.Of(context), table.Name, request.ID)) };
 
-    public override async Task LeaseKeepAlive(
+    public override Task LeaseKeepAlive(
         IAsyncStreamReader<LeaseKeepAliveRequest> requestStream, IServerStreamWriter<LeaseKeepAliveResponse> responseStream,
-        ServerCallContext context)
-    {
-        while (await requestStream.MoveNext(context.CancellationToken))
-            await responseStream.WriteAsync(await KeepAliveAsync(requestStream.Current, context), context.CancellationToken);
-    }
+        ServerCallContext context) => streams.RunAsync(context, open => leases.KeepAliveAsync(
+            GrpcCall.Of(context),
+            table.Name,
+            async token => await requestStream.MoveNext(token) ? requestStream.Current.ID : null,
+            (header, id, ttl, token) => responseStream.WriteAsync(Renewed(header, id, ttl), token),
+            open));
 
-    /// <summary>One request of <see cref="LeaseKeepAlive"/>.</summary>
-    public async Task<LeaseKeepAliveResponse> KeepAliveAsync(LeaseKeepAliveRequest request, ServerCallContext context)
+    /// <summary>Renews the leases of a call that a follower site has forwarded.</summary>
+    public async Task<Protocol.V1Ext.EtcdReply> KeepAliveAsync(IReadOnlyList<long> ids, ServerCallContext context)
     {
-        LeaseResult renewed = await leases.RenewAsync(GrpcCall.Of(context), table.Name, request.ID);
-        return new LeaseKeepAliveResponse { Header = table.Header(renewed.Header), ID = request.ID, TTL = renewed.Left };
+        LeaseRenewals renewed = await leases.RenewAsync(GrpcCall.Of(context), table.Name, ids);
+        return new() { LeaseKeepAlive = Renewed(renewed.Header, ids[0], renewed.Ttls[0]), MoreTtls = { renewed.Ttls.Skip(1) } };
     }
 
     public override async Task<LeaseTimeToLiveResponse> LeaseTimeToLive(LeaseTimeToLiveRequest request, ServerCallContext context)
@@ -56,4 +57,7 @@ internal sealed class EtcdLeaseService(EtcdTable table, LeaseOperations leases) 
             Leases = { all.Ids.Select(static id => new LeaseStatus { ID = id }) },
         };
     }
+
+    private LeaseKeepAliveResponse Renewed(ReplyHeader header, long id, long ttl) =>
+        new() { Header = table.Header(header), ID = id, TTL = ttl };
 }

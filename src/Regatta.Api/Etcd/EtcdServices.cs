@@ -27,7 +27,7 @@ internal sealed class EtcdServices(
 {
     public EtcdKvService Kv(ByteString table) => new(Table(table), writes, reads, options.Etcd);
 
-    public EtcdLeaseService Leases(ByteString table) => new(Table(table), leases);
+    public EtcdLeaseService Leases(ByteString table) => new(Table(table), leases, streams);
 
     /// <summary>Adds the services of a table to its port.</summary>
     public void AddTo(IServicePort port, string name)

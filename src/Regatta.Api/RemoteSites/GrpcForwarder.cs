@@ -81,10 +81,11 @@ internal sealed class GrpcForwarder(LeaderSiteCalls calls, TimeProvider time) : 
         return Origin(began, trailers);
     }
 
-    public async Task<LeaseResult> RenewLeaseAsync(ForwardedCall call, long id, CallDeadline deadline)
+    public async Task<LeaseRenewals> RenewLeasesAsync(ForwardedCall call, IReadOnlyList<long> ids, CallDeadline deadline)
     {
-        EtcdReply reply = await ReadAsync(call, new EtcdCall { LeaseKeepAlive = new() { ID = id } }, deadline);
-        return new LeaseResult(HeaderOf(reply), reply.LeaseKeepAlive.TTL, reply.LeaseKeepAlive.TTL, []);
+        EtcdCall request = new() { LeaseKeepAlive = new() { ID = ids[0] }, MoreLeases = { ids.Skip(1) } };
+        EtcdReply reply = await ReadAsync(call, request, deadline);
+        return new LeaseRenewals(HeaderOf(reply), [reply.LeaseKeepAlive.TTL, .. reply.MoreTtls]);
     }
 
     public async Task<LeaseResult> GetLeaseAsync(ForwardedCall call, long id, bool withKeys, CallDeadline deadline)

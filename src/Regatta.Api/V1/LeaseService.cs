@@ -21,8 +21,8 @@ internal sealed class LeaseService(LeaseOperations leases, WaitQueue queue) : Le
 
     public override async Task<LeaseInfo> Renew(LeaseRequest request, ServerCallContext context)
     {
-        LeaseResult renewed = await leases.RenewAsync(GrpcCall.Of(context), request.Table, request.Id);
-        return Info(request.Id, renewed with { Ttl = renewed.Left });
+        LeaseRenewals renewed = await leases.RenewAsync(GrpcCall.Of(context), request.Table, [request.Id]);
+        return Info(request.Id, new LeaseResult(renewed.Header, renewed.Ttls[0], renewed.Ttls[0], []));
     }
 
     public override async Task<RevokeLeaseResponse> Revoke(LeaseRequest request, ServerCallContext context) =>

@@ -23,11 +23,18 @@ internal readonly record struct ReadResult(ReplyHeader Header, RangePage? Page, 
 /// <param name="Site">The name of the site that has answered; null: this one; empty: unknown.</param>
 internal readonly record struct ReadOrigin(TimeSpan? Staleness, string? Site = null);
 
-/// <summary>The answer to a request that renews or inspects a lease: its TTL, remaining time and keys.</summary>
+/// <summary>The answer to a request that inspects a lease: its TTL, remaining time and keys.</summary>
 /// <param name="Ttl">The lease's full TTL in seconds; 0: there is no such lease.</param>
 /// <param name="Left">Seconds until the lease expires.</param>
 /// <param name="Keys">The keys attached to the lease, if they were requested.</param>
 internal sealed record LeaseResult(ReplyHeader Header, long Ttl, long Left, IReadOnlyList<ReadOnlyMemory<byte>> Keys);
+
+/// <summary>The answer to a request that renews leases.</summary>
+/// <param name="Ttls">
+/// Seconds that the leases last, in the order of the request; 0: there is no such lease. There may be fewer than were asked for, and
+/// at least one: renewal stops at a forbidden lease, and a node of an older version renews only the first.
+/// </param>
+internal sealed record LeaseRenewals(ReplyHeader Header, IReadOnlyList<long> Ttls);
 
 /// <summary>The ids of a table's leases.</summary>
 internal sealed record LeaseList(ReplyHeader Header, IReadOnlyList<long> Ids);

@@ -1,3 +1,4 @@
+using System.Threading.Channels;
 using Google.Protobuf;
 using Regatta.Core;
 using Regatta.Protocol.Peer;
@@ -5,6 +6,7 @@ using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Members;
+using Regatta.Server.Monitoring;
 using Regatta.Server.Options;
 using Regatta.Server.Routing;
 using Regatta.Server.Sites;
@@ -18,11 +20,15 @@ namespace Regatta.Server.Leases;
 /// </summary>
 internal sealed class LeaseOperations(
     Authorizer access, WritePipeline writes, Sessions sessions, Router router, IForwarder leaderSite, Lessor lessor, SiteRpc rpc,
-    ServedTables tables, SiteLeadership leadership, LeaseAccess leaseAccess, ServerOptions options, TimeProvider time)
+    ServedTables tables, SiteLeadership leadership, LeaseAccess leaseAccess, LeaderPresence leaders, ServerOptions options,
+    TimeProvider time)
 {
     /// <summary>As in etcd: a shorter lease would end during an election.</summary>
     private const long ShortestTtl = 2;
     private const long LongestTtl = 9_000_000_000;
+
+    /// <summary>Renewals of one stream that share a round trip to the table's leader.</summary>
+    private const int RenewalsAtOnce = 8192;
 
     private static readonly TimeSpan PeerTimeout = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(20);
@@ -56,31 +62,64 @@ internal sealed class LeaseOperations(
         return await writes.ExecuteAsync(call, table, Commands.Put(put with { Lease = lease }));
     }
 
-    /// <summary>Gives a lease its full time again.</summary>
-    public async Task<LeaseResult> RenewAsync(Call call, ByteString table, long id)
+    /// <summary>Gives leases their full time again.</summary>
+    /// <param name="ids">At least one.</param>
+    /// <param name="patience">Ends the wait for a leader before the call's deadline.</param>
+    public async Task<LeaseRenewals> RenewAsync(Call call, ByteString table, IReadOnlyList<long> ids, CancellationToken patience = default)
     {
         long asked = time.GetTimestamp();
-        LeaseResult renewed = await RunAsync(
+        LeaseRenewals renewed = await RunAsync(
             call, table, RequiredAccess.Any(AccessRights.Write, table.ToStringUtf8()),
             async (here, deadline) =>
             {
-                await leaseAccess.AuthorizeAsync(call, here, AccessRights.Write, id, deadline);
-                long left = (long)Math.Ceiling((await LeftAsync(here, id, renews: true, deadline.Token)).TotalSeconds);
-                return new LeaseResult(here.Header(), left, left, []);
+                IReadOnlyList<long> allowed = await leaseAccess.RenewableAsync(call, here, ids, deadline);
+                using CancellationTokenSource waiting = CancellationTokenSource.CreateLinkedTokenSource(deadline.Token, patience);
+                TimeSpan[] left = await LeftAsync(here, allowed, renews: true, waiting.Token);
+                return new LeaseRenewals(here.Header(), [.. left.Select(static one => (long)Math.Ceiling(one.TotalSeconds))]);
             },
-            (forwarded, deadline) => leaderSite.RenewLeaseAsync(forwarded, id, deadline));
+            (forwarded, deadline) => leaderSite.RenewLeasesAsync(forwarded, ids, deadline));
         // The holder counts from when it has the answer.
-        return call.IsFromSite || renewed.Left <= 1
-            ? renewed
-            : renewed with { Left = Math.Max(1, renewed.Left - (long)time.GetElapsedTime(asked).TotalSeconds) };
+        long passed = call.IsFromSite ? 0 : (long)time.GetElapsedTime(asked).TotalSeconds;
+        return renewed with { Ttls = [.. renewed.Ttls.Select(ttl => ttl == 0 ? 0 : Math.Max(1, ttl - passed))] };
+    }
+
+    /// <summary>
+    /// Serves a stream of renewals until it ends. Those that arrive during a round trip to the table's leader share the next one, so a
+    /// renewal takes at most two round trips however many leases the client has.
+    /// </summary>
+    /// <param name="receive">Returns the id of the next lease; null: the client sends no more.</param>
+    /// <param name="send">Answers a renewal with the id and the seconds that the lease lasts, in the order of the requests.</param>
+    public Task KeepAliveAsync(
+        Call call, ByteString table, Func<CancellationToken, Task<long?>> receive,
+        Func<ReplyHeader, long, long, CancellationToken, Task> send, CancellationToken cancellationToken)
+    {
+        // A follower site renews without a leader of its own, and etcd's Go client requires one on every such stream.
+        return leadership.Leads ? leaders.WhileLedAsync(call, table, ServeAsync, cancellationToken) : ServeAsync(cancellationToken);
+
+        async Task ServeAsync(CancellationToken token)
+        {
+            Channel<long> received = Channel.CreateBounded<long>(RenewalsAtOnce);
+            using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(token);
+            Task receiving = ReceiveAsync(receive, received.Writer, ending.Token);
+            try
+            {
+                await RenewAllAsync(call, table, received.Reader, send, token);
+                await receiving;
+            }
+            finally
+            {
+                await ending.CancelAsync();
+                await receiving.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            }
+        }
     }
 
     public Task<LeaseResult> GetAsync(Call call, ByteString table, long id, bool withKeys) => RunAsync(
         call, table, RequiredAccess.Any(AccessRights.Read, table.ToStringUtf8()),
         async (here, deadline) =>
         {
-            await leaseAccess.AuthorizeAsync(call, here, AccessRights.Read, id, deadline);
-            TimeSpan left = await LeftAsync(here, id, renews: false, deadline.Token);
+            await leaseAccess.AuthorizeAsync(call, here, AccessRights.Read, [id], deadline);
+            TimeSpan left = (await LeftAsync(here, [id], renews: false, deadline.Token))[0];
             // The table's leader has answered after everything that was committed before; this node may lag.
             await here.Group.BarrierAsync(deadline);
             return left > TimeSpan.Zero && here.Group.Reader.ReadLeases(withKeys).FirstOrDefault(lease => lease.Id == id) is { } found
@@ -98,6 +137,40 @@ internal sealed class LeaseOperations(
             return new LeaseList(here.Header(), [.. here.Group.Reader.ReadLeases(withKeys: false).Select(static lease => lease.Id)]);
         },
         leaderSite.ListLeasesAsync);
+
+    private static async Task ReceiveAsync(
+        Func<CancellationToken, Task<long?>> receive, ChannelWriter<long> received, CancellationToken cancellationToken)
+    {
+        try
+        {
+            while (await receive(cancellationToken) is { } id)
+                await received.WriteAsync(id, cancellationToken);
+        }
+        finally
+        {
+            received.Complete();
+        }
+    }
+
+    private async Task RenewAllAsync(
+        Call call, ByteString table, ChannelReader<long> received, Func<ReplyHeader, long, long, CancellationToken, Task> send,
+        CancellationToken cancellationToken)
+    {
+        List<long> ids = [];
+        int most = RenewalsAtOnce;
+        while (ids.Count > 0 || await received.WaitToReadAsync(cancellationToken))
+        {
+            while (ids.Count < most && received.TryRead(out long id))
+                ids.Add(id);
+            List<long> batch = ids[..Math.Min(ids.Count, most)];
+            LeaseRenewals renewed = await RenewAsync(call, table, batch, cancellationToken);
+            foreach ((long id, long ttl) in batch.Zip(renewed.Ttls))
+                await send(renewed.Header, id, ttl, cancellationToken);
+            ids.RemoveRange(0, renewed.Ttls.Count);
+            // A node of an older version would get all waiting leases again with each one that it renews.
+            most = Math.Min(RenewalsAtOnce, 2 * (renewed.Ttls.Count < batch.Count ? renewed.Ttls.Count : most));
+        }
+    }
 
     private async Task<T> RunAsync<T>(
         Call call, ByteString table, RequiredAccess required, Func<ServedTable, CallDeadline, Task<T>> here,
@@ -119,20 +192,23 @@ internal sealed class LeaseOperations(
     }
 
     /// <summary>Asks the node that leads the table, see <see cref="Lessor.LeftAsync"/>.</summary>
-    private async Task<TimeSpan> LeftAsync(ServedTable table, long id, bool renews, CancellationToken deadline)
+    /// <returns>The times of the first leases, see <see cref="LeaseRenewals"/>.</returns>
+    private async Task<TimeSpan[]> LeftAsync(ServedTable table, IReadOnlyList<long> ids, bool renews, CancellationToken deadline)
     {
-        NodeRequest request =
-            new() { LeaseTime = new LeaseTimeRequest { Table = ByteString.CopyFromUtf8(table.Name), Id = id, Renews = renews } };
+        NodeRequest request = new()
+        {
+            LeaseTime = new() { Table = ByteString.CopyFromUtf8(table.Name), Id = ids[0], MoreIds = { ids.Skip(1) }, Renews = renews },
+        };
         try
         {
             while (true)
             {
                 long leader = table.Group.LeaderNodeId;
-                if (leader == options.RaftNodeId && await lessor.LeftAsync(table, id, renews, deadline) is { } left)
+                if (leader == options.RaftNodeId && await lessor.LeftAsync(table, ids, renews, deadline) is { } left)
                     return left;
                 if (leader != options.RaftNodeId && leader != 0
                     && await rpc.TryAskAsync(leader, request, PeerTimeout, deadline) is { LeaseTime: { } answer })
-                    return TimeSpan.FromMilliseconds(answer.LeftMs);
+                    return [.. answer.MoreLeftMs.Prepend(answer.LeftMs).Select(static ms => TimeSpan.FromMilliseconds(ms))];
                 await Task.Delay(RetryDelay, time, deadline);
                 // After a change of the leader site no lessor of this site answers any more.
                 leadership.Writable(table);
@@ -140,7 +216,7 @@ internal sealed class LeaseOperations(
         }
         catch (OperationCanceledException) when (deadline.IsCancellationRequested)
         {
-            throw Lessor.NoLeader.ToException();
+            throw ServerError.NoLeader.ToException();
         }
     }
 }

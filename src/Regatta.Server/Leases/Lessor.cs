@@ -16,7 +16,8 @@ namespace Regatta.Server.Leases;
 internal sealed partial class Lessor(
     ServedTables tables, SiteLeadership leadership, ServerOptions options, TimeProvider time, ILogger<Lessor> logger)
 {
-    public static readonly ServerError NoLeader = new(ErrorKind.NoLeader, "the table has no leader that answers; try again");
+    /// <summary>Revocations that are proposed together, and so share a commit.</summary>
+    private const int RevocationsAtOnce = 512;
 
     private static readonly TimeSpan Interval = TimeSpan.FromMilliseconds(200);
 
@@ -57,10 +58,10 @@ internal sealed partial class Lessor(
         await Task.WhenAll(running.Values);
     }
 
-    /// <summary>How long a lease still lasts. Only on the node that leads the table.</summary>
-    /// <param name="renews">Give it its full time again.</param>
-    /// <returns>Zero: there is no such lease, or it cannot be renewed. Null: this node does not lead the table.</returns>
-    public async Task<TimeSpan?> LeftAsync(ServedTable table, long id, bool renews, CancellationToken cancellationToken)
+    /// <summary>How long each of some leases still lasts. Only on the node that leads the table.</summary>
+    /// <param name="renews">Give them their full time again.</param>
+    /// <returns>Zero for a lease that does not exist or cannot be renewed. Null: this node does not lead the table.</returns>
+    public async Task<TimeSpan[]?> LeftAsync(ServedTable table, IEnumerable<long> ids, bool renews, CancellationToken cancellationToken)
     {
         long asked = time.GetTimestamp();
         if (await OfAsync(table, cancellationToken) is not { } times)
@@ -69,7 +70,7 @@ internal sealed partial class Lessor(
         if (!(await table.Group.ReadBarrierAsync(cancellationToken)).Succeeded || times.Term != table.Group.Term)
             return null;
         times.Follow(table.Group.Reader);
-        return times.Left(id, renews ? asked : null);
+        return [.. ids.Select(id => times.Left(id, renews ? asked : null))];
     }
 
     /// <summary>Revokes the leases of a table whose time is over.</summary>
@@ -80,16 +81,8 @@ internal sealed partial class Lessor(
             if (table.Group.Reader.LeaseChanges == 0 || await OfAsync(table, cancellationToken) is not { } times)
                 return;
             times.Follow(table.Group.Reader);
-            foreach ((long id, long granted) in times.TakeEnded(Slack))
-            {
-                // If another node leads by now, it has given the lease its full time, and the command has no effect.
-                ProposalOutcome outcome = await table.Group.ProposeAsync(
-                    new RevokeLeaseCommand(id, times.Term, granted), cancellationToken);
-                if (outcome.Result is AcceptedResult)
-                    LogEnded(table.Name, id);
-                else
-                    times.GiveBack(id);
-            }
+            foreach ((long Id, long Granted)[] ended in times.TakeEnded(Slack).Chunk(RevocationsAtOnce))
+                await Task.WhenAll(ended.Select(lease => RevokeAsync(table, times, lease.Id, lease.Granted, cancellationToken)));
         }
         catch (Exception e) when (e is ObjectDisposedException or OperationCanceledException)
         {
@@ -99,6 +92,16 @@ internal sealed partial class Lessor(
         {
             LogFailed(e, table.Name);
         }
+    }
+
+    private async Task RevokeAsync(ServedTable table, TableTimes times, long id, long granted, CancellationToken cancellationToken)
+    {
+        // If another node leads by now, it has given the lease its full time, and the command has no effect.
+        ProposalOutcome outcome = await table.Group.ProposeAsync(new RevokeLeaseCommand(id, times.Term, granted), cancellationToken);
+        if (outcome.Result is AcceptedResult)
+            LogEnded(table.Name, id);
+        else
+            times.GiveBack(id);
     }
 
     /// <summary>The times of this node's term as the table's leader; null: it does not lead it.</summary>

@@ -44,9 +44,7 @@ internal sealed class PeerRequests(
         { RevisionAt: { } at } => new() { RevisionAt = new() { Revision = (ulong)RevisionAt(at) } },
         { Probe: not null } => new() { Probe = await probes.KnownAsync() },
         { EtcdUrl: { } url } => new() { EtcdUrl = new() { Url = addresses.EtcdUrlOf(url.Table.ToStringUtf8()) } },
-        { LeaseTime: { } lease } => await lessor.LeftAsync(tables.Get(lease.Table), lease.Id, lease.Renews, token) is { } left
-            ? new() { LeaseTime = new() { LeftMs = (long)Math.Ceiling(left.TotalMilliseconds) } }
-            : throw Lessor.NoLeader.ToException(),
+        { LeaseTime: { } leases } => new() { LeaseTime = await LeaseTimeAsync(leases, token) },
         { Sites: not null } => new() { Sites = reports.Local() },
         { HotKeys: not null } => new() { HotKeys = hotKeys.Latest() },
         { Arrivals: { } groups } => new() { Arrivals = arrivals.Answer(groups) },
@@ -61,6 +59,14 @@ internal sealed class PeerRequests(
         ServedTable table = tables.GetOpen(request.Table);
         NodeHashes hashes = await _pending.WorkAsync(id, withdrawn => hash(table, (long)request.Revision, withdrawn), token);
         return hashes.Failure is { } failure ? throw failure.ToException() : new NodeResponse { Hash = hashes.ToMessage() };
+    }
+
+    private async Task<LeaseTimeResponse> LeaseTimeAsync(LeaseTimeRequest request, CancellationToken token)
+    {
+        TimeSpan[] left = await lessor.LeftAsync(tables.Get(request.Table), request.MoreIds.Prepend(request.Id), request.Renews, token)
+            ?? throw ServerError.NoLeader.ToException();
+        long[] milliseconds = [.. left.Select(static one => (long)Math.Ceiling(one.TotalMilliseconds))];
+        return new() { LeftMs = milliseconds[0], MoreLeftMs = { milliseconds.Skip(1) } };
     }
 
     private long RevisionAt(RevisionAtRequest request) =>

@@ -31,7 +31,7 @@ internal interface IForwarder
     /// <summary>As <see cref="ReadAsync"/>, for all pages.</summary>
     Task<ReadOrigin> IterateAsync(ForwardedCall call, Query.Paged query, long minRevision, Func<ReadResult, CancellationToken, Task> send);
 
-    Task<LeaseResult> RenewLeaseAsync(ForwardedCall call, long id, CallDeadline deadline);
+    Task<LeaseRenewals> RenewLeasesAsync(ForwardedCall call, IReadOnlyList<long> ids, CallDeadline deadline);
 
     Task<LeaseResult> GetLeaseAsync(ForwardedCall call, long id, bool withKeys, CallDeadline deadline);
 
