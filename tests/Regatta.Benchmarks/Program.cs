@@ -7,6 +7,7 @@ return args switch
     ["raft", .. var rest] => await RaftBenchmark.RunAsync(rest),
     ["watch", .. var rest] => await WatchBenchmark.RunAsync(rest),
     ["fan-out", .. var rest] => await FanOutBenchmark.RunAsync(rest),
+    ["leases", .. var rest] => await LeaseBenchmark.RunAsync(rest),
     _ => Usage(),
 };
 
@@ -27,6 +28,9 @@ static int Usage()
         usage: dotnet run -c Release --project tests/Regatta.Benchmarks -- fan-out [--endpoint 127.0.0.1:2379] [--watchers 1000]
                    [--callers 8] [--seconds 10] [--warmup 5] [--value-bytes 128] [--server-pids PID]
         Watches of the same keys by etcd's API, while callers put as fast as they can: events that all watches got together.
+
+        usage: dotnet run -c Release --project tests/Regatta.Benchmarks -- leases [--endpoint 127.0.0.1:2379] (--waiters N | --expiring N)
+        By etcd's API: seconds until N callers have each had one lock, or seconds that the last of N leases that end together is late.
         """);
     return 2;
 }

@@ -1,0 +1,70 @@
+using System.Diagnostics;
+using System.Globalization;
+using System.Text.Json;
+using Google.Protobuf;
+using Grpc.Net.Client;
+using Regatta.Protocol.Etcd;
+using LockClient = Regatta.Protocol.Etcd.Lock.LockClient;
+
+namespace Regatta.Benchmarks;
+
+/// <summary>Many waiters at one lock, or many leases that end together, on a server with etcd's API. Prints the seconds.</summary>
+internal sealed class LeaseBenchmark(GrpcChannel channel)
+{
+    private static readonly ParallelOptions Callers = new() { MaxDegreeOfParallelism = 64 };
+
+    private readonly Lease.LeaseClient _leases = new(channel);
+    private readonly KV.KVClient _kv = new(channel);
+    private readonly string _name = Guid.NewGuid().ToString("N");
+
+    public static async Task<int> RunAsync(string[] arguments)
+    {
+        Dictionary<string, string> options = arguments.Chunk(2).ToDictionary(static pair => pair[0].TrimStart('-'), static pair => pair[1]);
+        using GrpcChannel channel = GrpcChannel.ForAddress("http://" + options.GetValueOrDefault("endpoint", "127.0.0.1:2379"));
+        LeaseBenchmark benchmark = new(channel);
+        TimeSpan took = options.TryGetValue("waiters", out string? waiters)
+            ? await benchmark.QueueAsync(int.Parse(waiters, CultureInfo.InvariantCulture))
+            : await benchmark.ExpireAsync(int.Parse(options["expiring"], CultureInfo.InvariantCulture));
+        Console.WriteLine(
+            JsonSerializer.Serialize(new { label = options.GetValueOrDefault("label", ""), seconds = Math.Round(took.TotalSeconds, 2) }));
+        return 0;
+    }
+
+    /// <summary>All ask for the lock at once, and each releases it as soon as it has it.</summary>
+    private async Task<TimeSpan> QueueAsync(int waiters)
+    {
+        LockClient locks = new(channel);
+        long[] ids = new long[waiters];
+        await Parallel.ForAsync(0, waiters, Callers, async (number, _) => ids[number] = await GrantAsync(3600));
+        long began = Stopwatch.GetTimestamp();
+        await Task.WhenAll(ids.Select(async id =>
+        {
+            LockResponse held = await locks.LockAsync(new LockRequest { Name = ByteString.CopyFromUtf8(_name), Lease = id });
+            await locks.UnlockAsync(new UnlockRequest { Key = held.Key });
+        }));
+        return Stopwatch.GetElapsedTime(began);
+    }
+
+    /// <summary>Each lease has one key, and a TTL that ends within the same second.</summary>
+    private async Task<TimeSpan> ExpireAsync(int count)
+    {
+        TimeSpan end = TimeSpan.FromSeconds(10 + (count / 1000));
+        long began = Stopwatch.GetTimestamp();
+        await Parallel.ForAsync(0, count, Callers, async (number, token) =>
+        {
+            long ttl = (long)(end - Stopwatch.GetElapsedTime(began)).TotalSeconds;
+            if (ttl < 3)
+                throw new InvalidOperationException($"only {number} leases were granted in {end}");
+            PutRequest put = new() { Key = ByteString.CopyFromUtf8($"{_name}/{number}"), Lease = await GrantAsync(ttl) };
+            await _kv.PutAsync(put, cancellationToken: token);
+        });
+        await Task.Delay(end - Stopwatch.GetElapsedTime(began), TimeProvider.System);
+        RangeRequest left =
+            new() { Key = ByteString.CopyFromUtf8(_name + "/"), RangeEnd = ByteString.CopyFromUtf8(_name + "0"), CountOnly = true };
+        while ((await _kv.RangeAsync(left)).Count > 0)
+            await Task.Delay(TimeSpan.FromMilliseconds(200), TimeProvider.System);
+        return Stopwatch.GetElapsedTime(began) - end;
+    }
+
+    private async Task<long> GrantAsync(long ttl) => (await _leases.LeaseGrantAsync(new LeaseGrantRequest { TTL = ttl })).ID;
+}
