@@ -12,16 +12,6 @@ open Regatta.Testing.Nodes
 open Regatta.Etcd.Tests.Servers
 open Regatta.Etcd.Tests.Site
 
-let private atBothSites name (test: string -> Task<unit>) =
-    testCase name (fun () ->
-        (SharedSites.using (fun sites ->
-            task {
-                for ports in [ sites.Leader.Head; sites.Follower ] do
-                    do! test $"127.0.0.1:{ports.Etcd}"
-            }))
-            .GetAwaiter()
-            .GetResult())
-
 /// Input and arguments of commands whose output does not depend on who answers.
 let private commands =
     [ "", "put a 1"
@@ -180,8 +170,10 @@ let private etcd3 =
             .GetResult())
 
 let private dotnetEtcd =
-    atBothSites "dotnet-etcd works, locks and elections included, at both sites" (fun endpoint ->
+    atBothSites "dotnet-etcd works, locks and elections included, at both sites" (fun site _ ->
         task {
+            let endpoint = site.Address
+
             use client =
                 new dotnet_etcd.EtcdClient(
                     $"http://{endpoint}",

@@ -10,18 +10,6 @@ open Regatta.Protocol.Etcd
 open Regatta.Etcd.Tests.Servers
 open Regatta.Etcd.Tests.Site
 
-/// Runs a test at the leader site and at the follower site, with a prefix for its keys.
-let private atBothSites name (test: EtcdClient -> string -> Task<unit>) =
-    testCase name (fun () ->
-        (SharedSites.using (fun sites ->
-            task {
-                for ports in [ sites.Leader.Head; sites.Follower ] do
-                    use client = new EtcdClient(ports.Etcd)
-                    do! test client $"{Guid.NewGuid():N}/"
-            }))
-            .GetAwaiter()
-            .GetResult())
-
 /// Writes the keys in one revision.
 let private putAll (client: EtcdClient) (keys: string seq) (value: string) : Task =
     let txn = TxnRequest()

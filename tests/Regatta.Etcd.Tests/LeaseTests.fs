@@ -2,8 +2,10 @@
 module Regatta.Etcd.Tests.LeaseTests
 
 open System
+open System.Collections.Concurrent
 open System.Diagnostics
 open System.Threading
+open System.Threading.Tasks
 open Expecto
 open Grpc.Core
 open Regatta.Protocol.Etcd
@@ -101,4 +103,92 @@ let private shared =
             .GetAwaiter()
             .GetResult())
 
-let tests = testList "leases" [ Tier.medium expiry; shared ]
+/// The ids and TTLs of new leases; `ttl` gets their numbers from 1.
+let grant (client: EtcdClient) (count: int) (ttl: int -> int64) =
+    task {
+        let granted = ResizeArray()
+
+        for batch in List.chunkBySize 100 [ 1..count ] do
+            let ask number = client.Lease.LeaseGrantAsync(LeaseGrantRequest(TTL = ttl number), options ()).ResponseAsync
+            let! replies = Task.WhenAll(List.map ask batch)
+            granted.AddRange [ for reply in replies -> reply.ID, reply.TTL ]
+
+        return List.ofSeq granted
+    }
+
+/// Renews leases of 5 s as etcd's Go client does: on one stream, each after a third of its time, and at the next node after an error.
+let private keepAlive (clients: EtcdClient list) (leases: ConcurrentDictionary<int64, TimeSpan>) (ending: CancellationToken) =
+    task {
+        let clock, lost = Stopwatch.StartNew(), ConcurrentDictionary<int64, TimeSpan>()
+        let mutable streams = 0
+
+        while not ending.IsCancellationRequested && lost.IsEmpty do
+            use stream = clients[streams % clients.Length].Lease.LeaseKeepAlive(cancellationToken = ending)
+            streams <- streams + 1
+
+            let receiving =
+                task {
+                    while! stream.ResponseStream.MoveNext ending do
+                        let answer = stream.ResponseStream.Current
+                        if answer.TTL <= 0L then lost.TryAdd(answer.ID, clock.Elapsed) |> ignore
+                        leases[answer.ID] <- clock.Elapsed + TimeSpan.FromSeconds(float answer.TTL / 3.)
+                }
+
+            let sending =
+                task {
+                    while not receiving.IsCompleted && lost.IsEmpty do
+                        for lease in leases do
+                            if lease.Value <= clock.Elapsed then do! stream.RequestStream.WriteAsync(LeaseKeepAliveRequest(ID = lease.Key))
+
+                        do! Task.Delay 500
+                }
+
+            let! _ = Task.WhenAny sending
+            ()
+
+        Expect.equal lost.Count 0 $"leases lost, at {Seq.tryHead lost.Values}, with stream {streams}"
+        return streams
+    }
+
+let private distant =
+    Sites.test "5,000 leases of 5 s live for 10 minutes through a follower site 200 ms away, while nodes are killed" (fun () ->
+        withDistantSites 3 (fun setRoundTrip sites ->
+            task {
+                let random = Random Seed.current
+                let clients = [ for ports in sites.Followers -> new EtcdClient(ports.Etcd) ]
+                let leases = ConcurrentDictionary<int64, TimeSpan>()
+                use ending = new CancellationTokenSource()
+                // New nodes are slow until their code is compiled, and this lease is never late.
+                let! first = grant clients.Head 1 (fun _ -> 3600L)
+                leases[fst first.Head] <- TimeSpan.Zero
+                setRoundTrip (TimeSpan.FromMilliseconds 200.)
+                let renewing = keepAlive clients leases ending.Token
+
+                for _ in 1..50 do
+                    let! granted = grant clients.Head 100 (fun _ -> 5L)
+
+                    for id, _ in granted do
+                        leases[id] <- TimeSpan.Zero
+
+                let lasted = Stopwatch.StartNew()
+                let killed = ResizeArray()
+
+                while lasted.Elapsed < TimeSpan.FromMinutes 10. && not renewing.IsCompleted do
+                    killed.Add(random.Next sites.Nodes.Length)
+                    do! sites.Restart(Seq.last killed)
+                    // Longer than a lease lasts, so that each fault could end one.
+                    let! _ = Task.WhenAny(renewing, Task.Delay(TimeSpan.FromSeconds 10.))
+                    ()
+
+                printfn $"""killed the nodes {String.Join(" ", killed)} (0 to 2: the leader site), seed {Seed.current}"""
+                use near = new EtcdClient(sites.Leader.Head.Etcd)
+                let! listed = near.Lease.LeaseLeasesAsync(LeaseLeasesRequest(), options ()).ResponseAsync
+                ending.Cancel()
+                let! streams = renewing
+                Expect.equal listed.Leases.Count leases.Count $"leases at the leader site, after {streams} streams"
+
+                for client in clients do
+                    (client :> IDisposable).Dispose()
+            }))
+
+let tests = testList "leases" [ Tier.medium expiry; shared; Tier.long distant ]

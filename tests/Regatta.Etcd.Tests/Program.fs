@@ -9,11 +9,14 @@ let main argv =
     let tests =
         [ Tier.medium DifferentialTests.tests
           ClientTests.tests
+          HttpTests.tests
+          StreamTests.tests
           Tier.medium LargeRevisionTests.tests
           LeaseTests.tests
           Tier.medium ObjectTests.tests
           Tier.medium LockTests.tests
           HeldLockTests.tests
+          Tier.long ProgramTests.tests
           Tier.long KubernetesTests.tests ]
 
     let code = TestEntry.run (testList "etcd" tests) argv

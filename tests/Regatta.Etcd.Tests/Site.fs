@@ -7,13 +7,15 @@ open System.Threading.Tasks
 open Grpc.Core
 open Regatta.Testing
 open Regatta.Testing.Nodes
+open Regatta.Etcd.Tests.Servers
 
-/// Nodes with ports for etcd's clients. The last one is the follower site's.
-type Sites(starts: NodeStart list, leader: Ports list, follower: Ports) =
+/// Nodes with ports for etcd's clients. Those of the leader site come first.
+type Sites(starts: NodeStart list, leader: Ports list, followers: Ports list) =
     let starts = Array.ofList starts
     let nodes = starts |> Array.map NodeProcess.Start
     member _.Leader = leader
-    member _.Follower = follower
+    member _.Followers = followers
+    member _.Follower = followers.Head
     member _.Nodes = List.ofArray nodes
 
     /// Kills a node and starts it again with its data.
@@ -30,21 +32,23 @@ type Sites(starts: NodeStart list, leader: Ports list, follower: Ports) =
             for node in nodes do
                 (node :> IDisposable).Dispose()
 
-/// Runs a test with a leader site of so many nodes, and a follower site of one, each node started as `adapt` says.
-let withAdaptedSites (adapt: NodeStart -> NodeStart) count (body: Sites -> Task<unit>) =
+/// `reach` gives the address at which the follower site reaches a node of the leader site.
+let private run (adapt: NodeStart -> NodeStart) (leaders: int, followers: int) (reach: Ports -> string) (body: Sites -> Task<unit>) =
     AsyncDisposal.run (fun () ->
         task {
             use scratch = new Scratch()
-            let ports = [ for _ in 0..count -> Ports.Take() ]
-            let follower, leader = List.head ports, List.tail ports
+            let ports = [ for _ in 1 .. leaders + followers -> Ports.Take() ]
+            let leader, follower = List.splitAt leaders ports
             let listen (ports: Ports) = [ "--etcd.listen"; $"{ports.Etcd}=default" ]
-            let addresses = [ for ports in leader -> $"http://127.0.0.1:{ports.Replication}" ]
+            let addresses = List.map reach leader
 
             let starts =
-                [ for id in 1..count do
-                      Launch.siteNode id (scratch.Sub $"leader-{id}") leader (listen leader[id - 1])
+                [ for id in 1..leaders do
+                      let advertised = [ "--replication.advertise-address"; addresses[id - 1] ]
+                      Launch.siteNode id (scratch.Sub $"leader-{id}") leader (listen leader[id - 1] @ advertised)
 
-                  Launch.followerNode addresses 1 (scratch.Sub "follower") [ follower ] (listen follower) ]
+                  for id in 1..followers do
+                      Launch.followerNode addresses id (scratch.Sub $"follower-{id}") follower (listen follower[id - 1]) ]
 
             try
                 use sites = new Sites(List.map adapt starts, leader, follower)
@@ -58,7 +62,33 @@ let withAdaptedSites (adapt: NodeStart -> NodeStart) count (body: Sites -> Task<
                     (taken :> IDisposable).Dispose()
         })
 
+/// Runs a test with a leader site of so many nodes, and a follower site of one, each node started as `adapt` says.
+let withAdaptedSites adapt count body = run adapt (count, 1) (fun ports -> $"http://127.0.0.1:{ports.Replication}") body
+
 let withSites count body = withAdaptedSites id count body
+
+/// Runs a test with so many nodes at each site. The body gets a function that sets the round-trip time between the sites.
+let withDistantSites count (body: (TimeSpan -> unit) -> Sites -> Task<unit>) =
+    task {
+        let links = ResizeArray<Relay>()
+
+        let reach (ports: Ports) =
+            let link = new Relay()
+            links.Add link
+            link.LeadTo(Some ports.Replication)
+            link.Address
+
+        let! ran =
+            Task.WhenAny(run id (count, count) reach (body (fun roundTrip -> links.ForEach(fun link -> link.Delay(roundTrip / 2.)))))
+
+        for link in links do
+            do! (link :> IAsyncDisposable).DisposeAsync()
+
+        do! ran
+    }
+
+module Sites =
+    let test name (body: unit -> Task<unit>) = Expecto.Tests.testCase name (fun () -> body().GetAwaiter().GetResult())
 
 /// One node at each site, started by the first test that needs them. Such a test has keys of its own, and leaves the nodes running.
 module SharedSites =
@@ -85,10 +115,21 @@ module SharedSites =
                 do! body sites
             })
 
+    let test name body = Sites.test name (fun () -> using body)
+
     /// To be called after the last test.
     let stop () =
         released.SetResult()
         if running.IsValueCreated then running.Value.GetAwaiter().GetResult()
+
+/// Runs a test at the shared leader site and at the shared follower site, with a prefix for its keys.
+let atBothSites name (test: EtcdClient -> string -> Task<unit>) =
+    SharedSites.test name (fun sites ->
+        task {
+            for ports in [ sites.Leader.Head; sites.Follower ] do
+                use client = new EtcdClient(ports.Etcd)
+                do! test client $"{Guid.NewGuid():N}/"
+        })
 
 /// Errors that the loss of a node explains.
 let isLoss (error: RpcException) =
