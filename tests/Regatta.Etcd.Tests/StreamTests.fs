@@ -124,6 +124,40 @@ let private observe =
             Expect.equal (seen.Kv.Value.ToStringUtf8()) "next" "the next leader"
         })
 
+let private queue =
+    atBothSites "waiters get a lock in the order of their keys, also when one between them leaves" (fun client prefix ->
+        task {
+            let! leases = LeaseTests.grant client 30 (fun _ -> 600L)
+            let name = prefix.TrimEnd '/'
+            let all = RangeRequest(Key = text prefix, RangeEnd = text $"{name}0", CountOnly = true)
+            let calls = ResizeArray<AsyncUnaryCall<LockResponse>>()
+
+            for id, _ in leases do
+                calls.Add(client.Lock.LockAsync(LockRequest(Name = text name, Lease = id), options ()))
+                let mutable queued = 0L
+
+                while queued < int64 calls.Count do
+                    let! now = client.Kv.RangeAsync(all, options ()).ResponseAsync
+                    queued <- now.Count
+
+            // The second one reads the queue for the others. Its successor must not take its departure for a release.
+            calls[1].Dispose()
+            calls[10].Dispose()
+            let staying = calls |> List.ofSeq |> List.removeAt 10 |> List.removeAt 1
+
+            for number, call in List.indexed staying do
+                let! held = call.ResponseAsync
+
+                let first =
+                    RangeRequest(Key = all.Key, RangeEnd = all.RangeEnd, Limit = 1L, SortTarget = RangeRequest.Types.SortTarget.Create)
+
+                let! found = client.Kv.RangeAsync(first, options ()).ResponseAsync
+                Expect.equal found.Kvs[0].Key held.Key "the holder has the oldest key"
+                Expect.all (List.skip (number + 1) staying) (fun later -> not later.ResponseAsync.IsCompleted) "the others wait"
+                let! _ = client.Lock.UnlockAsync(UnlockRequest(Key = held.Key), options ()).ResponseAsync
+                ()
+        })
+
 /// One at a time these renewals would take 400 s, and the stream's deadline is 60 s.
 let private distant =
     Sites.test "2,000 renewals on one stream are answered in order, through a follower site 200 ms away" (fun () ->
@@ -270,4 +304,4 @@ let private cutOff =
             }))
 
 let tests =
-    testList "streams" [ progress; future; observe; Tier.medium (testList "sites" [ distant; monotonic; leaderless; cutOff ]) ]
+    testList "streams" [ progress; future; observe; queue; Tier.medium (testList "sites" [ distant; monotonic; leaderless; cutOff ]) ]

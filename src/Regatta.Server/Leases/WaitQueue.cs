@@ -30,6 +30,7 @@ internal sealed class WaitQueue(
     private const long DefaultTtl = 60;
 
     private readonly Recency _linearizable = new(options.Etcd.Linearizable);
+    private readonly LocalWaiters _here = new();
 
     /// <summary>Queues the caller, and completes when it is the first.</summary>
     /// <param name="lease">0: a new one.</param>
@@ -57,12 +58,10 @@ internal sealed class WaitQueue(
         {
             if (present is not null && !present.Value.Span.SequenceEqual(value.Span))
                 await ProclaimAsync(call, table, place, value);
-            // Each waiter watches only its predecessor, so a release wakes one waiter.
-            while (await OneAsync(call, table, name, SelectionOrder.Descending, place.CreateRevision - 1) is (var seen, { } before))
-            {
-                mayHaveBeenFirst = false;
-                await DeletedAsync(table, before.Key, seen.Revision, call.Cancellation);
-            }
+            // A key that was there before is looked at now, to learn whether it may be deleted.
+            await (present is null
+                ? _here.InTurnAsync(table, name, place.CreateRevision, UntilFirstAsync, call.Cancellation)
+                : UntilFirstAsync());
 
             // While it waited its lease may have ended. After a history break, later holders may have had higher fencing numbers.
             ReadResult last = await reads.ExecuteAsync(call, table, new Query.Sorted(own), _linearizable);
@@ -76,11 +75,26 @@ internal sealed class WaitQueue(
             await GiveUpAsync(call, table, place);
             throw;
         }
+
+        // Watches only the predecessor, so a release wakes one waiter. If that was the only one, no other can have come before the caller.
+        async Task UntilFirstAsync()
+        {
+            Selection earlier = ByArrival(name, SelectionOrder.Descending) with { MaxCreateRevision = place.CreateRevision - 1 };
+            while (await reads.ExecuteAsync(call, table, new Query.Sorted(earlier), _linearizable) is { Page.Records: [var before] } read)
+            {
+                mayHaveBeenFirst = false;
+                if (await DeletedAsync(table, before.Key, read.Header.Revision, call.Cancellation) && !read.Page.More)
+                    return;
+            }
+        }
     }
 
     /// <summary>The first in a queue; null: it is empty.</summary>
-    public Task<(ReplyHeader Header, KeyRecord? First)> FirstAsync(Call call, ByteString table, ByteString name) =>
-        OneAsync(call, table, name, SelectionOrder.Ascending, until: 0);
+    public async Task<(ReplyHeader Header, KeyRecord? First)> FirstAsync(Call call, ByteString table, ByteString name)
+    {
+        ReadResult read = await reads.ExecuteAsync(call, table, new Query.Sorted(ByArrival(name, SelectionOrder.Ascending)), _linearizable);
+        return (read.Header, read.Page!.Records.FirstOrDefault());
+    }
 
     /// <summary>The first in a queue, whenever it or its value changes. Ends only with the call.</summary>
     public async IAsyncEnumerable<(ReplyHeader Header, KeyRecord First)> ObserveAsync(Call call, ByteString table, ByteString name)
@@ -127,15 +141,9 @@ internal sealed class WaitQueue(
     private static KeyRange KeysOf(ByteString name) =>
         KeyRange.Interval((byte[])[.. name.Span, (byte)'/'], (byte[])[.. name.Span, (byte)'/' + 1]);
 
-    /// <summary>The first or the last in a queue; null: it is empty.</summary>
-    /// <param name="until">Only of those who came at this revision or earlier; 0: of all.</param>
-    private async Task<(ReplyHeader Header, KeyRecord? Found)> OneAsync(
-        Call call, ByteString table, ByteString name, SelectionOrder order, long until)
-    {
-        Selection one = new(KeysOf(name), Limit: 1) { Target = SelectionTarget.CreateRevision, Order = order, MaxCreateRevision = until };
-        ReadResult read = await reads.ExecuteAsync(call, table, new Query.Sorted(one), _linearizable);
-        return (read.Header, read.Page!.Records.FirstOrDefault());
-    }
+    /// <summary>Selects the first or the last in a queue.</summary>
+    private static Selection ByArrival(ByteString name, SelectionOrder order) =>
+        new(KeysOf(name), Limit: 1) { Target = SelectionTarget.CreateRevision, Order = order };
 
     private async Task<(ReplyHeader Header, TxnResult Result)> IfCreatedAtAsync(
         Call call, ByteString table, ReadOnlyMemory<byte> key, long revision, TxnOp then, ImmutableArray<TxnOp> otherwise)
@@ -164,13 +172,16 @@ internal sealed class WaitQueue(
         }
     }
 
-    /// <summary>Completes when the key was deleted after a revision, or may have been.</summary>
-    private async Task DeletedAsync(ByteString table, ReadOnlyMemory<byte> key, long after, CancellationToken cancellationToken)
+    /// <summary>Completes when the key was deleted after a revision.</summary>
+    /// <returns>False: its changes cannot be followed, and it may still be there.</returns>
+    private async Task<bool> DeletedAsync(ByteString table, ReadOnlyMemory<byte> key, long after, CancellationToken cancellationToken)
     {
         await foreach ((_, WatchEvent change) in watches.ChangesAsync(table, KeyRange.Single(key), after, cancellationToken))
         {
             if (change.IsDelete)
-                return;
+                return true;
         }
+
+        return false;
     }
 }
