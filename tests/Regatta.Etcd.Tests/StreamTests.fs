@@ -87,6 +87,35 @@ let private progress =
                     Expect.equal sent (List.sort due) $"the events of watch {id} before the notification of revision {revision}"
         })
 
+let private periodic =
+    Sites.test "a watch without events is told the newest revision, again and again, at api.progress-interval" (fun () ->
+        let adapt (start: NodeStart) = { start with Arguments = start.Arguments @ [ "--api.progress-interval"; "100ms" ] }
+
+        withAdaptedSites adapt 1 (fun sites ->
+            task {
+                use client = new EtcdClient(sites.Follower.Etcd)
+                use stream = client.Watch.Watch(options ())
+
+                do!
+                    stream.RequestStream.WriteAsync(
+                        WatchRequest(CreateRequest = WatchCreateRequest(Key = text "idle", ProgressNotify = true))
+                    )
+
+                let! created = next stream.ResponseStream
+
+                // The stream's deadline has room for only six notifications at the default interval.
+                for _ in 1..10 do
+                    let! written = put client "other" ""
+                    let mutable reported = 0L
+
+                    while reported < written do
+                        let! answer = next stream.ResponseStream
+                        Expect.equal (answer.WatchId, answer.Events.Count) (created.WatchId, 0) "a notification of the watch"
+                        reported <- answer.Header.Revision
+
+                    Expect.equal reported written "the reported revision"
+            }))
+
 let private future =
     atBothSites "there is no progress notification while a watch waits for a future revision" (fun client prefix ->
         task {
@@ -304,4 +333,10 @@ let private cutOff =
             }))
 
 let tests =
-    testList "streams" [ progress; future; observe; queue; Tier.medium (testList "sites" [ distant; monotonic; leaderless; cutOff ]) ]
+    testList
+        "streams"
+        [ progress
+          future
+          observe
+          queue
+          Tier.medium (testList "sites" [ periodic; distant; monotonic; leaderless; cutOff ]) ]

@@ -33,6 +33,9 @@ public record ServerOptions
     /// <summary>How long a stream waits for its client to receive a page.</summary>
     public TimeSpan ApiStallTimeout { get; init; } = TimeSpan.FromMinutes(5);
 
+    /// <summary>Time between the progress notifications of a watch that wants them.</summary>
+    public TimeSpan ApiProgressInterval { get; init; } = TimeSpan.FromSeconds(10);
+
     /// <summary>Approximate size of the largest message of changes; a larger single revision is sent alone.</summary>
     public long ReplicationMessageBytes { get; init; } = 1 << 20;
 

@@ -28,7 +28,7 @@ internal sealed class WatchHub(ServedTables tables, Authorizer access, ServerOpt
     {
         tables.ThrowIfClosed();
         using WatchStream stream = new(this, call, client, access.Changed, time);
-        await stream.RunAsync(cancellationToken);
+        await stream.RunAsync(options.ApiProgressInterval, cancellationToken);
     }
 
     /// <summary>A table's newest revision, and the one before which its clients have compacted it.</summary>

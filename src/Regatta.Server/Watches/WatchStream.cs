@@ -16,8 +16,6 @@ internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, 
     // Upper bound of what a protocol adds to the keys and values of an event.
     private const int EventOverhead = 112;
 
-    private static readonly TimeSpan ProgressInterval = TimeSpan.FromSeconds(10);
-
     private readonly IReplyMemory _memory = call.Memory;
     private readonly Lock _gate = new();
     private readonly Dictionary<long, OpenWatch> _open = [];
@@ -32,10 +30,10 @@ internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, 
     /// <summary>The stream's progress that is being established, and who waits for it; null: none.</summary>
     private (ProgressBarrier Barrier, TaskCompletionSource Answered)? _progress;
 
-    public async Task RunAsync(CancellationToken cancellationToken)
+    public async Task RunAsync(TimeSpan progressInterval, CancellationToken cancellationToken)
     {
         using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
-        using ITimer progress = time.CreateTimer(_ => AskForProgress(), null, ProgressInterval, ProgressInterval);
+        using ITimer progress = time.CreateTimer(_ => AskForProgress(), null, progressInterval, progressInterval);
         Task reading = ReadAsync(ending.Token);
         Task revoking = EndForbiddenAsync(ending.Token);
         try
