@@ -116,6 +116,30 @@ let private periodic =
                     Expect.equal reported written "the reported revision"
             }))
 
+let private compacted =
+    Sites.test "a watch from the compacted revision gets its events without the previous values, which are compacted" (fun () ->
+        withSites 1 (fun sites ->
+            task {
+                use client = new EtcdClient(sites.Follower.Etcd)
+                let! _ = put client "key" "first"
+                let! second = put client "key" "second"
+                let! _ = put client "key" "third"
+                let! _ = client.Kv.CompactAsync(CompactionRequest(Revision = second), options ()).ResponseAsync
+
+                for ports in [ sites.Leader.Head; sites.Follower ] do
+                    use watcher = new EtcdClient(ports.Etcd)
+                    use stream = watcher.Watch.Watch(options ())
+                    let request = WatchCreateRequest(Key = text "key", StartRevision = second, PrevKv = true)
+                    do! stream.RequestStream.WriteAsync(WatchRequest(CreateRequest = request))
+                    let previous = ResizeArray<string option>()
+
+                    while previous.Count < 2 do
+                        let! answer = next stream.ResponseStream
+                        previous.AddRange [ for event in answer.Events -> Option.ofObj event.PrevKv |> Option.map _.Value.ToStringUtf8() ]
+
+                    Expect.sequenceEqual previous [ None; Some "second" ] "the previous values"
+            }))
+
 let private future =
     atBothSites "there is no progress notification while a watch waits for a future revision" (fun client prefix ->
         task {
@@ -339,4 +363,4 @@ let tests =
           future
           observe
           queue
-          Tier.medium (testList "sites" [ periodic; distant; monotonic; leaderless; cutOff ]) ]
+          Tier.medium (testList "sites" [ periodic; compacted; distant; monotonic; leaderless; cutOff ]) ]

@@ -138,7 +138,8 @@ internal sealed class EtcdWatchClient(
                 _nextId++;
             if (id == 0)
                 id = _nextId++;
-            if (request.StartRevision > 0 && watches.Position(table.Name).Compacted is var compacted && request.StartRevision < compacted)
+            long compacted = request.StartRevision > 0 ? watches.Position(table.Name).Compacted : 0;
+            if (request.StartRevision > 0 && request.StartRevision < compacted)
             {
                 refusal =
                 [
@@ -148,7 +149,7 @@ internal sealed class EtcdWatchClient(
                 return null;
             }
 
-            _open.Add(++_lastInner, new OpenedWatch(id, request));
+            _open.Add(++_lastInner, new OpenedWatch(id, request, compacted));
             _innerIds.Add(id, _lastInner);
             WatchedKeys keys = new(KeyRange.FromWire(key.Memory, request.RangeEnd.Memory), request.PrevKv);
             WatchStart start = new(Math.Max(0, request.StartRevision), Skip: 0, Chain: null);
@@ -266,7 +267,8 @@ internal sealed class EtcdWatchClient(
     private sealed record Translation(WatchMessage Source, WatchResponse Answer);
 
     /// <summary>One open watch of the stream: the client's id and options, and the events buffered for its next response.</summary>
-    private sealed class OpenedWatch(long id, WatchCreateRequest request)
+    /// <param name="compacted">The revision before which the table was compacted when the watch began.</param>
+    private sealed class OpenedWatch(long id, WatchCreateRequest request, long compacted)
     {
         private readonly bool _wantsPuts = !request.Filters.Contains(WatchCreateRequest.Types.FilterType.Noput);
         private readonly bool _wantsDeletes = !request.Filters.Contains(WatchCreateRequest.Types.FilterType.Nodelete);
@@ -282,8 +284,10 @@ internal sealed class EtcdWatchClient(
 
         public bool IsCreated { get; set; }
 
-        /// <summary>It has no filters, wants no parts, and nothing is collected.</summary>
-        public bool TakesAll => _events.Count == 0 && _wantsPuts && _wantsDeletes && !request.Fragment;
+        /// <summary>It has no filters, wants no parts, may see all previous values, and nothing is collected.</summary>
+        public bool TakesAll => _events.Count == 0 && _wantsPuts && _wantsDeletes && !request.Fragment && !BeginsAtCompacted;
+
+        private bool BeginsAtCompacted => compacted > 0 && request.StartRevision == compacted;
 
         /// <returns>False: there are too many.</returns>
         public bool Add(ImmutableArray<WatchEvent> events)
@@ -331,8 +335,8 @@ internal sealed class EtcdWatchClient(
             _bytes = 0;
         }
 
-        /// <summary>The key before the revision: what the revision itself has written counts as never there.</summary>
-        private KeyValue? Previous(WatchEvent change) => change.Previous is not { } previous ? null
+        /// <summary>The key before the revision, unless that is compacted. What the revision itself has written does not count.</summary>
+        private KeyValue? Previous(WatchEvent change) => change.Previous is not { } previous || change.Revision <= compacted ? null
             : previous.Header.ModRevision < change.Revision ? EtcdReplies.Pair(previous)
             : _events.Find(
                 earlier => earlier.Kv.ModRevision == change.Revision && earlier.Kv.Key.Span.SequenceEqual(change.Key.Span))?.PrevKv;
