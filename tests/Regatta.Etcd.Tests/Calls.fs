@@ -200,6 +200,16 @@ let drawWatch (random: Random) (newest: int64) =
     if happens random 10 then request.Filters.Add WatchCreateRequest.Types.FilterType.Nodelete
     request
 
+/// One of the watches of a stream, which may get no event. It begins now, or at an earlier revision.
+let drawProgressWatch (random: Random) (id: int) (newest: int64) =
+    let request = drawWatch random newest
+    request.WatchId <- int64 id
+
+    if request.RangeEnd.IsEmpty then request.Key <- key random
+    if happens random 50 then request.StartRevision <- 0L
+    if happens random 10 then request.Filters.Add WatchCreateRequest.Types.FilterType.Noput
+    request
+
 /// What etcd leaves open: who answers, and the order of records that are equal in what they are sorted by.
 let rec private normalize (message: IMessage) =
     match message with

@@ -76,6 +76,9 @@ type Background(file: string, arguments: string list) =
             program.WaitForExit(TimeSpan.FromSeconds 10.) |> ignore
             program.Dispose()
 
+/// The etcd that the tests compare with: the file that REGATTA_TEST_ETCD names, or else the installed one.
+let etcdCommand = Environment.GetEnvironmentVariable "REGATTA_TEST_ETCD" |> Option.ofObj |> Option.defaultValue "etcd"
+
 /// etcd in a process of its own, with its data in memory if the machine has such a directory: the tests compare answers, not speed.
 type EtcdServer(ports: Ports) =
     let root = if Directory.Exists "/dev/shm" then "/dev/shm" else Path.GetTempPath()
@@ -98,7 +101,7 @@ type EtcdServer(ports: Ports) =
           "--log-level"
           "error" ]
 
-    let start = ProcessStartInfo("etcd", arguments, RedirectStandardError = true, RedirectStandardOutput = true)
+    let start = ProcessStartInfo(etcdCommand, arguments, RedirectStandardError = true, RedirectStandardOutput = true)
     let server = nonNull (Process.Start start)
 
     do
@@ -136,7 +139,7 @@ type Place =
 let sideBySideAt place (body: string -> string -> Task<unit>) =
     AsyncDisposal.run (fun () ->
         task {
-            Machine.needsCommand "comparing answers with etcd's" "etcd"
+            Machine.needsCommand "comparing answers with etcd's" etcdCommand
             use theirPorts = Ports.Take()
             use ourPorts = Ports.Take()
             use etcd = new EtcdServer(theirPorts)
