@@ -3,6 +3,7 @@ using Google.Protobuf;
 using Regatta.Core;
 using Regatta.Protocol.Mvcc;
 using Regatta.Replication.Feed;
+using Compare = Regatta.Core.Compare;
 using SiteEpoch = Regatta.Core.SiteEpoch;
 using WireCompare = Regatta.Protocol.Mvcc.Compare;
 using WireEpoch = Regatta.Protocol.Mvcc.SiteEpoch;
@@ -76,8 +77,7 @@ public static class CommandMessages
                 return Always(batch.Select(
                     static pair => new TxnOp.DeleteRange(KeyRange.Single(pair.Key.Memory), WantPrevious: false, WantCount: false)));
             case { Type: Command.Types.CommandType.Txn, Txn: { } txn }:
-                return new TxnCommand(
-                    [.. txn.Compare.Where(IsKnown).Select(WireOperations.Compare)], Operations(txn.Success), Operations(txn.Failure));
+                return new TxnCommand([.. txn.Compare.Select(GoCompare)], Operations(txn.Success), Operations(txn.Failure));
             default:
                 throw new InvalidDataException(
                     $"the command is of kind {message.Type}, or lacks what that kind needs; a leader site sends no such command");
@@ -126,9 +126,11 @@ public static class CommandMessages
         ? new TxnOp.Put(put.Key.Memory, put.Value.Memory, WantPrevious: false) { Lease = put.Lease, LeaseTtl = put.LeaseTtl }
         : null;
 
-    // In Go Regatta a compare with an unknown target is true.
-    private static bool IsKnown(WireCompare compare) => compare.TargetUnionCase != WireCompare.TargetUnionOneofCase.None
-        || compare.Target == WireCompare.Types.CompareTarget.Value;
+    // Only Go Regatta sends compares. It compares values, and any other compare holds there if the key exists.
+    private static Compare GoCompare(WireCompare compare) =>
+        compare is { Target: WireCompare.Types.CompareTarget.Value, HasValue: true } && Enum.IsDefined(compare.Result)
+            ? WireOperations.Compare(compare)
+            : WireOperations.Compare(new WireCompare { Key = compare.Key, RangeEnd = compare.RangeEnd });
 
     private static RequestOp Operation(TxnOp operation) => operation switch
     {

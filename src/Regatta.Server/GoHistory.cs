@@ -5,8 +5,8 @@ namespace Regatta.Server;
 /// Regatta has none, so the node that founds the follower site generates one.
 /// </summary>
 /// <remarks>
-/// The id is a UUID of version 8, while leader sites generate version 4, so it shows which kind of leader site is followed. It is written
-/// once, with the node's identity, and is part of every table's identity.
+/// The id is a UUID of version 8, while leader sites generate version 4, so it shows which kind of leader site leads in epoch 0. It is
+/// written once, with the node's identity, and is part of every table's identity. It stays when the site is promoted.
 /// </remarks>
 internal static class GoHistory
 {
@@ -21,6 +21,6 @@ internal static class GoHistory
         return new Guid(id, bigEndian: true);
     }
 
-    /// <summary>Whether a site with that history follows a Go Regatta leader site.</summary>
+    /// <summary>Whether that history began at a follower site of Go Regatta.</summary>
     public static bool Is(Guid history) => history.Version == Version;
 }

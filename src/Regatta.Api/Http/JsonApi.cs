@@ -76,8 +76,12 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
     }
 
     public override void AddMethod<TRequest, TResponse>(
-        Method<TRequest, TResponse> method, ClientStreamingServerMethod<TRequest, TResponse>? handler) =>
-        throw new NotSupportedException($"{method.FullName} streams requests; nothing of ours does");
+        Method<TRequest, TResponse> method, ClientStreamingServerMethod<TRequest, TResponse>? handler)
+    {
+        GuardedMethod guarded = port.Method(method);
+        AddStream(method, new JsonRequests<TRequest>(), (sent, replies, call) =>
+            guarded.RunAsync(async () => await replies.WriteAsync(await handler!(new SentRequests<TRequest>(sent), call)), call));
+    }
 
     /// <summary>All requests come first, then the replies: HTTP/1.1 has no more.</summary>
     public override void AddMethod<TRequest, TResponse>(

@@ -26,8 +26,8 @@ namespace Regatta.Api.RemoteSites;
 /// </summary>
 /// <param name="endpoints">The gRPC channels to the nodes of the leader site.</param>
 /// <param name="certificates">The TLS certificates for connections to https:// addresses.</param>
-internal sealed class GrpcRemoteSites(ChannelSet endpoints, CertificateStore certificates, ServerOptions options, TimeProvider time)
-    : IRemoteSites, IDisposable
+internal sealed partial class GrpcRemoteSites(
+    ChannelSet endpoints, CertificateStore certificates, ServerOptions options, TimeProvider time) : IRemoteSites, IDisposable
 {
     private const int GossipBytes = 1 << 20;
     private static readonly TimeSpan AnswerTimeout = TimeSpan.FromSeconds(5);
@@ -62,15 +62,8 @@ internal sealed class GrpcRemoteSites(ChannelSet endpoints, CertificateStore cer
         }
     }
 
-    public async IAsyncEnumerable<PulledItem> PullAsync(
-        string table, FeedPosition position, [EnumeratorCancellation] CancellationToken cancellationToken)
-    {
-        ChannelRoute route = endpoints.Current;
-        using AsyncServerStreamingCall<ReplicateResponse> call =
-            new Log.LogClient(route.Invoker).Replicate(Request(table, position), cancellationToken: cancellationToken);
-        while (await MoveNextAsync(call, route, cancellationToken))
-            yield return Item(call.ResponseStream.Current);
-    }
+    public IAsyncEnumerable<PulledItem> PullAsync(string table, FeedPosition position, CancellationToken cancellationToken) =>
+        PullAsync(endpoints.Current, Request(table, position), deadline: null, cancellationToken);
 
     public async Task<bool> BreakAsync(string table, Guid history, long above, CancellationToken cancellationToken)
     {
@@ -207,8 +200,16 @@ internal sealed class GrpcRemoteSites(ChannelSet endpoints, CertificateStore cer
         }
     }
 
-    private async Task<bool> MoveNextAsync(
-        AsyncServerStreamingCall<ReplicateResponse> call, ChannelRoute route, CancellationToken cancellationToken)
+    private async IAsyncEnumerable<PulledItem> PullAsync(
+        ChannelRoute route, ReplicateRequest request, DateTime? deadline, [EnumeratorCancellation] CancellationToken cancellationToken)
+    {
+        using AsyncServerStreamingCall<ReplicateResponse> call =
+            new Log.LogClient(route.Invoker).Replicate(request, deadline: deadline, cancellationToken: cancellationToken);
+        while (await MoveNextAsync(call, route, cancellationToken))
+            yield return Item(call.ResponseStream.Current);
+    }
+
+    private async Task<bool> MoveNextAsync<T>(AsyncServerStreamingCall<T> call, ChannelRoute route, CancellationToken cancellationToken)
     {
         try
         {

@@ -37,7 +37,7 @@ internal sealed class LeaderSiteCalls(ChannelSet leader)
             {
                 using AsyncUnaryCall<TReply> running = method(route.Invoker, Options(call, deadline.Until, deadline.Token));
                 TReply reply = await running;
-                return GoHistory.Is(call.History) || IsAnswer(running.GetTrailers()) ? reply : throw DoneElsewhere(route);
+                return call.IsToGoRegatta || IsAnswer(running.GetTrailers()) ? reply : throw DoneElsewhere(route);
             }
             catch (RpcException e)
             {

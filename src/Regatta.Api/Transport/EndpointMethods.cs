@@ -45,8 +45,16 @@ internal sealed class EndpointMethods<TService>(Action<ServiceBinderBase> bind, 
         }
 
         public override void AddMethod<TRequest, TResponse>(
-            Method<TRequest, TResponse> method, ClientStreamingServerMethod<TRequest, TResponse>? handler) =>
-            throw new NotSupportedException($"{method.FullName} streams requests; nothing of ours does");
+            Method<TRequest, TResponse> method, ClientStreamingServerMethod<TRequest, TResponse>? handler)
+        {
+            GuardedMethod guarded = port.Method(method);
+            context.AddClientStreamingMethod(GuardedMarshaller.Of(method), [], async (_, requests, call) =>
+            {
+                TResponse? reply = null;
+                await guarded.RunAsync(async () => reply = await handler!(new GuardedReader<TRequest>(requests, call), call), call);
+                return reply!;
+            });
+        }
 
         public override void AddMethod<TRequest, TResponse>(
             Method<TRequest, TResponse> method, DuplexStreamingServerMethod<TRequest, TResponse>? handler)

@@ -15,12 +15,9 @@ internal sealed class BackupService(TableCopies copies, TableRestores restores, 
 {
     private static readonly ServerError TableFirst = ServerError.Invalid(
         "the first request must have a table, and the others what was asked for");
-    private static readonly TimeSpan LongestPause = TimeSpan.FromMinutes(10);
-    private static readonly ServerError Silent = new(ErrorKind.Aborted,
-        $"the client has sent nothing for {LongestPause.TotalMinutes} minutes: others need the copy's place; start again");
 
     public override Task Copy(IAsyncStreamReader<CopyRequest> requestStream, IServerStreamWriter<CopyResponse> responseStream,
-        ServerCallContext context) => RunAsync(context, async token =>
+        ServerCallContext context) => BackupStreams.RunAsync(streams, context, async token =>
         {
             CopyRequest first = await NextAsync(requestStream, token);
             if (first.RequestCase != CopyRequest.RequestOneofCase.Table)
@@ -29,7 +26,7 @@ internal sealed class BackupService(TableCopies copies, TableRestores restores, 
         });
 
     public override Task Restore(IAsyncStreamReader<RestoreRequest> requestStream, IServerStreamWriter<RestoreResponse> responseStream,
-        ServerCallContext context) => RunAsync(context, async token =>
+        ServerCallContext context) => BackupStreams.RunAsync(streams, context, async token =>
         {
             RestoreRequest first = await NextAsync(requestStream, token);
             if (first.Table is not { } table)
@@ -53,42 +50,12 @@ internal sealed class BackupService(TableCopies copies, TableRestores restores, 
     private static async IAsyncEnumerable<FilePart> PartsAsync(
         IAsyncStreamReader<CopyRequest> requests, [EnumeratorCancellation] CancellationToken token)
     {
-        while (await MovesOnAsync(requests, token))
+        while (await BackupStreams.MovesOnAsync(requests, token))
             yield return requests.Current.Part ?? throw TableFirst.ToException();
     }
 
     private static async Task<T> NextAsync<T>(IAsyncStreamReader<T> requests, CancellationToken token) =>
-        await MovesOnAsync(requests, token) ? requests.Current : throw TableFirst.ToException();
-
-    private static async Task<bool> MovesOnAsync<T>(IAsyncStreamReader<T> requests, CancellationToken token)
-    {
-        using CancellationTokenSource limit = CancellationTokenSource.CreateLinkedTokenSource(token);
-        limit.CancelAfter(LongestPause);
-        try
-        {
-            return await requests.MoveNext(limit.Token);
-        }
-        catch (OperationCanceledException) when (!token.IsCancellationRequested)
-        {
-            throw Silent.ToException();
-        }
-    }
-
-    private Task RunAsync(ServerCallContext context, Func<CancellationToken, Task> run) => streams.RunAsync(context, async token =>
-    {
-        try
-        {
-            await run(token);
-        }
-        catch (InvalidDataException e)
-        {
-            throw ServerError.Invalid(e.Message).ToException();
-        }
-        catch (Exception e) when (e is IOException or TimeoutException && !token.IsCancellationRequested)
-        {
-            throw ServerError.Unavailable(e.Message).ToException();
-        }
-    });
+        await BackupStreams.MovesOnAsync(requests, token) ? requests.Current : throw TableFirst.ToException();
 
     /// <summary>
     /// Reads a backup's files from the client during a restore, by requesting one byte range at a time over the call's stream.

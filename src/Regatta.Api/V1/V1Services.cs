@@ -2,6 +2,7 @@ using Google.Protobuf.Reflection;
 using Grpc.Health.V1;
 using Grpc.Reflection;
 using Regatta.Api.Transport;
+using Regatta.Protocol.Maintenance;
 using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Options;
@@ -11,12 +12,12 @@ using ReflectionAlpha = Grpc.Reflection.V1Alpha.ServerReflection;
 namespace Regatta.Api.V1;
 
 /// <summary>
-/// Registers the services of the native client API (regatta.v1 and regatta.v1ext) on a port, with health checks and reflection.
+/// Registers the services of the native client API (regatta.v1, regatta.v1ext and maintenance.v1) on a port, with health checks and
+/// reflection.
 /// </summary>
 internal sealed class V1Services(
     KvService kv, ClusterService cluster, SiteService site, AccessService access, BackupService backup, LeaseService leases,
-    HistoryService history,
-    TablesService tables, HealthService health, ServerOptions options)
+    HistoryService history, MaintenanceService maintenance, TablesService tables, HealthService health, ServerOptions options)
 {
     /// <summary>Adds them to a port. Reflection lists exactly these.</summary>
     public void AddTo(IServicePort port)
@@ -24,7 +25,7 @@ internal sealed class V1Services(
         List<ServiceDescriptor> descriptors =
         [
             KV.Descriptor, Cluster.Descriptor, Site.Descriptor, Access.Descriptor, Backup.Descriptor, Leases.Descriptor, History.Descriptor,
-            Health.Descriptor,
+            Maintenance.Descriptor, Health.Descriptor,
         ];
         port.Add<KvService>(binder => KV.BindService(binder, kv));
         port.Add<ClusterService>(binder => Cluster.BindService(binder, cluster));
@@ -33,6 +34,7 @@ internal sealed class V1Services(
         port.Add<BackupService>(binder => Backup.BindService(binder, backup));
         port.Add<LeaseService>(binder => Leases.BindService(binder, leases));
         port.Add<HistoryService>(binder => History.BindService(binder, history));
+        port.Add<MaintenanceService>(binder => Maintenance.BindService(binder, maintenance));
         port.Add<HealthService>(binder => Health.BindService(binder, health));
         if (options.TablesEnabled)
         {

@@ -2,7 +2,7 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary>Describes the plan of a forced promotion for the operator, one fact per line.</summary>
+/// <summary>Describes the plan of a promotion for the operator, one fact per line.</summary>
 internal static class PromotionPlanText
 {
     public static string[] Of(PromotionPlan plan) =>
@@ -13,6 +13,16 @@ internal static class PromotionPlanText
         .. plan.Tables.Skip(1).Select(static table => table.Missing.Length > 0
             ? $"table {table.Name} is missing: {table.Missing}. If you give it up, it is removed, and sites that have a copy quarantine it"
             : Line($"table {table.Name}", table, isCatalogue: false)),
+    ];
+
+    public static string[] FromGoRegatta(PromotionPlan plan) =>
+    [
+        .. plan.Tables.Select(static table => table.Missing.Length > 0
+            ? $"table {table.Name} is missing: {table.Missing}"
+            : $"table {table.Name}: all {table.EqualKeys} keys and values are equal at both sites at revision {table.Revision}"),
+        "this site becomes the leader site; writes through it wait for a few seconds, and none is lost",
+        "Go Regatta keeps accepting writes: those that reach it afterwards, from its clients or its other follower sites, are lost",
+        "revisions jump, watches end as compacted, and follower sites that run Go Regatta fetch all tables again",
     ];
 
     private static string Line(AskedSite site) => site switch

@@ -125,7 +125,7 @@ internal sealed partial class NodeHost(NodeOptions options, ILoggerFactory logge
             .AddSingleton(groups).AddSingleton(groups.Site).AddSingleton(groups.Membership)
             .AddLoop<NodeCertificates>(static stores => stores.RunAsync)
             .AddNodeMetrics()
-            .AddServer(options, catalogue.FollowsGoRegatta)
+            .AddServer(options)
             .AddApi(options, catalogue.FollowsGoRegatta)
             // After the ports: a promotion needs this node's address for other sites.
             .AddLoop<RecoveredSite>(static site => site.RunAsync);

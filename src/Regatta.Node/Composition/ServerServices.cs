@@ -32,11 +32,11 @@ namespace Regatta.Node.Composition;
 /// </summary>
 internal static class ServerServices
 {
-    public static IServiceCollection AddServer(this IServiceCollection services, NodeOptions options, bool followsGoRegatta) => services
+    public static IServiceCollection AddServer(this IServiceCollection services, NodeOptions options) => services
         .AddSingleton(parts => new CallDeadlines(options.ApiDefaultDeadline, parts.Get<TimeProvider>()))
         .AddTables()
         .AddMembers(options)
-        .AddSites(followsGoRegatta)
+        .AddSites()
         .AddAccess(options)
         .AddData()
         .AddAdministration(options);
@@ -64,34 +64,31 @@ internal static class ServerServices
         .AddSingleton(parts => parts.Create<NodeChanges>(
             (IEnumerable<KeyValuePair<long, string>> nodes) => SecurityRules.ProblemsWith(options, nodes).FirstOrDefault()));
 
-    private static IServiceCollection AddSites(this IServiceCollection services, bool followsGoRegatta)
-    {
-        services
-            .AddAll(typeof(EpochGossip), typeof(TableEpochs), typeof(SiteFollower), typeof(SiteFollowing), typeof(LeaderSiteSnapshots))
-            .AddAll(typeof(TableFeeds), typeof(FollowerRequests), typeof(HistoryBreaks), typeof(TableArrivals), typeof(RevokingSnapshots))
-            .AddAll(typeof(PeerProbe), typeof(LeaderSiteProbe), typeof(WatermarkCollector), typeof(FreshnessProbes))
-            .AddSingleton(static parts => parts.Create<ProbeMessages>(parts.Get<TableCatalogue>().History))
-            .AddSingleton(parts =>
-            {
-                (SiteLeadership leadership, LeaderSiteProbe probe) = (parts.Get<SiteLeadership>(), parts.Get<LeaderSiteProbe>());
-                return new Freshness(
-                    leadership.Accepts, () => leadership.Leads ? null : probe, !followsGoRegatta, parts.Get<TimeProvider>());
-            })
-            .AddLoop<SiteFollower>(static follower => follower.RunAsync)
-            .AddLoop<TableArrivals>(static arrivals => arrivals.RunAsync);
-        return followsGoRegatta ? services : services
-            .AddLoop<EpochGossip>(static gossip => gossip.RunAsync)
-            .AddLoop<TableEpochs>(static epochs => epochs.RunAsync)
-            .AddLoop<FreshnessProbes>(static probes => probes.RunAsync);
-    }
+    private static IServiceCollection AddSites(this IServiceCollection services) => services
+        .AddAll(typeof(EpochGossip), typeof(TableEpochs), typeof(SiteFollower), typeof(SiteFollowing), typeof(LeaderSiteSnapshots))
+        .AddAll(typeof(TableFeeds), typeof(FollowerRequests), typeof(HistoryBreaks), typeof(TableArrivals), typeof(RevokingSnapshots))
+        .AddAll(typeof(PeerProbe), typeof(LeaderSiteProbe), typeof(WatermarkCollector), typeof(FreshnessProbes))
+        .AddAll(typeof(GoLeaderSite), typeof(GoCatalogue))
+        .AddSingleton(static parts => parts.Create<ProbeMessages>(parts.Get<TableCatalogue>().History))
+        .AddSingleton(static parts =>
+        {
+            (SiteLeadership leadership, LeaderSiteProbe probe) = (parts.Get<SiteLeadership>(), parts.Get<LeaderSiteProbe>());
+            TableCatalogue catalogue = parts.Get<TableCatalogue>();
+            return new Freshness(
+                leadership.Accepts, () => leadership.Leads ? null : probe, () => !catalogue.FollowsGoRegatta, parts.Get<TimeProvider>());
+        })
+        .AddLoop<SiteFollower>(static follower => follower.RunAsync)
+        .AddLoop<TableArrivals>(static arrivals => arrivals.RunAsync)
+        .AddLoop<EpochGossip>(static gossip => gossip.RunAsync)
+        .AddLoop<TableEpochs>(static epochs => epochs.RunAsync)
+        .AddLoop<FreshnessProbes>(static probes => probes.RunAsync);
 
     private static IServiceCollection AddAccess(this IServiceCollection services, NodeOptions options) => services
         .AddSingleton(parts => new AuditLog(options.AuditFile, options.AuditWrites, parts.Get<ILogger<AuditLog>>()))
         .AddSingleton(parts => new AccessControl(
             parts.Get<TableCatalogue>(),
             options.Jwt.KeysFile.Length > 0 ? parts.Create<WebTokens>(options.Jwt) : null,
-            // Go Regatta has no access rules.
-            () => parts.Get<ServedTables>().HasCatalogue || parts.Get<TableCatalogue>().FollowsGoRegatta,
+            () => parts.Get<ServedTables>().HasCatalogue,
             parts.Get<ILogger<AccessControl>>()))
         .AddSingleton(parts => new Authorizer(
             parts.Get<AccessControl>(), options.AuditFile.Length > 0 ? parts.Get<AuditLog>() : null, options, parts.Get<TimeProvider>()))
@@ -106,7 +103,7 @@ internal static class ServerServices
 
     private static IServiceCollection AddData(this IServiceCollection services) => services
         .AddAll(typeof(Router), typeof(Sessions), typeof(CatchUp), typeof(FollowerHistoryCheck), typeof(HotKeys))
-        .AddAll(typeof(WritePipeline), typeof(LocalWrites), typeof(ForwardedWrites), typeof(WriteOrigins))
+        .AddAll(typeof(WritePipeline), typeof(LocalWrites), typeof(ForwardedWrites), typeof(GoWrites), typeof(WriteOrigins))
         .AddAll(typeof(ReadPipeline), typeof(LocalReads), typeof(SortedReads), typeof(TxnCost), typeof(WatchHub))
         .AddAll(typeof(LeaseOperations), typeof(Lessor), typeof(WaitQueue), typeof(TableHistory), typeof(PastComparison))
         .AddSingleton(static _ => ReadScheduler.ForThisMachine())
@@ -116,7 +113,7 @@ internal static class ServerServices
     {
         services
             .AddAll(typeof(TableAdmin), typeof(TableMaintenance), typeof(Promotion), typeof(RecoveredSite), typeof(PeerRequests))
-            .AddAll(typeof(SiteInventory), typeof(PromotionCatchUp))
+            .AddAll(typeof(SiteInventory), typeof(PromotionCatchUp), typeof(GoHandover), typeof(GoComparison))
             .AddAll(
                 typeof(Readiness), typeof(NodeStatus), typeof(SiteReports), typeof(NodeTables), typeof(TableCopies), typeof(TableRestores))
             .AddSingleton(parts => parts.Create<LeaderPresence>(options.Groups.ElectionTimeout))

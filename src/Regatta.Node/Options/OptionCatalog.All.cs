@@ -138,7 +138,7 @@ public static partial class OptionCatalog
                 + "A single larger revision is sent alone."),
         Ranged("replication.max-snapshots", OptionKinds.Number, o => o.ReplicationMaxSnapshots, (o, v) =>
             o with { ReplicationMaxSnapshots = v },
-            1, 10_000, "Maximum concurrent Snapshot.Stream calls; each keeps a RocksDB snapshot open.", "snapshots"),
+            1, 10_000, "Maximum concurrent Snapshot.Stream and Maintenance.Backup calls; each keeps a RocksDB snapshot open.", "snapshots"),
         Option("replication.leader-address", OptionKinds.Urls, o => o.ReplicationLeaderAddress, (o, v) =>
             o with { ReplicationLeaderAddress = v },
             "Follower sites only: replication addresses of the leader site's nodes, as https://HOST:PORT,... or http://HOST:PORT,... "
@@ -189,7 +189,7 @@ public static partial class OptionCatalog
         Option("tables.enabled", OptionKinds.Flag, o => o.TablesEnabled, (o, v) => o with { TablesEnabled = v },
             "Serve the Tables API."),
         Secret("tables.token", o => o.TablesToken, (o, v) => o with { TablesToken = v },
-            "Bearer token required by the Tables API and Site.Adopt while there are no access rules, which replace it. "
+            "Bearer token required by the Tables API, maintenance.v1 and Site.Adopt while there are no access rules, which replace it. "
                 + "It does not protect data. When empty: none."),
         Option("tables.names", OptionKinds.List, o => o.TablesNames, (o, v) => o with { TablesNames = v },
             "Tables to create at start if they do not exist, separated by commas."),

@@ -14,7 +14,6 @@ internal sealed partial class LeaderSiteHistory(
 {
     private static readonly TimeSpan AskAgain = TimeSpan.FromMilliseconds(500);
 
-    /// <exception cref="NodeStartException">The leader site reported an invalid history id.</exception>
     public async Task<Guid> AskAsync(CancellationToken cancellationToken)
     {
         string said = "";
@@ -23,7 +22,7 @@ internal sealed partial class LeaderSiteHistory(
             try
             {
                 LeaderSiteTables tables = await leader.TablesAsync(cancellationToken);
-                return tables.History is { } history ? Theirs(history) : Own();
+                return tables.History ?? Own();
             }
             catch (LeaderSiteException e)
             {
@@ -37,11 +36,6 @@ internal sealed partial class LeaderSiteHistory(
         }
     }
 
-    private static Guid Theirs(Guid history) => !GoHistory.Is(history) ? history
-        : throw new NodeStartException(
-            $"replication.leader-address: the site there (history {history:N}) is itself a follower of a Go Regatta leader site; "
-                + "use the addresses of a leader site");
-
     private Guid Own()
     {
         LogFollowsGo();
@@ -51,6 +45,6 @@ internal sealed partial class LeaderSiteHistory(
     [LoggerMessage(LogLevel.Warning, "First start of a follower site is waiting for the leader site: {Reason}")]
     private partial void LogWaits(string reason);
 
-    [LoggerMessage(LogLevel.Information, "Leader site runs Go Regatta. From now on this site accepts no other kind of leader site")]
+    [LoggerMessage(LogLevel.Information, "Leader site runs Go Regatta. This site follows no other kind until it is promoted")]
     private partial void LogFollowsGo();
 }

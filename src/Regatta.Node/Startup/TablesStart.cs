@@ -39,7 +39,7 @@ internal sealed partial class TablesStart(
                 continue;
             served.IsProvisional = true;
             LogNoMajority();
-            await GossipAsync(cancellationToken);
+            await gossip.ExchangeAsync(cancellationToken);
             return;
         }
 
@@ -66,14 +66,11 @@ internal sealed partial class TablesStart(
         }
     }
 
-    /// <summary>Another site may lead since this one was stopped.</summary>
-    private Task GossipAsync(CancellationToken cancellationToken) =>
-        catalogue.FollowsGoRegatta ? Task.CompletedTask : gossip.ExchangeAsync(cancellationToken);
-
     /// <summary>The part of the start that needs a majority. Call it after a read barrier on the catalogue.</summary>
     private async Task CompleteAsync(CancellationToken cancellationToken)
     {
-        await GossipAsync(cancellationToken);
+        // Another site may lead since this one was stopped.
+        await gossip.ExchangeAsync(cancellationToken);
         progress.Say("opening the tables");
         // Run this pass before tables are created: it quarantines unknown groups, whose numbers a new table could get.
         await reconciler.PassAsync(cancellationToken);

@@ -118,6 +118,9 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
         long revision = group.Reader.Revision;
         if (position.Next - 1 > revision)
             return new FeedItem.LeaderBehind();
+        // Go Regatta compares no histories: the changes before a break may be those of another table than the one that it has.
+        if (position.Incarnation is null && position.Next <= group.Reader.Break.Revision)
+            return new FeedItem.UseSnapshot();
         // At the newest revision there may be no further record for a long time that would show the difference.
         bool isDivergent = ChainBefore(position) is { } chain && position.Next > 1
             && group.Reader.ReadChain(position.Next - 1) is { Found: true } ours && ours.Chain != chain;

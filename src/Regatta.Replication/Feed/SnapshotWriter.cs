@@ -8,26 +8,33 @@ using Snappier;
 namespace Regatta.Replication.Feed;
 
 /// <summary>
-/// Serializes a table for the <c>Snapshot.Stream</c> RPC, in Go Regatta's format. Not thread-safe; the caller disposes the view.
+/// Serializes a table in Go Regatta's format, for <c>Snapshot.Stream</c> and <c>Maintenance.Backup</c>. Not thread-safe; the caller
+/// disposes the view.
 /// </summary>
 /// <remarks>
 /// Format: a framed snappy stream of records, each a length and a command. First a PUT for every key, in order, then a DUMMY with the
-/// revision, which marks the end.
+/// revision, which marks the end. A backup has no DUMMY.
+/// <para>
+/// Every PUT is written twice. Go Regatta 0.5.2 loads the records in batches of half its <c>raft.max-in-mem-log-size</c>, and drops the
+/// record that fills a batch: by default one key in every 3 MiB. The next record begins a batch, so one of the two copies is stored.
+/// </para>
 /// </remarks>
 public sealed class SnapshotWriter : IDisposable
 {
     private readonly ByteString _table;
     private readonly ITableView _view;
+    private readonly bool _isBackup;
     private readonly ITableCursor _cursor;
     private readonly MemoryStream _compressed = new();
     private readonly SnappyStream _snappy;
     private byte[] _record = new byte[4096];
     private bool _isComplete;
 
-    public SnapshotWriter(ByteString table, ITableView view)
+    public SnapshotWriter(ByteString table, ITableView view, bool isBackup)
     {
         _table = table;
         _view = view;
+        _isBackup = isBackup;
         _cursor = view.Scan(KeyRange.From(default));
         _snappy = new SnappyStream(_compressed, CompressionMode.Compress, leaveOpen: true);
     }
@@ -58,21 +65,22 @@ public sealed class SnapshotWriter : IDisposable
     {
         if (_cursor.MoveNext())
         {
-            Write(new Command
-            {
-                Table = _table,
-                Type = Command.Types.CommandType.Put,
-                Kv = new KeyValue { Key = ByteString.CopyFrom(_cursor.Key), Value = ByteString.CopyFrom(_cursor.Value) },
-            });
+            KeyValue pair = new() { Key = ByteString.CopyFrom(_cursor.Key), Value = ByteString.CopyFrom(_cursor.Value) };
+            ReadOnlySpan<byte> record = Encode(new Command { Table = _table, Type = Command.Types.CommandType.Put, Kv = pair });
+            _snappy.Write(record);
+            _snappy.Write(record);
             return;
         }
 
-        Write(new Command { Table = _table, Type = Command.Types.CommandType.Dummy, LeaderIndex = (ulong)_view.Revision });
+        Command end = new() { Table = _table, Type = Command.Types.CommandType.Dummy, LeaderIndex = (ulong)_view.Revision };
+        if (!_isBackup)
+            _snappy.Write(Encode(end));
         _snappy.Flush();
         _isComplete = true;
     }
 
-    private void Write(Command command)
+    /// <returns>Valid until the next call.</returns>
+    private ReadOnlySpan<byte> Encode(Command command)
     {
         int length = command.CalculateSize();
         int whole = sizeof(ulong) + length;
@@ -80,6 +88,6 @@ public sealed class SnapshotWriter : IDisposable
             _record = new byte[whole * 2];
         BinaryPrimitives.WriteUInt64LittleEndian(_record, (ulong)length);
         command.WriteTo(_record.AsSpan(sizeof(ulong), length));
-        _snappy.Write(_record.AsSpan(0, whole));
+        return _record.AsSpan(0, whole);
     }
 }

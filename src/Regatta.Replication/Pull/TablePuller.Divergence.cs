@@ -92,6 +92,11 @@ public sealed partial class TablePuller
             PullState.Snapshot,
             $"the leader site's changelog no longer has revision {revision + 1}; "
                 + (snapshots is null ? "this site cannot fetch a snapshot from it" : "fetching a snapshot")),
+        // Go Regatta does not say which revision it has.
+        FeedItem.LeaderBehind when !comparesHistory => new Interruption(
+            PullState.LeaderBehind,
+            $"this site has revision {revision}, and the leader site does not: it has lost data, or is another leader site; "
+                + "to follow it, start the nodes of this site with empty data directories"),
         FeedItem.LeaderBehind => new Interruption(
             PullState.LeaderBehind,
             $"this site has revision {revision}, but the leader site only {item.LeaderSiteRevision}: it was restored from an older backup, "

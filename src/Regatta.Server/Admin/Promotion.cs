@@ -22,12 +22,13 @@ namespace Regatta.Server.Admin;
 /// Makes a follower site the leader site (<c>regatta site promote</c>). In a planned handover no write is lost: the old leader site writes
 /// a marker that starts the successor's epoch (its period as leader site) into each table, and accepts no writes after it. The successor
 /// accepts writes to a table once it has received the marker. In a forced promotion the successor first catches up with all sites that
-/// answer (<see cref="PromotionCatchUp"/>), and then writes the markers itself.
+/// answer (<see cref="PromotionCatchUp"/>), and then writes the markers itself. It also does when it takes over from Go Regatta
+/// (<see cref="GoHandover"/>).
 /// </summary>
 internal sealed partial class Promotion(
     SiteLeadership leadership, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, SiteNodes nodes,
     SiteFollowing following, EpochGossip gossip, IRemoteSites sites, Authorizer access, CallDeadlines deadlines, TimeProvider time,
-    HistoryBreaks breaks, PromotionCatchUp catchUp, ILogger<Promotion> logger)
+    HistoryBreaks breaks, PromotionCatchUp catchUp, GoHandover fromGo, ILogger<Promotion> logger)
 {
     private const string WhatNeedsLevel = "a change of the leader site";
 
@@ -45,7 +46,7 @@ internal sealed partial class Promotion(
     private bool LeadsAll => leadership.Leads && reconciler.IsCurrent
         && served.Snapshot.Tables.All(table => leadership.HasBegun(table) && table.HasArrived);
 
-    /// <summary>What a forced promotion would do. Changes nothing.</summary>
+    /// <summary>What a forced promotion, or one from Go Regatta, would do. Changes nothing.</summary>
     /// <exception cref="ServerException">This site cannot be promoted.</exception>
     public async Task<PromotionPlan> PlanAsync(Call call, PlanPromotionRequest request)
     {
@@ -53,9 +54,11 @@ internal sealed partial class Promotion(
         using CallDeadline deadline = deadlines.Start(call);
         try
         {
-            return await NeedsForceAsync(deadline)
-                ? await catchUp.PlanAsync(request.SkipSites, deadline.Token)
-                : new PromotionPlan { Leads = true };
+            if (request.FromGoRegatta ? !await FollowsGoAsync(deadline) : !await NeedsForceAsync(deadline))
+                return new PromotionPlan { Leads = true };
+            return await (request.FromGoRegatta
+                ? fromGo.PlanAsync([], deadline.Token)
+                : catchUp.PlanAsync(request.SkipSites, deadline.Token));
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {
@@ -70,6 +73,8 @@ internal sealed partial class Promotion(
     public async Task<PromoteResponse> PromoteAsync(Call call, PromoteRequest request)
     {
         Admit(call);
+        if (request is { Force: true, FromGoRegatta: true })
+            throw ServerError.Invalid("force and from_go_regatta exclude each other: force is for a lost leader site").ToException();
         using CallDeadline deadline = deadlines.Start(call);
         return await RunAsync(request, deadline);
     }
@@ -89,7 +94,9 @@ internal sealed partial class Promotion(
         {
             await Turn.WaitAsync(deadline.Token);
             isTurn = true;
-            FollowingResponse before = request.Force ? await ForceAsync(request, deadline) : await AskForHandoverAsync(deadline);
+            FollowingResponse before = await (request.Force ? ForceAsync(request, deadline)
+                : request.FromGoRegatta ? TakeOverFromGoAsync(request, deadline)
+                : AskForHandoverAsync(deadline));
             while (!LeadsAll)
                 await Task.Delay(LookAgain, time, deadline.Token);
             return Describe(before, deadline.Token);
@@ -143,10 +150,33 @@ internal sealed partial class Promotion(
         FollowingResponse before = await SettledAsync(deadline.Token);
         if (leadership.Leads)
             return before;
+        if (catalogue.FollowsGoRegatta)
+            throw ServerError.Precondition("the leader site runs Go Regatta, which cannot hand over: use --from-go-regatta").ToException();
         await ThrowUnlessFitAsync(deadline);
         ThrowIfLagging(before);
         await AskLeaderAsync(deadline);
         return before;
+    }
+
+    /// <summary>Checks that this site can take over from Go Regatta.</summary>
+    /// <returns>False: it leads already.</returns>
+    private async Task<bool> FollowsGoAsync(CallDeadline deadline)
+    {
+        if (!await NeedsForceAsync(deadline) || leadership.Leads)
+            return false;
+        return catalogue.FollowsGoRegatta
+            ? true
+            : throw ServerError.Precondition("the leader site does not run Go Regatta: leave out --from-go-regatta").ToException();
+    }
+
+    /// <summary>The epoch is a forced one: Go Regatta may accept further writes, and other sites may get them.</summary>
+    private async Task<FollowingResponse> TakeOverFromGoAsync(PromoteRequest request, CallDeadline deadline)
+    {
+        if (!await FollowsGoAsync(deadline))
+            return new FollowingResponse();
+        _ = breaks.Above(known: 0, request.BumpRevision);
+        SiteEpoch first = new(1, leadership.Site, leadership.Site);
+        return await fromGo.RunAsync(request, () => BeginAsync(first, deadline, (long)request.BumpRevision), deadline.Token);
     }
 
     /// <summary>Checks that this site can be promoted by force.</summary>
@@ -228,8 +258,6 @@ internal sealed partial class Promotion(
 
     private async Task ThrowUnlessFitAsync(CallDeadline deadline)
     {
-        if (catalogue.FollowsGoRegatta)
-            throw ServerError.Precondition("this site follows a site that runs Go Regatta, which cannot follow others").ToException();
         // A recovered site that never had followers needs no address for them.
         if (!gossip.HasAddress && !(leadership.MustTakeOver && catalogue.SiteNodes().IsEmpty))
             throw NoAddress.ToException();

@@ -4,12 +4,14 @@ using Regatta.Core;
 using Regatta.Protocol.Channels;
 using Regatta.Protocol.V1Ext;
 using Regatta.RaftLog;
+using Regatta.Replication.Feed;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Members;
 using Regatta.Server.Options;
 using Regatta.Server.Sites;
+using Regatta.Storage.DataDirectory;
 using Regatta.Tables;
 using Regatta.Tables.Hosting;
 using Regatta.Tables.Snapshots;
@@ -23,7 +25,7 @@ namespace Regatta.Server.Backups;
 /// </summary>
 internal sealed partial class TableRestores(
     TableCatalogue catalogue, TableReconciler reconciler, TableAdmission admission, IGroupHost groups, Authorizer access,
-    SiteLeadership leadership, ServedTables served, HistoryBreaks breaks, ServerOptions options, TimeProvider time,
+    SiteLeadership leadership, ServedTables served, HistoryBreaks breaks, NodeDirectory directory, ServerOptions options, TimeProvider time,
     ILogger<TableRestores> logger)
 {
     private static readonly TimeSpan GiveUpTimeout = TimeSpan.FromSeconds(30);
@@ -53,15 +55,42 @@ internal sealed partial class TableRestores(
         Call call, RestoreTable table, Func<int, long, int, CancellationToken, Task<ReadOnlyMemory<byte>>> read,
         CancellationToken cancellationToken)
     {
-        (string name, bool replaces) = (table.Name, table.Replace);
+        Admit(call, table.Name);
+        SnapshotManifest manifest = CopyMessages.Read(table.Files ?? throw ServerError.Invalid("the copy has no files").ToException());
+        return await RestoreAsync(table, manifest, read, cancellationToken);
+    }
+
+    /// <summary>
+    /// Restores a backup in the format of Go Regatta, and replaces an existing table, as Go Regatta does. Errors as for the other overload.
+    /// </summary>
+    public async Task RestoreAsync(
+        Call call, string name, IAsyncEnumerable<ReadOnlyMemory<byte>> chunks, CancellationToken cancellationToken)
+    {
+        Admit(call, name);
+        using ReceivedSnapshot backup =
+            await ReceivedSnapshot.ReceiveAsync(chunks, directory.ScratchPath, () => groups.DiskShortage, cancellationToken);
+        // The backup has no revisions. Its keys get one that no table of this name has used.
+        long revision = breaks.Above(KnownRevision(name), bump: 0);
+        using BuiltSnapshot files =
+            await groups.BuildAsync(catalogue.Incarnation, revision, backup.Pairs(cancellationToken), cancellationToken);
+        await RestoreAsync(new RestoreTable { Name = name, Replace = true }, files.Manifest, files.ReadAsync, cancellationToken);
+    }
+
+    private void Admit(Call call, string name)
+    {
         access.Authorize(call, RequiredAccess.Admin(name));
         access.CheckTablesToken(call);
         if (TableName.Problem(name) is { } problem)
             throw ServerError.Invalid(problem).ToException();
         if (!options.TablesEnabled || !leadership.Leads)
             throw Elsewhere.ToException();
-        SnapshotManifest manifest = CopyMessages.Read(table.Files ?? throw ServerError.Invalid("the copy has no files").ToException());
+    }
 
+    private async Task<long> RestoreAsync(
+        RestoreTable table, SnapshotManifest manifest, Func<int, long, int, CancellationToken, Task<ReadOnlyMemory<byte>>> read,
+        CancellationToken cancellationToken)
+    {
+        (string name, bool replaces) = (table.Name, table.Replace);
         await Turn.WaitAsync(cancellationToken);
         try
         {

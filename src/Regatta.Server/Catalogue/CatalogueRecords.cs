@@ -13,11 +13,13 @@ namespace Regatta.Server.Catalogue;
 /// </param>
 /// <param name="Epoch">The epoch (the numbered period of one leader site) in which the table was created.</param>
 /// <param name="First">See <see cref="CatalogueTable.First"/>.</param>
+/// <param name="GoShard">See <see cref="CatalogueTable.GoShard"/>.</param>
 internal sealed record TableRecord(
     int Format, string Name, DateTimeOffset Created,
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long Incarnation = 0,
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long Epoch = 0,
-    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long First = 0);
+    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long First = 0,
+    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long GoShard = 0);
 
 /// <summary>What the catalogue keeps at <c>deleted/NAME</c>, so that the next table of that name continues above the deleted one.</summary>
 /// <param name="Format">Version of this record; 1.</param>

@@ -21,6 +21,12 @@ internal sealed record CatalogueTable(string Name, long Number, long Written, Da
     /// </summary>
     public long First { get; init; }
 
+    /// <summary>
+    /// The id of the Raft shard that has the table at Go Regatta; 0: the table is not from there. A table gets a higher one there when it
+    /// is created again or restored.
+    /// </summary>
+    public long GoShard { get; init; }
+
     public long GroupId => CatalogueKeys.GroupOf(Number);
 
     /// <summary>The name that clients use; while the table is being restored, the one that it will get.</summary>
@@ -35,7 +41,7 @@ internal sealed record CatalogueTable(string Name, long Number, long Written, Da
         return new CatalogueTable(
             name, record.Incarnation > 0 ? record.Incarnation : CatalogueKeys.NumberOf(record.Epoch, header.CreateRevision),
             header.ModRevision, record.Created)
-        { First = record.First };
+        { First = record.First, GoShard = record.GoShard };
     }
 }
 

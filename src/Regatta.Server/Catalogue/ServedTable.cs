@@ -24,6 +24,9 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
     /// <inheritdoc cref="CatalogueTable.First"/>
     public long First { get; init; }
 
+    /// <inheritdoc cref="CatalogueTable.GoShard"/>
+    public long GoShard { get; init; }
+
     public TableFreshness Freshness { get; } = new(group);
 
     public Arrival Arrival { get; init; } = new(0);

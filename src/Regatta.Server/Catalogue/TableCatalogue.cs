@@ -15,6 +15,8 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
 {
     private static readonly TimeSpan LookAgain = TimeSpan.FromSeconds(1);
 
+    private volatile bool _mayFollowGo = GoHistory.Is(history);
+
     public ITableGroup Group { get; } = group;
 
     /// <summary>The id of the history that this site has founded or follows.</summary>
@@ -23,12 +25,17 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     public Incarnation Incarnation => new(history, CatalogueKeys.CatalogueIncarnation);
 
     /// <summary>
-    /// The leader site runs Go Regatta: it has other group numbers, no epochs and no staleness, and compares no histories.
+    /// The leader site runs Go Regatta: it has other group numbers, no epochs and no staleness, and compares no histories. This
+    /// ends with the first epoch. A new follower of the promoted site has the same history id and no epoch yet; it serves no client
+    /// until its catalogue has arrived.
     /// </summary>
-    public bool FollowsGoRegatta { get; } = GoHistory.Is(history);
+    public bool FollowsGoRegatta => _mayFollowGo && Epoch.Number == 0;
 
     /// <summary>The site epoch as this node knows it.</summary>
     public SiteEpoch Epoch => Group.Reader.Epoch;
+
+    /// <summary>The leader site has answered with this history id, so it is the site that has taken over from Go Regatta.</summary>
+    public void NoteRegattaLeaderSite() => _mayFollowGo = false;
 
     /// <summary>Describes the catalogue's Raft group.</summary>
     public static GroupSpec Spec(Guid history)
@@ -66,11 +73,27 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
         }
     }
 
+    /// <summary>
+    /// At a follower site of Go Regatta: gives a name to a new, empty table for a shard of that site. It replaces an existing table as a
+    /// restore does. <see cref="ReplicatedResult.IsApplied"/> is false if the catalogue has changed since <paramref name="seen"/>.
+    /// </summary>
+    public ValueTask<ProposalOutcome> FollowShardAsync(long seen, string name, long shard, CancellationToken cancellationToken)
+    {
+        long number = CatalogueKeys.NumberOf(epoch: 0, seen + 1);
+        byte[] record = CatalogueRecords.Encode(
+            new TableRecord(CatalogueRecords.CurrentFormat, name, time.GetUtcNow(), number, GoShard: shard));
+        TxnOp.Put put = new(CatalogueKeys.Table(name), record, WantPrevious: false);
+        TxnCommand change = new([], Find(name) is { } old ? [put, Tombstone(old, CatalogueKeys.GroupOf(number))] : [put], []);
+        return Group.ProposeAsync(new ReplicatedBatch(Incarnation, seen, [change]), cancellationToken);
+    }
+
+    /// <summary>As <see cref="ForgetAsync"/>, with the condition and the result of <see cref="FollowShardAsync"/>.</summary>
+    public ValueTask<ProposalOutcome> ForgetShardAsync(long seen, CatalogueTable table, CancellationToken cancellationToken) =>
+        Group.ProposeAsync(new ReplicatedBatch(Incarnation, seen, [Forgetting(table, revision: 0)]), cancellationToken);
+
     /// <summary>The highest known revision of earlier tables of that name; null: there were certainly none.</summary>
     public long? FormerRevision(string name)
     {
-        if (FollowsGoRegatta)
-            return null;
         if (Group.Reader.Get(CatalogueKeys.Deleted(name), withValue: true) is { Found: true } deleted)
             return CatalogueRecords.DecodeDeleted(deleted.Value.Span).Revision;
         // A lost leader site may have had one. Older versions have left only the epoch, or a tombstone.
@@ -117,25 +140,15 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     /// </summary>
     /// <param name="revision">The table's revision, as far as this node knows it.</param>
     public ValueTask<ProposalOutcome> DeleteAsync(CatalogueTable table, long revision, CancellationToken cancellationToken) =>
-        RemoveAsync(table, revision, [Tombstone(table)], cancellationToken);
+        Group.ProposeAsync(Removal(table, revision, [Tombstone(table)]), cancellationToken);
 
     /// <summary>
     /// Removes a table without a tombstone, and the tombstones of the tables that it has replaced. So every site quarantines its copies
     /// instead of deleting them: a replaced table may be the last complete state.
     /// </summary>
     /// <param name="revision">The table's highest known revision.</param>
-    public ValueTask<ProposalOutcome> ForgetAsync(CatalogueTable table, long revision, CancellationToken cancellationToken)
-    {
-        List<long> line = [table.GroupId];
-        // Each replacement has a higher group id than the table before it.
-        foreach (long groupId in Read().Dropped.OrderDescending())
-        {
-            if (FindTombstone(groupId)?.ReplacedBy == line[^1])
-                line.Add(groupId);
-        }
-
-        return RemoveAsync(table, revision, line.Skip(1).Select(static id => Delete(CatalogueKeys.Tombstone(id))), cancellationToken);
-    }
+    public ValueTask<ProposalOutcome> ForgetAsync(CatalogueTable table, long revision, CancellationToken cancellationToken) =>
+        Group.ProposeAsync(Forgetting(table, revision), cancellationToken);
 
     /// <summary>
     /// Begins to restore a table: creates its group on all nodes, which nobody can use. <see cref="TxnResult.Succeeded"/> is false if a
@@ -284,15 +297,27 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
         ? CatalogueRecords.DecodeRecovery(read.Value.Span)
         : null;
 
+    private TxnCommand Forgetting(CatalogueTable table, long revision)
+    {
+        List<long> line = [table.GroupId];
+        // Each replacement has a higher group id than the table before it.
+        foreach (long groupId in Read().Dropped.OrderDescending())
+        {
+            if (FindTombstone(groupId)?.ReplacedBy == line[^1])
+                line.Add(groupId);
+        }
+
+        return Removal(table, revision, line.Skip(1).Select(static id => Delete(CatalogueKeys.Tombstone(id))));
+    }
+
     /// <summary>Takes a table's name away, and keeps its last revision for the next table of that name.</summary>
-    private ValueTask<ProposalOutcome> RemoveAsync(
-        CatalogueTable table, long revision, IEnumerable<TxnOp> tombstones, CancellationToken cancellationToken)
+    private static TxnCommand Removal(CatalogueTable table, long revision, IEnumerable<TxnOp> tombstones)
     {
         byte[] key = CatalogueKeys.Table(table.Name);
         byte[] last = CatalogueRecords.Encode(new DeletedRecord(CatalogueRecords.CurrentFormat, Math.Max(revision, table.First)));
         ImmutableArray<TxnOp> changes =
             [.. tombstones, new TxnOp.Put(CatalogueKeys.Deleted(table.Name), last, WantPrevious: false), Delete(key)];
-        return Group.ProposeAsync(new TxnCommand([Same(key, table.Written)], changes, []), cancellationToken);
+        return new TxnCommand([Same(key, table.Written)], changes, []);
     }
 
     /// <summary>The revision at which a key was last written; 0: it does not exist.</summary>

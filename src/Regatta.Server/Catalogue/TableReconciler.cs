@@ -221,6 +221,7 @@ internal sealed partial class TableReconciler(
         return new ServedTable(table.Name, incarnation, group, options.RaftNodeId)
         {
             First = table.First,
+            GoShard = table.GoShard,
             Arrival = arrivals.Of(table.GroupId),
             Opened = time.GetTimestamp(),
         };

@@ -37,8 +37,10 @@ internal sealed class SiteFollower
     private readonly EpochGossip _gossip;
     private readonly IRemoteSites _sites;
     private readonly SitePuller _puller;
+    private readonly SitePuller _goPuller;
     private readonly PullHandover _handover;
-    private readonly GoCatalogue? _goCatalogue;
+    private readonly GoCatalogue _goCatalogue;
+    private readonly GoLeaderSite _go;
     private readonly TimeProvider _time;
     private readonly ILogger _logger;
 
@@ -48,29 +50,22 @@ internal sealed class SiteFollower
     public SiteFollower(
         TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, SiteLeadership leadership, EpochGossip gossip,
         IRemoteSites sites, RevokingSnapshots snapshots, SiteRpc rpc, FeatureCheck features, ServerOptions options, TimeProvider time,
-        IGroupHost groups, HistoryBreaks breaks, ILoggerFactory loggers)
+        IGroupHost groups, HistoryBreaks breaks, GoLeaderSite go, GoCatalogue goCatalogue, ILoggerFactory loggers)
     {
         groups.LeaderChanged += _ => _targetsChanged.Raise();
         (_catalogue, _reconciler, _served, _leadership, _gossip) = (catalogue, reconciler, served, leadership, gossip);
-        (_sites, _time) = (sites, time);
+        (_sites, _time, _go, _goCatalogue) = (sites, time, go, goCatalogue);
         FindOlderAsync = (command, token) => (command is BreakCommand ? breaks.Support : features).FindOlderAsync(token);
         _logger = loggers.CreateLogger<SiteFollower>();
-        bool isGo = catalogue.FollowsGoRegatta;
-        // Go Regatta has no catalogue to pull: GoCatalogue lists its tables.
+        PullOptions pulling = new() { PollInterval = options.ReplicationPollInterval };
+        ILogger<SitePuller> logger = loggers.CreateLogger<SitePuller>();
         _puller = new SitePuller(
-            isGo ? () => Targets().Skip(1) : Targets,
-            options.RaftNodeId,
-            comparesHistory: !isGo,
-            sites,
-            new PullOptions { PollInterval = options.ReplicationPollInterval },
-            Random.Shared,
-            time,
-            loggers.CreateLogger<SitePuller>(),
-            isGo ? null : snapshots);
-        _goCatalogue = isGo
-            ? new GoCatalogue(
-                catalogue, options.RaftNodeId, sites, options.ReplicationReconcileInterval, time, loggers.CreateLogger<GoCatalogue>())
-            : null;
+            () => catalogue.FollowsGoRegatta ? [] : Targets(), options.RaftNodeId, comparesHistory: true, sites, pulling, Random.Shared,
+            time, logger, snapshots);
+        // Go Regatta has no catalogue to pull: GoCatalogue lists its tables.
+        _goPuller = new SitePuller(
+            () => catalogue.FollowsGoRegatta ? Targets().Where(static target => target.Name != LeaderSiteTables.Catalogue) : [],
+            options.RaftNodeId, comparesHistory: false, go, pulling, Random.Shared, time, logger, go);
         _handover = new PullHandover(rpc, Targets, Status, time, loggers.CreateLogger<PullHandover>());
     }
 
@@ -94,12 +89,14 @@ internal sealed class SiteFollower
     public Task RunAsync(CancellationToken cancellationToken) => Task.WhenAll(
         WorkLoop.RunAsync(RefreshAsync, [_leadership.Gossiped, _served.Published], _time, _logger, cancellationToken),
         _puller.RunAsync(() => _targetsChanged.Next, cancellationToken),
+        _goPuller.RunAsync(() => _targetsChanged.Next, cancellationToken),
         _handover.RunAsync(cancellationToken),
-        _goCatalogue?.RunAsync(cancellationToken) ?? Task.CompletedTask);
+        _goCatalogue.RunAsync(cancellationToken));
 
     /// <summary>Status of this node's puller of a table; null: another node pulls it.</summary>
-    public PullStatus? Status(long groupId) =>
-        _goCatalogue is not null && groupId == CatalogueKeys.CatalogueGroup ? _goCatalogue.Status : _puller.Status(groupId);
+    public PullStatus? Status(long groupId) => !_catalogue.FollowsGoRegatta ? _puller.Status(groupId)
+        : groupId == CatalogueKeys.CatalogueGroup ? _goCatalogue.Status
+        : _goPuller.Status(groupId);
 
     /// <summary>As <see cref="TablePuller.Adopt"/>.</summary>
     public ServerError? Adopt(long groupId)
@@ -197,7 +194,7 @@ internal sealed class SiteFollower
             return true;
         }
 
-        await foreach (PulledItem item in _sites.PullAsync(
+        await foreach (PulledItem item in (_catalogue.FollowsGoRegatta ? _go : (ILeaderSite)_sites).PullAsync(
             target.Name, new FeedPosition(target.Group.Reader.Revision + 1, target.Incarnation, null), cancellationToken))
             return item.Item is not FeedItem.Diverged;
         return true;

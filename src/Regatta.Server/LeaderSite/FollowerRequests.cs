@@ -30,6 +30,8 @@ internal sealed class FollowerRequests(
     public async Task<MetadataResponse> TablesAsync(Call call)
     {
         served.ThrowUnlessListed();
+        if (catalogue.FollowsGoRegatta)
+            throw ServerError.Precondition("this site follows Go Regatta, and serves other sites only after its promotion").ToException();
         using CallDeadline deadline = deadlines.Start(call);
         await catalogue.Group.BarrierAsync(deadline);
         CatalogueState state = catalogue.Read();

@@ -29,7 +29,7 @@ internal sealed class TableFeeds(
 
     private readonly ServedTable _catalogue = new(LeaderSiteTables.Catalogue, catalogue.Incarnation, catalogue.Group, options.RaftNodeId);
 
-    /// <summary>The views of <see cref="SnapshotAsync"/>. A slow follower costs one chunk and its view.</summary>
+    /// <summary>The views of snapshots and backups. A slow follower costs one chunk and its view.</summary>
     public ViewLimit Snapshots { get; } = new((int)options.ReplicationMaxSnapshots, "Snapshot.Stream");
 
     /// <summary>A table's changes from a position on.</summary>
@@ -62,17 +62,38 @@ internal sealed class TableFeeds(
         Call call, ByteString name, Func<ReadOnlyMemory<byte>, CancellationToken, Task> send, CancellationToken cancellationToken)
     {
         Action reauthorize = access.AuthorizeStream(call);
-        ServedTable table = await FindCurrentAsync(call, name);
+        await SendAsync(await FindCurrentAsync(call, name), isBackup: false, reauthorize, send, cancellationToken);
+    }
+
+    /// <summary>Sends a client a backup of a table in the format of Go Regatta, at any site.</summary>
+    public async Task BackupAsync(
+        Call call, ByteString name, Func<ReadOnlyMemory<byte>, CancellationToken, Task> send, CancellationToken cancellationToken)
+    {
+        Action reauthorize = access.AuthorizeStream(call, RequiredAccess.ReadAll(name.ToStringUtf8()));
+        access.CheckTablesToken(call);
+        ServedTable table = tables.Get(name);
+        using (CallDeadline deadline = deadlines.Start(call))
+            await table.Group.BarrierAsync(deadline);
+        await SendAsync(table, isBackup: true, reauthorize, send, cancellationToken);
+    }
+
+    private async Task SendAsync(
+        ServedTable table, bool isBackup, Action reauthorize, Func<ReadOnlyMemory<byte>, CancellationToken, Task> send,
+        CancellationToken cancellationToken)
+    {
         using IDisposable slot = Snapshots.Take();
         using ITableView view = table.Group.Reader.OpenView();
         using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, view.Ending);
         try
         {
-            using SnapshotWriter writer = new(name, view);
+            using SnapshotWriter writer = new(ByteString.CopyFromUtf8(table.Name), view, isBackup);
             while (writer.TryRead(ChunkBytes, out ReadOnlyMemory<byte> chunk, ending.Token))
             {
                 reauthorize();
                 ending.CancelAfter(options.ApiStallTimeout);
+                // The backup command of Go Regatta refuses messages above 4 MiB, and one record may be larger.
+                for (; chunk.Length > 2 * ChunkBytes; chunk = chunk[ChunkBytes..])
+                    await send(chunk[..ChunkBytes], ending.Token);
                 await send(chunk, ending.Token);
                 ending.CancelAfter(Timeout.InfiniteTimeSpan);
             }
@@ -81,7 +102,7 @@ internal sealed class TableFeeds(
         {
             throw view.Ending.IsCancellationRequested
                 ? ServerError.TableClosed.ToException()
-                : new ServerException(ErrorKind.Cancelled, "the follower read nothing for too long; the snapshot is incomplete");
+                : new ServerException(ErrorKind.Cancelled, "the caller read nothing for too long; the snapshot is incomplete");
         }
     }
 

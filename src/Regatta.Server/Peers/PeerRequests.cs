@@ -8,13 +8,15 @@ using Regatta.Server.Members;
 using Regatta.Server.Monitoring;
 using Regatta.Server.Options;
 using Regatta.Server.Staleness;
+using Regatta.Server.Writes;
 
 namespace Regatta.Server.Peers;
 
 /// <summary>Answers the requests that the other nodes of this site send through <see cref="SiteRpc"/>. Thread-safe.</summary>
 internal sealed class PeerRequests(
     SiteNodes nodes, NodeAddresses addresses, ServedTables tables, TableHashing hashing, SiteFollower follower, SiteFollowing following,
-    FreshnessProbes probes, Lessor lessor, SiteReports reports, HotKeys hotKeys, TableArrivals arrivals, ServerOptions options)
+    FreshnessProbes probes, Lessor lessor, SiteReports reports, HotKeys hotKeys, TableArrivals arrivals, GoWrites goWrites,
+    ServerOptions options)
 {
     private readonly PendingRequests _pending = new();
 
@@ -48,6 +50,7 @@ internal sealed class PeerRequests(
         { Sites: not null } => new() { Sites = reports.Local() },
         { HotKeys: not null } => new() { HotKeys = hotKeys.Latest() },
         { Arrivals: { } groups } => new() { Arrivals = arrivals.Answer(groups) },
+        { HoldWrites: { } hold } => Hold(hold.Holds),
         { FeatureLevel: not null } => new() { FeatureLevel = new() { Level = FeatureLevel.Current } },
         _ => throw new ServerException(
             ErrorKind.Unimplemented, $"node {options.RaftNodeId} does not support this call; it runs an older version"),
@@ -71,6 +74,12 @@ internal sealed class PeerRequests(
 
     private long RevisionAt(RevisionAtRequest request) =>
         RevisionTimes.RevisionAt(tables.Get(request.Table).Group.Reader, DateTimeOffset.FromUnixTimeMilliseconds(request.TimeMs));
+
+    private NodeResponse Hold(bool holds)
+    {
+        goWrites.Hold(holds);
+        return new NodeResponse();
+    }
 
     private NodeResponse Withdraw(ByteString id)
     {

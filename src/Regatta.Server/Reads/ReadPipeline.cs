@@ -103,13 +103,14 @@ internal sealed class ReadPipeline(
     /// </summary>
     private async Task<ReadResult> ForwardAsync(Call call, ByteString table, Query query, Recency recency, CallDeadline deadline)
     {
-        ReadResult result = await leaderSite.ReadAsync(
-            router.Prepare(call, table, comparesHistory: !query.IsBasic()), query, recency.MinRevision, deadline);
+        ForwardedCall forwarded =
+            router.Prepare(call, table, comparesHistory: !query.IsBasic()).CheckCompares((query as Query.Transaction)?.Command);
+        ReadResult result = await leaderSite.ReadAsync(forwarded, query, recency.MinRevision, deadline);
         try
         {
-            return !call.HasEtcdRules || await catchUp.WaitAsync(table, result.Header, deadline.Token)
-                ? result
-                : throw ServerError.Stopping.ToException();
+            if (call.HasEtcdRules && !forwarded.IsToGoRegatta)
+                await catchUp.WaitAsync(table, result.Header, deadline.Token);
+            return result;
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {

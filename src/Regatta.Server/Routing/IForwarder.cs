@@ -14,7 +14,20 @@ namespace Regatta.Server.Routing;
 /// The client's identity. The leader site checks it against its own access rules, which may be newer than this site's.
 /// </param>
 /// <param name="State">This site's position in the table's history, to detect divergence; null: unknown, or no check is needed.</param>
-internal sealed record ForwardedCall(Call Client, ByteString Table, Guid History, Caller Caller, FollowedState? State);
+internal sealed record ForwardedCall(Call Client, ByteString Table, Guid History, Caller Caller, FollowedState? State)
+{
+    /// <summary>The leader site runs Go Regatta.</summary>
+    public bool IsToGoRegatta { get; init; }
+
+    /// <summary>Go Regatta would execute a compare of a version or revision as "the key exists".</summary>
+    /// <param name="txn">Null: the call is no transaction.</param>
+    /// <exception cref="ServerException">The leader site would misread the transaction.</exception>
+    public ForwardedCall CheckCompares(TxnCommand? txn) =>
+        IsToGoRegatta && txn is { IsEtcd: false } && txn.Compares.Any(static compare => compare.Target > CompareTarget.Value)
+            ? throw new ServerException(
+                ErrorKind.Unimplemented, "the leader site runs Go Regatta, which compares only values; compare the value instead")
+            : this;
+}
 
 /// <summary>
 /// At a follower site: forwards clients' calls to the leader site. A write is retried at another node only if it certainly had no effect;

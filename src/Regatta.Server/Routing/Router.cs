@@ -54,9 +54,13 @@ internal sealed class Router(
     {
         tables.ThrowIfClosed();
         FollowedState? state = null;
-        if (comparesHistory && !catalogue.FollowsGoRegatta && tables.Find(table) is { } here)
+        bool isToGo = catalogue.FollowsGoRegatta;
+        // This site may have been promoted since the call was routed, and still has the address of Go Regatta.
+        if (leadership.Leads)
+            throw ServerError.NotLeaderSite.ToException();
+        if (comparesHistory && !isToGo && tables.Find(table) is { } here)
             state = leadership.IsCurrent(here) ? StateOf(here) : throw ServerError.NotLeaderSite.ToException();
-        return new ForwardedCall(call, table, catalogue.History, access.CallerOf(call), state);
+        return new ForwardedCall(call, table, catalogue.History, access.CallerOf(call), state) { IsToGoRegatta = isToGo };
     }
 
     /// <summary>Null: the table is being closed or replaced by a snapshot, or this node may have a different state than its site.</summary>

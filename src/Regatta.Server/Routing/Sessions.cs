@@ -32,7 +32,9 @@ internal sealed class Sessions(ServedTables tables, TableReconciler reconciler, 
         if (call.Session is not { } session)
             return;
         // Go Regatta's group numbers are not ours. If the table was deleted meanwhile, it is left out of the token.
-        long? number = catalogue.FollowsGoRegatta ? tables.Find(name)?.Incarnation.Number : CatalogueKeys.NumberIn(header.GroupId);
+        ServedTable? table = tables.Find(name);
+        bool isOfGo = catalogue.FollowsGoRegatta ? table?.Replaced?.Group.GroupId != header.GroupId : table?.GoShard == header.GroupId;
+        long? number = isOfGo ? table?.Incarnation.Number : CatalogueKeys.NumberIn(header.GroupId);
         if (number is { } incarnation)
             call.Session = session.With(name.Span, new SeenTable(_history, incarnation, header.Revision));
     }

@@ -75,6 +75,8 @@ internal sealed partial class EpochGossip(
     /// <summary>Exchanges epochs with nodes of other sites once. Takes at most a second.</summary>
     public async Task ExchangeAsync(CancellationToken cancellationToken)
     {
+        if (catalogue.FollowsGoRegatta)
+            return;
         ImmutableArray<SiteNodeRecord> known;
         try
         {

@@ -12,8 +12,8 @@ namespace Regatta.Server.Staleness;
 /// </summary>
 /// <param name="accepts">Whether this site accepts writes to the given table. If it does, no other site has newer writes.</param>
 /// <param name="probe">Returns the client that asks the leader site for watermarks; null while this site is the leader site.</param>
-/// <param name="isKnown">False if the leader site runs Go Regatta, which reports no staleness.</param>
-internal sealed class Freshness(Func<ServedTable, bool> accepts, Func<LeaderSiteProbe?> probe, bool isKnown, TimeProvider time)
+/// <param name="isKnown">Returns false while the leader site runs Go Regatta, which reports no staleness.</param>
+internal sealed class Freshness(Func<ServedTable, bool> accepts, Func<LeaderSiteProbe?> probe, Func<bool> isKnown, TimeProvider time)
 {
     private static readonly ServerError NotKnown = new(
         ErrorKind.Unimplemented,
@@ -21,7 +21,7 @@ internal sealed class Freshness(Func<ServedTable, bool> accepts, Func<LeaderSite
         + "use min_revision or consistency GLOBAL");
 
     /// <summary>False: the staleness is unknown, because the leader site runs Go Regatta.</summary>
-    public bool IsKnown => isKnown;
+    public bool IsKnown => isKnown();
 
     /// <summary>Whether a read can be answered from the current state without any check.</summary>
     public static bool NeedsNoWait(in Recency recency, ServedTable table) =>
@@ -118,7 +118,7 @@ internal sealed class Freshness(Func<ServedTable, bool> accepts, Func<LeaderSite
     /// </summary>
     private async ValueTask StalenessAsync(ulong most, ServedTable table, CallDeadline deadline)
     {
-        if (!isKnown)
+        if (!IsKnown)
             throw NotKnown.ToException();
         if (IsMet(most, table))
             return;

@@ -11,11 +11,11 @@ namespace Regatta.Server.Staleness;
 /// </summary>
 internal sealed class FreshnessProbes(
     SiteLeadership leadership, WatermarkCollector collector, LeaderSiteProbe leader, ProbeMessages messages, ServerOptions options,
-    TimeProvider time, ILogger<FreshnessProbes> logger)
+    Freshness freshness, TimeProvider time, ILogger<FreshnessProbes> logger)
 {
     /// <summary>Runs until it is cancelled.</summary>
     public Task RunAsync(CancellationToken cancellationToken) => WorkLoop.RunAsync(
-        token => leadership.Leads ? collector.RefreshAsync() : leader.ProbeAllAsync(token),
+        token => leadership.Leads ? collector.RefreshAsync() : freshness.IsKnown ? leader.ProbeAllAsync(token) : Task.CompletedTask,
         options.ReplicationProbeInterval, time, logger, cancellationToken);
 
     /// <summary>

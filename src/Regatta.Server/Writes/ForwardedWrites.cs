@@ -13,8 +13,7 @@ namespace Regatta.Server.Writes;
 /// so, and the write is not repeated. Thread-safe.
 /// </summary>
 internal sealed class ForwardedWrites(
-    Router router, IForwarder leaderSite, Sessions sessions, ServedTables tables, TableCatalogue catalogue, CatchUp catchUp,
-    TimeProvider time)
+    Router router, IForwarder leaderSite, Sessions sessions, ServedTables tables, GoWrites go, CatchUp catchUp, TimeProvider time)
 {
     // A compaction takes no revision, so nothing signals its arrival.
     private static readonly TimeSpan CompactionPoll = TimeSpan.FromMilliseconds(10);
@@ -22,10 +21,8 @@ internal sealed class ForwardedWrites(
     public async Task<WriteResult> ForwardAsync(Call call, ByteString table, TableCommand command, CallDeadline deadline)
     {
         ForwardedCall forwarded = router.Prepare(call, table);
-        // Go Regatta allows names that no table can have here, so the write could never be read.
-        if (catalogue.FollowsGoRegatta && TableName.Problem(table.ToStringUtf8()) is { } problem)
-            throw ServerError.NotFound($"this site does not replicate a table of that name: {problem}; write to the leader site")
-                .ToException();
+        if (forwarded.IsToGoRegatta)
+            return await go.ForwardAsync(forwarded, command, deadline);
 
         WriteResult written = await leaderSite.WriteAsync(forwarded, command, deadline);
         try
@@ -49,12 +46,7 @@ internal sealed class ForwardedWrites(
         string applied = $"the write was applied at the leader site at revision {header.Revision}";
         try
         {
-            // Without the table's incarnation a session token could not make other nodes wait for the write.
-            if (!await catchUp.WaitAsync(name, header, deadline.Token))
-            {
-                throw new ServerException(
-                    ErrorKind.Unknown, $"{applied}; this node is stopping before the write has arrived", WriteOutcome.Applied);
-            }
+            await catchUp.WaitAsync(name, header, deadline.Token);
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {

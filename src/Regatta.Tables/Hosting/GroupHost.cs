@@ -174,6 +174,19 @@ public sealed class GroupHost : IGroupHost
         long groupId, RemoteSiteCall remote, long leastRevision, Incarnation? copied, CancellationToken cancellationToken) =>
         _staging.StageAsync(groupId, remote, leastRevision, copied, cancellationToken);
 
+    public Task<BuiltSnapshot> BuildAsync(
+        Incarnation incarnation, long revision, IEnumerable<KeyValuePair<ReadOnlyMemory<byte>, ReadOnlyMemory<byte>>> pairs,
+        CancellationToken cancellationToken)
+    {
+        RecordHeader header = new(revision, revision, Version: 1);
+        IEnumerable<KeyRecord> records = pairs.Select(pair => DiskShortage is { } shortage
+            ? throw new IOException($"there is no room for the table's files: {shortage}")
+            : new KeyRecord(pair.Key, header, pair.Value));
+        return Task.Run(
+            () => BuiltSnapshot.Of(_directory.ScratchPath, incarnation, revision, records, _environment, cancellationToken),
+            cancellationToken);
+    }
+
     public Task<TableCopy> CopyAsync(long groupId, long leastRevision, CancellationToken cancellationToken) =>
         _server.CopyAsync(groupId, leastRevision, cancellationToken);
 

@@ -93,6 +93,15 @@ public interface IGroupHost : IAsyncDisposable
     Task<InstallCommand> StageAsync(
         long groupId, RemoteSiteCall remote, long leastRevision, Incarnation? copied, CancellationToken cancellationToken);
 
+    /// <summary>Builds the files of a table from its content, for <see cref="StageAsync"/>. The caller disposes them.</summary>
+    /// <param name="revision">The table's revision, 1 or more. It is also the create and mod revision of every key.</param>
+    /// <param name="pairs">Keys and values in any order. The last value of a key counts.</param>
+    /// <exception cref="IOException">Disk space is low.</exception>
+    /// <exception cref="StorageException">The disk cannot be written.</exception>
+    Task<BuiltSnapshot> BuildAsync(
+        Incarnation incarnation, long revision, IEnumerable<KeyValuePair<ReadOnlyMemory<byte>, ReadOnlyMemory<byte>>> pairs,
+        CancellationToken cancellationToken);
+
     /// <summary>
     /// Copies a table's files at their present revision: hard links, which cost only the disk space that compaction would free.
     /// </summary>

@@ -21,6 +21,9 @@ public sealed class OfferedFiles(SnapshotManifest manifest, Func<int, long, int,
                 return SnapshotCloseRequest.Reply;
             default:
                 SnapshotReadRequest part = SnapshotReadRequest.Decode(request.Span);
+                // The node continues an interrupted fetch of other files.
+                if (part.Id != manifest.Id)
+                    return SnapshotReadReply.Gone;
                 ReadOnlyMemory<byte> bytes = await read(part.File, part.Offset, part.Count, cancellationToken).ConfigureAwait(false);
                 if (bytes.Length != part.Count)
                     throw new InvalidDataException(

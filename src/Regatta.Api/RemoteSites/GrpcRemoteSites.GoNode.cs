@@ -1,0 +1,60 @@
+using System.Runtime.CompilerServices;
+using Google.Protobuf;
+using Grpc.Core;
+using Regatta.Protocol.Channels;
+using Regatta.Protocol.Replication;
+using Regatta.Protocol.V1;
+using Regatta.Replication.Feed;
+using Regatta.Replication.Pull;
+using Regatta.Server.Sites;
+
+namespace Regatta.Api.RemoteSites;
+
+// The calls to a leader site that runs Go Regatta.
+internal sealed partial class GrpcRemoteSites
+{
+    public IGoNode GoNode => new GrpcGoNode(this, endpoints.Current, time);
+
+    /// <summary>Sends all its calls to one node.</summary>
+    private sealed class GrpcGoNode(GrpcRemoteSites sites, ChannelRoute route, TimeProvider time) : IGoNode
+    {
+        /// <summary>Go Regatta refuses <c>Log.Replicate</c> without a deadline. This is the one that its own followers use.</summary>
+        private static readonly TimeSpan ChangesTimeout = TimeSpan.FromMinutes(1);
+
+        /// <summary>Without a deadline Go Regatta ends a snapshot after an hour.</summary>
+        private static readonly TimeSpan SnapshotTimeout = TimeSpan.FromHours(12);
+
+        public async Task<long> ShardAsync(string table, CancellationToken cancellationToken)
+        {
+            // The replication port has no call for it, but the header of every read names the shard.
+            RangeRequest read = new() { Table = ByteString.CopyFromUtf8(table), Key = ByteString.CopyFrom(0), CountOnly = true };
+            try
+            {
+                RangeResponse reply = await new KV.KVClient(route.Invoker).RangeAsync(
+                    read, deadline: In(AnswerTimeout), cancellationToken: cancellationToken);
+                return reply.Header?.ShardId is > 0 and <= long.MaxValue and var shard
+                    ? (long)shard
+                    : throw new LeaderSiteException(LeaderSiteFailure.Refused, "the leader site's answer to a read names no shard");
+            }
+            catch (RpcException e)
+            {
+                throw sites.Failed(e, route, cancellationToken);
+            }
+        }
+
+        public IAsyncEnumerable<PulledItem> ChangesAsync(string table, FeedPosition position, CancellationToken cancellationToken) =>
+            sites.PullAsync(route, sites.Request(table, position), In(ChangesTimeout), cancellationToken);
+
+        public async IAsyncEnumerable<ReadOnlyMemory<byte>> SnapshotAsync(
+            string table, [EnumeratorCancellation] CancellationToken cancellationToken)
+        {
+            using AsyncServerStreamingCall<SnapshotChunk> call = new Snapshot.SnapshotClient(route.Invoker).Stream(
+                new SnapshotRequest { Table = ByteString.CopyFromUtf8(table) }, deadline: In(SnapshotTimeout),
+                cancellationToken: cancellationToken);
+            while (await sites.MoveNextAsync(call, route, cancellationToken))
+                yield return call.ResponseStream.Current.Data.Memory;
+        }
+
+        private DateTime In(TimeSpan timeout) => (time.GetUtcNow() + timeout).UtcDateTime;
+    }
+}

@@ -1,0 +1,59 @@
+using System.Runtime.CompilerServices;
+using Grpc.Core;
+using Regatta.Api.Transport;
+using Regatta.Protocol.Maintenance;
+using Regatta.Protocol.Replication;
+using Regatta.Server;
+using Regatta.Server.Backups;
+using Regatta.Server.LeaderSite;
+
+namespace Regatta.Api.V1;
+
+/// <summary>Implements the gRPC service maintenance.v1.Maintenance, for the commands backup and restore of Go Regatta.</summary>
+internal sealed class MaintenanceService(TableFeeds feeds, TableRestores restores, OpenStreams streams) : Maintenance.MaintenanceBase
+{
+    private static readonly ServerError InfoFirst = ServerError.Invalid("the first message must have info, and the others a chunk");
+
+    public override Task Backup(BackupRequest request, IServerStreamWriter<SnapshotChunk> responseStream, ServerCallContext context)
+    {
+        return streams.RunAsync(context, token => feeds.BackupAsync(GrpcCall.Of(context), request.Table, SendAsync, token));
+
+        Task SendAsync(ReadOnlyMemory<byte> chunk, CancellationToken token) =>
+            responseStream.WriteAsync(new SnapshotChunk { Data = WireBytes.Bytes(chunk), Len = (ulong)chunk.Length }, token);
+    }
+
+    public override async Task<RestoreResponse> Restore(IAsyncStreamReader<RestoreMessage> requestStream, ServerCallContext context)
+    {
+        await BackupStreams.RunAsync(streams, context, async token =>
+        {
+            if (!await BackupStreams.MovesOnAsync(requestStream, token) || requestStream.Current.Info is not { } info)
+                throw InfoFirst.ToException();
+            try
+            {
+                await restores.RestoreAsync(GrpcCall.Of(context), info.Table.ToStringUtf8(), ChunksAsync(requestStream, token), token);
+            }
+            catch (ServerException e) when (e.Error.Kind is ErrorKind.InvalidArgument or ErrorKind.FailedPrecondition
+                or ErrorKind.Unauthenticated or ErrorKind.PermissionDenied)
+            {
+                // The restore command shows an error only if it could send everything. Otherwise it prints "EOF".
+                while (await BackupStreams.MovesOnAsync(requestStream, token))
+                {
+                    // The rest is dropped.
+                }
+
+                throw;
+            }
+        });
+        return new RestoreResponse();
+    }
+
+    public override Task<ResetResponse> Reset(ResetRequest request, ServerCallContext context) => throw new ServerException(
+        ErrorKind.Unimplemented, "a follower site fetches snapshots by itself; for a table that has diverged, use `regatta table adopt`");
+
+    private static async IAsyncEnumerable<ReadOnlyMemory<byte>> ChunksAsync(
+        IAsyncStreamReader<RestoreMessage> requests, [EnumeratorCancellation] CancellationToken token)
+    {
+        while (await BackupStreams.MovesOnAsync(requests, token))
+            yield return requests.Current.Chunk?.Data.Memory ?? throw InfoFirst.ToException();
+    }
+}

@@ -1,0 +1,102 @@
+using System.Buffers.Binary;
+using Google.Protobuf;
+using Grpc.Core;
+using Regatta.Protocol.Compression;
+using Regatta.Protocol.Mvcc;
+
+namespace Regatta.Replication.Feed;
+
+/// <summary>
+/// A snapshot or backup in Go Regatta's format (see <see cref="SnapshotWriter"/>), checked and kept in a temporary file until it is
+/// disposed. It needs the file because a snapshot names its revision only at its end. Not thread-safe.
+/// </summary>
+public sealed class ReceivedSnapshot : IDisposable
+{
+    /// <summary>The highest limit for values, and room for the key.</summary>
+    private const int LargestRecord = 66 << 20;
+
+    private const ulong HighestRevision = 1L << 53;
+
+    private readonly FileStream _file;
+
+    private ReceivedSnapshot(FileStream file) => _file = file;
+
+    /// <summary>The table's revision; null: it is a backup, or a snapshot that lacks its end.</summary>
+    public long? Revision { get; private set; }
+
+    /// <summary>Stores the chunks, and checks all records.</summary>
+    /// <param name="scratch">A directory that is emptied at every start.</param>
+    /// <param name="diskShortage">Returns why nothing more may be written; null: there is room.</param>
+    /// <exception cref="InvalidDataException">The content is damaged, or of another format.</exception>
+    /// <exception cref="IOException">The file cannot be written.</exception>
+    public static async Task<ReceivedSnapshot> ReceiveAsync(
+        IAsyncEnumerable<ReadOnlyMemory<byte>> chunks, string scratch, Func<string?> diskShortage, CancellationToken cancellationToken)
+    {
+        ArgumentNullException.ThrowIfNull(diskShortage);
+        string path = Path.Combine(scratch, $"stream{Guid.NewGuid():N}");
+        ReceivedSnapshot snapshot = new(File.Create(path, 1 << 16, FileOptions.DeleteOnClose));
+        try
+        {
+            await foreach (ReadOnlyMemory<byte> chunk in chunks.WithCancellation(cancellationToken).ConfigureAwait(false))
+            {
+                if (diskShortage() is { } shortage)
+                    throw new IOException($"there is no room for the snapshot: {shortage}");
+                await snapshot._file.WriteAsync(chunk, cancellationToken).ConfigureAwait(false);
+            }
+
+            await Task.Run(() => snapshot.Pairs(cancellationToken).LongCount(), cancellationToken).ConfigureAwait(false);
+            return snapshot;
+        }
+        catch
+        {
+            snapshot.Dispose();
+            throw;
+        }
+    }
+
+    /// <summary>Reads the keys and values from the start. A key may be repeated.</summary>
+    public IEnumerable<KeyValuePair<ReadOnlyMemory<byte>, ReadOnlyMemory<byte>>> Pairs(CancellationToken cancellationToken)
+    {
+        _file.Position = 0;
+        using Stream records = MessageEncodings.Snappy.CreateDecompressionStream(_file);
+        while (Read(records) is { } command)
+        {
+            cancellationToken.ThrowIfCancellationRequested();
+            if (command is { Type: Command.Types.CommandType.Put, Kv: { Key.IsEmpty: false } pair })
+                yield return new(pair.Key.Memory, pair.Value.Memory);
+            else if (command is { Type: Command.Types.CommandType.Dummy, LeaderIndex: <= HighestRevision } && Read(records) is null)
+                Revision = (long)command.LeaderIndex;
+            else
+                throw Damaged("a record is neither a key with its value nor the end");
+        }
+    }
+
+    public void Dispose() => _file.Dispose();
+
+    /// <returns>Null: there are no more records.</returns>
+    private static Command? Read(Stream records)
+    {
+        try
+        {
+            Span<byte> head = stackalloc byte[sizeof(ulong)];
+            if (records.Read(head[..1]) == 0)
+                return null;
+            records.ReadExactly(head[1..]);
+            ulong length = BinaryPrimitives.ReadUInt64LittleEndian(head);
+            byte[] record = length <= LargestRecord ? new byte[length] : throw Damaged($"a record claims to have {length} bytes");
+            records.ReadExactly(record);
+            return Command.Parser.ParseFrom(record);
+        }
+        catch (Exception e) when (e is EndOfStreamException or InvalidProtocolBufferException)
+        {
+            throw Damaged("a record is incomplete");
+        }
+        catch (RpcException e)
+        {
+            // The decoder is that of gRPC messages.
+            throw Damaged(e.Status.DebugException?.Message.TrimEnd('.') ?? e.Status.Detail);
+        }
+    }
+
+    private static InvalidDataException Damaged(string why) => new($"the data is damaged, or not in the format of Go Regatta: {why}");
+}
