@@ -86,6 +86,9 @@ let private least =
           "Backup.Restore", "admin"
           "Backup.CopyCatalogue", "read everything"
           "Backup.RestoreAccess", "admin"
+          "Maintenance.Backup", "read"
+          "Maintenance.Restore", "admin"
+          "Maintenance.Reset", ""
           "History.Compare", "read"
           "History.Revert", "read and write"
           "History.Key", "read"
@@ -151,6 +154,7 @@ let private served =
       Site.Descriptor
       Access.Descriptor
       Backup.Descriptor
+      Regatta.Protocol.Maintenance.Maintenance.Descriptor
       History.Descriptor
       Leases.Descriptor
       Grpc.Health.V1.Health.Descriptor
@@ -179,6 +183,7 @@ let private request (message: MessageDescriptor) : IMessage =
         | FieldType.Message, "create" ->
             field.Accessor.SetValue(filled, CreateWatch(WatchId = 1L, Table = Bytes.text "t", Key = Bytes.text "a"))
         | FieldType.Message, "table" -> field.Accessor.SetValue(filled, RestoreTable(Name = "t"))
+        | FieldType.Message, "info" -> field.Accessor.SetValue(filled, Regatta.Protocol.Maintenance.RestoreInfo(Table = Bytes.text "t"))
         | FieldType.Message, "success" ->
             (filled :?> TxnRequest)
                 .Success.Add(Regatta.Protocol.Mvcc.RequestOp(RequestPut = Regatta.Protocol.Mvcc.RequestOp.Types.Put(Key = Bytes.text "a")))
@@ -202,6 +207,7 @@ let statusOf (port: CallInvoker) (method: MethodDescriptor) (headers: Metadata) 
                     if method.IsClientStreaming then
                         use call = port.AsyncDuplexStreamingCall(raw MethodType.DuplexStreaming, null, options)
                         do! call.RequestStream.WriteAsync body
+                        if not method.IsServerStreaming then do! call.RequestStream.CompleteAsync()
                         let! _ = call.ResponseStream.MoveNext CancellationToken.None
 
                         // A refused watch ends alone: its stream goes on.

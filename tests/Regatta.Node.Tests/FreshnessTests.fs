@@ -235,7 +235,7 @@ let private stopped =
         let node = Node clock
         let own = FreshnessWatermark(0L, ChainHash(), clock.Now - 20_000L)
         node.Freshness.Confirm &own
-        let freshness = Freshness((fun _ -> true), (fun () -> null), true, clock)
+        let freshness = Freshness((fun _ -> true), (fun () -> null), (fun () -> true), clock)
         use deadline = new CallDeadline(CallDeadlines(TimeSpan.FromMinutes 1.0, TimeProvider.System))
         let mutable reads = 0
 
@@ -257,7 +257,7 @@ let private notAccepted =
         use deadline = new CallDeadline(CallDeadlines(TimeSpan.FromMinutes 1.0, TimeProvider.System))
 
         let read accepts consistency =
-            let freshness = Freshness((fun _ -> accepts), (fun () -> null), true, clock)
+            let freshness = Freshness((fun _ -> accepts), (fun () -> null), (fun () -> true), clock)
             freshness.WaitAsync(Recency(consistency, 0L, 0UL), node.Served, deadline).AsTask().GetAwaiter().GetResult()
 
         let refused =

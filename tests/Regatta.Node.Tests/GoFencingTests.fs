@@ -4,9 +4,7 @@ module Regatta.Node.Tests.GoFencingTests
 open System
 open System.Threading.Tasks
 open Expecto
-open Google.Protobuf
 open Grpc.Core
-open Regatta.Node.Startup
 open Regatta.Server
 open Regatta.Node.Tests.Followers
 open Regatta.Node.Tests.GoSites
@@ -88,9 +86,9 @@ let private fencing =
                   relay.LeadTo(Some leader.Port)
                   relay.Break()
                   let! list = untilState follower LeaderSiteTables.Catalogue State.Fenced
-                  let! row = untilState follower "t" State.Fenced
+                  // Go Regatta refuses a stream without a deadline.
+                  let! _ = untilState follower "t" State.Refused
                   Expect.stringContains list.Reason "it runs Go Regatta" "says why"
-                  Expect.stringContains row.Reason "because it runs Go Regatta" "of the table, too"
                   let! value = follower.Get("t", "k")
                   Expect.equal value (Some "v") "what it had"
                   let! status = Status.ofCall (follower.Put("t", "k", "there"))
@@ -133,26 +131,16 @@ let private fencing =
                       relay.Break()
               }))
 
-      Nodes.test "generates a history id that no Regatta leader site can have" (fun () ->
-          withLeader (fun leader relay away ->
+      Nodes.test "generates a history id that no Regatta leader site has, and lets no site follow it" (fun () ->
+          using (fun _ _ _ follower ->
               task {
                   let made = GoHistory.Make()
                   Expect.isTrue (GoHistory.Is made) "made for itself"
                   Expect.notEqual made (GoHistory.Make()) "a new one each time"
                   Expect.isFalse (List.init 1000 (fun _ -> Guid.NewGuid()) |> List.exists GoHistory.Is) "a leader site's"
-                  leader.State.History <- ByteString.CopyFrom(made.ToByteArray(bigEndian = true))
-
-                  let! refusal =
-                      task {
-                          try
-                              let! node = start away.Path relay.Address often
-                              do! (node :> IAsyncDisposable).DisposeAsync()
-                              return ""
-                          with :? NodeStartException as e ->
-                              return e.Message
-                      }
-
-                  Expect.stringContains refusal "is itself a follower of a Go Regatta leader site" "refused"
+                  let listing = follower.Clients.Metadata.GetAsync(Regatta.Protocol.Replication.MetadataRequest())
+                  let! status = Status.ofCall listing.ResponseAsync
+                  Expect.stringContains status.Detail "serves other sites only after its promotion" "refused"
               })) ]
 
 let tests = testList "A follower site of a Go Regatta leader site:" fencing

@@ -16,8 +16,7 @@ open Regatta.Protocol.Mvcc
 open Regatta.Protocol.Replication
 open Regatta.Protocol.V1
 
-/// A table of a fake Go Regatta leader site: its log and the resulting state. Written only from the description of that project, using only
-/// our protobuf messages.
+/// A table of a fake Go Regatta leader site: its log and the resulting state. GoWire.fs checks that it behaves like the real program.
 type GoTable(id: uint64) =
     let gate = obj ()
     let log = SortedDictionary<uint64, Command>()
@@ -61,7 +60,8 @@ type GoTable(id: uint64) =
 
         let keys = keysOf (condition.Key.ToByteArray()) (unlessEmpty condition.RangeEnd)
 
-        keys.Length > 0 && (condition.TargetUnionCase = Compare.TargetUnionOneofCase.None || Array.forall value keys)
+        let isOfValue = condition.Target = Compare.Types.CompareTarget.Value && condition.HasValue
+        keys.Length > 0 && (not isOfValue || Array.forall value keys)
 
     let perform (operation: RequestOp) =
         match operation.RequestCase with
@@ -106,6 +106,15 @@ type GoTable(id: uint64) =
             let outcome = execute command
             applied, outcome)
 
+    /// The records of a snapshot.
+    member _.Snapshot(name: ByteString) =
+        lock gate (fun () ->
+            [ for pair in rows -> Command(Table = name, Kv = KeyValue(Key = ByteString.CopyFrom pair.Key, Value = ByteString.CopyFrom pair.Value))
+              yield Command(Table = name, Type = Command.Types.CommandType.Dummy, LeaderIndex = applied) ])
+
+    /// Changes a value without a log entry, as a damaged disk would.
+    member _.Damage(pair: KeyValue) = lock gate (fun () -> put pair)
+
     /// Numbers that are never sent.
     member _.Skip(count: int) = lock gate (fun () -> applied <- applied + uint64 count)
 
@@ -138,8 +147,11 @@ type GoState() =
     member val WriteStatus: Status option = None with get, set
     /// Streams wait for it before they carry anything.
     member val Gate: Task = Task.CompletedTask with get, set
-    /// The history id that only Regatta leader sites send; empty: none.
-    member val History = ByteString.Empty with get, set
+    /// Runs before each write, and before each stream of changes.
+    member val BeforeWrite: unit -> Task = (fun () -> Task.CompletedTask) with get, set
+    member val BeforeChanges: unit -> unit = ignore with get, set
+    /// Changes the records of each snapshot after they were read.
+    member val OnSnapshot: Command list -> Command list = id with get, set
 
     member _.Add(name: string) =
         lock tables (fun () ->
@@ -161,7 +173,7 @@ type GoMetadata(state: GoState) =
     inherit Metadata.MetadataBase()
 
     override _.Get(_, _) =
-        let reply = MetadataResponse(HistoryId = state.History)
+        let reply = MetadataResponse()
         reply.Tables.AddRange(state.Names |> Seq.map (fun name -> Table(Name = name, Type = Table.Types.Type.Replicated)))
         Task.FromResult reply
 
@@ -175,11 +187,14 @@ type GoLog(state: GoState) =
                 raise (RpcException(Status(StatusCode.InvalidArgument, sentence)))
 
             do! state.Gate.WaitAsync context.CancellationToken
+            state.BeforeChanges()
             let table = state.Find request.Table
             let applied = table.Applied
 
+            if context.Deadline = DateTime.MaxValue then raise (RpcException(Status(StatusCode.FailedPrecondition, "deadline not set")))
+
             let refuse error =
-                responses.WriteAsync(ReplicateResponse(ErrorResponse = ReplicateErrResponse(Error = error), LeaderIndex = applied))
+                responses.WriteAsync(ReplicateResponse(ErrorResponse = ReplicateErrResponse(Error = error)))
 
             if state.Behind || applied + 1UL < request.LeaderIndex then
                 do! refuse ReplicateError.LeaderBehind
@@ -204,6 +219,18 @@ type GoLog(state: GoState) =
                 | Breaks -> raise (RpcException(Status(StatusCode.Unavailable, "transport is closing")))
         }
 
+type GoSnapshot(state: GoState) =
+    inherit Snapshot.SnapshotBase()
+
+    override _.Stream(request, responses, _) =
+        task {
+            if not (List.contains (request.Table.ToStringUtf8()) state.Names) then
+                raise (RpcException(Status(StatusCode.Unavailable, "unable to stream from table: table not found")))
+
+            for chunk in (state.Find request.Table).Snapshot request.Table |> state.OnSnapshot |> Regatta.Testing.GoWire.encode do
+                do! responses.WriteAsync chunk
+        }
+
 type GoKv(state: GoState) =
     inherit KV.KVBase()
 
@@ -215,10 +242,16 @@ type GoKv(state: GoState) =
         state.WriteStatus |> Option.iter (fun status -> raise (RpcException status))
         ResponseHeader(ShardId = table.Id, ReplicaId = 7UL, Revision = revision, RaftTerm = 3UL, RaftLeaderId = 7UL), outcome
 
+    /// Only its header.
+    override _.Range(request, _) = Task.FromResult(RangeResponse(Header = ResponseHeader(ShardId = (state.Find request.Table).Id)))
+
     override _.Put(request, _) =
-        let pair = KeyValue(Key = request.Key, Value = request.Value)
-        let header, _ = write request.Table (Command(Type = Command.Types.CommandType.Put, Kv = pair))
-        Task.FromResult(PutResponse(Header = header))
+        task {
+            do! state.BeforeWrite()
+            let pair = KeyValue(Key = request.Key, Value = request.Value)
+            let header, _ = write request.Table (Command(Type = Command.Types.CommandType.Put, Kv = pair))
+            return PutResponse(Header = header)
+        }
 
     override _.DeleteRange(request, _) =
         let command = Command(Type = Command.Types.CommandType.Delete, Kv = KeyValue(Key = request.Key))
@@ -259,10 +292,11 @@ type GoLeader private (state: GoState, application: WebApplication) =
 
             builder.Services.AddRoutingCore() |> ignore
             builder.Services.AddGrpc() |> ignore
-            builder.Services.AddSingleton(GoMetadata state).AddSingleton(GoLog state).AddSingleton(GoKv state) |> ignore
+            builder.Services.AddSingleton(GoMetadata state).AddSingleton(GoLog state).AddSingleton(GoSnapshot state).AddSingleton(GoKv state) |> ignore
             let application = builder.Build()
             application.MapGrpcService<GoMetadata>() |> ignore
             application.MapGrpcService<GoLog>() |> ignore
+            application.MapGrpcService<GoSnapshot>() |> ignore
             application.MapGrpcService<GoKv>() |> ignore
             do! application.StartAsync()
             return new GoLeader(state, application)

@@ -56,7 +56,7 @@ let private pulling =
                   do! expectEqual table follower
               }))
 
-      Nodes.test "gets new tables, keeps tables that disappear, and reports those with names that it does not allow" (fun () ->
+      Nodes.test "gets new tables, quarantines tables that disappear, and reports those with names that it does not allow" (fun () ->
           using (fun leader table _ follower ->
               task {
                   let revision = put table "k" "v"
@@ -67,18 +67,14 @@ let private pulling =
                   let! value = read follower "young" "k" revision
                   Expect.equal value (Some "w") "made later"
                   leader.State.Remove "t"
-                  // Asked for at the leader site, and not there: so the list without it has been read, too.
-                  let! gone = untilState follower "t" State.Refused
-                  Expect.stringContains gone.Reason "table not found" "says why"
+                  do! until (fun () -> task { return if said follower "moved to quarantine" > 0 then Some() else None })
                   let! _ = read follower "later" "k" (put (leader.State.Add "later") "k" "v")
-                  let! kept = follower.Get("t", "k")
                   let! listed = follower.Clients.Tables.ListAsync(ListTablesRequest())
-                  Expect.equal kept (Some "v") "what it had"
-                  Expect.equal [ for table in listed.Tables -> table.Name ] [ "later"; "t"; "young" ] "its tables"
+                  Expect.equal [ for table in listed.Tables -> table.Name ] [ "later"; "young" ] "its tables"
                   Expect.equal (said follower "no/table") 1 "once, although it was asked for many times"
               }))
 
-      Nodes.test "keeps its data while the leader site lags, or while it waits for a snapshot" (fun () ->
+      Nodes.test "keeps its data while the leader site lags, has an older table, or sends an incomplete snapshot" (fun () ->
           using (fun leader table _ follower ->
               task {
                   let revision = put table "k" "v"
@@ -89,17 +85,39 @@ let private pulling =
 
                   Expect.stringContains
                       behind.Reason
-                      $"this site has revision {revision}, but the leader site only 0"
+                      $"this site has revision {revision}, and the leader site does not"
                       "says where both stand"
 
+                  let older = GoTable(table.Id - 1UL)
+                  [ 1..5 ] |> List.iter (fun _ -> put older "k" "older" |> ignore)
+                  leader.State.Put("t", older)
+                  let! refused = untilState follower "t" State.Refused
+                  Expect.stringContains refused.Reason "an older table of that name" "says why"
                   leader.State.Put("t", table)
                   let! _ = untilState follower "t" State.Following
+                  leader.State.OnSnapshot <- List.take 1
                   table.First <- 100UL
-                  let! _ = untilState follower "t" State.Snapshot
+                  put table "k" "w" |> ignore
+                  do! until (fun () -> task { return if said follower "snapshot is incomplete" > 0 then Some() else None })
                   let! kept = follower.Get("t", "k")
                   Expect.equal kept (Some "v") "what it had"
                   table.First <- 1UL
                   do! expectEqual table follower
+              }))
+
+      Nodes.test "takes nothing from a table that is created again between the question for its shard and its changes" (fun () ->
+          withLeader (fun leader relay away ->
+              task {
+                  let revision = put (leader.State.Add "t") "k" "old"
+                  use! follower = start away.Path relay.Address (often @ [ "replication.reconcile-interval", "1h" ])
+                  let! _ = read follower "t" "k" revision
+                  let young = GoTable 20_000UL
+                  [ 1..5 ] |> List.iter (fun _ -> put young "k" "new" |> ignore)
+                  leader.State.BeforeChanges <- fun () -> leader.State.Put("t", young)
+                  let! refused = untilState follower "t" State.Refused
+                  Expect.stringContains refused.Reason "has created the table again" "says why"
+                  let! value = follower.Get("t", "k")
+                  Expect.equal value (Some "old") "what it had"
               }))
 
       Nodes.test "lists the tables at once, and then only periodically" (fun () ->
@@ -137,7 +155,7 @@ let private writing =
           withLeader (fun leader relay away ->
               task {
                   use! follower = start away.Path relay.Address [ "replication.reconcile-interval", "1h"; "api.default-deadline", "1h" ]
-                  let! _ = untilState follower LeaderSiteTables.Catalogue State.Following
+                  do! ready follower
                   let table = leader.State.Add "t"
                   let writing = Status.ofCall (follower.Put("t", "k", "v"))
                   let! _ = until (fun () -> task { return if table.Rows.IsEmpty then None else Some() })
@@ -181,6 +199,11 @@ let private writing =
 
                   Expect.equal (unset.StatusCode, unset.Detail) (StatusCode.InvalidArgument, "table must be set") "none named"
 
+                  let ifNew = TxnRequest(Table = t)
+                  ifNew.Compare.Add(Compare(Key = t, Target = Compare.Types.CompareTarget.Version, Version = 0L))
+                  ifNew.Success.Add(RequestOp(RequestPut = RequestOp.Types.Put(Key = t)))
+                  let! misread = Status.ofCall (follower.Clients.Kv.TxnAsync ifNew).ResponseAsync
+                  Expect.equal misread.StatusCode StatusCode.Unimplemented "a compare that the leader site would misread"
                   let odd = leader.State.Add "no/table"
                   let! never = Status.ofCall (follower.Put("no/table", "k", "v"))
                   Expect.equal never.StatusCode StatusCode.NotFound "a table that can never be here"
@@ -193,6 +216,7 @@ let private writing =
               task {
                   let table = leader.State.Add "t"
                   use! follower = start away.Path $"{relay.Address},http://127.0.0.1:{leader.Port}" often
+                  do! ready follower
                   let! _ = follower.Put("t", "k", "v")
                   leader.State.WriteStatus <- Some(Status(StatusCode.Unavailable, "timeout"))
                   let! status = Status.ofCall (follower.Put("t", "k", "w"))

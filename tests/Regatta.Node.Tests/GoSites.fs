@@ -25,11 +25,19 @@ let withLeader (body: GoLeader -> Relay -> Scratch -> Task<unit>) =
         do! body leader relay away
     }
 
+let ready (node: RunningNode) =
+    until (fun () ->
+        task {
+            let! code, _ = node.Rest "/readyz"
+            return if code = 200 then Some() else None
+        })
+
 let using (body: GoLeader -> GoTable -> Relay -> RunningNode -> Task<unit>) =
     withLeader (fun leader relay away ->
         task {
             let table = leader.State.Add "t"
             use! follower = start away.Path relay.Address often
+            do! ready follower
             do! body leader table relay follower
         })
 
@@ -56,6 +64,8 @@ let anyCommand (draw: Random) =
     let condition () =
         let compare = Compare(Key = key (), Result = enum<Compare.Types.CompareResult>(draw.Next 4))
         if draw.Next 4 > 0 then compare.Value <- Bytes.text (String('v', draw.Next 20))
+        if draw.Next 8 = 0 then compare.Target <- Compare.Types.CompareTarget.Version
+        if draw.Next 8 = 0 then compare.Version <- 1L
         if draw.Next 4 = 0 then compare.RangeEnd <- rangeEnd compare.Key
         compare
 
@@ -82,7 +92,7 @@ let anyCommand (draw: Random) =
         Command(Type = Kind.Txn, Txn = txn)
     | _ -> Command(Type = Kind.Put, Kv = anyPair ())
 
-let private content (node: RunningNode) (table: string) =
+let content (node: RunningNode) (table: string) =
     task {
         let! reply = node.Clients.Kv.RangeAsync(RangeRequest(Table = Bytes.text table, Key = Bytes.zero, RangeEnd = Bytes.zero))
         return reply.Header.Revision, [ for pair in reply.Kvs -> Convert.ToHexString pair.Key.Span, Convert.ToHexString pair.Value.Span ]
@@ -97,6 +107,17 @@ let expectEqual (table: GoTable) (follower: RunningNode) =
         Expect.equal revision last $"the revision (seed {Seed.current})"
         Expect.equal rows table.Rows $"the content (seed {Seed.current})"
     }
+
+/// Waits until a node has the rows of a table under a name, whatever it has had before.
+let untilEqual (node: RunningNode) (name: string) (table: GoTable) =
+    until (fun () ->
+        task {
+            try
+                let! found = content node name
+                return if found = (table.Applied, table.Rows) then Some() else None
+            with :? Grpc.Core.RpcException ->
+                return None
+        })
 
 let said (node: RunningNode) (part: string) =
     node.Loggers.AtLeast LogLevel.Information |> Array.filter (fun entry -> entry.Message.Contains part) |> Array.length

@@ -47,7 +47,9 @@ let main argv =
               JsonApiTests.tests
               HotKeysTests.tests
               Tier.medium (testSequenced FencingTests.tests)
+              GoWireTests.tests
               Tier.medium GoLeaderTests.tests
+              Tier.medium GoMoveTests.tests
               Tier.medium GoFencingTests.tests ]
 
     let code = TestEntry.run all argv

@@ -20,7 +20,7 @@ module ReferenceDocs =
           "IterateRange does not check the lengths of keys", "it does, as Range"
           "DeleteRange does not check the length of `range_end`", "it does"
           "keys and values inside of transactions are not checked, empty keys included", "they are, `range_end` and compares too"
-          "Compare knows VALUE only; a target that is not known counts as true",
+          "Compare knows VALUE only; any other compare holds if the key exists",
           "VERSION, CREATE and MOD are known; on a missing key they are 0, so that \"create if absent\" is a compare. Others are refused"
           "a table may have any name; one with `/` is stored, and never listed", "names follow a rule, which is checked"
           "`logSize`, `dbSize` and `info` of Status are never filled", "they are"

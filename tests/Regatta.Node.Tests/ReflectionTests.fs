@@ -95,6 +95,7 @@ let tests =
                           [ "grpc.health.v1.Health"
                             "grpc.reflection.v1.ServerReflection"
                             "grpc.reflection.v1alpha.ServerReflection"
+                            "maintenance.v1.Maintenance"
                             "regatta.v1.Cluster"
                             "regatta.v1.KV"
                             "regatta.v1.Tables"

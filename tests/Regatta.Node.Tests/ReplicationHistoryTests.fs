@@ -144,7 +144,7 @@ let private snapshots =
                       ()
 
                   let! records, lengths = snapshot node
-                  Expect.equal records.Length 41 "all"
+                  Expect.equal records.Length 81 "each key twice, and the end"
                   Expect.isGreaterThan lengths.Length 2 "several chunks"
                   Expect.all lengths (fun length -> length < 2_000_000) "none is much larger than 1 MiB"
                   let given = node.Clients.Snapshot.Stream(SnapshotRequest(Table = t))

@@ -2,10 +2,7 @@
 module Regatta.Node.Tests.WireFollower
 
 open System
-open System.Buffers.Binary
 open System.Collections.Generic
-open System.IO
-open System.IO.Compression
 open System.Threading
 open System.Threading.Tasks
 open Expecto
@@ -16,7 +13,6 @@ open Regatta.Protocol.Replication
 open Regatta.Protocol.V1
 open Regatta.Protocol.V1Ext
 open Regatta.Testing
-open Snappier
 
 let t = Bytes.text "t"
 let withTable settings body = Nodes.using ([ "tables.names", "t" ] @ settings) body
@@ -42,13 +38,19 @@ type Copy() =
         for gone in rows.Keys |> Seq.filter isMeant |> Seq.toArray do
             rows.Remove gone |> ignore
 
-    /// What a snapshot holds: every key, then the revision.
-    member _.Load(records: Command list) =
+    /// What a snapshot holds: every key, then the revision. Like Go Regatta, it drops each record that fills a batch.
+    member _.Load(records: Command list, ?batchBytes: int) =
         rows.Clear()
+        let mutable bytes = 0
 
         for record in records |> List.take (records.Length - 1) do
             Expect.equal record.Type Command.Types.CommandType.Put "a key"
-            rows.Add(record.Kv.Key.ToByteArray(), record.Kv.Value.ToByteArray())
+            bytes <- bytes + record.CalculateSize()
+
+            if bytes < defaultArg batchBytes (3 <<< 20) then
+                rows[record.Kv.Key.ToByteArray()] <- record.Kv.Value.ToByteArray()
+            else
+                bytes <- 0
 
         Expect.equal (List.last records).Type Command.Types.CommandType.Dummy "the end"
         revision <- (List.last records).LeaderIndex
@@ -88,33 +90,12 @@ let pull (node: RunningNode) (request: ReplicateRequest) =
         return List.ofSeq messages
     }
 
-let rec private records (bytes: ReadOnlyMemory<byte>) (read: Command list) =
-    if bytes.IsEmpty then
-        List.rev read
-    else
-        let length = int (BinaryPrimitives.ReadUInt64LittleEndian bytes.Span)
-        records (bytes.Slice(8 + length)) (Command.Parser.ParseFrom(bytes.Slice(8, length).Span) :: read)
-
 /// A snapshot's records and the lengths of its chunks.
 let snapshot (node: RunningNode) =
     task {
-        use call = node.Clients.Snapshot.Stream(SnapshotRequest(Table = t))
-        use compressed = new MemoryStream()
-        let lengths = ResizeArray<int>()
-
-        while! call.ResponseStream.MoveNext CancellationToken.None do
-            let chunk = call.ResponseStream.Current
-            Expect.equal chunk.Len (uint64 chunk.Data.Length) "the length is the chunk's"
-            Expect.equal chunk.Index 0UL "not used"
-            lengths.Add chunk.Data.Length
-            chunk.Data.WriteTo compressed
-
-        compressed.Position <- 0L
-        use plain = new MemoryStream()
-        use snappy = new SnappyStream(compressed, CompressionMode.Decompress)
-        snappy.CopyTo plain
-
-        return records (ReadOnlyMemory(plain.ToArray())) [], List.ofSeq lengths
+        let! chunks = Regatta.Testing.GoWire.readAll (node.Clients.Snapshot.Stream(SnapshotRequest(Table = t)))
+        Expect.all chunks (fun chunk -> chunk.Len = uint64 chunk.Data.Length && chunk.Index = 0UL) "a length, and no index"
+        return Regatta.Testing.GoWire.records chunks, [ for chunk in chunks -> chunk.Data.Length ]
     }
 
 let from (revision: uint64) = ReplicateRequest(Table = t, LeaderIndex = revision)

@@ -175,7 +175,8 @@ let private messages =
         "2 bump_revision uint64"
         "3 give_up_tables repeated string"
         "4 skip_sites repeated string"
-        "5 planned repeated regatta.v1ext.PlannedTable" ]
+        "5 planned repeated regatta.v1ext.PlannedTable"
+        "6 from_go_regatta bool" ]
       "regatta.v1ext.ChangeNodeRequest", [ "1 node_id uint64"; "2 address string" ]
       "regatta.v1ext.ChangeNodeResponse", [ "1 nodes repeated regatta.v1ext.SiteNode" ]
       "regatta.v1ext.NodesRequest", []
@@ -187,7 +188,7 @@ let private messages =
         "4 votes uint32"
         "5 tables uint32"
         "6 is_connected bool" ]
-      "regatta.v1ext.PlanPromotionRequest", [ "1 skip_sites repeated string" ]
+      "regatta.v1ext.PlanPromotionRequest", [ "1 skip_sites repeated string"; "2 from_go_regatta bool" ]
       "regatta.v1ext.PromotionPlan",
       [ "1 leads bool"; "2 tables repeated regatta.v1ext.PlannedTable"; "3 sites repeated regatta.v1ext.AskedSite" ]
       "regatta.v1ext.PlannedTable",
@@ -198,7 +199,8 @@ let private messages =
         "5 former_leader_revision uint64"
         "6 staleness_ms optional uint64"
         "7 missing string"
-        "8 gives_up_own bool" ]
+        "8 gives_up_own bool"
+        "9 equal_keys uint64" ]
       "regatta.v1ext.AskedSite", [ "1 name string"; "2 problem string"; "3 leads bool" ]
       "regatta.v1ext.PromoteResponse", [ "1 tables repeated regatta.v1ext.PromotedTable" ]
       "regatta.v1ext.PromotedTable", [ "1 name string"; "2 revision uint64"; "3 former_leader_revision uint64" ]

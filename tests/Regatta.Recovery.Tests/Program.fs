@@ -14,5 +14,7 @@ let private access = [ AccessTests.tests; SiteRightsTests.tests ]
 
 let private lastDisk = [ LastDiskTests.tests ]
 
+let private goRegatta = [ Tier.long GoRegattaTests.tests ]
+
 [<EntryPoint>]
-let main argv = TestEntry.run (testList "recovery" (revisions @ missingData @ commands @ access @ lastDisk)) argv
+let main argv = TestEntry.run (testList "recovery" (revisions @ missingData @ commands @ access @ lastDisk @ goRegatta)) argv
