@@ -109,7 +109,8 @@ type GoTable(id: uint64) =
     /// The records of a snapshot.
     member _.Snapshot(name: ByteString) =
         lock gate (fun () ->
-            [ for pair in rows -> Command(Table = name, Kv = KeyValue(Key = ByteString.CopyFrom pair.Key, Value = ByteString.CopyFrom pair.Value))
+            [ for pair in rows ->
+                  Command(Table = name, Kv = KeyValue(Key = ByteString.CopyFrom pair.Key, Value = ByteString.CopyFrom pair.Value))
               yield Command(Table = name, Type = Command.Types.CommandType.Dummy, LeaderIndex = applied) ])
 
     /// Changes a value without a log entry, as a damaged disk would.
@@ -191,10 +192,10 @@ type GoLog(state: GoState) =
             let table = state.Find request.Table
             let applied = table.Applied
 
-            if context.Deadline = DateTime.MaxValue then raise (RpcException(Status(StatusCode.FailedPrecondition, "deadline not set")))
+            if context.Deadline = DateTime.MaxValue then
+                raise (RpcException(Status(StatusCode.FailedPrecondition, "deadline not set")))
 
-            let refuse error =
-                responses.WriteAsync(ReplicateResponse(ErrorResponse = ReplicateErrResponse(Error = error)))
+            let refuse error = responses.WriteAsync(ReplicateResponse(ErrorResponse = ReplicateErrResponse(Error = error)))
 
             if state.Behind || applied + 1UL < request.LeaderIndex then
                 do! refuse ReplicateError.LeaderBehind
@@ -292,7 +293,14 @@ type GoLeader private (state: GoState, application: WebApplication) =
 
             builder.Services.AddRoutingCore() |> ignore
             builder.Services.AddGrpc() |> ignore
-            builder.Services.AddSingleton(GoMetadata state).AddSingleton(GoLog state).AddSingleton(GoSnapshot state).AddSingleton(GoKv state) |> ignore
+
+            builder.Services
+                .AddSingleton(GoMetadata state)
+                .AddSingleton(GoLog state)
+                .AddSingleton(GoSnapshot state)
+                .AddSingleton(GoKv state)
+            |> ignore
+
             let application = builder.Build()
             application.MapGrpcService<GoMetadata>() |> ignore
             application.MapGrpcService<GoLog>() |> ignore

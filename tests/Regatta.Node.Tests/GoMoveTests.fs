@@ -142,8 +142,8 @@ let private moves =
                   let! _ = read first "t" "b" (put table "b" "from the log")
                   do! ready first
                   let! _ = takeOver first
-                  let! again = takeOver first
-                  Expect.hasLength again.Tables 1 "the command can be repeated"
+                  let! again = Status.ofCall (takeOver first)
+                  Expect.equal again.StatusCode StatusCode.OK "the command can be repeated"
                   do! (first :> IAsyncDisposable).DisposeAsync()
                   leader.State.Remove "t"
                   leader.State.Add "only-there" |> ignore

@@ -18,7 +18,11 @@ open Snappier
 
 /// The leader under test. `Compact` completes when the first revision of a table has left its log.
 [<NoEquality; NoComparison>]
-type Leader = { Port: CallInvoker; Create: string -> Task; Delete: string -> Task; Compact: string -> Task }
+type Leader =
+    { Port: CallInvoker
+      Create: string -> Task
+      Delete: string -> Task
+      Compact: string -> Task }
 
 let private text (value: string) = ByteString.CopyFromUtf8 value
 let private soon () = CallOptions(deadline = Nullable(DateTime.UtcNow.AddSeconds 60.0))
@@ -83,7 +87,10 @@ let private log (leader: Leader) =
     task {
         do! leader.Create "log"
         let! written = put leader "log" "a"
-        let! unlimited = failure (readAll (Log.LogClient(leader.Port).Replicate(ReplicateRequest(Table = text "log", LeaderIndex = 1UL))))
+
+        let! unlimited =
+            failure (readAll (Log.LogClient(leader.Port).Replicate(ReplicateRequest(Table = text "log", LeaderIndex = 1UL))))
+
         Expect.equal unlimited (StatusCode.FailedPrecondition, "deadline not set") "Replicate without a deadline"
         let! unknown = failure (replicate leader.Port "none" 1UL)
         Expect.equal unknown (StatusCode.NotFound, "table not found") "Replicate of an unknown table"

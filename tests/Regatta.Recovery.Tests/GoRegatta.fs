@@ -30,7 +30,7 @@ let answers (call: unit -> Task) =
             return false
     }
 
-/// A cluster of one node, on loopback. `role` is leader or follower. With certificates its API has TLS.
+/// A cluster of one node, on loopback. `role` is leader or follower. With certificates all its connections have TLS.
 type GoNode(role: string, ?tls: CertificateFiles * CertificateStore) =
     let path = program ()
     let scratch = new Scratch()
@@ -39,9 +39,11 @@ type GoNode(role: string, ?tls: CertificateFiles * CertificateStore) =
     let mutable running: Process option = None
     let mutable channels = None
 
+    let scheme = if tls.IsSome then "https" else "http"
+
     let arguments =
         [ role
-          $"""--api.address={if tls.IsSome then "https" else "http"}://127.0.0.1:{ports.Clients}"""
+          $"--api.address={scheme}://127.0.0.1:{ports.Clients}"
           $"--rest.address=http://127.0.0.1:{ports.Rest}"
           $"--raft.address=127.0.0.1:{ports.Raft}"
           $"--raft.initial-members=1=127.0.0.1:{ports.Raft}"
@@ -49,14 +51,18 @@ type GoNode(role: string, ?tls: CertificateFiles * CertificateStore) =
           $"""--raft.node-host-dir={scratch.Sub "raft"}"""
           $"""--raft.state-machine-dir={scratch.Sub "state"}"""
           if role = "leader" then
-              $"--replication.address=http://127.0.0.1:{ports.Replication}"
+              $"--replication.address={scheme}://127.0.0.1:{ports.Replication}"
           else
               yield! [ "--replication.poll-interval=50ms"; "--replication.reconcile-interval=300ms"; "--replication.lease-interval=1s" ]
           for files, _ in Option.toList tls do
-              yield! [ $"--api.cert-filename={files.Certificate}"; $"--api.key-filename={files.Key}" ] ]
+              $"--replication.ca-filename={files.Authorities}"
+              if role = "leader" then "--replication.client-cert-auth"
+
+              for port in [ "api"; "replication" ] do
+                  yield! [ $"--{port}.cert-filename={files.Certificate}"; $"--{port}.key-filename={files.Key}" ] ]
 
     member _.Ports = ports
-    member _.AddressForSites = $"http://127.0.0.1:{ports.Replication}"
+    member _.AddressForSites = $"{scheme}://127.0.0.1:{ports.Replication}"
     member _.V1 = (fst channels.Value: Regatta.Protocol.Channels.ChannelSet).Current.Invoker
     member _.Replication = (snd channels.Value: Regatta.Protocol.Channels.ChannelSet).Current.Invoker
 
@@ -85,7 +91,9 @@ type GoNode(role: string, ?tls: CertificateFiles * CertificateStore) =
     /// Completes when the table can be used.
     member node.Create(table: string) =
         task {
-            let create () : Task = V1.Tables.TablesClient(node.V1).CreateAsync(V1.CreateTableRequest(Name = table), patiently ()).ResponseAsync
+            let create () : Task =
+                V1.Tables.TablesClient(node.V1).CreateAsync(V1.CreateTableRequest(Name = table), patiently ()).ResponseAsync
+
             let read = V1.RangeRequest(Table = bytes table, Key = bytes "any", Linearizable = true)
             // It refuses calls while the Raft shard has no leader.
             do! until $"Go Regatta creates {table}" (fun () -> answers create)

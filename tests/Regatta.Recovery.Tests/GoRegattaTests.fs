@@ -21,7 +21,12 @@ open Regatta.Testing.Nodes
 let private shortLog = [ "--raft.snapshot-entries=200"; "--raft.compaction-overhead=100" ]
 
 let private following (leader: string) =
-    [ "--replication.leader-address"; leader; "--replication.poll-interval"; "20ms"; "--replication.reconcile-interval"; "300ms" ]
+    [ "--replication.leader-address"
+      leader
+      "--replication.poll-interval"
+      "20ms"
+      "--replication.reconcile-interval"
+      "300ms" ]
 
 let private put (port: CallInvoker) (table: string) (key: string) (value: ByteString) : Task =
     KV.KVClient(port).PutAsync(PutRequest(Table = bytes table, Key = bytes key, Value = value), patiently ()).ResponseAsync
@@ -57,7 +62,7 @@ let private untilGone (follower: CallInvoker) (table: string) =
 let private load (draw: Random) (port: CallInvoker) (table: string) =
     task {
         for number in 0..160 do
-            let value = Array.zeroCreate<byte> (if number = 7 then 2 <<< 20 else 50_000)
+            let value = Array.zeroCreate<byte>(if number = 7 then 2 <<< 20 else 50_000)
             draw.NextBytes value
             do! put port table $"large/%03d{number}" (ByteString.CopyFrom value)
     }
@@ -210,8 +215,7 @@ type private Writers() =
 
     /// Write N succeeds only if the client's counter is N - 1, so a lost or doubled write fails the next one.
     member _.Run(name: string, port: unit -> CallInvoker, stop: CancellationToken) =
-        let putOf (key: string) (number: int) =
-            RequestOp(RequestPut = RequestOp.Types.Put(Key = bytes key, Value = bytes (string number)))
+        let putOf (key: string) (number: int) = RequestOp(RequestPut = RequestOp.Types.Put(Key = bytes key, Value = bytes (string number)))
 
         task {
             let mutable number = 0
@@ -312,14 +316,46 @@ let private move =
             printfn $"the slowest write of a client took {writers.LongestWait clients}"
         })
 
+/// The certificates of a node and of the client `root`.
+let private issue (fleet: Fleet) =
+    let issued = IssuedCertificates(fleet.Path "certificates")
+    issued.Found "ca"
+    issued.Issue("ca", "node", [ "127.0.0.1" ])
+    issued.Issue("ca", "root", [])
+    issued, issued.Files(Some "node", "ca"), issued.Files(Some "root", "ca")
+
+let private tls (files: Regatta.Security.CertificateFiles) =
+    [ "--tls.cert"; files.Certificate; "--tls.key"; files.Key; "--tls.ca"; files.Authorities ]
+
+let private withTls =
+    drill "the move works with mutual TLS between the sites" (fun fleet ->
+        task {
+            let issued, files, root = issue fleet
+            let store = issued.Store(Some "root", "ca")
+            use leader = new GoNode("leader", (files, store))
+            use edge = new GoNode("follower", (files, store))
+            do! leader.Start []
+            do! leader.Create "default"
+            do! put leader.V1 "default" "before" (bytes "v")
+            let node = fleet.Site("follower", 1, following leader.AddressForSites @ tls files).Head
+            do! node.Start()
+
+            do!
+                node.Run $"site promote --from-go-regatta --yes --cacert {root.Authorities} --cert {root.Certificate} --key {root.Key}"
+                |> succeeds
+
+            use ours = Channels.to' node.Ports.Clients (Some store)
+            do! put ours.Current.Invoker "default" "after" (bytes "v")
+            do! edge.Start [ $"--replication.leader-address={node.AddressForSites}" ]
+            do! untilEqual "at the follower that runs Go Regatta" ours.Current.Invoker edge.V1 "default"
+            let! found = content edge.V1 "default"
+            Expect.equal (List.map fst found) [ "after"; "before" ] "the keys"
+        })
+
 let private backups =
     drill "its commands backup and restore work with us, under our access rules" (fun fleet ->
         task {
-            let issued = IssuedCertificates(fleet.Path "certificates")
-            issued.Found "ca"
-            issued.Issue("ca", "node", [ "127.0.0.1" ])
-            issued.Issue("ca", "root", [])
-            let files, root = issued.Files(Some "node", "ca"), issued.Files(Some "root", "ca")
+            let issued, files, root = issue fleet
             use go = new GoNode("leader", (files, issued.Store(None, "ca")))
             do! go.Start []
             do! go.Create "default"
@@ -327,9 +363,7 @@ let private backups =
             do! load (Random Seed.current) go.V1 "default"
             let! saved = content go.V1 "default"
 
-            let! node =
-                fleet.Leader
-                    [ "--tls.cert"; files.Certificate; "--tls.key"; files.Key; "--tls.ca"; files.Authorities; "--tls.client-auth=false" ]
+            let! node = fleet.Leader(tls files @ [ "--api.client-cert-auth=false" ])
 
             let admin line = node.Run $"{line} --cacert {root.Authorities} --cert {root.Certificate} --key {root.Key}" |> output
             use ours = Channels.to' node.Ports.Clients (Some(issued.Store(Some "root", "ca")))
@@ -383,4 +417,4 @@ let private backups =
             Expect.equal back saved "our backup, restored there"
         })
 
-let tests = testList "Go Regatta" [ wire; weFollow; itFollows; move; backups ]
+let tests = testList "Go Regatta" [ wire; weFollow; itFollows; move; withTls; backups ]
