@@ -26,6 +26,9 @@ public sealed class PastRecords(ITableReader table, long revision, long until)
     /// <summary>Number of changed keys that were found so far.</summary>
     public int Count => _replaced.Count;
 
+    /// <summary>Bytes of those keys.</summary>
+    public long KeyBytes { get; private set; }
+
     /// <summary>Approximate bytes of the values that were found so far.</summary>
     public long Bytes { get; private set; }
 
@@ -114,10 +117,15 @@ public sealed class PastRecords(ITableReader table, long revision, long until)
     {
         // A copy: the key is a slice of the record.
         if (!_replaced.TryGetValue(key, out FirstChange known))
+        {
             _replaced.Add(key.ToArray(), change);
-        // The keys that a range delete removed come after all other changes of its revision.
+            KeyBytes += key.Length;
+        }
         else if (known.Revision == change.Revision && known.Position > change.Position)
+        {
+            // The keys that a range delete removed come after all other changes of its revision.
             _replaced[key] = change;
+        }
     }
 
     /// <summary>Finds the values that a revision has written.</summary>

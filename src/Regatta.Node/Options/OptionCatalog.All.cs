@@ -220,6 +220,9 @@ public static partial class OptionCatalog
             o with { Etcd = o.Etcd with { MaxTxnOperations = v } },
             1, 10_000, "Maximum number of compares in a transaction of etcd's API, and of operations in each of its branches.",
             "operations"),
+        Ranged("etcd.max-key-bytes", OptionKinds.Bytes, o => o.Etcd.MaxKeyBytes, (o, v) =>
+            o with { Etcd = o.Etcd with { MaxKeyBytes = v } },
+            1, 64 << 20, "Maximum length of a key in the tables of etcd.listen, in all APIs, unless limits.max-key-bytes is larger."),
     ];
 
     private static string? GlobalOrSite(string value) => value is "global" or "site" ? null : $"must be global or site, not \"{value}\"";

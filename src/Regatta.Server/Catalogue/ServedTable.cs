@@ -1,4 +1,5 @@
 using Regatta.Core;
+using Regatta.Core.Admission;
 using Regatta.Replication.Freshness;
 using Regatta.Server.Calls;
 using Regatta.Tables;
@@ -26,6 +27,9 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
 
     /// <inheritdoc cref="CatalogueTable.GoShard"/>
     public long GoShard { get; init; }
+
+    /// <summary>The size limits of requests to this table.</summary>
+    public Limits Limits { get; init; } = Limits.Default;
 
     public TableFreshness Freshness { get; } = new(group);
 

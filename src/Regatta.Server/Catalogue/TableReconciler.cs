@@ -222,6 +222,7 @@ internal sealed partial class TableReconciler(
         {
             First = table.First,
             GoShard = table.GoShard,
+            Limits = options.LimitsOf(table.Name),
             Arrival = arrivals.Of(table.GroupId),
             Opened = time.GetTimestamp(),
         };

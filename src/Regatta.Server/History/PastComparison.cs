@@ -39,6 +39,9 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
     private const int MostKeys = 100_000;
     private const int PageBytes = 1 << 20;
 
+    /// <summary>All changed keys are held in memory, also those that turn out not to differ.</summary>
+    private const int MostKeyBytes = 128 << 20;
+
     private readonly ServerError _tooMuch = ServerError.Precondition(
         $"more than {MostKeys} keys have changed, or more than {options.MaxRequestBytes >> 20} MiB (limits.max-request-bytes) differ, "
             + "which is too much for one revision: restore a backup instead");
@@ -64,7 +67,7 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
                         _ =>
                         {
                             bool isDone = !past.Advance(PageBytes);
-                            return past.Count > MostKeys || past.Bytes > 2 * options.MaxRequestBytes
+                            return past.Count > MostKeys || past.KeyBytes > MostKeyBytes || past.Bytes > 2 * options.MaxRequestBytes
                                 ? throw _tooMuch.ToException()
                                 : isDone;
                         },

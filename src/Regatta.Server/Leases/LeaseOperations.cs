@@ -57,7 +57,7 @@ internal sealed class LeaseOperations(
         access.Authorize(call, table, withoutLease);
         Validation.ThrowOnForm(table, withoutLease);
         if (!router.Forwards(call))
-            Validation.ThrowOnLimits(withoutLease, options.Limits);
+            Validation.ThrowOnLimits(withoutLease, options.LimitsOf(table.ToStringUtf8()));
         (_, long lease, _) = await GrantAsync(call, table, id: 0, ttl);
         return await writes.ExecuteAsync(call, table, Commands.Put(put with { Lease = lease }));
     }

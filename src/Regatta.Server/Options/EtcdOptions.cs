@@ -18,6 +18,9 @@ public sealed record EtcdOptions
     /// <summary>Maximum number of compares in a transaction, and of operations in each branch.</summary>
     public long MaxTxnOperations { get; init; } = 128;
 
+    /// <summary>Longest key of a table with a port, in any API. The default is etcd's limit of a request.</summary>
+    public long MaxKeyBytes { get; init; } = 1536 << 10;
+
     /// <summary>The consistency of a read that is not serializable.</summary>
     internal ReadConsistency Linearizable => ReadsSite ? ReadConsistency.Site : ReadConsistency.Global;
 }

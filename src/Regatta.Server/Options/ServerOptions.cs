@@ -94,4 +94,8 @@ public record ServerOptions
     public string EffectiveNodeName => NodeName.Length > 0 ? NodeName : "node-" + RaftNodeId;
 
     internal Limits Limits => new((int)MaxKeyBytes, (int)MaxValueBytes, (int)MaxRequestBytes, (int)MaxTxnOperations);
+
+    /// <summary>A table with a port for etcd's clients takes keys as long as etcd does.</summary>
+    internal Limits LimitsOf(string table) =>
+        Etcd.Ports.Any(port => port.Table == table) ? Limits with { KeyBytes = (int)Math.Max(MaxKeyBytes, Etcd.MaxKeyBytes) } : Limits;
 }

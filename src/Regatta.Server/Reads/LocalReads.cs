@@ -25,7 +25,6 @@ internal sealed class LocalReads(
         "this revision of the table cannot be read, or not any more: only tables with a port for etcd's clients (etcd.listen) "
         + "keep earlier revisions, and only as long as their changelog");
 
-    private readonly Limits _limits = options.Limits;
     private readonly int _pageBytes = (int)options.PageBytes;
 
     /// <summary>The views of iterations. A slow client costs one page and its view.</summary>
@@ -39,7 +38,7 @@ internal sealed class LocalReads(
             return FindAndReadAsync(call, name, query, recency);
         if (!IsPoint(query) || !Freshness.NeedsNoWait(recency, table) || (!query.IsBasic() && table.Group.Reader.Revision == 0))
             return WaitAndReadAsync(call, table, query, recency);
-        ThrowOnLimits(query);
+        ThrowOnLimits(query, table.Limits);
         long timestamp = table.Freshness.Timestamp;
         ReadResult result = ReadPoint(table, query);
         return new ValueTask<ReadResult>(result with { Origin = new ReadOrigin(freshness.StalenessSince(timestamp, table)) });
@@ -50,7 +49,7 @@ internal sealed class LocalReads(
     public async ValueTask<ReadResult> WaitAndReadAsync(
         Call call, ServedTable table, Query query, Recency recency, CallDeadline? running = null)
     {
-        ThrowOnLimits(query);
+        ThrowOnLimits(query, table.Limits);
         using CallDeadline? started = running is null ? deadlines.Start(call) : null;
         CallDeadline deadline = running ?? started!;
         if (!query.IsBasic())
@@ -65,7 +64,7 @@ internal sealed class LocalReads(
         Call call, ByteString name, Query.Paged query, Recency recency, Func<ReadResult, CancellationToken, Task> send)
     {
         ServedTable table = await FindAsync(call, name, recency);
-        ThrowOnLimits(query);
+        ThrowOnLimits(query, table.Limits);
         long arrived = time.GetTimestamp();
         while (true)
         {
@@ -137,12 +136,12 @@ internal sealed class LocalReads(
     private static ITableView OpenView(ITableReader table, long revision) =>
         revision == 0 ? table.OpenView() : (revision < table.Compacted ? null : table.OpenPast(revision)) ?? throw NotKept.ToException();
 
-    private void ThrowOnLimits(Query query)
+    private static void ThrowOnLimits(Query query, Limits limits)
     {
         if (query is Query.Transaction txn)
-            Validation.ThrowOnLimits(txn.Command, _limits);
+            Validation.ThrowOnLimits(txn.Command, limits);
         else
-            Validation.ThrowOnLimits(query is Query.Paged paged ? paged.Range.Keys : ((Query.Sorted)query).Selection.Keys, _limits);
+            Validation.ThrowOnLimits(query is Query.Paged paged ? paged.Range.Keys : ((Query.Sorted)query).Selection.Keys, limits);
     }
 
     private ValueTask<ReadResult> AnswerAsync(ServedTable table, Query query, CallDeadline deadline) => query switch

@@ -43,7 +43,7 @@ internal sealed class WatchHub(ServedTables tables, Authorizer access, ServerOpt
     public OpenWatch Open(Call call, WatchCommand.Create request, Action<OpenWatch> isReady)
     {
         Validation.ThrowOnForm(request.Table, new RangeQuery(request.Keys.Range, 0, KeysOnly: false, CountOnly: false));
-        Validation.ThrowOnLimits(request.Keys.Range, options.Limits);
+        Validation.ThrowOnLimits(request.Keys.Range, options.LimitsOf(request.Table.ToStringUtf8()));
         access.Authorize(call, Required(request));
         ServedTable table = ReplacedFor(request) ?? tables.Get(request.Table);
         // A watch from before a history break ends as compacted, whichever table it has watched.

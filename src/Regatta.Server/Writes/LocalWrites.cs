@@ -1,6 +1,5 @@
 using Google.Protobuf;
 using Regatta.Core;
-using Regatta.Core.Admission;
 using Regatta.Protocol.Channels;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
@@ -20,8 +19,6 @@ internal sealed class LocalWrites(
     ServedTables tables, SiteLeadership leadership, FeatureCheck features, TxnCost cost, SortedReads sorted, WriteOrigins origins,
     Sessions sessions, LeaseAccess leases, ServerOptions options)
 {
-    private readonly Limits _limits = options.Limits;
-
     /// <param name="seen">The revision that the call's session has seen; 0: none.</param>
     public async ValueTask<WriteResult> ProposeAsync(Call call, ByteString name, TableCommand command, long seen, CallDeadline deadline)
     {
@@ -29,7 +26,7 @@ internal sealed class LocalWrites(
         // The write may have waited for a forced promotion.
         sessions.ThrowIfGivenUp(call, name, seen);
         ITableReader reader = table.Group.Reader;
-        Validation.ThrowOnLimits(command, _limits);
+        Validation.ThrowOnLimits(command, table.Limits);
         if (command is TxnCommand or RevokeLeaseCommand)
             await leases.AuthorizeAsync(call, table, command, deadline);
         if (call.HasEtcdRules || !command.IsBasic())
