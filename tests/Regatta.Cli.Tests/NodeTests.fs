@@ -246,7 +246,7 @@ let private refusals =
                     }
 
                 do! expectRefused "table not found\n  see `regatta table list`" [ "kv"; "put"; "-t"; "nope"; "a"; "b" ]
-                do! expectRefused "key length exceeded max allowed value" [ "kv"; "put"; String('k', 1025); "b" ]
+                do! expectRefused "key length exceeded max allowed value" [ "kv"; "put"; String('k', 1536 * 1024 + 1); "b" ]
                 do! expectRefused "limit must be a positive number" [ "kv"; "range"; "--all"; "--limit"; "-1" ]
                 do! expectRefused "table already exists" [ "table"; "create"; "default" ]
                 do! expectRefused "table name must be" [ "table"; "create"; "a/b" ]

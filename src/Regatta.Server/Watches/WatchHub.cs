@@ -55,14 +55,14 @@ internal sealed class WatchHub(ServedTables tables, Authorizer access, ServerOpt
         WatchStart start = request.Start with { Revision = first, Chain = request.Start.Chain ?? ChainAt(table, first - 1) };
         OpenWatch watch =
             new(request, table, WatchesOf(table), start, isReady) { HasHashes = MayHash(call, table), Connection = call.Peer };
-        _limit.Take(watch.Connection);
+        _limit.Take(watch.Connection, request.Keys.Range);
         return watch;
     }
 
     public void Close(OpenWatch watch)
     {
         watch.Watch.Close();
-        _limit.Release(watch.Connection);
+        _limit.Release(watch.Connection, watch.Request.Keys.Range);
     }
 
     /// <summary>
