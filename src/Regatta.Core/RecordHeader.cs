@@ -12,3 +12,7 @@ public readonly record struct RecordHeader(long CreateRevision, long ModRevision
 
 /// <summary>A key with its value. <see cref="Value"/> is empty if only keys were requested.</summary>
 public sealed record KeyRecord(ReadOnlyMemory<byte> Key, RecordHeader Header, ReadOnlyMemory<byte> Value);
+
+/// <summary>A record from another store, for a table that is built from records.</summary>
+/// <param name="LeaseTtl">Time to live of the record's lease, in seconds; 0 if it has none.</param>
+public readonly record struct LoadedRecord(KeyRecord Record, long LeaseTtl);

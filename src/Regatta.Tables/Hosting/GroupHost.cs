@@ -187,6 +187,11 @@ public sealed class GroupHost : IGroupHost
             cancellationToken);
     }
 
+    public Task<InstallCommand> StageRecordsAsync(
+        long groupId, long revision, SiteEpoch epoch, IAsyncEnumerable<IReadOnlyList<LoadedRecord>> pages,
+        CancellationToken cancellationToken) =>
+        _staging.StageRecordsAsync(groupId, revision, epoch, pages, cancellationToken);
+
     public Task<TableCopy> CopyAsync(long groupId, long leastRevision, CancellationToken cancellationToken) =>
         _server.CopyAsync(groupId, leastRevision, cancellationToken);
 

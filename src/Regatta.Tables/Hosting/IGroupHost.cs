@@ -103,6 +103,18 @@ public interface IGroupHost : IAsyncDisposable
         CancellationToken cancellationToken);
 
     /// <summary>
+    /// As <see cref="StageAsync"/>, but builds the snapshot from records. Its history begins after <paramref name="revision"/>.
+    /// </summary>
+    /// <param name="revision">The revision of the records' state, 1 or more.</param>
+    /// <param name="epoch">The site epoch of that state.</param>
+    /// <param name="pages">All records, each key once.</param>
+    /// <exception cref="IOException">This node's disk is nearly full, or has failed.</exception>
+    /// <exception cref="ObjectDisposedException">The group does not run on this node.</exception>
+    Task<InstallCommand> StageRecordsAsync(
+        long groupId, long revision, SiteEpoch epoch, IAsyncEnumerable<IReadOnlyList<LoadedRecord>> pages,
+        CancellationToken cancellationToken);
+
+    /// <summary>
     /// Copies a table's files at their present revision: hard links, which cost only the disk space that compaction would free.
     /// </summary>
     /// <param name="leastRevision">The least revision of the copy; the group has applied it.</param>
