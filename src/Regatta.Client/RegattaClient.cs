@@ -1,8 +1,9 @@
 namespace Regatta.Client;
 
 /// <summary>
-/// A client for a site's KV, Tables, Cluster, Site, Access, Backup, History and Leases services. Requests and replies are the protocol's
-/// own messages; this adds failover, deadlines, a single exception type and bulk writes. Opens connections on demand. Thread-safe.
+/// A client for a site's KV, Tables, Cluster, Site, Access, Backup, History, Import and Leases services. Requests and replies are the
+/// protocol's own messages; this adds failover, deadlines, a single exception type and bulk writes. Opens connections on demand.
+/// Thread-safe.
 /// </summary>
 public sealed class RegattaClient : IDisposable
 {
@@ -19,6 +20,7 @@ public sealed class RegattaClient : IDisposable
         Access = new AccessCalls(_runner);
         Backups = new BackupCalls(_runner);
         History = new HistoryCalls(_runner);
+        Imports = new ImportCalls(_runner);
         Leases = new LeaseCalls(_runner, Kv, options.Clock);
     }
 
@@ -35,6 +37,8 @@ public sealed class RegattaClient : IDisposable
     public BackupCalls Backups { get; }
 
     public HistoryCalls History { get; }
+
+    public ImportCalls Imports { get; }
 
     public LeaseCalls Leases { get; }
 

@@ -92,6 +92,10 @@ let private least =
           "History.Compare", "read"
           "History.Revert", "read and write"
           "History.Key", "read"
+          "Import.Status", "admin"
+          "Import.Load", "admin"
+          "Import.Apply", "admin"
+          "Import.Finish", "admin"
           "Leases.Grant", "write"
           "Leases.Renew", "write"
           "Leases.Revoke", "write"
@@ -156,6 +160,7 @@ let private served =
       Backup.Descriptor
       Regatta.Protocol.Maintenance.Maintenance.Descriptor
       History.Descriptor
+      Import.Descriptor
       Leases.Descriptor
       Grpc.Health.V1.Health.Descriptor
       Grpc.Reflection.V1.ServerReflection.Descriptor ]

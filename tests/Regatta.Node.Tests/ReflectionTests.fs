@@ -102,6 +102,7 @@ let tests =
                             "regatta.v1ext.Access"
                             "regatta.v1ext.Backup"
                             "regatta.v1ext.History"
+                            "regatta.v1ext.Import"
                             "regatta.v1ext.Leases"
                             "regatta.v1ext.Site" ]
 

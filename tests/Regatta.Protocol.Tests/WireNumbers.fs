@@ -245,6 +245,25 @@ let private messages =
         "4 skipped uint64" ]
       "regatta.v1ext.Difference", [ "1 now mvcc.v1.KeyValue"; "2 then mvcc.v1.KeyValue" ]
       "regatta.v1ext.RevertResponse", [ "1 header regatta.v1.ResponseHeader"; "2 revision uint64"; "3 changed uint64"; "4 skipped uint64" ]
+      "regatta.v1ext.ImportStatusRequest", [ "1 table string" ]
+      "regatta.v1ext.ImportStatus",
+      [ "1 incarnation int64"; "2 revision int64"; "3 source string"; "4 finished_revision int64"; "5 obstacle string" ]
+      "regatta.v1ext.ImportedKey", [ "1 kv mvcc.v1.KeyValue"; "2 lease_ttl_seconds int64" ]
+      "regatta.v1ext.ImportLoadRequest",
+      [ "1 table string"
+        "2 source string"
+        "3 revision int64"
+        "4 restarts int64"
+        "5 keys repeated regatta.v1ext.ImportedKey"
+        "6 more bool" ]
+      "regatta.v1ext.ImportApplyRequest",
+      [ "1 table string"; "2 incarnation int64"; "3 changes repeated regatta.v1ext.ImportedKey"; "4 more bool" ]
+      "regatta.v1ext.ImportFinishRequest",
+      [ "1 table string"
+        "2 incarnation int64"
+        "3 revision int64"
+        "4 leases repeated regatta.v1ext.LeaseInfo"
+        "5 more bool" ]
       "regatta.v1ext.GrantLeaseRequest", [ "1 table bytes"; "2 ttl_seconds int64" ]
       "regatta.v1ext.LeaseRequest", [ "1 table bytes"; "2 id int64" ]
       "regatta.v1ext.LeaseInfo", [ "1 id int64"; "2 ttl_seconds int64"; "3 left_seconds int64"; "4 keys repeated bytes" ]
@@ -597,6 +616,11 @@ let private services =
       [ "Compare(regatta.v1ext.PastState) -> stream regatta.v1ext.CompareResponse"
         "Revert(regatta.v1ext.PastState) -> regatta.v1ext.RevertResponse"
         "Key(regatta.v1ext.KeyHistoryRequest) -> stream regatta.v1ext.KeyHistoryResponse" ]
+      "regatta.v1ext.Import",
+      [ "Status(regatta.v1ext.ImportStatusRequest) -> regatta.v1ext.ImportStatus"
+        "Load(stream regatta.v1ext.ImportLoadRequest) -> stream regatta.v1ext.ImportStatus"
+        "Apply(stream regatta.v1ext.ImportApplyRequest) -> stream regatta.v1ext.ImportStatus"
+        "Finish(regatta.v1ext.ImportFinishRequest) -> regatta.v1ext.ImportStatus" ]
       "regatta.v1ext.Leases",
       [ "Grant(regatta.v1ext.GrantLeaseRequest) -> regatta.v1ext.LeaseInfo"
         "Renew(regatta.v1ext.LeaseRequest) -> regatta.v1ext.LeaseInfo"

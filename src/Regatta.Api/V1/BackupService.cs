@@ -17,7 +17,7 @@ internal sealed class BackupService(TableCopies copies, TableRestores restores, 
         "the first request must have a table, and the others what was asked for");
 
     public override Task Copy(IAsyncStreamReader<CopyRequest> requestStream, IServerStreamWriter<CopyResponse> responseStream,
-        ServerCallContext context) => BackupStreams.RunAsync(streams, context, async token =>
+        ServerCallContext context) => streams.RunTransferAsync(context, async token =>
         {
             CopyRequest first = await NextAsync(requestStream, token);
             if (first.RequestCase != CopyRequest.RequestOneofCase.Table)
@@ -26,7 +26,7 @@ internal sealed class BackupService(TableCopies copies, TableRestores restores, 
         });
 
     public override Task Restore(IAsyncStreamReader<RestoreRequest> requestStream, IServerStreamWriter<RestoreResponse> responseStream,
-        ServerCallContext context) => BackupStreams.RunAsync(streams, context, async token =>
+        ServerCallContext context) => streams.RunTransferAsync(context, async token =>
         {
             RestoreRequest first = await NextAsync(requestStream, token);
             if (first.Table is not { } table)
@@ -50,12 +50,12 @@ internal sealed class BackupService(TableCopies copies, TableRestores restores, 
     private static async IAsyncEnumerable<FilePart> PartsAsync(
         IAsyncStreamReader<CopyRequest> requests, [EnumeratorCancellation] CancellationToken token)
     {
-        while (await BackupStreams.MovesOnAsync(requests, token))
+        while (await requests.MovesOnAsync(token))
             yield return requests.Current.Part ?? throw TableFirst.ToException();
     }
 
     private static async Task<T> NextAsync<T>(IAsyncStreamReader<T> requests, CancellationToken token) =>
-        await BackupStreams.MovesOnAsync(requests, token) ? requests.Current : throw TableFirst.ToException();
+        await requests.MovesOnAsync(token) ? requests.Current : throw TableFirst.ToException();
 
     /// <summary>
     /// Reads a backup's files from the client during a restore, by requesting one byte range at a time over the call's stream.

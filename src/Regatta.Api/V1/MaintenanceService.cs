@@ -24,9 +24,9 @@ internal sealed class MaintenanceService(TableFeeds feeds, TableRestores restore
 
     public override async Task<RestoreResponse> Restore(IAsyncStreamReader<RestoreMessage> requestStream, ServerCallContext context)
     {
-        await BackupStreams.RunAsync(streams, context, async token =>
+        await streams.RunTransferAsync(context, async token =>
         {
-            if (!await BackupStreams.MovesOnAsync(requestStream, token) || requestStream.Current.Info is not { } info)
+            if (!await requestStream.MovesOnAsync(token) || requestStream.Current.Info is not { } info)
                 throw InfoFirst.ToException();
             try
             {
@@ -36,7 +36,7 @@ internal sealed class MaintenanceService(TableFeeds feeds, TableRestores restore
                 or ErrorKind.Unauthenticated or ErrorKind.PermissionDenied)
             {
                 // The restore command shows an error only if it could send everything. Otherwise it prints "EOF".
-                while (await BackupStreams.MovesOnAsync(requestStream, token))
+                while (await requestStream.MovesOnAsync(token))
                 {
                     // The rest is dropped.
                 }
@@ -53,7 +53,7 @@ internal sealed class MaintenanceService(TableFeeds feeds, TableRestores restore
     private static async IAsyncEnumerable<ReadOnlyMemory<byte>> ChunksAsync(
         IAsyncStreamReader<RestoreMessage> requests, [EnumeratorCancellation] CancellationToken token)
     {
-        while (await BackupStreams.MovesOnAsync(requests, token))
+        while (await requests.MovesOnAsync(token))
             yield return requests.Current.Chunk?.Data.Memory ?? throw InfoFirst.ToException();
     }
 }

@@ -17,7 +17,8 @@ namespace Regatta.Api.V1;
 /// </summary>
 internal sealed class V1Services(
     KvService kv, ClusterService cluster, SiteService site, AccessService access, BackupService backup, LeaseService leases,
-    HistoryService history, MaintenanceService maintenance, TablesService tables, HealthService health, ServerOptions options)
+    HistoryService history, ImportService import, MaintenanceService maintenance, TablesService tables, HealthService health,
+    ServerOptions options)
 {
     /// <summary>Adds them to a port. Reflection lists exactly these.</summary>
     public void AddTo(IServicePort port)
@@ -25,7 +26,7 @@ internal sealed class V1Services(
         List<ServiceDescriptor> descriptors =
         [
             KV.Descriptor, Cluster.Descriptor, Site.Descriptor, Access.Descriptor, Backup.Descriptor, Leases.Descriptor, History.Descriptor,
-            Maintenance.Descriptor, Health.Descriptor,
+            Import.Descriptor, Maintenance.Descriptor, Health.Descriptor,
         ];
         port.Add<KvService>(binder => KV.BindService(binder, kv));
         port.Add<ClusterService>(binder => Cluster.BindService(binder, cluster));
@@ -35,6 +36,7 @@ internal sealed class V1Services(
         port.Add<LeaseService>(binder => Leases.BindService(binder, leases));
         port.Add<HistoryService>(binder => History.BindService(binder, history));
         port.Add<MaintenanceService>(binder => Maintenance.BindService(binder, maintenance));
+        port.Add<ImportService>(binder => Import.BindService(binder, import));
         port.Add<HealthService>(binder => Health.BindService(binder, health));
         if (options.TablesEnabled)
         {

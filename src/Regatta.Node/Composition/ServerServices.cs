@@ -9,6 +9,7 @@ using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.FollowerSite;
 using Regatta.Server.History;
+using Regatta.Server.Imports;
 using Regatta.Server.LeaderSite;
 using Regatta.Server.Leases;
 using Regatta.Server.Members;
@@ -104,6 +105,7 @@ internal static class ServerServices
     private static IServiceCollection AddData(this IServiceCollection services) => services
         .AddAll(typeof(Router), typeof(Sessions), typeof(CatchUp), typeof(FollowerHistoryCheck), typeof(HotKeys))
         .AddAll(typeof(WritePipeline), typeof(LocalWrites), typeof(ForwardedWrites), typeof(GoWrites), typeof(WriteOrigins))
+        .AddAll(typeof(ReadOnlyCheck), typeof(TableImports), typeof(ImportLoads))
         .AddAll(typeof(ReadPipeline), typeof(LocalReads), typeof(SortedReads), typeof(TxnCost), typeof(WatchHub))
         .AddAll(typeof(LeaseOperations), typeof(Lessor), typeof(WaitQueue), typeof(TableHistory), typeof(PastComparison))
         .AddSingleton(static _ => ReadScheduler.ForThisMachine())

@@ -21,7 +21,7 @@ namespace Regatta.Server.Backups;
 /// <summary>
 /// Restores tables from backups, at the leader site. The files are installed in a new, hidden table; then one transaction on the catalogue
 /// (the site's list of tables) gives that table its final name. So a failed restore changes nothing, and a table that is being replaced
-/// stays usable until that transaction. Thread-safe.
+/// stays usable until that transaction. An import creates its table in the same way. Thread-safe.
 /// </summary>
 internal sealed partial class TableRestores(
     TableCatalogue catalogue, TableReconciler reconciler, TableAdmission admission, IGroupHost groups, Authorizer access,
@@ -101,11 +101,50 @@ internal sealed partial class TableRestores(
             await GiveUpFormerAsync(cancellationToken);
             await breaks.Support.EnsureAsync(cancellationToken);
             long first = breaks.Above(Math.Max(manifest.Applied.Revision, KnownRevision(name)), table.BumpRevision);
-            return await admission.RunAsync(() => RunAsync(name, replaces, first, manifest, read, cancellationToken), cancellationToken);
+            NewTable restored = new(
+                name, first, Import: null, (restore, group) => FillAsync(restore, group, manifest, read, cancellationToken),
+                present => Task.FromResult(present is not null && !replaces ? Exists : KnownRevision(name) >= first ? IsNewer : null));
+            long number = await admission.RunAsync(() => RunAsync(restored, cancellationToken), cancellationToken);
+            LogRestored(name, CatalogueKeys.GroupOf(number), manifest.Applied.Revision);
+            return number;
         }
         finally
         {
             Turn.Release();
+        }
+    }
+
+    /// <summary>
+    /// Creates the table of an import, for a caller that is authorized. It takes over from an earlier import of that name that has no
+    /// table yet, whose node may be down. Result and errors are those of <see cref="RestoreAsync"/>.
+    /// </summary>
+    public async Task<long> ImportAsync(NewTable table, CancellationToken cancellationToken)
+    {
+        await Turn.WaitAsync(cancellationToken);
+        try
+        {
+            await BarrierAsync(cancellationToken);
+            if (await table.ObjectAsync(catalogue.Find(table.Name)) is { } objection)
+                throw objection.ToException();
+            await GiveUpFormerAsync(cancellationToken, importOf: table.Name);
+            return await admission.RunAsync(() => RunAsync(table, cancellationToken), cancellationToken);
+        }
+        finally
+        {
+            Turn.Release();
+        }
+    }
+
+    /// <summary>Repeats a proposal until the table has a revision. That is safe: a table skips what it has already.</summary>
+    public static async Task ReachAsync(
+        ITableGroup group, long revision, Func<Task<ProposalOutcome>> propose, CancellationToken cancellationToken)
+    {
+        while (group.Reader.Revision < revision)
+        {
+            ProposalOutcome outcome = await propose();
+            if (outcome.Failure is not (GroupFailure.None or GroupFailure.NoLeader or GroupFailure.Unknown))
+                throw new IOException($"the copy could not be installed: {outcome.Reason}");
+            cancellationToken.ThrowIfCancellationRequested();
         }
     }
 
@@ -126,10 +165,12 @@ internal sealed partial class TableRestores(
     }
 
     /// <summary>Must not run beside a restore.</summary>
-    private async Task GiveUpFormerAsync(CancellationToken cancellationToken)
+    /// <param name="importOf">Also gives up another node's import of this table.</param>
+    private async Task GiveUpFormerAsync(CancellationToken cancellationToken, string? importOf = null)
     {
         foreach (CatalogueRestore restore in (await catalogue.ReadAsync(cancellationToken)).Restores.Where(
-            restore => restore.NodeId == options.RaftNodeId || groups.Membership.Nodes.All(node => node.Id != restore.NodeId)))
+            restore => restore.NodeId == options.RaftNodeId || groups.Membership.Nodes.All(node => node.Id != restore.NodeId)
+                || (restore.Import is not null && restore.Name == importOf)))
             await GiveUpAsync(restore);
     }
 
@@ -138,15 +179,17 @@ internal sealed partial class TableRestores(
         Math.Max(catalogue.FormerRevision(name) ?? 0, catalogue.Find(name)?.First ?? 0),
         served.Snapshot.Find(name)?.Group.Reader.Revision ?? 0);
 
-    private async Task<long> RunAsync(
-        string name, bool replaces, long first, SnapshotManifest manifest,
-        Func<int, long, int, CancellationToken, Task<ReadOnlyMemory<byte>>> read, CancellationToken cancellationToken)
+    private async Task<long> RunAsync(NewTable table, CancellationToken cancellationToken)
     {
-        CatalogueRestore restore = await BeginAsync(name, first, cancellationToken);
+        string name = table.Name;
+        CatalogueRestore restore = await BeginAsync(name, table.First, table.Import, cancellationToken);
         try
         {
-            await FillAsync(restore, manifest, read, cancellationToken);
-            await NameAsync(restore, replaces, cancellationToken);
+            await reconciler.WaitAsync(restore.Revision, cancellationToken);
+            if (!groups.TryGet(restore.Table.GroupId, out ITableGroup? group))
+                throw new IOException("this node cannot open another table; its log says why");
+            await table.FillAsync(restore, group);
+            await NameAsync(restore, table, cancellationToken);
         }
         catch
         {
@@ -155,7 +198,6 @@ internal sealed partial class TableRestores(
             throw;
         }
 
-        LogRestored(name, restore.Table.GroupId, manifest.Applied.Revision);
         try
         {
             await reconciler.WaitAsync(catalogue.Group.Reader.Revision, cancellationToken);
@@ -168,14 +210,14 @@ internal sealed partial class TableRestores(
         }
     }
 
-    private async Task<CatalogueRestore> BeginAsync(string name, long first, CancellationToken cancellationToken)
+    private async Task<CatalogueRestore> BeginAsync(string name, long first, TableImport? import, CancellationToken cancellationToken)
     {
         long epoch = catalogue.Epoch.Number;
-        ProposalOutcome outcome = await catalogue.BeginRestoreAsync(name, options.RaftNodeId, epoch, first, cancellationToken);
+        ProposalOutcome outcome = await catalogue.BeginRestoreAsync(name, options.RaftNodeId, epoch, first, import, cancellationToken);
         if (outcome.Result is not TxnResult begun)
             throw new IOException($"the restore could not begin: {outcome.Reason}");
         if (begun.Succeeded)
-            return new CatalogueRestore(name, CatalogueKeys.NumberOf(epoch, begun.Revision), options.RaftNodeId, first);
+            return new CatalogueRestore(name, CatalogueKeys.NumberOf(epoch, begun.Revision), options.RaftNodeId, first) { Import = import };
         long other = (await catalogue.ReadAsync(cancellationToken)).Restores.FirstOrDefault(restore => restore.Name == name)?.NodeId ?? 0;
         throw new ServerError(
             ErrorKind.AlreadyExists,
@@ -184,13 +226,10 @@ internal sealed partial class TableRestores(
     }
 
     private async Task FillAsync(
-        CatalogueRestore restore, SnapshotManifest manifest, Func<int, long, int, CancellationToken, Task<ReadOnlyMemory<byte>>> read,
-        CancellationToken cancellationToken)
+        CatalogueRestore restore, ITableGroup group, SnapshotManifest manifest,
+        Func<int, long, int, CancellationToken, Task<ReadOnlyMemory<byte>>> read, CancellationToken cancellationToken)
     {
         long groupId = restore.Table.GroupId;
-        await reconciler.WaitAsync(restore.Revision, cancellationToken);
-        if (!groups.TryGet(groupId, out ITableGroup? group))
-            throw new IOException("this node cannot open another table; its log says why");
         // An empty table has nothing to install.
         if (manifest.Applied.Revision > 0)
         {
@@ -206,20 +245,7 @@ internal sealed partial class TableRestores(
         await ReachAsync(group, restore.First, () => breaks.ProposeAsync(restore.Name, group, jump, cancellationToken), cancellationToken);
     }
 
-    /// <summary>Repeats a proposal until the table has a revision. That is safe: a table skips what it has already.</summary>
-    private static async Task ReachAsync(
-        ITableGroup group, long revision, Func<Task<ProposalOutcome>> propose, CancellationToken cancellationToken)
-    {
-        while (group.Reader.Revision < revision)
-        {
-            ProposalOutcome outcome = await propose();
-            if (outcome.Failure is not (GroupFailure.None or GroupFailure.NoLeader or GroupFailure.Unknown))
-                throw new IOException($"the copy could not be installed: {outcome.Reason}");
-            cancellationToken.ThrowIfCancellationRequested();
-        }
-    }
-
-    private async Task NameAsync(CatalogueRestore restore, bool replaces, CancellationToken cancellationToken)
+    private async Task NameAsync(CatalogueRestore restore, NewTable table, CancellationToken cancellationToken)
     {
         // An attempt with an unknown outcome can still be applied after a barrier, so no later error may say that nothing was changed.
         int unknownAttempts = 0;
@@ -232,10 +258,10 @@ internal sealed partial class TableRestores(
                 // By an earlier attempt, whose outcome was unknown.
                 if (present?.Number == restore.Number)
                     return;
-                if (present is not null && !replaces)
-                    throw Exists.ToException();
+                if (await table.ObjectAsync(present) is { } objection)
+                    throw objection.ToException();
                 // Incarnations of a name only grow, or sessions and watches would take the old table for the new one.
-                if (present?.Number > restore.Number || KnownRevision(restore.Name) >= restore.First)
+                if (present?.Number > restore.Number)
                     throw IsNewer.ToException();
                 unknownAttempts++;
                 ProposalOutcome outcome = await catalogue.EndRestoreAsync(restore, present, cancellationToken);

@@ -14,12 +14,19 @@ namespace Regatta.Server.Catalogue;
 /// <param name="Epoch">The epoch (the numbered period of one leader site) in which the table was created.</param>
 /// <param name="First">See <see cref="CatalogueTable.First"/>.</param>
 /// <param name="GoShard">See <see cref="CatalogueTable.GoShard"/>.</param>
+/// <param name="Import">Null: the table does not come from an import.</param>
 internal sealed record TableRecord(
     int Format, string Name, DateTimeOffset Created,
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long Incarnation = 0,
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long Epoch = 0,
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long First = 0,
-    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long GoShard = 0);
+    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long GoShard = 0,
+    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] TableImport? Import = null);
+
+/// <summary>Where an imported table comes from, and whether its import is finished.</summary>
+/// <param name="Source">Identifies the other store.</param>
+/// <param name="Finished">The last revision that came from there; 0: the import goes on, and clients cannot write.</param>
+internal sealed record TableImport(string Source, long Finished);
 
 /// <summary>What the catalogue keeps at <c>deleted/NAME</c>, so that the next table of that name continues above the deleted one.</summary>
 /// <param name="Format">Version of this record; 1.</param>
@@ -39,9 +46,11 @@ internal sealed record RecoveryRecord(int Format, long ClockOffset, long Bump);
 /// <param name="NodeId">The node that runs the restore. If that node restarts, it aborts the restore.</param>
 /// <param name="Epoch">The epoch (the numbered period of one leader site) in which the restore began.</param>
 /// <param name="First">See <see cref="CatalogueTable.First"/>.</param>
+/// <param name="Import">Null: the table comes from a backup.</param>
 internal sealed record RestoreRecord(
     int Format, string Name, long NodeId, DateTimeOffset Begun,
-    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long Epoch = 0, long First = 0);
+    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long Epoch = 0, long First = 0,
+    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] TableImport? Import = null);
 
 /// <summary>
 /// The address at which other sites reach a node, as stored in the catalogue (the system table that all sites replicate).

@@ -17,7 +17,8 @@ internal sealed record CatalogueTable(string Name, long Number, long Written, Da
     private const string Restored = "restore/";
 
     /// <summary>
-    /// The revision of the history break with which a restored or recreated table begins; 0: the table begins empty, at revision 0.
+    /// The revision of the history break with which a restored or recreated table begins, or of an imported table's first state; 0: the
+    /// table begins empty, at revision 0.
     /// </summary>
     public long First { get; init; }
 
@@ -26,6 +27,11 @@ internal sealed record CatalogueTable(string Name, long Number, long Written, Da
     /// is created again or restored.
     /// </summary>
     public long GoShard { get; init; }
+
+    /// <summary>Null: the table does not come from an import.</summary>
+    public TableImport? Import { get; init; }
+
+    public bool IsImporting => Import is { Finished: 0 };
 
     public long GroupId => CatalogueKeys.GroupOf(Number);
 
@@ -41,7 +47,7 @@ internal sealed record CatalogueTable(string Name, long Number, long Written, Da
         return new CatalogueTable(
             name, record.Incarnation > 0 ? record.Incarnation : CatalogueKeys.NumberOf(record.Epoch, header.CreateRevision),
             header.ModRevision, record.Created)
-        { First = record.First, GoShard = record.GoShard };
+        { First = record.First, GoShard = record.GoShard, Import = record.Import };
     }
 }
 
@@ -52,6 +58,9 @@ internal sealed record CatalogueTable(string Name, long Number, long Written, Da
 /// <param name="First">See <see cref="CatalogueTable.First"/>.</param>
 internal sealed record CatalogueRestore(string Name, long Number, long NodeId, long First)
 {
+    /// <summary>Null: the table comes from a backup.</summary>
+    public TableImport? Import { get; init; }
+
     /// <summary>The catalogue revision that has begun it.</summary>
     public long Revision => CatalogueKeys.RevisionOf(Number);
 
@@ -69,6 +78,10 @@ internal sealed record CatalogueState(
 {
     /// <summary>Everything that has a group on each node.</summary>
     public ImmutableArray<CatalogueTable> Groups => [.. Tables, .. Restores.Select(static restore => restore.Table)];
+
+    /// <summary>Whether clients must not write to a table: it is being imported, or an import is about to replace it.</summary>
+    public bool IsReadOnly(CatalogueTable table) =>
+        table.IsImporting || Restores.Any(restore => restore.Import is not null && restore.Name == table.Name);
 
     public bool Has(string table) => Tables.Any(known => known.Name == table);
 
@@ -97,7 +110,8 @@ internal sealed record CatalogueState(
         {
             RestoreRecord record = CatalogueRecords.DecodeRestore(cursor.Value);
             restores.Add(new CatalogueRestore(
-                record.Name, CatalogueKeys.NumberOf(record.Epoch, cursor.Header.CreateRevision), record.NodeId, record.First));
+                record.Name, CatalogueKeys.NumberOf(record.Epoch, cursor.Header.CreateRevision), record.NodeId, record.First)
+            { Import = record.Import });
         }
 
         return restores.DrainToImmutable();

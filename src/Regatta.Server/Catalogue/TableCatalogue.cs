@@ -155,11 +155,11 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     /// table of that name is being restored already; else the new table's number follows from the result's revision.
     /// </summary>
     public ValueTask<ProposalOutcome> BeginRestoreAsync(
-        string name, long nodeId, long epoch, long first, CancellationToken cancellationToken)
+        string name, long nodeId, long epoch, long first, TableImport? import, CancellationToken cancellationToken)
     {
         byte[] key = CatalogueKeys.Restore(name);
         byte[] record = CatalogueRecords.Encode(
-            new RestoreRecord(CatalogueRecords.CurrentFormat, name, nodeId, time.GetUtcNow(), epoch, first));
+            new RestoreRecord(CatalogueRecords.CurrentFormat, name, nodeId, time.GetUtcNow(), epoch, first, import));
         return Group.ProposeAsync(new TxnCommand([Absent(key)], [new TxnOp.Put(key, record, WantPrevious: false)], []), cancellationToken);
     }
 
@@ -173,8 +173,8 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     {
         byte[] key = CatalogueKeys.Table(restore.Name);
         byte[] from = CatalogueKeys.Restore(restore.Name);
-        byte[] record = CatalogueRecords.Encode(
-            new TableRecord(CatalogueRecords.CurrentFormat, restore.Name, time.GetUtcNow(), restore.Number, First: restore.First));
+        byte[] record = CatalogueRecords.Encode(new TableRecord(
+            CatalogueRecords.CurrentFormat, restore.Name, time.GetUtcNow(), restore.Number, First: restore.First, Import: restore.Import));
         ImmutableArray<TxnOp> changes = [Delete(from), new TxnOp.Put(key, record, WantPrevious: false)];
         return Group.ProposeAsync(
             new TxnCommand(
@@ -182,6 +182,18 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
                 replaced is null ? changes : [.. changes, Tombstone(replaced, restore.Table.GroupId)],
                 []),
             cancellationToken);
+    }
+
+    /// <summary>Lets clients write to an imported table. <see cref="TxnResult.Succeeded"/> is false if its record has changed.</summary>
+    /// <param name="revision">The last imported revision.</param>
+    public ValueTask<ProposalOutcome> FinishImportAsync(CatalogueTable table, long revision, CancellationToken cancellationToken)
+    {
+        byte[] key = CatalogueKeys.Table(table.Name);
+        byte[] record = CatalogueRecords.Encode(new TableRecord(
+            CatalogueRecords.CurrentFormat, table.Name, table.Created, table.Number, First: table.First,
+            Import: table.Import! with { Finished = revision }));
+        return Group.ProposeAsync(
+            new TxnCommand([Same(key, table.Written)], [new TxnOp.Put(key, record, WantPrevious: false)], []), cancellationToken);
     }
 
     /// <summary>Deletes what was restored so far. No effect if the table has its name already.</summary>

@@ -237,6 +237,8 @@ internal sealed partial class TableReconciler(
         }
         IEnumerable<KeyValuePair<string, ServerError>> faults = _faults.Select(
             static fault => KeyValuePair.Create(fault.Key, fault.Value.Reason));
+        foreach (CatalogueTable table in state.Tables)
+            _running.GetValueOrDefault(table.GroupId)?.IsReadOnly = state.IsReadOnly(table);
         // Tables that are being restored have groups, but nobody can use them.
         HashSet<long> named = [.. state.Tables.Select(static table => table.GroupId)];
         served.Publish(new TableSnapshot(

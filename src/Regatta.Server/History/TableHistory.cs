@@ -28,7 +28,7 @@ internal abstract record EarlierState
 /// <summary>Compares a table with an earlier state, reverts it to one, and lists the changes of a key. Thread-safe.</summary>
 internal sealed class TableHistory(
     Authorizer access, ServedTables tables, ISiteCalls site, SiteLeadership leadership, PastComparison comparison, ReadScheduler scheduler,
-    WriteOrigins origins, CallDeadlines deadlines, TimeProvider time)
+    WriteOrigins origins, ReadOnlyCheck readOnly, CallDeadlines deadlines, TimeProvider time)
 {
     private const int PageBytes = 1 << 20;
 
@@ -74,6 +74,7 @@ internal sealed class TableHistory(
             throw Elsewhere.ToException();
         ServedTable table = leadership.Writable(tables.Get(name));
         using CallDeadline deadline = deadlines.Start(call);
+        await readOnly.ThrowIfReadOnlyAsync(table, deadline);
         await table.Group.BarrierAsync(deadline);
         PastDifference found;
         try

@@ -20,12 +20,13 @@ namespace Regatta.Server.Leases;
 /// </summary>
 internal sealed class LeaseOperations(
     Authorizer access, WritePipeline writes, Sessions sessions, Router router, IForwarder leaderSite, Lessor lessor, SiteRpc rpc,
-    ServedTables tables, SiteLeadership leadership, LeaseAccess leaseAccess, LeaderPresence leaders, ServerOptions options,
-    TimeProvider time)
+    ServedTables tables, SiteLeadership leadership, LeaseAccess leaseAccess, LeaderPresence leaders, ReadOnlyCheck readOnly,
+    ServerOptions options, TimeProvider time)
 {
     /// <summary>As in etcd: a shorter lease would end during an election.</summary>
     private const long ShortestTtl = 2;
-    private const long LongestTtl = 9_000_000_000;
+
+    public const long LongestTtl = 9_000_000_000;
 
     /// <summary>Renewals of one stream that share a round trip to the table's leader.</summary>
     private const int RenewalsAtOnce = 8192;
@@ -185,6 +186,7 @@ internal sealed class LeaseOperations(
             async deadline =>
             {
                 ServedTable found = leadership.Writable(tables.Get(table));
+                await readOnly.ThrowIfReadOnlyAsync(found, deadline);
                 await leadership.TakeFirstRevisionAsync(found, deadline);
                 return await here(found, deadline);
             },

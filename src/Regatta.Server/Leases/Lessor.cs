@@ -108,7 +108,7 @@ internal sealed partial class Lessor(
     private async Task<TableTimes?> OfAsync(ServedTable table, CancellationToken cancellationToken)
     {
         ITableGroup group = table.Group;
-        if (group.LeaderNodeId != options.RaftNodeId || !leadership.Accepts(table))
+        if (group.LeaderNodeId != options.RaftNodeId || !leadership.Accepts(table) || table.IsReadOnly)
         {
             _tables.TryRemove(group.GroupId, out _);
             return null;

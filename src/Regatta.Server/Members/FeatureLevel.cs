@@ -22,6 +22,9 @@ internal static class FeatureLevel
     /// <summary>History breaks, and the other records that recovery writes.</summary>
     public const int Recovery = 5;
 
+    /// <summary>Tables that are read-only while they are imported.</summary>
+    public const int Imports = 6;
+
     /// <summary>Of this version. Versions that do not know the question have 0.</summary>
-    public const int Current = Recovery;
+    public const int Current = Imports;
 }

@@ -17,12 +17,13 @@ namespace Regatta.Server.Writes;
 /// <param name="features">Checks that the site's nodes are new enough to apply the commands of the etcd API.</param>
 internal sealed class LocalWrites(
     ServedTables tables, SiteLeadership leadership, FeatureCheck features, TxnCost cost, SortedReads sorted, WriteOrigins origins,
-    Sessions sessions, LeaseAccess leases, ServerOptions options)
+    Sessions sessions, LeaseAccess leases, ReadOnlyCheck readOnly, ServerOptions options)
 {
     /// <param name="seen">The revision that the call's session has seen; 0: none.</param>
     public async ValueTask<WriteResult> ProposeAsync(Call call, ByteString name, TableCommand command, long seen, CallDeadline deadline)
     {
         ServedTable table = leadership.Writable(tables.Get(name));
+        await readOnly.ThrowIfReadOnlyAsync(table, deadline);
         // The write may have waited for a forced promotion.
         sessions.ThrowIfGivenUp(call, name, seen);
         ITableReader reader = table.Group.Reader;

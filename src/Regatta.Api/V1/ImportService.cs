@@ -1,0 +1,50 @@
+using Grpc.Core;
+using Regatta.Api.Transport;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server;
+using Regatta.Server.Calls;
+using Regatta.Server.Imports;
+
+namespace Regatta.Api.V1;
+
+/// <summary>Implements the gRPC service regatta.v1ext.Import: fills a table from another store, with that store's revisions.</summary>
+internal sealed class ImportService(TableImports imports, ImportLoads loads, OpenStreams streams) : Import.ImportBase
+{
+    private static readonly ServerError Incomplete = ServerError.Invalid("the stream has ended before a request without more");
+
+    public override Task<ImportStatus> Status(ImportStatusRequest request, ServerCallContext context) =>
+        imports.StatusAsync(GrpcCall.Of(context), request.Table);
+
+    public override Task Load(
+        IAsyncStreamReader<ImportLoadRequest> requestStream, IServerStreamWriter<ImportStatus> responseStream, ServerCallContext context) =>
+        ServeAsync(requestStream, responseStream, context, loads.LoadAsync);
+
+    public override Task Apply(
+        IAsyncStreamReader<ImportApplyRequest> requestStream, IServerStreamWriter<ImportStatus> responseStream,
+        ServerCallContext context) =>
+        ServeAsync(requestStream, responseStream, context, imports.ApplyAsync);
+
+    public override Task<ImportStatus> Finish(ImportFinishRequest request, ServerCallContext context) =>
+        imports.FinishAsync(GrpcCall.Of(context), request);
+
+    private static async Task<T> NextAsync<T>(IAsyncStreamReader<T> requests, CancellationToken token) =>
+        await requests.MovesOnAsync(token) ? requests.Current : throw Incomplete.ToException();
+
+    /// <param name="serve">Gets the first request, and a function that asks the client for the next one.</param>
+    private Task ServeAsync<T>(
+        IAsyncStreamReader<T> requests, IServerStreamWriter<ImportStatus> replies, ServerCallContext context,
+        Func<Call, T, Func<CancellationToken, Task<T>>, CancellationToken, Task<ImportStatus>> serve) =>
+        streams.RunTransferAsync(context, async token =>
+        {
+            GrpcCall call = GrpcCall.Of(context);
+            ImportStatus status = await serve(call, await NextAsync(requests, token), AskAsync, token);
+            await call.EndAsync(error: null);
+            await replies.WriteAsync(status, context.CancellationToken);
+
+            async Task<T> AskAsync(CancellationToken asking)
+            {
+                await replies.WriteAsync(new ImportStatus(), asking);
+                return await NextAsync(requests, asking);
+            }
+        });
+}

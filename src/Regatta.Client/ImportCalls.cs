@@ -1,0 +1,74 @@
+using Grpc.Core;
+using Regatta.Protocol.V1Ext;
+
+namespace Regatta.Client;
+
+/// <summary>
+/// Client for the Import service: fills a table from another store, with that store's revisions. Throws the same exceptions as
+/// <see cref="KeyValueCalls"/>. After any of them, <see cref="StatusAsync"/> says where to continue. Keys are sent without a timeout.
+/// </summary>
+public sealed class ImportCalls
+{
+    /// <summary>Size at which a request is sent.</summary>
+    private const int RequestBytes = 256 << 10;
+
+    private const int LeasesPerRequest = 1000;
+
+    private readonly CallRunner _runner;
+
+    internal ImportCalls(CallRunner runner) => _runner = runner;
+
+    /// <summary>How far the import of a table is. Linearizable.</summary>
+    public Task<ImportStatus> StatusAsync(string table, CancellationToken token) =>
+        _runner.ReadAsync((invoker, options) => new Import.ImportClient(invoker).StatusAsync(new() { Table = table }, options), token);
+
+    /// <summary>Creates the table with its first state.</summary>
+    /// <param name="table">Describes the table; without keys.</param>
+    /// <param name="keys">In ascending order.</param>
+    /// <param name="token">Gives the import up.</param>
+    public Task<ImportStatus> LoadAsync(ImportLoadRequest table, IAsyncEnumerable<ImportedKey> keys, CancellationToken token) => SendAsync(
+        static (invoker, options) => new Import.ImportClient(invoker).Load(options), keys,
+        (part, more) => new ImportLoadRequest(table) { Keys = { part }, More = more }, token);
+
+    /// <summary>Applies consecutive, complete revisions. No effect unless the table is at the revision before them.</summary>
+    public Task<ImportStatus> ApplyAsync(string table, long incarnation, IEnumerable<ImportedKey> changes, CancellationToken token) =>
+        SendAsync(
+            static (invoker, options) => new Import.ImportClient(invoker).Apply(options), changes.ToAsyncEnumerable(),
+            (part, more) => new ImportApplyRequest { Table = table, Incarnation = incarnation, Changes = { part }, More = more }, token);
+
+    /// <summary>Ends the import, if the table is at that revision.</summary>
+    /// <param name="table">Describes the table; without leases.</param>
+    /// <param name="leases">All leases of the other store.</param>
+    /// <param name="token">Cancels the call.</param>
+    public async Task<ImportStatus> FinishAsync(ImportFinishRequest table, IEnumerable<LeaseInfo> leases, CancellationToken token)
+    {
+        foreach (LeaseInfo[] part in leases.Chunk(LeasesPerRequest))
+            await FinishAsync(new ImportFinishRequest(table) { Leases = { part }, More = true }, token);
+        return await FinishAsync(table, token);
+    }
+
+    private Task<ImportStatus> FinishAsync(ImportFinishRequest request, CancellationToken token) =>
+        _runner.WriteAsync((invoker, options) => new Import.ImportClient(invoker).FinishAsync(request, options), token);
+
+    private async Task<ImportStatus> SendAsync<TRequest>(
+        Func<CallInvoker, CallOptions, AsyncDuplexStreamingCall<TRequest, ImportStatus>> open, IAsyncEnumerable<ImportedKey> keys,
+        Func<List<ImportedKey>, bool, TRequest> request, CancellationToken token)
+    {
+        using DuplexCall<TRequest, ImportStatus> call = _runner.Duplex(open, isWrite: true, token);
+        List<ImportedKey> part = [];
+        long bytes = 0;
+        await foreach (ImportedKey key in keys.WithCancellation(token))
+        {
+            if (bytes >= RequestBytes)
+            {
+                await call.AskAsync(request(part, true), token);
+                (part, bytes) = ([], 0);
+            }
+
+            part.Add(key);
+            bytes += key.CalculateSize();
+        }
+
+        return await call.AskAsync(request(part, false), token);
+    }
+}
