@@ -66,6 +66,7 @@ internal static class CommandLine
             SiteNodeCommands.Create(common),
             TopCommand.Create(common),
             BackupCommands.Create(common),
+            ImportCommands.Create(common),
             ContextCommands.Create(common, context),
             AccessCommands.Create(common),
             CertsCommand.Create(context),

@@ -16,6 +16,7 @@ let main argv =
           Tier.medium ObjectTests.tests
           Tier.medium LockTests.tests
           HeldLockTests.tests
+          ImportTests.tests
           Tier.long ProgramTests.tests
           Tier.long KubernetesTests.tests ]
 

@@ -80,7 +80,7 @@ type Background(file: string, arguments: string list) =
 let etcdCommand = Environment.GetEnvironmentVariable "REGATTA_TEST_ETCD" |> Option.ofObj |> Option.defaultValue "etcd"
 
 /// etcd in a process of its own, with its data in memory if the machine has such a directory: the tests compare answers, not speed.
-type EtcdServer(ports: Ports) =
+type EtcdServer(ports: Ports, ?more: string list) =
     let root = if Directory.Exists "/dev/shm" then "/dev/shm" else Path.GetTempPath()
     let directory = Path.Combine(root, $"regatta-test-etcd-{Guid.NewGuid():N}")
     let clients, peers = $"http://127.0.0.1:{ports.Clients}", $"http://127.0.0.1:{ports.Raft}"
@@ -99,7 +99,8 @@ type EtcdServer(ports: Ports) =
           "--initial-cluster"
           $"default={peers}"
           "--log-level"
-          "error" ]
+          "error"
+          yield! defaultArg more [] ]
 
     let start = ProcessStartInfo(etcdCommand, arguments, RedirectStandardError = true, RedirectStandardOutput = true)
     let server = nonNull (Process.Start start)

@@ -1,0 +1,119 @@
+using Grpc.Core;
+using Microsoft.Extensions.Logging.Abstractions;
+using Regatta.Cli.Running;
+using Regatta.Client;
+using Regatta.Protocol.Channels;
+using Regatta.Protocol.Etcd;
+using Regatta.Security;
+
+namespace Regatta.Cli.Imports;
+
+/// <summary>
+/// Runs read-only calls at the members of one etcd cluster, with a deadline, failover and a login. Failures are
+/// <see cref="EtcdException"/>s. Thread-safe.
+/// </summary>
+/// <param name="options">The endpoints, certificates, timeout and clock.</param>
+/// <param name="login">Null: etcd needs no password.</param>
+internal sealed class EtcdConnection(ClientOptions options, AuthenticateRequest? login) : IDisposable
+{
+    private readonly ChannelSet _members = new(
+        [.. options.Endpoints.Select(member => new UriBuilder(
+            member.UsesTls ?? options.Certificates is not null ? Uri.UriSchemeHttps : Uri.UriSchemeHttp, member.Host, member.Port).Uri)],
+        new ChannelSettings
+        {
+            ConnectTimeout = options.ConnectTimeout,
+            PingDelay = TimeSpan.FromSeconds(30),
+            PingTimeout = TimeSpan.FromSeconds(20),
+            // etcd sends up to 1,000 revisions in one message.
+            MaxReceiveBytes = null,
+            StreamWindowBytes = 4 << 20,
+            Clock = options.Clock,
+            Certificates = options.Certificates is { } files
+                ? new CertificateStore(files, options.Clock, NullLogger.Instance)
+                : CertificateStore.OfSystem,
+        });
+
+    private volatile string? _token;
+
+    /// <summary>Tries each member, and logs in again if the token has expired.</summary>
+    public async Task<TReply> CallAsync<TReply>(Func<CallInvoker, CallOptions, AsyncUnaryCall<TReply>> call, CancellationToken token)
+    {
+        for (int attempts = 0; ; attempts++)
+        {
+            ChannelRoute member = _members.Current;
+            try
+            {
+                if (login is not null && _token is null)
+                    _token = (await new Auth.AuthClient(member.Invoker).AuthenticateAsync(login, Limited(token))).Token;
+                using AsyncUnaryCall<TReply> running = call(member.Invoker, Limited(token));
+                return await running;
+            }
+            catch (RpcException e)
+            {
+                if (Failure(e, member, token) is var failure && (!failure.IsTransient || attempts == _members.Count))
+                    throw failure;
+            }
+        }
+    }
+
+    /// <summary>Opens a watch stream at the member that has answered the last call, with that call's token.</summary>
+    /// <returns>The stream, and a function that translates its errors.</returns>
+    public (AsyncDuplexStreamingCall<WatchRequest, WatchResponse> Stream, Func<RpcException, EtcdException> Failure) Watch(
+        CancellationToken token)
+    {
+        ChannelRoute member = _members.Current;
+        return (new Watch.WatchClient(member.Invoker).Watch(Options(token)), e => Failure(e, member, token));
+    }
+
+    public void Dispose() => _members.Dispose();
+
+    private CallOptions Limited(CancellationToken token) =>
+        Options(token).WithDeadline((options.Clock.GetUtcNow() + options.Timeout).UtcDateTime);
+
+    private CallOptions Options(CancellationToken token)
+    {
+        // A member that is cut off from its cluster must end a watch, not stay silent.
+        Metadata headers = new() { { "hasleader", "true" } };
+        if (_token is { } known)
+            headers.Add("token", known);
+        return new CallOptions(headers, cancellationToken: token);
+    }
+
+    /// <exception cref="OperationCanceledException">The caller has cancelled the call.</exception>
+    private EtcdException Failure(RpcException e, ChannelRoute member, CancellationToken token)
+    {
+        token.ThrowIfCancellationRequested();
+        bool isExpired = login is not null
+            && e.Status.Detail is "etcdserver: invalid auth token" or "etcdserver: revision of auth store is old";
+        bool isDown = BrokenCall.Broke(e) || e.StatusCode is StatusCode.Unavailable or StatusCode.DeadlineExceeded or StatusCode.Cancelled;
+        if (isExpired)
+            _token = null;
+        if (isDown)
+            _members.Leave(member);
+        string reason = BrokenCall.Cause(e) ?? (e.Status.Detail.Length > 0 ? e.Status.Detail : e.StatusCode.ToString());
+        return new(e.StatusCode, $"etcd at {options.Endpoints[member.Index]}: {reason}") { IsTransient = isExpired || isDown };
+    }
+}
+
+/// <summary>A call to etcd has failed.</summary>
+internal sealed class EtcdException(StatusCode status, string message) : Exception(message)
+{
+    public StatusCode Status => status;
+
+    /// <summary>The same call may succeed later.</summary>
+    public bool IsTransient { get; init; }
+
+    /// <summary>The error for the operator.</summary>
+    public CommandException ForCommand() => IsTransient
+        ? new(ExitCode.Unreachable, Message, "check --from; with TLS also --from-cacert, --from-cert and --from-key")
+        : new(ExitCode.Failed, Message, status is StatusCode.PermissionDenied or StatusCode.Unauthenticated or StatusCode.InvalidArgument
+            ? "--from-user and --from-password-file must name a user who may read all keys"
+            : "");
+}
+
+/// <summary>The import cannot get the revisions after the one that it has: it needs a new first state.</summary>
+internal sealed class HistoryLostException(string message) : Exception(message)
+{
+    /// <summary>The revision at which etcd was compacted; 0: not known.</summary>
+    public long Compacted { get; init; }
+}

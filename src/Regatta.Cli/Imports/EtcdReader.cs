@@ -1,0 +1,227 @@
+using System.Collections.Concurrent;
+using System.Runtime.CompilerServices;
+using Google.Protobuf;
+using Grpc.Core;
+using Regatta.Cli.Running;
+using Regatta.Protocol.Etcd;
+
+namespace Regatta.Cli.Imports;
+
+/// <summary>
+/// Reads the keys, changes and leases of one etcd cluster. It never writes there. Throws <see cref="EtcdException"/>, and
+/// <see cref="HistoryLostException"/> for a revision that etcd has compacted. For one caller at a time.
+/// </summary>
+internal sealed class EtcdReader(EtcdConnection etcd)
+{
+    private const int PageBytes = 4 << 20;
+    private const int FirstPageKeys = 100;
+
+    /// <summary>Pages are large, because etcd counts all remaining keys for each.</summary>
+    private const int MostPageKeys = 10_000;
+
+    /// <summary>Size at which a batch of changes ends with its revision.</summary>
+    private const int BatchBytes = 1 << 20;
+
+    private const int LeasesAtOnce = 64;
+
+    private static readonly ByteString Zero = ByteString.CopyFrom(0);
+
+    private ulong? _cluster;
+
+    /// <summary>Names the cluster, after the first <see cref="RevisionAsync"/>.</summary>
+    public string Source => $"etcd cluster {_cluster:x}";
+
+    /// <summary>etcd's newest revision. Linearizable.</summary>
+    public async Task<long> RevisionAsync(CancellationToken token) =>
+        (await RangeAsync(new RangeRequest { Key = Zero, CountOnly = true }, token)).Header.Revision;
+
+    /// <summary>The oldest revision from <paramref name="wanted"/> on that etcd can still read.</summary>
+    public async Task<long> OldestAsync(long wanted, CancellationToken token)
+    {
+        try
+        {
+            await RangeAsync(new RangeRequest { Key = Zero, CountOnly = true, Revision = wanted }, token);
+        }
+        catch (HistoryLostException)
+        {
+            try
+            {
+                await ChangesAsync(wanted, wanted + 1, withPrevious: false, token).AnyAsync(token);
+            }
+            catch (HistoryLostException e) when (e.Compacted > 0)
+            {
+                // Only a watch is told that revision.
+                return e.Compacted;
+            }
+        }
+
+        return wanted;
+    }
+
+    /// <summary>All keys at a revision, in order and in pages.</summary>
+    public async IAsyncEnumerable<IReadOnlyList<KeyValue>> KeysAsync(long revision, [EnumeratorCancellation] CancellationToken token)
+    {
+        RangeRequest request = new() { Key = Zero, RangeEnd = Zero, Revision = revision, Limit = FirstPageKeys };
+        while (true)
+        {
+            RangeResponse page;
+            try
+            {
+                page = await RangeAsync(request, token);
+            }
+            catch (EtcdException e) when (e.Status == StatusCode.ResourceExhausted && request.Limit > FirstPageKeys)
+            {
+                // The values have become much larger.
+                request.Limit = FirstPageKeys;
+                continue;
+            }
+
+            yield return page.Kvs;
+            if (!page.More)
+                yield break;
+            request.Key = ByteString.CopyFrom([.. page.Kvs[^1].Key.Span, 0]);
+            request.Limit = Math.Clamp(request.Limit * PageBytes / page.CalculateSize(), 1, Math.Min(4 * request.Limit, MostPageKeys));
+        }
+    }
+
+    /// <summary>The changes of all revisions after one and up to another, in batches of complete revisions without a gap.</summary>
+    /// <param name="withPrevious">The events have the records that they replace.</param>
+    public async IAsyncEnumerable<IReadOnlyList<Event>> ChangesAsync(
+        long after, long until, bool withPrevious, [EnumeratorCancellation] CancellationToken token)
+    {
+        if (after >= until)
+            yield break;
+        List<Event> batch = [];
+        (long last, long bytes) = (after, 0);
+        // Not from after + 1: if etcd has compacted exactly that revision, older versions leave out its deletions in silence.
+        WatchCreateRequest request = new() { Key = Zero, RangeEnd = Zero, StartRevision = after, PrevKv = withPrevious };
+        await foreach ((WatchResponse response, bool hasNext) in WatchAsync(request, token))
+        {
+            foreach (Event change in response.Events.Where(change => change.Kv.ModRevision > after && change.Kv.ModRevision <= until))
+            {
+                long revision = change.Kv.ModRevision;
+                if (revision != last && revision != last + 1)
+                    throw new HistoryLostException($"etcd has sent revision {revision} after revision {last}");
+                if (revision != last && bytes >= BatchBytes)
+                {
+                    yield return batch;
+                    (batch, bytes) = ([], 0);
+                }
+
+                batch.Add(change);
+                (last, bytes) = (revision, bytes + change.CalculateSize());
+            }
+
+            bool isDone = response.Events.Any(change => change.Kv.ModRevision >= until);
+            if (isDone && last < until)
+                throw new HistoryLostException($"etcd has left out revision {last + 1}");
+            // A response has complete revisions. Those that have arrived meanwhile share a batch, and so a commit.
+            if (batch.Count > 0 && (isDone || !hasNext))
+            {
+                yield return batch;
+                (batch, bytes) = ([], 0);
+            }
+
+            if (isDone)
+                yield break;
+        }
+    }
+
+    /// <summary>The ids of all leases.</summary>
+    public async Task<IEnumerable<long>> LeasesAsync(CancellationToken token)
+    {
+        // The member answers from its own state, which a linearizable read brings up to date.
+        await RevisionAsync(token);
+        LeaseLeasesResponse all = await etcd.CallAsync(
+            static (invoker, options) => new Lease.LeaseClient(invoker).LeaseLeasesAsync(new(), options), token);
+        return all.Leases.Select(static lease => lease.ID);
+    }
+
+    /// <summary>The full time in seconds of those leases that still exist.</summary>
+    public async Task<IReadOnlyDictionary<long, long>> TtlsAsync(IEnumerable<long> leases, CancellationToken token)
+    {
+        ConcurrentDictionary<long, long> ttls = new();
+        ParallelOptions parallel = new() { MaxDegreeOfParallelism = LeasesAtOnce, CancellationToken = token };
+        await Parallel.ForEachAsync(leases.Where(static id => id != 0).Distinct(), parallel, async (id, asking) =>
+        {
+            LeaseTimeToLiveResponse lease = await etcd.CallAsync(
+                (invoker, options) => new Lease.LeaseClient(invoker).LeaseTimeToLiveAsync(new() { ID = id }, options), asking);
+            if (lease.GrantedTTL > 0)
+                ttls[id] = lease.GrantedTTL;
+        });
+        return ttls;
+    }
+
+    /// <summary>Endless. With each response: whether the next one has arrived already.</summary>
+    private async IAsyncEnumerable<(WatchResponse Response, bool HasNext)> WatchAsync(
+        WatchCreateRequest request, [EnumeratorCancellation] CancellationToken token)
+    {
+        // Finds a member that works, and renews the token.
+        await RevisionAsync(token);
+        var (stream, failure) = etcd.Watch(token);
+        Task<WatchResponse> next = NextAsync(new WatchRequest { CreateRequest = request });
+        try
+        {
+            while (true)
+            {
+                WatchResponse response = await next;
+                next = NextAsync(request: null);
+                yield return (response, next.IsCompletedSuccessfully);
+            }
+        }
+        finally
+        {
+            stream.Dispose();
+            await ((Task)next).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+
+        async Task<WatchResponse> NextAsync(WatchRequest? request)
+        {
+            try
+            {
+                if (request is not null)
+                    await stream.RequestStream.WriteAsync(request, token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                return await stream.ResponseStream.MoveNext(token)
+                    ? Checked(stream.ResponseStream.Current)
+                    : throw new RpcException(new Status(StatusCode.Unavailable, "the watch has ended"));
+            }
+            catch (RpcException e)
+            {
+                throw failure(e);
+            }
+        }
+    }
+
+    private WatchResponse Checked(WatchResponse response)
+    {
+        if (response.CompactRevision is > 0 and var compacted)
+            throw new HistoryLostException($"etcd was compacted at revision {compacted}") { Compacted = compacted };
+        if (response.Canceled)
+            throw new RpcException(new Status(StatusCode.PermissionDenied, $"the watch was refused: {response.CancelReason}"));
+        Check(response.Header);
+        return response;
+    }
+
+    private async Task<RangeResponse> RangeAsync(RangeRequest request, CancellationToken token)
+    {
+        try
+        {
+            RangeResponse reply = await etcd.CallAsync((invoker, options) => new KV.KVClient(invoker).RangeAsync(request, options), token);
+            Check(reply.Header);
+            return reply;
+        }
+        catch (EtcdException e) when (e.Message.EndsWith("required revision has been compacted", StringComparison.Ordinal))
+        {
+            throw new HistoryLostException($"etcd has compacted revision {request.Revision}");
+        }
+    }
+
+    private void Check(ResponseHeader header)
+    {
+        if ((_cluster ??= header.ClusterId) != header.ClusterId)
+        {
+            throw new CommandException(
+                ExitCode.Failed, $"etcd cluster {header.ClusterId:x} has answered instead of {Source}", "--from must name one cluster");
+        }
+    }
+}
