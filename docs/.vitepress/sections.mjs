@@ -15,6 +15,7 @@ export const sections = {
     'docs/how-to/dotnet.md': '.NET',
     'docs/how-to/etcd.md': "etcd's clients",
     'docs/how-to/etcd-programs.md': "Patroni, Vault and others",
+    'docs/how-to/import-etcd.md': 'Move from etcd',
     'docs/how-to/go-regatta.md': 'Move from Go Regatta',
     'docs/how-to/install.md': 'Ways to install',
     'docs/how-to/services.md': 'Nodes as services',

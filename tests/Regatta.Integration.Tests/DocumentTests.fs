@@ -137,6 +137,9 @@ let private leaderSiteLost =
 
 let private etcd = withExampleNodes "the commands of docs/how-to/etcd.md use etcdctl at two sites" "docs/how-to/etcd.md"
 
+let private import =
+    withExampleNodes "the commands of docs/how-to/import-etcd.md move a running etcd into a table" "docs/how-to/import-etcd.md"
+
 let private operator =
     withExampleNodes
         "the commands of docs/tutorials/operator.md check a site, back it up, restart a node and take back a mistake"
@@ -242,7 +245,7 @@ let tests =
         "documents"
         [ links
           Tier.medium leaderSiteLost
-          yield! List.map Tier.medium [ readme; quickstart; security; operations; undo; etcd; backups; restore; leakedKey ]
+          yield! List.map Tier.medium [ readme; quickstart; security; operations; undo; etcd; import; backups; restore; leakedKey ]
           yield! List.map Tier.medium nodeEmergencies
           Builds.exclusive developer
           yield! List.map Tier.long [ operator; evaluator; copies ] ]
