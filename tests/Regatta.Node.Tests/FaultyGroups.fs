@@ -242,9 +242,8 @@ type FaultyHost(inner: IGroupHost) =
         member _.DiskShortage = inner.DiskShortage
         member _.Replaced = inner.Replaced
         member _.StageAsync(groupId, far, least, copied, token) = inner.StageAsync(groupId, far, least, copied, token)
-        member _.StageRecordsAsync(groupId, revision, epoch, pages, token) = inner.StageRecordsAsync(groupId, revision, epoch, pages, token)
         member _.OpenReplaced replaced = inner.OpenReplaced replaced
-        member _.BuildAsync(incarnation, revision, pairs, token) = inner.BuildAsync(incarnation, revision, pairs, token)
+        member _.BuildAsync(incarnation, revision, epoch, pages, token) = inner.BuildAsync(incarnation, revision, epoch, pages, token)
         member _.CopyAsync(groupId, leastRevision, token) = inner.CopyAsync(groupId, leastRevision, token)
 
         member host.ServeFilesAsync(asker, groupId, call, request, token) =

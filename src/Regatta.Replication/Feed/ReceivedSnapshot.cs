@@ -1,6 +1,7 @@
 using System.Buffers.Binary;
 using Google.Protobuf;
 using Grpc.Core;
+using Regatta.Core;
 using Regatta.Protocol.Compression;
 using Regatta.Protocol.Mvcc;
 
@@ -16,6 +17,7 @@ public sealed class ReceivedSnapshot : IDisposable
     private const int LargestRecord = 66 << 20;
 
     private const ulong HighestRevision = 1L << 53;
+    private const int PageBytes = 1 << 20;
 
     private readonly FileStream _file;
 
@@ -52,6 +54,24 @@ public sealed class ReceivedSnapshot : IDisposable
             snapshot.Dispose();
             throw;
         }
+    }
+
+    /// <summary>Reads the records from the start, in pages of about 1 MiB. A key may be repeated.</summary>
+    /// <param name="revision">The create and mod revision of every key: the format has none.</param>
+    public IEnumerable<IReadOnlyList<LoadedRecord>> Pages(long revision, CancellationToken cancellationToken)
+    {
+        List<LoadedRecord> page = [];
+        long bytes = 0;
+        foreach ((ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value) in Pairs(cancellationToken))
+        {
+            page.Add(new LoadedRecord(new KeyRecord(key, new RecordHeader(revision, revision, Version: 1), value), LeaseTtl: 0));
+            if ((bytes += key.Length + value.Length) < PageBytes)
+                continue;
+            yield return page;
+            (page, bytes) = ([], 0);
+        }
+
+        yield return page;
     }
 
     /// <summary>Reads the keys and values from the start. A key may be repeated.</summary>

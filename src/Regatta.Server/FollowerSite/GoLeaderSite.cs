@@ -119,7 +119,10 @@ internal sealed class GoLeaderSite(
     private async Task<BuiltSnapshot> BuildAsync(ServedTable table, CancellationToken cancellationToken)
     {
         using ReceivedSnapshot snapshot = await SnapshotAsync(table, cancellationToken);
-        return await groups.BuildAsync(table.Incarnation, snapshot.Revision!.Value, snapshot.Pairs(cancellationToken), cancellationToken);
+        long revision = snapshot.Revision!.Value;
+        return await groups.BuildAsync(
+            table.Incarnation, revision, epoch: default, snapshot.Pages(revision, cancellationToken).ToAsyncEnumerable(),
+            cancellationToken);
     }
 
     private ServedTable Find(string name, Incarnation? incarnation) =>

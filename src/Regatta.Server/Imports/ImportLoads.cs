@@ -11,6 +11,7 @@ using Regatta.Server.Members;
 using Regatta.Server.Options;
 using Regatta.Tables;
 using Regatta.Tables.Hosting;
+using Regatta.Tables.Snapshots;
 
 namespace Regatta.Server.Imports;
 
@@ -76,8 +77,16 @@ internal sealed partial class ImportLoads(
         // A store that was never compacted is imported with its whole history, so a watch can start at revision 1.
         TableCommand fill = restore.First == 1
             ? new ReplicatedBatch(incarnation, 0, [epoch == default ? new DummyCommand() : new EpochCommand(epoch, incarnation)])
-            : await groups.StageRecordsAsync(group.GroupId, restore.First, epoch, pages, cancellationToken);
+            : await StageAsync();
         await TableRestores.ReachAsync(group, restore.First, () => group.ProposeAsync(fill, cancellationToken).AsTask(), cancellationToken);
+
+        async Task<InstallCommand> StageAsync()
+        {
+            using BuiltSnapshot files = await groups.BuildAsync(incarnation, restore.First, epoch, pages, cancellationToken);
+            return await groups.StageAsync(
+                group.GroupId, new OfferedFiles(files.Manifest, files.ReadAsync).AnswerAsync, restore.First, copied: null,
+                cancellationToken);
+        }
     }
 
     private async IAsyncEnumerable<IReadOnlyList<LoadedRecord>> PagesAsync(

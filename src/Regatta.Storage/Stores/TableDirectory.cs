@@ -16,31 +16,21 @@ internal static class TableDirectory
     // RocksDB first creates a checkpoint under another name next to the given one.
     private const string CheckpointTemporary = Creating + ".tmp";
 
-    private const int BatchBytes = 1 << 20;
-
-    /// <param name="records">The content at <paramref name="applied"/>. The changelog is empty.</param>
-    internal static void Create(string directory, AppliedState applied, IEnumerable<KeyRecord> records, StorageEnvironment environment)
+    internal static void Create(string directory, Incarnation incarnation, StorageEnvironment environment)
     {
         string staging = Stage(directory);
+        var empty = new AppliedState(0, 0, 0, incarnation, default);
         using (TableDatabase database = TableDatabase.Open(staging, environment, create: true))
         {
             using DatabaseLease lease = database.Lease();
             var batch = new TableBatch(database, static _ => { });
-            try
-            {
-                Fill(batch, records);
-                StoredState.Put(batch, applied, hasHistory: false);
-                database.Write(batch.Handle);
-            }
-            finally
-            {
-                batch.Destroy();
-            }
-
+            StoredState.Put(batch, empty, hasHistory: false);
+            database.Write(batch.Handle);
+            batch.Destroy();
             database.Flush();
         }
 
-        FlushedFile.Write(staging, applied);
+        FlushedFile.Write(staging, empty);
         DurableFile.MoveDirectory(staging, directory);
     }
 
@@ -72,22 +62,6 @@ internal static class TableDirectory
         foreach (string directory in Directory.EnumerateDirectories(parent))
             if (unfinished.Any(suffix => directory.EndsWith(suffix, StringComparison.Ordinal)))
                 Remove(directory);
-    }
-
-    /// <summary>Writes the records in parts. The last part stays in the batch.</summary>
-    private static void Fill(TableBatch batch, IEnumerable<KeyRecord> records)
-    {
-        long bytes = 0;
-        batch.Begin();
-        foreach (KeyRecord record in records)
-        {
-            batch.Put(record.Key.Span, record.Header, record.Value.Span);
-            bytes += record.Key.Length + record.Value.Length;
-            if (bytes < BatchBytes) continue;
-            batch.Database.Write(batch.Handle);
-            batch.Begin();
-            bytes = 0;
-        }
     }
 
     // Not synced: the next start deletes leftovers.

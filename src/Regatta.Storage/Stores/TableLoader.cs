@@ -26,7 +26,7 @@ public sealed class TableLoader : IDisposable
         _incarnation = incarnation;
     }
 
-    /// <param name="records">Of keys that were not added before.</param>
+    /// <param name="records">A key without a lease may be repeated; its last record counts.</param>
     public void Add(IEnumerable<LoadedRecord> records) => Write(batch =>
     {
         foreach (((ReadOnlyMemory<byte> key, RecordHeader header, ReadOnlyMemory<byte> value), long ttl) in records)
@@ -42,7 +42,8 @@ public sealed class TableLoader : IDisposable
     /// <param name="revision">At least that of every record.</param>
     public void Complete(long revision, SiteEpoch epoch, string directory)
     {
-        ChainHash chain = ChainHash.Next(ChainHash.Seed(_incarnation), revision, []);
+        // The changes up to the revision are not known, so the chain begins here. No other state has it.
+        ChainHash chain = ChainHash.Next(ChainHash.Seed(_incarnation), revision, Guid.NewGuid().ToByteArray());
         AppliedState state = new(0, 0, revision, _incarnation, chain) { Epoch = epoch };
         Write(batch => StoredState.Put(batch, state, hasHistory: false));
         using DatabaseLease lease = _database.Lease();

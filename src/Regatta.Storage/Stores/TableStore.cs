@@ -134,7 +134,7 @@ public sealed class TableStore : ITableStore, IDisposable
     {
         ArgumentNullException.ThrowIfNull(environment);
         string full = Path.GetFullPath(directory);
-        if (!System.IO.Directory.Exists(full)) Create(full, new AppliedState(0, 0, 0, incarnation, default), [], environment);
+        if (!System.IO.Directory.Exists(full)) TableDirectory.Create(full, incarnation, environment);
         AppliedState flushed = FlushedFile.Read(full);
         if (flushed.Incarnation != incarnation)
             throw new StorageRefusedException(
@@ -155,12 +155,6 @@ public sealed class TableStore : ITableStore, IDisposable
             throw;
         }
     }
-
-    /// <summary>Creates a closed table with an empty changelog. The directory must not exist; it is created atomically.</summary>
-    /// <param name="records">The content at <paramref name="applied"/>, in any order. The last record of a key counts.</param>
-    /// <exception cref="StorageException">The disk cannot be written.</exception>
-    public static void Create(string directory, AppliedState applied, IEnumerable<KeyRecord> records, StorageEnvironment environment) =>
-        TableDirectory.Create(Path.GetFullPath(directory), applied, records, environment);
 
     /// <summary>
     /// Assigns a snapshot of another site to an index of this group's log. The table in <paramref name="directory"/> must be closed.

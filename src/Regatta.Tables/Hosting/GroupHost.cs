@@ -175,22 +175,13 @@ public sealed class GroupHost : IGroupHost
         _staging.StageAsync(groupId, remote, leastRevision, copied, cancellationToken);
 
     public Task<BuiltSnapshot> BuildAsync(
-        Incarnation incarnation, long revision, IEnumerable<KeyValuePair<ReadOnlyMemory<byte>, ReadOnlyMemory<byte>>> pairs,
-        CancellationToken cancellationToken)
-    {
-        RecordHeader header = new(revision, revision, Version: 1);
-        IEnumerable<KeyRecord> records = pairs.Select(pair => DiskShortage is { } shortage
-            ? throw new IOException($"there is no room for the table's files: {shortage}")
-            : new KeyRecord(pair.Key, header, pair.Value));
-        return Task.Run(
-            () => BuiltSnapshot.Of(_directory.ScratchPath, incarnation, revision, records, _environment, cancellationToken),
-            cancellationToken);
-    }
-
-    public Task<InstallCommand> StageRecordsAsync(
-        long groupId, long revision, SiteEpoch epoch, IAsyncEnumerable<IReadOnlyList<LoadedRecord>> pages,
-        CancellationToken cancellationToken) =>
-        _staging.StageRecordsAsync(groupId, revision, epoch, pages, cancellationToken);
+        Incarnation incarnation, long revision, SiteEpoch epoch, IAsyncEnumerable<IReadOnlyList<LoadedRecord>> pages,
+        CancellationToken cancellationToken) => BuiltSnapshot.OfAsync(
+            _directory.ScratchPath, incarnation, revision, epoch,
+            pages.Select(page => DiskShortage is { } shortage
+                ? throw new IOException($"there is no room for the table's files: {shortage}")
+                : page),
+            _environment, cancellationToken);
 
     public Task<TableCopy> CopyAsync(long groupId, long leastRevision, CancellationToken cancellationToken) =>
         _server.CopyAsync(groupId, leastRevision, cancellationToken);

@@ -94,24 +94,13 @@ public interface IGroupHost : IAsyncDisposable
         long groupId, RemoteSiteCall remote, long leastRevision, Incarnation? copied, CancellationToken cancellationToken);
 
     /// <summary>Builds the files of a table from its content, for <see cref="StageAsync"/>. The caller disposes them.</summary>
-    /// <param name="revision">The table's revision, 1 or more. It is also the create and mod revision of every key.</param>
-    /// <param name="pairs">Keys and values in any order. The last value of a key counts.</param>
+    /// <param name="revision">The table's revision: 1 or more, and at least that of every record. Its history begins after it.</param>
+    /// <param name="epoch">The site epoch of that state.</param>
+    /// <param name="pages">The records in any order. A key without a lease may be repeated; its last record counts.</param>
     /// <exception cref="IOException">Disk space is low.</exception>
     /// <exception cref="StorageException">The disk cannot be written.</exception>
     Task<BuiltSnapshot> BuildAsync(
-        Incarnation incarnation, long revision, IEnumerable<KeyValuePair<ReadOnlyMemory<byte>, ReadOnlyMemory<byte>>> pairs,
-        CancellationToken cancellationToken);
-
-    /// <summary>
-    /// As <see cref="StageAsync"/>, but builds the snapshot from records. Its history begins after <paramref name="revision"/>.
-    /// </summary>
-    /// <param name="revision">The revision of the records' state, 1 or more.</param>
-    /// <param name="epoch">The site epoch of that state.</param>
-    /// <param name="pages">All records, each key once.</param>
-    /// <exception cref="IOException">This node's disk is nearly full, or has failed.</exception>
-    /// <exception cref="ObjectDisposedException">The group does not run on this node.</exception>
-    Task<InstallCommand> StageRecordsAsync(
-        long groupId, long revision, SiteEpoch epoch, IAsyncEnumerable<IReadOnlyList<LoadedRecord>> pages,
+        Incarnation incarnation, long revision, SiteEpoch epoch, IAsyncEnumerable<IReadOnlyList<LoadedRecord>> pages,
         CancellationToken cancellationToken);
 
     /// <summary>

@@ -9,7 +9,6 @@ using Regatta.Storage.DataDirectory;
 using Regatta.Storage.Files;
 using Regatta.Storage.Rocks;
 using Regatta.Storage.Stores;
-using Regatta.Tables.Disks;
 using Regatta.Tables.Groups;
 using Regatta.Tables.Snapshots;
 using Regatta.Transport;
@@ -38,39 +37,15 @@ internal sealed partial class SnapshotStaging(
     public Task DrainAsync() => Task.WhenAll(_staging.Values);
 
     /// <inheritdoc cref="IGroupHost.StageAsync"/>
-    public Task<InstallCommand> StageAsync(
-        long groupId, RemoteSiteCall remote, long leastRevision, Incarnation? copied, CancellationToken cancellationToken) =>
-        StageAsync(groupId, (slot, token) => StageHereAsync(slot, remote, leastRevision, copied, token), cancellationToken);
-
-    /// <inheritdoc cref="IGroupHost.StageRecordsAsync"/>
-    public Task<InstallCommand> StageRecordsAsync(
-        long groupId, long revision, SiteEpoch epoch, IAsyncEnumerable<IReadOnlyList<LoadedRecord>> pages,
-        CancellationToken cancellationToken) =>
-        StageAsync(groupId, (slot, token) => BuildAsync(slot, revision, epoch, pages, token), cancellationToken);
-
-    /// <summary>Fetches a staged snapshot from another node in the background.</summary>
-    /// <returns>The node has the staged snapshot.</returns>
-    public bool StageFrom(long fromNode, long groupId, UInt128 files)
-    {
-        if (!groups.TryGetSlot(groupId, out GroupSlot? slot) || slot.Group is null || context.Members.Peer(fromNode) is not { } peer)
-            return false;
-        if (Holds(slot, files))
-            return true;
-        TaskCompletionSource done = new(TaskCreationOptions.RunContinuationsAsynchronously);
-        if (!stopping.IsCancellationRequested && _staging.TryAdd(groupId, done.Task))
-            _ = StageFromAsync(slot, peer, files, done);
-        return false;
-    }
-
-    private async Task<InstallCommand> StageAsync(
-        long groupId, Func<GroupSlot, CancellationToken, Task<InstallCommand>> stageHere, CancellationToken cancellationToken)
+    public async Task<InstallCommand> StageAsync(
+        long groupId, RemoteSiteCall remote, long leastRevision, Incarnation? copied, CancellationToken cancellationToken)
     {
         GroupSlot slot = groups.RunningSlot(groupId);
         CancellationToken dropped = slot.Dropped.Token;
         using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, dropped);
         try
         {
-            InstallCommand install = await stageHere(slot, ending.Token).ConfigureAwait(false);
+            InstallCommand install = await StageHereAsync(slot, remote, leastRevision, copied, ending.Token).ConfigureAwait(false);
             await SpreadAsync(slot, install, ending.Token).ConfigureAwait(false);
             return install;
         }
@@ -85,39 +60,18 @@ internal sealed partial class SnapshotStaging(
         }
     }
 
-    /// <summary>Builds the snapshot in the scratch directory, which the next start empties.</summary>
-    private async Task<InstallCommand> BuildAsync(
-        GroupSlot slot, long revision, SiteEpoch epoch, IAsyncEnumerable<IReadOnlyList<LoadedRecord>> pages,
-        CancellationToken cancellationToken)
+    /// <summary>Fetches a staged snapshot from another node in the background.</summary>
+    /// <returns>The node has the staged snapshot.</returns>
+    public bool StageFrom(long fromNode, long groupId, UInt128 files)
     {
-        GroupSpec spec = slot.Spec!;
-        string root = Path.Combine(directory.ScratchPath, $"build{spec.GroupId}");
-        (string loading, string built) = (Path.Combine(root, "loading"), Path.Combine(root, "state"));
-        await slot.Staging.WaitAsync(cancellationToken).ConfigureAwait(false);
-        try
-        {
-            using (TableLoader loader = new(loading, spec.Incarnation, environment))
-            {
-                await foreach (IReadOnlyList<LoadedRecord> page in pages.WithCancellation(cancellationToken).ConfigureAwait(false))
-                {
-                    if (context.Disk.Level != DiskLevel.Normal)
-                        throw new IOException($"this node's disk has only {context.Disk.FreeBytes >> 20} MiB free; free disk space");
-                    await Task.Run(() => loader.Add(page), cancellationToken).ConfigureAwait(false);
-                }
-
-                await Task.Run(() => loader.Complete(revision, epoch, built), cancellationToken).ConfigureAwait(false);
-            }
-
-            SnapshotManifest manifest = await Task.Run(
-                () => SnapshotManifest.Of(Guid.Empty, built, static () => 0, cancellationToken), cancellationToken).ConfigureAwait(false);
-            return Stage(slot, StagedSnapshot.HashOf(manifest), built);
-        }
-        finally
-        {
-            slot.Staging.Release();
-            if (Directory.Exists(root))
-                Directory.Delete(root, recursive: true);
-        }
+        if (!groups.TryGetSlot(groupId, out GroupSlot? slot) || slot.Group is null || context.Members.Peer(fromNode) is not { } peer)
+            return false;
+        if (Holds(slot, files))
+            return true;
+        TaskCompletionSource done = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        if (!stopping.IsCancellationRequested && _staging.TryAdd(groupId, done.Task))
+            _ = StageFromAsync(slot, peer, files, done);
+        return false;
     }
 
     private async Task<InstallCommand> StageHereAsync(
@@ -176,7 +130,7 @@ internal sealed partial class SnapshotStaging(
         }
     }
 
-    /// <param name="copied">As for <see cref="IGroupHost.StageAsync"/>.</param>
+    /// <param name="copied">As for <see cref="StageAsync"/>.</param>
     /// <param name="check">Validates the fetched snapshot; throws to reject it.</param>
     private async Task<InstallCommand> FetchStateAsync(
         GroupSlot slot, IPeer peer, SnapshotOpenRequest wanted, Incarnation? copied, Action<FetchedSnapshot> check,
@@ -210,17 +164,9 @@ internal sealed partial class SnapshotStaging(
             throw;
         }
 
-        InstallCommand install = Stage(slot, fetched.Files, paths.State);
+        (slot.State ?? throw GroupSet.NotRunning(spec.GroupId)).Stage(fetched.Files, paths.State);
         paths.Remove();
-        return install;
-    }
-
-    /// <summary>Moves a complete state to the group's staged snapshots.</summary>
-    private InstallCommand Stage(GroupSlot slot, UInt128 files, string state)
-    {
-        GroupSpec spec = slot.Spec!;
-        (slot.State ?? throw GroupSet.NotRunning(spec.GroupId)).Stage(files, state);
-        InstallCommand install = slot.State.InstallOf(files) ?? throw GroupSet.NotRunning(spec.GroupId);
+        InstallCommand install = slot.State.InstallOf(fetched.Files) ?? throw GroupSet.NotRunning(spec.GroupId);
         LogStaged(spec.Name, spec.GroupId, install.Revision);
         return install;
     }

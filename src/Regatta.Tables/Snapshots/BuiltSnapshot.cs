@@ -6,7 +6,7 @@ using Regatta.Storage.Stores;
 namespace Regatta.Tables.Snapshots;
 
 /// <summary>
-/// The files of a table that this node has built from keys and values, to be staged as <see cref="OfferedFiles"/>. Disposing deletes them.
+/// The files of a table that this node has built from records, to be staged as <see cref="OfferedFiles"/>. Disposing deletes them.
 /// Thread-safe.
 /// </summary>
 public sealed class BuiltSnapshot : IDisposable
@@ -28,21 +28,23 @@ public sealed class BuiltSnapshot : IDisposable
     public void Dispose() => Directory.Delete(_root, recursive: true);
 
     /// <param name="scratch">A directory that is emptied at every start.</param>
-    internal static BuiltSnapshot Of(
-        string scratch, Incarnation incarnation, long revision, IEnumerable<KeyRecord> records, StorageEnvironment environment,
-        CancellationToken cancellationToken)
+    internal static async Task<BuiltSnapshot> OfAsync(
+        string scratch, Incarnation incarnation, long revision, SiteEpoch epoch, IAsyncEnumerable<IReadOnlyList<LoadedRecord>> pages,
+        StorageEnvironment environment, CancellationToken cancellationToken)
     {
         Guid id = Guid.NewGuid();
         string root = Directory.CreateDirectory(Path.Combine(scratch, $"build{id:N}")).FullName;
         try
         {
-            string table = Path.Combine(root, "table");
-            // The changes up to the revision are not known, so the chain begins here.
-            ChainHash chain = ChainHash.Next(ChainHash.Seed(incarnation), revision, id.ToByteArray());
-            TableStore.Create(table, new AppliedState(0, 0, revision, incarnation, chain), records, environment);
-            using (TableStore store = TableStore.Open(table, incarnation, environment))
-                store.Checkpoint(FilesIn(root));
-            return new BuiltSnapshot(root, SnapshotManifest.Of(id, FilesIn(root), static () => 0, cancellationToken));
+            using (TableLoader loader = new(Path.Combine(root, "table"), incarnation, environment))
+            {
+                await foreach (IReadOnlyList<LoadedRecord> page in pages.WithCancellation(cancellationToken).ConfigureAwait(false))
+                    await Task.Run(() => loader.Add(page), cancellationToken).ConfigureAwait(false);
+                await Task.Run(() => loader.Complete(revision, epoch, FilesIn(root)), cancellationToken).ConfigureAwait(false);
+            }
+
+            return new BuiltSnapshot(root, await Task.Run(
+                () => SnapshotManifest.Of(id, FilesIn(root), static () => 0, cancellationToken), cancellationToken).ConfigureAwait(false));
         }
         catch
         {
