@@ -79,7 +79,7 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
         Method<TRequest, TResponse> method, ClientStreamingServerMethod<TRequest, TResponse>? handler)
     {
         GuardedMethod guarded = port.Method(method);
-        AddStream(method, new JsonRequests<TRequest>(), (sent, replies, call) =>
+        AddStream(method, (sent, replies, call) =>
             guarded.RunAsync(async () => await replies.WriteAsync(await handler!(new SentRequests<TRequest>(sent), call)), call));
     }
 

@@ -30,7 +30,8 @@ internal sealed class MaintenanceService(TableFeeds feeds, TableRestores restore
                 throw InfoFirst.ToException();
             try
             {
-                await restores.RestoreAsync(GrpcCall.Of(context), info.Table.ToStringUtf8(), ChunksAsync(requestStream, token), token);
+                await restores.RestoreGoBackupAsync(
+                    GrpcCall.Of(context), info.Table.ToStringUtf8(), ChunksAsync(requestStream, token), token);
             }
             catch (ServerException e) when (e.Error.Kind is ErrorKind.InvalidArgument or ErrorKind.FailedPrecondition
                 or ErrorKind.Unauthenticated or ErrorKind.PermissionDenied)

@@ -57,13 +57,14 @@ internal sealed partial class TableRestores(
     {
         Admit(call, table.Name);
         SnapshotManifest manifest = CopyMessages.Read(table.Files ?? throw ServerError.Invalid("the copy has no files").ToException());
-        return await RestoreAsync(table, manifest, read, cancellationToken);
+        return await InstallAsync(table, manifest, read, cancellationToken);
     }
 
     /// <summary>
-    /// Restores a backup in the format of Go Regatta, and replaces an existing table, as Go Regatta does. Errors as for the other overload.
+    /// Restores a backup in the format of Go Regatta, and replaces an existing table, as Go Regatta does.
+    /// Errors as <see cref="RestoreAsync"/>.
     /// </summary>
-    public async Task RestoreAsync(
+    public async Task RestoreGoBackupAsync(
         Call call, string name, IAsyncEnumerable<ReadOnlyMemory<byte>> chunks, CancellationToken cancellationToken)
     {
         Admit(call, name);
@@ -74,7 +75,7 @@ internal sealed partial class TableRestores(
         using BuiltSnapshot files = await groups.BuildAsync(
             catalogue.Incarnation, revision, epoch: default, backup.Pages(revision, cancellationToken).ToAsyncEnumerable(),
             cancellationToken);
-        await RestoreAsync(new RestoreTable { Name = name, Replace = true }, files.Manifest, files.ReadAsync, cancellationToken);
+        await InstallAsync(new RestoreTable { Name = name, Replace = true }, files.Manifest, files.ReadAsync, cancellationToken);
     }
 
     private void Admit(Call call, string name)
@@ -87,7 +88,7 @@ internal sealed partial class TableRestores(
             throw Elsewhere.ToException();
     }
 
-    private async Task<long> RestoreAsync(
+    private async Task<long> InstallAsync(
         RestoreTable table, SnapshotManifest manifest, Func<int, long, int, CancellationToken, Task<ReadOnlyMemory<byte>>> read,
         CancellationToken cancellationToken)
     {
