@@ -11,11 +11,17 @@ open Regatta.Security
 open Regatta.Testing
 open Regatta.Testing.Nodes
 
-let program () =
-    match Environment.GetEnvironmentVariable "REGATTA_TEST_GO_REGATTA" with
+[<Literal>]
+let private Variable = "REGATTA_TEST_GO_REGATTA"
+
+let private program () = nonNull (Environment.GetEnvironmentVariable Variable)
+
+/// A test with nodes of its own, which is skipped without the program. A skip from within a task would count as a failure.
+let drill (name: string) (body: Fleet -> Task<unit>) =
+    match Environment.GetEnvironmentVariable Variable with
     | null
-    | "" -> skiptest "left out: REGATTA_TEST_GO_REGATTA does not name the program of Go Regatta 0.5.2"
-    | path -> path
+    | "" -> testCase name (fun () -> skiptest $"left out: {Variable} does not name the program of Go Regatta 0.5.2")
+    | _ -> drill name body
 
 /// Runs its command backup or restore.
 let command (line: string) = Task.Run(fun () -> Machine.run patience (program ()) (line.Split ' '))

@@ -53,9 +53,11 @@ internal sealed class GoHandover(
             last = await AskAsync(() => DrainAsync(request.GiveUpTables, deadline));
             await begin();
         }
-        finally
+        catch
         {
+            // Only after a failure: otherwise a node that has not applied the epoch yet would forward its waiting writes.
             await HoldAsync(holds: false, CancellationToken.None);
+            throw;
         }
 
         return new FollowingResponse { Tables = { await Task.WhenAll(last.Select(one => RowAsync(one.Key, one.Value, deadline))) } };

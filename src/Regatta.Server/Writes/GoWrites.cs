@@ -16,7 +16,7 @@ internal sealed class GoWrites(
     IForwarder leaderSite, Sessions sessions, ServedTables tables, TableCatalogue catalogue, TableReconciler reconciler, TimeProvider time)
 {
     /// <summary>A hold ends by itself, because the node that asked for it may crash.</summary>
-    private static readonly TimeSpan LongestHold = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan LongestHold = TimeSpan.FromSeconds(30);
 
     private long _heldSince;
 
