@@ -503,6 +503,7 @@ let private security =
             let tls =
                 [ $"--listen-client-urls={plain},{secure}"
                   "--client-cert-auth"
+                  "--bcrypt-cost=4"
                   $"""--cert-file={file "etcd.crt"}"""
                   $"""--key-file={file "etcd.key"}"""
                   $"""--trusted-ca-file={file "ca.crt"}""" ]
@@ -511,7 +512,10 @@ let private security =
                 withScene 1 ports tls (fun scene ->
                     task {
                         let etcdctl (line: string) =
-                            Machine.must "etcdctl" [ $"--endpoints={plain}"; "--command-timeout=2m"; yield! line.Split ' ' ] |> ignore
+                            Machine.must
+                                "etcdctl"
+                                [ $"--endpoints={plain}"; "--command-timeout=2m"; "--dial-timeout=2m"; yield! line.Split ' ' ]
+                            |> ignore
 
                         putLeased scene.Etcd "a" (grant scene.Etcd 3000L)
 
@@ -538,7 +542,7 @@ let private security =
 
                         // A new password ends the user's tokens. The command needs one to ask for the lease.
                         let changed =
-                            "echo word | etcdctl --endpoints=$0 --command-timeout=2m --user=root:secret user passwd reader --interactive=false"
+                            "echo word | etcdctl --endpoints=$0 --command-timeout=2m --dial-timeout=2m --user=root:secret user passwd reader --interactive=false"
 
                         Machine.must "sh" [ "-c"; changed; plain ] |> ignore
                         let lease = scene.Ours.Kv.Range(RangeRequest(Key = text "a"), options ()).Kvs[0].Lease
