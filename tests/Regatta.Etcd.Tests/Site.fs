@@ -139,7 +139,6 @@ let isLoss (error: RpcException) =
     | StatusCode.Cancelled -> true
     | StatusCode.Unknown ->
         // The fate of a write.
-        [ "possibly due to previous leader failure"; "may or may not have been applied" ]
-        |> List.exists error.Status.Detail.Contains
+        [ "etcdserver: request timed out"; "may or may not have been applied" ] |> List.exists error.Status.Detail.Contains
     | StatusCode.Internal -> not (isNull error.Status.DebugException)
     | _ -> false

@@ -240,6 +240,22 @@ let private distant =
                 Expect.isFalse hasMore "the stream ends with its requests"
             }))
 
+let private timedOut =
+    Sites.test "a write that times out with an unknown outcome ends with a status that etcd's Go client does not repeat" (fun () ->
+        withDistantSites 1 (fun setRoundTrip sites ->
+            task {
+                use far = new EtcdClient(sites.Follower.Etcd)
+                let! _ = put far "key" "first"
+                setRoundTrip (TimeSpan.FromSeconds 20.)
+
+                try
+                    // Without a deadline of the client, api.default-deadline ends the call.
+                    let! _ = far.Kv.PutAsync(PutRequest(Key = text "key", Value = text "second")).ResponseAsync
+                    failtest "the write was answered"
+                with :? RpcException as e ->
+                    Expect.equal (e.StatusCode, e.Status.Detail) (StatusCode.Unknown, "etcdserver: request timed out") "the status"
+            }))
+
 let private monotonic =
     Sites.test "at a distant follower site a serializable read is not older than the linearizable read before it" (fun () ->
         withDistantSites 1 (fun setRoundTrip sites ->
@@ -363,4 +379,4 @@ let tests =
           future
           observe
           queue
-          Tier.medium (testList "sites" [ periodic; compacted; distant; monotonic; leaderless; cutOff ]) ]
+          Tier.medium (testList "sites" [ periodic; compacted; distant; timedOut; monotonic; leaderless; cutOff ]) ]

@@ -2,6 +2,7 @@ using Grpc.Core;
 using Regatta.Api.Messages;
 using Regatta.Api.Transport;
 using Regatta.Core;
+using Regatta.Protocol.Channels;
 using Regatta.Protocol.Etcd;
 using Regatta.Server;
 using Regatta.Server.Calls;
@@ -24,14 +25,14 @@ internal sealed class EtcdKvService(EtcdTable table, WritePipeline writes, ReadP
     public override async Task<PutResponse> Put(PutRequest request, ServerCallContext context)
     {
         ThrowOn(EtcdAdmission.Check(request));
-        WriteResult written = await writes.ExecuteAsync(GrpcCall.Of(context), table.Name, EtcdRequests.Put(request));
+        WriteResult written = await WriteAsync(EtcdRequests.Put(request), context);
         return EtcdReplies.Put(Commands.Replaced(written.Result), table.Header(written.Header));
     }
 
     public override async Task<DeleteRangeResponse> DeleteRange(DeleteRangeRequest request, ServerCallContext context)
     {
         ThrowOn(EtcdAdmission.Check(request));
-        WriteResult written = await writes.ExecuteAsync(GrpcCall.Of(context), table.Name, EtcdRequests.DeleteRange(request));
+        WriteResult written = await WriteAsync(EtcdRequests.DeleteRange(request), context);
         return EtcdReplies.DeleteRange((TxnOpResult.DeleteRange)((TxnResult)written.Result).Responses[0], table.Header(written.Header));
     }
 
@@ -41,7 +42,7 @@ internal sealed class EtcdKvService(EtcdTable table, WritePipeline writes, ReadP
         TxnCommand txn = EtcdRequests.Txn(request);
         if (!txn.IsReadOnly)
         {
-            WriteResult written = await writes.ExecuteAsync(GrpcCall.Of(context), table.Name, txn);
+            WriteResult written = await WriteAsync(txn, context);
             return EtcdReplies.Txn((TxnResult)written.Result, table.Header(written.Header));
         }
 
@@ -52,16 +53,27 @@ internal sealed class EtcdKvService(EtcdTable table, WritePipeline writes, ReadP
 
     /// <summary>Reads at earlier revisions are refused from now on. The disk space comes back by itself, see changelog.max-bytes.</summary>
     public override async Task<CompactionResponse> Compact(CompactionRequest request, ServerCallContext context) =>
-        new()
-        {
-            Header = table.Header(
-                (await writes.ExecuteAsync(GrpcCall.Of(context), table.Name, new CompactCommand(request.Revision))).Header),
-        };
+        new() { Header = table.Header((await WriteAsync(new CompactCommand(request.Revision), context)).Header) };
 
     private static void ThrowOn(ServerError? error)
     {
         if (error is not null)
             throw error.ToException();
+    }
+
+    /// <summary>etcd's Go client repeats every call that a server ends with DEADLINE_EXCEEDED, so a write could be applied twice.</summary>
+    private async ValueTask<WriteResult> WriteAsync(TableCommand command, ServerCallContext context)
+    {
+        GrpcCall call = GrpcCall.Of(context);
+        try
+        {
+            return await writes.ExecuteAsync(call, table.Name, command);
+        }
+        catch (ServerException e) when (e is { Error.Kind: ErrorKind.DeadlineExceeded, Outcome: not WriteOutcome.NotApplied }
+            && !call.IsFromSite)
+        {
+            throw new ServerException(ErrorKind.Unknown, "etcdserver: request timed out", e.Outcome);
+        }
     }
 
     private ValueTask<ReadResult> ReadAsync(Query query, bool isSerializable, ServerCallContext context)
