@@ -13,12 +13,21 @@ open Regatta.Etcd.Tests.Calls
 
 let private seed () = $"seed {Seed.current}, repeat: REGATTA_TEST_SEED={Seed.current}"
 
+/// Of a transaction with a bad read and a bad put, etcd 3.4 and a node report the put. etcd 3.6 reports the operation that comes first.
+let private haveTwoErrors call (theirs: string) (ours: string) =
+    match call with
+    | Txn _ -> theirs.StartsWith "OutOfRange" && (ours.EndsWith "requested lease not found" || ours.EndsWith "key not found")
+    | _ -> false
+
 /// Sends a call to both servers and compares their answers. The result is the revision in them, or 0 after an error.
 let private compareCall (theirs: EtcdClient) (ours: EtcdClient) (number: int) call =
     task {
         let! answers = Task.WhenAll(make theirs call, make ours call)
         let (expected, revision), (actual, _) = answers[0], answers[1]
-        if expected <> actual then failtest $"call {number} ({seed ()}):\n{call}\netcd: {expected}\nours: {actual}"
+
+        if expected <> actual && not (haveTwoErrors call expected actual) then
+            failtest $"call {number} ({seed ()}):\n{call}\netcd: {expected}\nours: {actual}"
+
         return revision
     }
 
