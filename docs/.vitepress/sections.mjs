@@ -41,6 +41,7 @@ export const sections = {
     'docs/reference/options.md': 'Options of a node',
     'docs/reference/api-errors.md': 'Status codes and limits',
     'docs/reference/metrics.md': 'Metrics',
+    'docs/reference/etcd-test-suites.md': 'Test suites of etcd and Kubernetes',
     'docs/reference/glossary.md': 'Glossary',
     'CHANGELOG.md': 'Changelog',
   },
