@@ -33,7 +33,7 @@ internal sealed class MaintenanceService(TableFeeds feeds, TableRestores restore
                 await restores.RestoreGoBackupAsync(
                     GrpcCall.Of(context), info.Table.ToStringUtf8(), ChunksAsync(requestStream, token), token);
             }
-            catch (ServerException e) when (e.Error.Kind is ErrorKind.InvalidArgument or ErrorKind.FailedPrecondition
+            catch (ServerException e) when (e.Error.General is ErrorKind.InvalidArgument or ErrorKind.FailedPrecondition
                 or ErrorKind.Unauthenticated or ErrorKind.PermissionDenied)
             {
                 // The restore command shows an error only if it could send everything. Otherwise it prints "EOF".
