@@ -59,6 +59,10 @@ let private steps =
       "lease list", LeaderSite, ""
       "lease revoke", LeaderSite, "{lease}"
       "lock", LeaderSite, "door"
+      // The etcd port of the table `default` stands in for an etcd; Regatta.Etcd.Tests imports a real one.
+      "import etcd", LeaderSite, "--from {etcd} --table import-{format} --history 0 --once"
+      "import finish", LeaderSite, "--from {etcd} --table import-{format}"
+      "import verify", LeaderSite, "--from {etcd} --table import-{format}"
       "top", LeaderSite, "--once"
       "cluster members", LeaderSite, ""
       "cluster status", LeaderSite, ""
@@ -176,6 +180,7 @@ let private everyCommand (directory: string) =
         let endpoints = Map [ LeaderSite, nodes[0]; FollowerSite, nodes[1]; Fake, fake.Endpoint; Nowhere, "127.0.0.1:1" ]
         let stopped = lazy (dev.Stop())
         let node = Regex.Match(dev.Announced, "^data: +(.*)$", RegexOptions.Multiline).Groups[1].Value
+        let etcd = Regex.Match(dev.Announced, @"^etcd: +(\S+)", RegexOptions.Multiline).Groups[1].Value
         let leases = Collections.Generic.Dictionary<string, string>()
         let problems = ResizeArray()
 
@@ -190,7 +195,7 @@ let private everyCommand (directory: string) =
                 let filled =
                     if arguments = "{lease}" then leases[format] else arguments.Replace("{dir}", directory).Replace("{format}", format)
 
-                let filled = filled.Replace("{node}", node)
+                let filled = filled.Replace("{node}", node).Replace("{etcd}", etcd)
 
                 let environment =
                     [ "REGATTA_ENDPOINTS", endpoints[if target = Stopped then Nowhere else target]; "XDG_CONFIG_HOME", directory ]
