@@ -16,7 +16,7 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
     private readonly RoundRobinQueue _queue = new(options.FrameBytes);
     private readonly Dictionary<long, CallAdmission> _admissions = [];
     private readonly Dictionary<uint, OutgoingCall> _calls = [];
-    private TaskCompletionSource? _sleeper;
+    private TaskCompletionSource<bool>? _sleeper;
     private uint _lastId;
     private string? _closed;
     private string? _refusal;
@@ -45,7 +45,7 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
         if (cancellationToken.IsCancellationRequested)
             return Task.FromCanceled<ReadOnlyMemory<byte>>(cancellationToken);
         OutgoingCall call;
-        TaskCompletionSource? wake;
+        TaskCompletionSource<bool>? wake;
         lock (_gate)
         {
             if ((_closed ?? _refusal) is { } reason)
@@ -58,7 +58,7 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
             call.Watch(cancellationToken);
         }
 
-        wake?.SetResult();
+        wake?.SetResult(false);
         return call.Task;
     }
 
@@ -74,7 +74,7 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
     /// </summary>
     public void Cancel(OutgoingCall call, CancellationToken cancellationToken)
     {
-        TaskCompletionSource? wake = null;
+        TaskCompletionSource<bool>? wake = null;
         lock (_gate)
         {
             if (!call.TrySettle())
@@ -89,18 +89,21 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
             }
         }
 
-        wake?.SetResult();
+        wake?.SetResult(false);
         TransportMetrics.PeerCallsFailed.Add(1);
         call.TrySetCanceled(cancellationToken);
     }
 
-    /// <summary>Sends a message without a reply; dropped when the connection is down.</summary>
+    /// <summary>
+    /// Sends a message without a reply; dropped when the connection is down. Such messages are batches already, so an idle connection sends
+    /// them on the caller's thread. That never blocks.
+    /// </summary>
     public void Post(PeerMethod method, ReadOnlyMemory<byte> message) => Reply(FrameKind.Message, 0, 0, method, message);
 
     /// <summary>Queues a reply, or drops it if the connection is down. The peer's limit of open requests bounds the queue.</summary>
     public void Reply(FrameKind kind, long group, uint id, PeerMethod method, ReadOnlyMemory<byte> body)
     {
-        TaskCompletionSource? wake;
+        TaskCompletionSource<bool>? wake;
         lock (_gate)
         {
             if (_closed is not null)
@@ -109,13 +112,13 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
             wake = TakeWake();
         }
 
-        wake?.SetResult();
+        wake?.SetResult(kind == FrameKind.Message);
     }
 
     /// <summary>Sends a ping or a pong.</summary>
     public void KeepAlive(FrameKind kind)
     {
-        TaskCompletionSource? wake;
+        TaskCompletionSource<bool>? wake;
         lock (_gate)
         {
             if (kind == FrameKind.Ping)
@@ -125,7 +128,7 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
             wake = TakeWake();
         }
 
-        wake?.SetResult();
+        wake?.SetResult(false);
     }
 
     /// <summary>Whether a reply with this number is expected.</summary>
@@ -140,7 +143,7 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
     {
         OutgoingCall? call;
         bool isWanted;
-        TaskCompletionSource? wake;
+        TaskCompletionSource<bool>? wake;
         lock (_gate)
         {
             if (!_calls.Remove(id, out call))
@@ -150,7 +153,7 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
             wake = TakeWake();
         }
 
-        wake?.SetResult();
+        wake?.SetResult(false);
         if (!isWanted)
             return;
         if (kind == FrameKind.Reply)
@@ -160,11 +163,13 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
     }
 
     /// <summary>Writes the next frame, if there is one.</summary>
-    /// <param name="ready">If there is none: completes when there is one.</param>
-    public bool TryWrite(IBufferWriter<byte> output, out int bytes, out Task ready)
+    /// <param name="ready">
+    /// If there is none: completes when there is one, on the thread that has queued it. False: the writer must leave that thread at once.
+    /// </param>
+    public bool TryWrite(IBufferWriter<byte> output, out int bytes, out Task<bool>? ready)
     {
         bytes = 0;
-        ready = Task.CompletedTask;
+        ready = null;
         lock (_gate)
         {
             // After a close the buffers belong to their callers again.
@@ -179,7 +184,7 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
 
             if (bytes > 0)
                 return true;
-            _sleeper ??= new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+            _sleeper ??= new TaskCompletionSource<bool>();
             ready = _sleeper.Task;
             return false;
         }
@@ -268,5 +273,5 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
     /// <summary>
     /// Call with the lock held. Returns what to complete after the lock is released, if the writer sleeps and there is something to write.
     /// </summary>
-    private TaskCompletionSource? TakeWake() => _queue.IsEmpty ? null : Interlocked.Exchange(ref _sleeper, null);
+    private TaskCompletionSource<bool>? TakeWake() => _queue.IsEmpty ? null : Interlocked.Exchange(ref _sleeper, null);
 }

@@ -1,6 +1,5 @@
 using System.Buffers;
 using System.IO.Pipelines;
-using Microsoft.AspNetCore.Connections;
 
 namespace Regatta.Transport;
 
@@ -15,7 +14,7 @@ internal sealed class PeerConnection : IDisposable
     // Less than an election timeout: an engine that replicates by calls has no heartbeats meanwhile.
     private static readonly TimeSpan DrainTime = TimeSpan.FromMilliseconds(500);
 
-    private readonly ConnectionContext _context;
+    private readonly PeerSocket _socket;
     private readonly PeerNetworkOptions _options;
     private readonly TimeProvider _time;
     private readonly Outbox _outbox;
@@ -27,10 +26,10 @@ internal sealed class PeerConnection : IDisposable
     private long _heard;
 
     public PeerConnection(
-        ConnectionContext context, long peer, PeerNetworkOptions options, IPeerHandler handler, IncomingCallCount served,
+        PeerSocket socket, long peer, PeerNetworkOptions options, IPeerHandler handler, IncomingCallCount served,
         ConnectionLog journal, TimeProvider time)
     {
-        (_context, _options, _time) = (context, options, time);
+        (_socket, _options, _time) = (socket, options, time);
         _heard = time.GetTimestamp();
         _listening = new PeriodicTimer(options.PingAfter, time);
         _outbox = new Outbox(peer, options);
@@ -63,7 +62,7 @@ internal sealed class PeerConnection : IDisposable
             untrusted is null ? Task.CompletedTask : WatchAsync(() => DrainAsync(untrusted)));
         await _closed.Task.ConfigureAwait(false);
         await _down.CancelAsync().ConfigureAwait(false);
-        _context.Abort();
+        _socket.Dispose();
         await work.ConfigureAwait(false);
         return _reason!;
     }
@@ -80,7 +79,10 @@ internal sealed class PeerConnection : IDisposable
     {
         try
         {
-            Close(await Task.Run(loop).ConfigureAwait(false));
+            Task<string> running = Task.Run(loop);
+            await ((Task)running).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            // The writer may have ended on the thread of a caller of Post, which must not run what follows the end of a connection.
+            Close(await running.ConfigureAwait(ConfigureAwaitOptions.ForceYielding));
         }
         catch (OperationCanceledException) when (_down.IsCancellationRequested)
         {
@@ -92,40 +94,36 @@ internal sealed class PeerConnection : IDisposable
         }
     }
 
+    /// <summary>Runs on the thread pool, except for one flush on the thread that wakes it with <see cref="Outbox.Post"/>.</summary>
     private async Task<string> WriteAsync()
     {
-        PipeWriter output = _context.Transport.Output;
-        long unflushed = 0;
+        PipeWriter output = _socket.Output;
         while (true)
         {
-            bool hasWritten = _outbox.TryWrite(output, out int bytes, out Task ready);
-            if (hasWritten)
+            Task<bool>? ready = null;
+            while (output.UnflushedBytes <= UnflushedBytes && _outbox.TryWrite(output, out int bytes, out ready))
             {
-                unflushed += bytes;
                 TransportMetrics.PeerFrames.Add(1);
                 TransportMetrics.PeerBytes.Add(bytes);
             }
 
-            if (unflushed > (hasWritten ? UnflushedBytes : 0))
+            if (output.UnflushedBytes > 0)
             {
-                unflushed = 0;
                 TransportMetrics.PeerFlushes.Add(1);
-                if ((await output.FlushAsync(_down.Token).ConfigureAwait(false)).IsCompleted)
-                    return "the other node no longer reads from the connection";
+                await output.FlushAsync().ConfigureAwait(false);
             }
-            else if (!hasWritten)
-            {
-                await ready.WaitAsync(_down.Token).ConfigureAwait(false);
-            }
+
+            if (ready is not { IsCompleted: false } || !await ready.WaitAsync(_down.Token).ConfigureAwait(false))
+                await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
         }
     }
 
     private async Task<string> ReadAsync()
     {
-        PipeReader input = _context.Transport.Input;
+        PipeReader input = _socket.Input;
         while (true)
         {
-            ReadResult result = await input.ReadAsync(_down.Token).ConfigureAwait(false);
+            ReadResult result = await input.ReadAsync().ConfigureAwait(false);
             Volatile.Write(ref _heard, _time.GetTimestamp());
             ReadOnlySequence<byte> buffer = result.Buffer;
             while (Frame.TryRead(ref buffer, _options.FrameBytes, out Frame frame, out ReadOnlySequence<byte> body))

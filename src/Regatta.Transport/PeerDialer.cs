@@ -1,16 +1,12 @@
 using System.Net;
 using System.Net.Sockets;
-using Microsoft.AspNetCore.Connections;
-using Microsoft.AspNetCore.Server.Kestrel.Transport.Sockets;
 
 namespace Regatta.Transport;
 
 /// <summary>
 /// Connects to one other node, and reconnects with backoff until the network is closed. Of two nodes, the one with the lower id dials.
 /// </summary>
-internal sealed class PeerDialer(
-    long nodeId, PeerNetworkOptions options, PeerSessions sessions, SocketConnectionContextFactory connections, ConnectionLog journal,
-    TimeProvider time)
+internal sealed class PeerDialer(long nodeId, PeerNetworkOptions options, PeerSessions sessions, ConnectionLog journal, TimeProvider time)
 {
     public async Task RunAsync(CancellationToken stopping)
     {
@@ -48,8 +44,8 @@ internal sealed class PeerDialer(
         {
             EndPoint endPoint = options.DialAddress(nodeId, target);
             address = endPoint.ToString()!;
-            await using ConnectionContext context = connections.Create(await ConnectAsync(endPoint, stopping).ConfigureAwait(false));
-            return await sessions.RunAsync(context, nodeId, PeerAddress.HostOf(target), stopping).ConfigureAwait(false);
+            using PeerSocket socket = new(await ConnectAsync(endPoint, stopping).ConfigureAwait(false));
+            return await sessions.RunAsync(socket, nodeId, PeerAddress.HostOf(target), stopping).ConfigureAwait(false);
         }
         catch (Exception e) when (!stopping.IsCancellationRequested)
         {
@@ -63,7 +59,7 @@ internal sealed class PeerDialer(
     {
         using CancellationTokenSource late = new(options.HandshakeTimeout, time);
         using CancellationTokenSource either = CancellationTokenSource.CreateLinkedTokenSource(late.Token, stopping);
-        Socket socket = new(SocketType.Stream, ProtocolType.Tcp) { NoDelay = true };
+        Socket socket = new(SocketType.Stream, ProtocolType.Tcp);
         try
         {
             await socket.ConnectAsync(endPoint, either.Token).ConfigureAwait(false);

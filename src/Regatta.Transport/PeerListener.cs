@@ -1,75 +1,79 @@
 using System.Net;
-using Microsoft.AspNetCore.Connections;
-using Microsoft.AspNetCore.Hosting.Server;
-using Microsoft.AspNetCore.Http.Features;
-using Microsoft.AspNetCore.Server.Kestrel.Core;
+using System.Net.Sockets;
 using Microsoft.AspNetCore.Server.Kestrel.Transport.Sockets;
-using Microsoft.Extensions.DependencyInjection;
-using Microsoft.Extensions.Logging;
-using Microsoft.Extensions.Options;
 
 namespace Regatta.Transport;
 
-/// <summary>Accepts TCP connections from the other nodes of the site. Uses Kestrel as a plain socket server, without HTTP.</summary>
-internal sealed class PeerListener : IAsyncDisposable
+/// <summary>Accepts TCP connections from the other nodes of the site.</summary>
+/// <param name="serve">Serves a connection until it ends.</param>
+internal sealed class PeerListener(IPEndPoint address, Func<PeerSocket, Task> serve, ConnectionLog journal, TimeProvider time)
 {
     /// <summary>Far more than the nodes of a site. An unfinished handshake is closed after its timeout.</summary>
     private const int MaxConnections = 256;
 
-    private readonly ServiceProvider _services;
-    private readonly KestrelServer _server;
-    private ListenOptions? _listen;
-
-    /// <param name="serve">Serves a connection until it ends.</param>
-    public PeerListener(IPEndPoint address, ConnectionDelegate serve, ILoggerFactory loggers)
-    {
-        _services = new ServiceCollection().AddSingleton(loggers).BuildServiceProvider();
-        KestrelServerOptions kestrel = new() { ApplicationServices = _services };
-        kestrel.Limits.MaxConcurrentConnections = MaxConnections;
-        kestrel.Listen(
-            address,
-            listen =>
-            {
-                _listen = listen;
-                listen.Use(_ => serve);
-            });
-        SocketTransportFactory sockets = new(Options.Create(new SocketTransportOptions()), loggers);
-        _server = new KestrelServer(Options.Create(kestrel), sockets, loggers);
-    }
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(10);
 
     /// <summary>With the port that the system chose, once started.</summary>
-    public IPEndPoint Address => _listen!.IPEndPoint!;
+    public IPEndPoint Address { get; private set; } = address;
+
+    /// <summary>Completes when the listener has stopped and all its connections have ended.</summary>
+    public Task Stopped { get; private set; } = Task.CompletedTask;
 
     /// <exception cref="IOException">The node cannot listen on the address.</exception>
-    public async Task StartAsync(CancellationToken cancellationToken)
+    public void Start(CancellationToken stopping)
+    {
+        Socket? listener = null;
+        try
+        {
+            listener = SocketTransportOptions.CreateDefaultBoundListenSocket(Address);
+            listener.Listen();
+        }
+        catch (SocketException e)
+        {
+            listener?.Dispose();
+            throw new IOException(ListenFailure.Describe("raft.address", Address, e), e);
+        }
+
+        Address = (IPEndPoint)listener.LocalEndPoint!;
+        Stopped = AcceptAsync(listener, stopping);
+    }
+
+    private async Task AcceptAsync(Socket listener, CancellationToken stopping)
+    {
+        List<Task> connections = [];
+        while (!stopping.IsCancellationRequested)
+        {
+            try
+            {
+                Socket accepted = await listener.AcceptAsync(stopping).ConfigureAwait(false);
+                connections.RemoveAll(static connection => connection.IsCompleted);
+                if (connections.Count < MaxConnections)
+                    connections.Add(Task.Run(() => ServeAsync(accepted), CancellationToken.None));
+                else
+                    accepted.Dispose();
+            }
+            catch (Exception e) when (e is SocketException or OperationCanceledException)
+            {
+                // The client has left, the process has no file descriptor now, or the node stops.
+                await Task.Delay(RetryDelay, time, stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            }
+        }
+
+        listener.Dispose();
+        await Task.WhenAll(connections).ConfigureAwait(false);
+    }
+
+    private async Task ServeAsync(Socket accepted)
     {
         try
         {
-            await _server.StartAsync(new NoRequests(), cancellationToken).ConfigureAwait(false);
+            using PeerSocket socket = new(accepted);
+            await serve(socket).ConfigureAwait(false);
         }
-        catch (Exception e) when (ListenFailure.Is(e))
+        catch (Exception e)
         {
-            throw new IOException(ListenFailure.Describe("raft.address", Address, e), e);
-        }
-    }
-
-    /// <summary>Waits until all connections have ended. The caller must close them first.</summary>
-    public async ValueTask DisposeAsync()
-    {
-        await _server.StopAsync(CancellationToken.None).ConfigureAwait(false);
-        _server.Dispose();
-        await _services.DisposeAsync().ConfigureAwait(false);
-    }
-
-    /// <summary>A stub HTTP application. Kestrel needs one to start, although this listener never serves HTTP.</summary>
-    private sealed class NoRequests : IHttpApplication<object>
-    {
-        public object CreateContext(IFeatureCollection contextFeatures) => throw new NotSupportedException();
-
-        public Task ProcessRequestAsync(object context) => throw new NotSupportedException();
-
-        public void DisposeContext(object context, Exception? exception)
-        {
+            accepted.Dispose();
+            journal.NoConnection(null, isDialled: false, "an unknown address", "could not be served: " + e.Message);
         }
     }
 }

@@ -2,7 +2,6 @@ using System.Collections.Concurrent;
 using System.Collections.Immutable;
 using System.Net;
 using System.Text;
-using Microsoft.AspNetCore.Server.Kestrel.Transport.Sockets;
 using Microsoft.Extensions.Logging;
 
 namespace Regatta.Transport;
@@ -23,7 +22,6 @@ internal sealed class PeerNetwork : IAsyncDisposable
     private readonly ConnectionLog _journal;
     private readonly PeerListener _listener;
     private readonly PeerSessions _sessions;
-    private readonly SocketConnectionContextFactory _connections;
     private readonly TimeProvider _time;
     private readonly CancellationTokenSource _stopping = new();
     private bool _isStarted;
@@ -45,9 +43,9 @@ internal sealed class PeerNetwork : IAsyncDisposable
         _sessions = new PeerSessions(_options, _links, handler, _served, journal, time);
         _listener = new PeerListener(
             PeerAddress.ToListen(options.ListenAddress),
-            context => _sessions.RunAsync(context, dialled: null, host: null, _stopping.Token),
-            loggers);
-        _connections = new SocketConnectionContextFactory(new SocketConnectionFactoryOptions(), logger);
+            socket => _sessions.RunAsync(socket, dialled: null, host: null, _stopping.Token),
+            journal,
+            time);
     }
 
     private SemaphoreSlim Turn { get; } = new(1);
@@ -87,7 +85,7 @@ internal sealed class PeerNetwork : IAsyncDisposable
         {
             if (_isStarted)
                 return;
-            await _listener.StartAsync(cancellationToken).ConfigureAwait(false);
+            _listener.Start(_stopping.Token);
             _isStarted = true;
             Dial();
         }
@@ -143,9 +141,8 @@ internal sealed class PeerNetwork : IAsyncDisposable
         await _stopping.CancelAsync().ConfigureAwait(false);
         foreach ((CancellationTokenSource end, Task running) in _dialling.Values)
             await EndAsync(end, running).ConfigureAwait(false);
-        await _listener.DisposeAsync().ConfigureAwait(false);
+        await _listener.Stopped.ConfigureAwait(false);
         await _served.EndAsync().ConfigureAwait(false);
-        _connections.Dispose();
         _stopping.Dispose();
     }
 
@@ -163,7 +160,7 @@ internal sealed class PeerNetwork : IAsyncDisposable
         foreach (long id in _links.Keys.Where(id => id > _options.NodeId && !_dialling.ContainsKey(id)))
         {
             CancellationTokenSource end = CancellationTokenSource.CreateLinkedTokenSource(_stopping.Token);
-            PeerDialer dialler = new(id, _options, _sessions, _connections, _journal, _time);
+            PeerDialer dialler = new(id, _options, _sessions, _journal, _time);
             _dialling.Add(id, (end, Task.Run(() => dialler.RunAsync(end.Token), CancellationToken.None)));
         }
     }

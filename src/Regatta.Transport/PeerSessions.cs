@@ -1,4 +1,3 @@
-using Microsoft.AspNetCore.Connections;
 
 namespace Regatta.Transport;
 
@@ -16,15 +15,15 @@ internal sealed class PeerSessions(
     /// <param name="dialled">The node that was dialled; null when the other side has dialled.</param>
     /// <param name="host">The host that was dialled, which its certificate must name; null when the other side has dialled.</param>
     /// <returns>Whether both sides had accepted each other.</returns>
-    public async Task<bool> RunAsync(ConnectionContext context, long? dialled, string? host, CancellationToken stopping)
+    public async Task<bool> RunAsync(PeerSocket socket, long? dialled, string? host, CancellationToken stopping)
     {
-        string address = context.RemoteEndPoint?.ToString() ?? "an unknown address";
+        string address = socket.RemoteEndPoint?.ToString() ?? "an unknown address";
         PeerTls? tls = null;
         try
         {
-            HandshakeOutcome outcome = await ShakeHandsAsync(context, dialled, host, secured => tls = secured, stopping)
+            HandshakeOutcome outcome = await ShakeHandsAsync(socket, dialled, host, secured => tls = secured, stopping)
                 .ConfigureAwait(false);
-            return await ServeAsync(context, dialled, address, outcome, tls, stopping).ConfigureAwait(false);
+            return await ServeAsync(socket, dialled, address, outcome, tls, stopping).ConfigureAwait(false);
         }
         finally
         {
@@ -34,7 +33,7 @@ internal sealed class PeerSessions(
     }
 
     private async Task<bool> ServeAsync(
-        ConnectionContext context, long? dialled, string address, HandshakeOutcome outcome, PeerTls? tls, CancellationToken stopping)
+        PeerSocket socket, long? dialled, string address, HandshakeOutcome outcome, PeerTls? tls, CancellationToken stopping)
     {
         PeerLink? link = outcome.NodeId is { } id ? links.GetValueOrDefault(id) : null;
         if (outcome.Reason is not null || link is null)
@@ -46,7 +45,7 @@ internal sealed class PeerSessions(
             return false;
         }
 
-        using PeerConnection connection = new(context, link.NodeId, options, handler, served, journal, time);
+        using PeerConnection connection = new(socket, link.NodeId, options, handler, served, journal, time);
         TransportMetrics.PeerConnections.Add(1);
         journal.Up(link.NodeId, address);
         try
@@ -66,7 +65,7 @@ internal sealed class PeerSessions(
     }
 
     private async Task<HandshakeOutcome> ShakeHandsAsync(
-        ConnectionContext context, long? dialled, string? host, Action<PeerTls> secured, CancellationToken stopping)
+        PeerSocket socket, long? dialled, string? host, Action<PeerTls> secured, CancellationToken stopping)
     {
         using CancellationTokenSource late = new(options.HandshakeTimeout, time);
         using CancellationTokenSource crowded = new();
@@ -77,14 +76,14 @@ internal sealed class PeerSessions(
             PeerTls? tls = null;
             if (options.Certificates is { } store)
             {
-                tls = await PeerTls.StartAsync(context, store.Current, host, any.Token).ConfigureAwait(false);
+                tls = await PeerTls.StartAsync(socket, store.Current, host, any.Token).ConfigureAwait(false);
                 secured(tls);
             }
 
-            Handshake handshake = new(options, context.Transport);
+            Handshake handshake = new(options, socket);
             return dialled is { } expected
                 ? await handshake.DialAsync(expected, any.Token).ConfigureAwait(false)
-                : await handshake.ListenAsync(context.RemoteEndPoint, tls?.Remote, _unproven, any.Token).ConfigureAwait(false);
+                : await handshake.ListenAsync(socket.RemoteEndPoint, tls?.Remote, _unproven, any.Token).ConfigureAwait(false);
         }
         catch (Exception e)
         {

@@ -27,7 +27,7 @@ type private Sending(setting: Setting) =
     member _.Next() =
         let output = ArrayBufferWriter<byte>()
         let mutable bytes = 0
-        let mutable ready = Task.CompletedTask
+        let mutable ready: Task<bool> | null = null
 
         if outbox.TryWrite(output, &bytes, &ready) then
             let mutable buffer = ReadOnlySequence<byte>(output.WrittenMemory)
