@@ -87,6 +87,43 @@ let private progress =
                     Expect.equal sent (List.sort due) $"the events of watch {id} before the notification of revision {revision}"
         })
 
+let private sameKey =
+    atBothSites "watches of one key each get all events, with their own id, filter and previous values" (fun client prefix ->
+        task {
+            use stream = client.Watch.Watch(options ())
+            let wantsPrevious id = id % 3L = 1L
+            let wantsPuts id = id % 4L <> 2L
+
+            for id in 0L .. 11L do
+                let request = create prefix 0L
+                request.CreateRequest.PrevKv <- wantsPrevious id
+                if not (wantsPuts id) then request.CreateRequest.Filters.Add WatchCreateRequest.Types.FilterType.Noput
+                do! stream.RequestStream.WriteAsync request
+                let! created = next stream.ResponseStream
+                Expect.equal (created.Created, created.WatchId) (true, id) "the watch is created"
+
+            // All at once, so that several revisions share a message.
+            let values = [ for number in 1..200 -> String('v', number) ]
+            let! revisions = Task.WhenAll(List.map (put client prefix) values)
+            let! deleted = client.Kv.DeleteRangeAsync(DeleteRangeRequest(Key = text prefix), options ()).ResponseAsync
+            let history = List.sort ((0L, "") :: (deleted.Header.Revision, "") :: List.zip (List.ofArray revisions) values)
+            let received = Array.init 12 (fun _ -> ResizeArray())
+
+            while received |> Array.exists (Seq.forall (fun (revision, _, _) -> revision < deleted.Header.Revision)) do
+                let! answer = next stream.ResponseStream
+
+                for event in answer.Events do
+                    let previous = if isNull event.PrevKv then "" else event.PrevKv.Value.ToStringUtf8()
+                    received[int answer.WatchId].Add(event.Kv.ModRevision, event.Kv.Value.ToStringUtf8(), previous)
+
+            for id in 0L .. 11L do
+                let expected =
+                    [ for (_, previous), (revision, value) in List.pairwise history do
+                          if wantsPuts id || value = "" then revision, value, (if wantsPrevious id then previous else "") ]
+
+                Expect.sequenceEqual received[int id] expected $"the events of watch {id}"
+        })
+
 let private periodic =
     Sites.test "a watch without events is told the newest revision, again and again, at api.progress-interval" (fun () ->
         let adapt (start: NodeStart) = { start with Arguments = start.Arguments @ [ "--api.progress-interval"; "100ms" ] }
@@ -376,6 +413,7 @@ let tests =
     testList
         "streams"
         [ progress
+          sameKey
           future
           observe
           queue

@@ -136,8 +136,14 @@ let tests =
                           let watches = TableWatches(group, table.Time)
                           let plain = follow watches false 21L (Nullable())
                           let replacing = follow watches true 21L (Nullable())
-                          written table 600
-                          written fork 1_200
+                          // A watch that has sent nothing yet is bound to no history.
+                          written table 10
+
+                          for watch in [ plain; replacing ] do
+                              Expect.isNonEmpty (said watch) $"seed {seed}: the first events"
+
+                          written table 2_000
+                          written fork 4_000
                           group.Table <- fork
                           Expect.isTrue (isReplaced (endOf (said plain))) $"seed {seed}: it has to be made again"
 
@@ -148,6 +154,19 @@ let tests =
 
                           do! watches.DisposeAsync()
                   })
+
+          testCaseTask "a watch stays with the shared reader after its first event, and one that has caught up joins it at once" (fun () ->
+              task {
+                  let table, _ = forked Seed.current
+                  let watches = TableWatches(table, table.Time)
+                  let first = follow watches false 21L (Nullable(snd (table.At 20L)))
+                  written table 1
+                  Expect.isTrue first.IsFed "the first revision has proved its history"
+                  let late = watches.Watch(everything, WatchStart(1L, 0L, Nullable()), ignore)
+                  Expect.isTrue (late.Next() :? WatchItem.Events) "it has read the changelog"
+                  Expect.isTrue late.IsFed "it needs no pause in the writes"
+                  do! watches.DisposeAsync()
+              })
 
           testCaseTask "a watch at the end of one store is not fed from another one with the same revision" (fun () ->
               task {

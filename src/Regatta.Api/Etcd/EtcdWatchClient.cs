@@ -56,9 +56,6 @@ internal sealed class EtcdWatchClient(
 
     private static readonly ByteString Zero = ByteString.CopyFrom(0);
 
-    /// <summary>The last answer of any stream: watches of the same keys get it one after the other. Nobody changes it.</summary>
-    private static volatile Translation? _last;
-
     private readonly System.Threading.Lock _gate = new();
 
     /// <summary>The open watches by their ids in the inner stream, which are never used again.</summary>
@@ -107,9 +104,11 @@ internal sealed class EtcdWatchClient(
         // etcd's clients open a new stream then, and go on where they were.
         if (message is WatchMessage.Ended { Error: { General: ErrorKind.Unavailable } lost })
             throw lost.ToException();
-        if (message is WatchMessage.Changes changes && Whole(changes, watch) is { } whole)
+        if (message is WatchMessage.Changes { Encodings: { } shared } changes && watch.TakesAll)
         {
-            await SendAsync(whole, cancellationToken);
+            ReadOnlyMemory<byte> events = shared.GetOrAdd(changes.Events, Encode);
+            WatchResponse answer = new() { Header = table.Header(changes.Header), WatchId = watch.Id, EncodedEvents = events };
+            await SendAsync([answer], cancellationToken);
             return;
         }
 
@@ -184,22 +183,16 @@ internal sealed class EtcdWatchClient(
         }
     }
 
-    /// <summary>
-    /// The answer to most messages: all events of some revisions, for a watch that wants them as they are. Null: it needs more.
-    /// </summary>
-    private WatchResponse? Whole(WatchMessage.Changes message, OpenedWatch watch)
+    private static Event EventOf(in WatchEvent change, KeyValue? previous) => new()
     {
-        if (message.Events.IsEmpty || message.More || !watch.TakesAll)
-            return null;
-        if (_last is { } last && ReferenceEquals(last.Source, message) && last.Answer.WatchId == watch.Id)
-            return last.Answer;
-        if (!watch.Add(message.Events))
-            throw TooLarge.ToException();
-        WatchResponse answer = watch.Take(FragmentBytes, more: false).Single();
-        answer.Header = table.Header(message.Header);
-        _last = new Translation(message, answer);
-        return answer;
-    }
+        Type = change.IsDelete ? Event.Types.EventType.Delete : Event.Types.EventType.Put,
+        Kv = EtcdReplies.Pair(change.Record),
+        PrevKv = previous,
+    };
+
+    /// <summary>Events that watches share have no previous values.</summary>
+    private static byte[] Encode(ImmutableArray<WatchEvent> events) =>
+        new WatchResponse { Events = { events.Select(static change => EventOf(change, previous: null)) } }.ToByteArray();
 
     private IEnumerable<WatchResponse> Translate(WatchMessage message, OpenedWatch watch)
     {
@@ -245,8 +238,6 @@ internal sealed class EtcdWatchClient(
 
     private ResponseHeader Newest() => table.Header(watches.Position(table.Name).Newest);
 
-    private Task SendAsync(WatchResponse answer, CancellationToken cancellationToken) => SendAsync([answer], cancellationToken);
-
     private async Task SendAsync(WatchResponse[] parts, CancellationToken cancellationToken)
     {
         if (parts.Length == 0)
@@ -262,9 +253,6 @@ internal sealed class EtcdWatchClient(
             Writing.Release();
         }
     }
-
-    /// <summary>A watch message with its etcd response, cached so that watches of the same keys convert it only once.</summary>
-    private sealed record Translation(WatchMessage Source, WatchResponse Answer);
 
     /// <summary>One open watch of the stream: the client's id and options, and the events buffered for its next response.</summary>
     /// <param name="compacted">The revision before which the table was compacted when the watch began.</param>
@@ -284,10 +272,8 @@ internal sealed class EtcdWatchClient(
 
         public bool IsCreated { get; set; }
 
-        /// <summary>It has no filters, wants no parts, may see all previous values, and nothing is collected.</summary>
-        public bool TakesAll => _events.Count == 0 && _wantsPuts && _wantsDeletes && !request.Fragment && !BeginsAtCompacted;
-
-        private bool BeginsAtCompacted => compacted > 0 && request.StartRevision == compacted;
+        /// <summary>It has no filters, wants no parts, and nothing is collected.</summary>
+        public bool TakesAll => _events.Count == 0 && _wantsPuts && _wantsDeletes && !request.Fragment;
 
         /// <returns>False: there are too many.</returns>
         public bool Add(ImmutableArray<WatchEvent> events)
@@ -296,8 +282,7 @@ internal sealed class EtcdWatchClient(
             {
                 if (!(change.IsDelete ? _wantsDeletes : _wantsPuts))
                     continue;
-                Event.Types.EventType type = change.IsDelete ? Event.Types.EventType.Delete : Event.Types.EventType.Put;
-                _events.Add(new Event { Type = type, Kv = EtcdReplies.Pair(change.Record), PrevKv = Previous(change) });
+                _events.Add(EventOf(change, Previous(change)));
                 _bytes += _events[^1].CalculateSize();
             }
 

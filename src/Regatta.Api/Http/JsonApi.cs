@@ -6,6 +6,7 @@ using Grpc.Core;
 using Microsoft.AspNetCore.Http;
 using Regatta.Api.Messages;
 using Regatta.Api.Transport;
+using Regatta.Protocol;
 using Regatta.Server;
 using Regatta.Server.Access;
 
@@ -182,7 +183,12 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
 
         public Task WriteAsync(T message) => WriteAsync(message, CancellationToken.None);
 
-        public Task WriteAsync(T message, CancellationToken cancellationToken) =>
-            protocol.SendAsync(http, (IMessage)message!, cancellationToken);
+        public Task WriteAsync(T message, CancellationToken cancellationToken)
+        {
+            IMessage reply = (IMessage)message!;
+            if (reply is IHasEncodedFields partly)
+                reply.MergeFrom(partly.EncodedFields.Span);
+            return protocol.SendAsync(http, reply, cancellationToken);
+        }
     }
 }

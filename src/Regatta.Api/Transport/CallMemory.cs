@@ -6,6 +6,7 @@ using Google.Protobuf;
 using Grpc.Core;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Http.Features;
+using Regatta.Protocol;
 using Regatta.Server.Calls;
 using ReadResult = System.IO.Pipelines.ReadResult;
 
@@ -67,7 +68,8 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
     public static CallMemory Of(ServerCallContext context) => (CallMemory)context.GetHttpContext().Features.Get<IRequestBodyPipeFeature>()!;
 
     /// <summary>The size of a message that is counted by itself; 0: it is small.</summary>
-    public static long LargeSize<T>(T message) => message is IMessage known && known.CalculateSize() is > Least and var bytes ? bytes : 0;
+    public static long LargeSize<T>(T message) => message is IMessage known
+        && known.CalculateSize() + ((known as IHasEncodedFields)?.EncodedFields.Length ?? 0) is > Least and var bytes ? bytes : 0;
 
     /// <summary>
     /// Reserves memory for the reply, or a stream's next message, until the client has received it. False if there is not enough.

@@ -1,12 +1,13 @@
 using System.Buffers;
 using Google.Protobuf;
 using Grpc.Core;
+using Regatta.Protocol;
 
 namespace Regatta.Api.Transport;
 
 /// <summary>
 /// Wraps the serializers of a gRPC method: a request that cannot be parsed gets INVALID_ARGUMENT instead of a server error, and a reply
-/// that goes to many streams is serialized once.
+/// is sent with its <see cref="IHasEncodedFields.EncodedFields"/>.
 /// </summary>
 internal static class GuardedMarshaller
 {
@@ -16,8 +17,8 @@ internal static class GuardedMarshaller
     {
         Marshaller<TRequest> inner = method.RequestMarshaller;
         Marshaller<TRequest> guarded = new(inner.ContextualSerializer, context => Read(inner, context, method.FullName));
-        Marshaller<TResponse> replies = method.Type == MethodType.DuplexStreaming
-            ? new SharedReplies<TResponse>(method.ResponseMarshaller).Marshaller
+        Marshaller<TResponse> replies = typeof(TResponse).IsAssignableTo(typeof(IHasEncodedFields))
+            ? new(WriteWithEncodedFields, method.ResponseMarshaller.ContextualDeserializer)
             : method.ResponseMarshaller;
         return new Method<TRequest, TResponse>(method.Type, method.ServiceName, method.Name, guarded, replies);
     }
@@ -33,42 +34,14 @@ internal static class GuardedMarshaller
             throw new RpcException(new Status(StatusCode.InvalidArgument, $"the request of {method} is not a valid message: {e.Message}"));
         }
     }
-}
 
-/// <summary>
-/// Caches the serialized bytes of a reply that is sent to several streams in a row, as for watches of the same keys. Thread-safe.
-/// </summary>
-internal sealed class SharedReplies<T>
-    where T : class
-{
-    private readonly Marshaller<T> _inner;
-    private volatile T? _last;
-    private volatile Encoded? _encoded;
-
-    public SharedReplies(Marshaller<T> inner)
+    private static void WriteWithEncodedFields<TResponse>(TResponse reply, SerializationContext context)
     {
-        _inner = inner;
-        Marshaller = new Marshaller<T>(Write, inner.ContextualDeserializer);
-    }
-
-    public Marshaller<T> Marshaller { get; }
-
-    private void Write(T reply, SerializationContext context)
-    {
-        if (_last != reply || reply is not IMessage message)
-        {
-            _last = reply;
-            _inner.ContextualSerializer(reply, context);
-            return;
-        }
-
-        if (_encoded is not { } encoded || encoded.Reply != reply)
-            _encoded = encoded = new Encoded(reply, message.ToByteArray());
-        context.SetPayloadLength(encoded.Bytes.Length);
-        context.GetBufferWriter().Write(encoded.Bytes);
+        (IMessage message, ReadOnlyMemory<byte> encoded) = ((IMessage)reply!, ((IHasEncodedFields)reply!).EncodedFields);
+        context.SetPayloadLength(message.CalculateSize() + encoded.Length);
+        IBufferWriter<byte> output = context.GetBufferWriter();
+        message.WriteTo(output);
+        output.Write(encoded.Span);
         context.Complete();
     }
-
-    /// <summary>A reply with its serialized bytes.</summary>
-    private sealed record Encoded(T Reply, byte[] Bytes);
 }

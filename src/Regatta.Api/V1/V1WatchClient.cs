@@ -1,3 +1,5 @@
+using System.Collections.Immutable;
+using Google.Protobuf;
 using Grpc.Core;
 using Regatta.Api.Messages;
 using Regatta.Core;
@@ -16,9 +18,6 @@ namespace Regatta.Api.V1;
 /// </summary>
 internal sealed class V1WatchClient(IAsyncStreamReader<WatchRequest> requests, IServerStreamWriter<WatchResponse> replies) : IWatchClient
 {
-    /// <summary>The last reply of any stream: watches of the same keys get the same message in turn. Nobody changes it.</summary>
-    private static volatile Translation? _last;
-
     public async ValueTask<WatchCommand?> ReceiveAsync(CancellationToken cancellationToken) => !await requests.MoveNext(cancellationToken)
         ? null
         : requests.Current switch
@@ -31,12 +30,8 @@ internal sealed class V1WatchClient(IAsyncStreamReader<WatchRequest> requests, I
             _ => throw ServerError.Invalid("a message of the stream must hold create, cancel or progress").ToException(),
         };
 
-    public Task SendAsync(WatchMessage message, CancellationToken cancellationToken)
-    {
-        if (_last is not { } last || !ReferenceEquals(last.Message, message))
-            _last = last = new Translation(message, Reply(message));
-        return replies.WriteAsync(last.Reply, cancellationToken);
-    }
+    public Task SendAsync(WatchMessage message, CancellationToken cancellationToken) =>
+        replies.WriteAsync(Reply(message), cancellationToken);
 
     private static string? Problem(CreateWatch request) => request switch
     {
@@ -75,7 +70,8 @@ internal sealed class V1WatchClient(IAsyncStreamReader<WatchRequest> requests, I
             Header = V1Replies.Header(changes.Header),
             More = changes.More,
             ChainHash = WireBytes.Hash(changes.Chain),
-            Events = { changes.Events.Select(Event) },
+            Events = { changes.Encodings is null ? changes.Events.Select(Event) : [] },
+            EncodedEvents = changes.Encodings?.GetOrAdd(changes.Events, Encode) ?? default,
         },
         WatchMessage.Ended { Error: var error } ended => new()
         {
@@ -92,6 +88,6 @@ internal sealed class V1WatchClient(IAsyncStreamReader<WatchRequest> requests, I
         PrevKv = V1Replies.Pair(change.Previous),
     };
 
-    /// <summary>A watch message with its protobuf reply, cached so that watches of the same keys convert it only once.</summary>
-    private sealed record Translation(WatchMessage Message, WatchResponse Reply);
+    private static byte[] Encode(ImmutableArray<WatchEvent> events) =>
+        new WatchResponse { Events = { events.Select(Event) } }.ToByteArray();
 }

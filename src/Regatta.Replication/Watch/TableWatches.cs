@@ -21,11 +21,12 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
 
     private readonly Lock _gate = new();
     private readonly CancellationTokenSource _stopping = new();
-    private readonly Dictionary<ReadOnlyMemory<byte>, List<Watch>> _byKey = new(KeyComparer.Instance);
-    private readonly List<Watch> _byRange = [];
-    private readonly List<Watch> _unproven = [];
+    private readonly IntervalTree<WatchGroup> _groups = new();
+    private readonly HashSet<Watch> _unproven = [];
     private readonly HashSet<Watch> _awaitingProgress = [];
-    private readonly Dictionary<Watch, List<WatchEvent>> _touched = [];
+    private readonly List<WatchGroup> _matches = [];
+    private readonly List<WatchGroup> _touched = [];
+    private readonly List<Watch> _detached = [];
     private readonly List<WatchEvent> _events = [];
     private RevisionEvents _reading = new(null);
     private Task _tail = Task.CompletedTask;
@@ -102,6 +103,13 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
         // Not under the lock: the continuation may run synchronously.
         begin?.SetResult();
         return Joining.Joined;
+    }
+
+    /// <summary>Adds a watch to the shared reader, if that runs and has not passed it.</summary>
+    internal bool TryRejoin(Watch watch, in WatchPosition at)
+    {
+        lock (_gate)
+            return _isRunning && !_isDisposed && Join(watch, at) == Joining.Joined;
     }
 
     internal void Leave(Watch watch)
@@ -205,7 +213,7 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
     private bool IsWanted()
     {
         lock (_gate)
-            return _isRunning = _byKey.Count > 0 || _byRange.Count > 0;
+            return _isRunning = !_groups.IsEmpty;
     }
 
     private void Stop(WatchEnd end)
@@ -226,11 +234,14 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
             {
                 if (record.Revision > _next)
                     EndBefore(record.Revision);
+                if (_unproven.Count > 0 && _reading.IsComplete)
+                    Prove(record);
                 _reading.Take(record, _events);
                 if (_events.Count > LargestShared)
                 {
                     // Stops under the same lock: a watch that joined half-way would miss the first events.
-                    LeaveAllBehind();
+                    _detached.AddRange(All());
+                    Detach();
                     return _isRunning = false;
                 }
 
@@ -248,6 +259,9 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
         }
     }
 
+    /// <param name="first">The first record of a revision.</param>
+    private void Prove(StoredChange first) => _unproven.RemoveWhere(watch => watch.IsContinuedBy(first));
+
     /// <summary>Ends the watches that a history break at this revision has passed.</summary>
     private void EndBefore(long revision)
     {
@@ -260,86 +274,64 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
 
     private void HandOut()
     {
-        LetProve();
+        // This revision has not proved their history. They find out why when they read it themselves.
+        if (_unproven.Count > 0)
+            _detached.AddRange(_unproven.Where(watch => watch.Awaited <= _reading.Revision));
+        Detach();
         foreach (WatchEvent change in _events)
         {
-            if (_byKey.TryGetValue(change.Key, out List<Watch>? watches))
-                watches.ForEach(watch => Touch(watch, change));
-            foreach (Watch watch in _byRange.Where(watch => watch.Keys.Contains(change.Key.Span)))
-                Touch(watch, change);
+            _groups.FindContaining(change.Key.Span, _matches);
+            foreach (WatchGroup watches in _matches)
+            {
+                if (watches.Collect(change))
+                    _touched.Add(watches);
+            }
+
+            _matches.Clear();
         }
 
-        foreach ((Watch watch, List<WatchEvent> events) in _touched)
-        {
-            if (!watch.Offer(_reading, events))
-                Remove(watch);
-        }
-
+        foreach (WatchGroup watches in _touched)
+            watches.HandOut(_detached);
         _touched.Clear();
+        Detach();
     }
 
-    /// <summary>Watches that waited for the revision that proves their history: they continue by themselves.</summary>
-    private void LetProve()
+    /// <summary>The watches in <see cref="_detached"/> read the changelog themselves from now on.</summary>
+    private void Detach()
     {
-        if (_unproven.Count == 0)
-            return;
-        foreach (Watch watch in _unproven.Where(watch => watch.Awaited <= _reading.Revision).ToArray())
+        foreach (Watch watch in _detached)
         {
             watch.FallBehind(_reading);
             Remove(watch);
         }
-    }
 
-    private void Touch(Watch watch, WatchEvent change)
-    {
-        if (!_touched.TryGetValue(watch, out List<WatchEvent>? events))
-            _touched.Add(watch, events = []);
-        events.Add(change);
-    }
-
-    private void LeaveAllBehind()
-    {
-        foreach (Watch watch in All())
-            watch.FallBehind(_reading);
-        _byKey.Clear();
-        _byRange.Clear();
-        _unproven.Clear();
+        _detached.Clear();
     }
 
     private void EndAll(WatchEnd end)
     {
         foreach (Watch watch in All())
             watch.Fail(end);
-        _byKey.Clear();
-        _byRange.Clear();
+        _groups.Clear();
         _unproven.Clear();
     }
 
-    private IEnumerable<Watch> All() => _byKey.Values.SelectMany(static watches => watches).Concat(_byRange);
+    private IEnumerable<Watch> All() => _groups.Values.SelectMany(static watches => watches.Watches);
 
     private void Add(Watch watch)
     {
-        if (!watch.Keys.IsSingle)
-            _byRange.Add(watch);
-        else if (_byKey.TryGetValue(watch.Keys.Start, out List<Watch>? watches))
-            watches.Add(watch);
-        else
-            _byKey.Add(watch.Keys.Start, [watch]);
+        if (_groups.Find(watch.Keys) is not { } watches)
+            _groups.Add(watch.Keys, watches = new WatchGroup());
+        watches.Add(watch);
     }
 
     private void Remove(Watch watch)
     {
         _unproven.Remove(watch);
         _awaitingProgress.Remove(watch);
-        if (!watch.Keys.IsSingle)
-        {
-            _byRange.Remove(watch);
-        }
-        else if (_byKey.TryGetValue(watch.Keys.Start, out List<Watch>? watches))
-        {
-            watches.Remove(watch);
-            if (watches.Count == 0)
-                _byKey.Remove(watch.Keys.Start);
-        }
+        WatchGroup? watches = _groups.Find(watch.Keys);
+        watches?.Remove(watch);
+        if (watches?.Watches.Count == 0)
+            _groups.Remove(watch.Keys);
     }
 }

@@ -6,14 +6,17 @@ namespace Regatta.Replication.Watch;
 
 /// <summary>
 /// One watch of a table's keys. It reads the changelog itself, one page per <see cref="Next"/>, until it has reached the newest revision.
-/// Then <see cref="TableWatches"/> feeds it through a queue of a few kilobytes. If that is full, the watch reads the changelog again. So a
+/// Then <see cref="TableWatches"/> feeds it through a queue of shared batches. If that is full, the watch reads the changelog again. So a
 /// slow client costs a position and a small queue, delays no one, and misses nothing that the changelog still has.
 /// </summary>
 /// <remarks><see cref="Next"/> is called by one caller at a time, all else from any thread.</remarks>
 public sealed class Watch
 {
-    private const int QueueBytes = 16 << 10;
+    private const int MostBatches = 1024;
     private const int PageBytes = 64 << 10;
+
+    // Sending fewer bytes costs more than encoding them, so queued batches are joined up to this size.
+    private const int JoinedBytes = 2 << 10;
 
     // With previous values 64 KiB of events may become much larger, and are sent in several pieces.
     private const int PieceBytes = 256 << 10;
@@ -27,10 +30,9 @@ public sealed class Watch
     private readonly TableWatches _table;
     private readonly Action<Watch> _isReady;
     private readonly Lock _gate = new();
-    private readonly List<WatchEvent> _queue = [];
+    private readonly Queue<EventBatch> _queue = new();
     private readonly PreviousValues? _previous;
     private readonly long _start;
-    private int _queued;
     private long _skip;
     private bool _isScheduled;
     private bool _isLive;
@@ -97,7 +99,7 @@ public sealed class Watch
     /// <summary>
     /// The revision from which on it is to be fed. For <see cref="TableWatches"/>, under its lock, while it feeds the watch.
     /// </summary>
-    internal long Awaited => _next;
+    internal long Awaited => Volatile.Read(ref _next);
 
     /// <summary>True while a requested progress item has not been returned.</summary>
     internal bool IsProgressDue => Volatile.Read(ref _isProgressDue);
@@ -106,7 +108,12 @@ public sealed class Watch
     public void Start() => Schedule();
 
     /// <summary>Ends the watch.</summary>
-    public void Close() => _table.Leave(this);
+    public void Close()
+    {
+        _table.Leave(this);
+        lock (_gate)
+            _queue.Clear();
+    }
 
     /// <summary>Requests a <see cref="WatchItem.Progress"/>, which follows when all events were sent.</summary>
     /// <param name="least">It reports this revision or a later one. The table must have it.</param>
@@ -137,8 +144,7 @@ public sealed class Watch
             return new WatchItem.Progress(until, Chain: null);
         }
 
-        if (_rest is not null || _previous is not null || all.Items[^1].Revision > until
-            || all.Items.Sum(static change => (long)change.Bytes) > MessageBytes)
+        if (_rest is not null || _previous is not null || all.Items[^1].Revision > until || all.Bytes > MessageBytes)
             item = Piece(all, until);
         if (item is WatchItem.Events events)
             Count(events);
@@ -163,7 +169,7 @@ public sealed class Watch
     private void Count(WatchItem.Events events)
     {
         (_beforeLast, _isRevisionOpen) = (_withLast, !events.IsComplete);
-        int ofLast = events.Items.Count(change => change.Revision == events.Revision);
+        int ofLast = events.IsComplete ? 0 : events.Items.Count(change => change.Revision == events.Revision);
         _withLast =
             events.IsComplete ? default : (events.Revision, ofLast + (_beforeLast.Revision == events.Revision ? _beforeLast.Events : 0));
     }
@@ -173,8 +179,12 @@ public sealed class Watch
         bool isLive;
         lock (_gate)
         {
-            if (_queue.Count > 0)
-                return Drain();
+            while (_queue.Count > 0)
+            {
+                if (Dequeue() is { } events)
+                    return events;
+            }
+
             if (_end is { } end)
                 return new WatchItem.Ended(end);
             isLive = _isLive;
@@ -209,10 +219,10 @@ public sealed class Watch
             {
                 _rest = null;
                 _previous?.Forget();
-                return events with { Items = piece };
+                return events.With(piece);
             }
 
-            _rest = events with { Items = events.Items[piece.Length..] };
+            _rest = events.With(events.Items[piece.Length..]);
             WatchedRevision last = piece[^1].In;
             bool isComplete = _rest.Items[0].Revision > last.Number;
             return new WatchItem.Events(piece, last.Number, isComplete, isComplete ? last.Chain : last.Before);
@@ -254,15 +264,21 @@ public sealed class Watch
         return piece.DrainToImmutable();
     }
 
-    /// <summary>All queued events, which are complete revisions. Call with the lock held.</summary>
-    private WatchItem.Events Drain()
+    /// <summary>The first queued events, which are complete revisions; null: none of them is wanted. Call with the lock held.</summary>
+    private WatchItem.Events? Dequeue()
     {
-        WatchItem.Events events = new([.. _queue], _queue[^1].Revision, IsComplete: true, _queue[^1].In.Chain);
-        _queue.Clear();
-        _queued = 0;
-        if (!_isLive || _isProgressDue)
+        long limit = _queue.Peek().Offset + JoinedBytes;
+        WatchItem.Events events = _queue.Dequeue().Take();
+        while (_queue.TryPeek(out EventBatch? next) && next.Offset < limit && next.Offset + next.Take().Bytes <= limit)
+            events = WatchItem.Events.OfRevisions(events.Items.AddRange(_queue.Dequeue().Take().Items));
+        if (events.Revision < _next)
+            return null;
+        if (events.Items[0].Revision < _next || (_skip > 0 && _next == _start))
+            events = events.With([.. events.Items.Where(change => change.Revision >= _next && Wants(change))]);
+        (_next, _before) = (events.Revision + 1, events.Chain);
+        if (_queue.Count > 0 || !_isLive || _isProgressDue)
             ScheduleLocked();
-        return events;
+        return events.Items.IsEmpty ? null : events;
     }
 
     /// <summary>The next page of events from the changelog; at its end the watch becomes a live one.</summary>
@@ -281,6 +297,9 @@ public sealed class Watch
                     case ChangelogRead.Records { Items: [var first, ..] } when !_reading.Continues(first):
                         return Ended(Strayed());
                     case ChangelogRead.Records { Items: var records } when Events(records) is { } events:
+                        // Now, because under steady writes the next read would find further records, and so on for ever.
+                        if (_reading.IsComplete && _table.TryRejoin(this, new WatchPosition(_next, _before, _isProven)))
+                            _changes = null;
                         Schedule();
                         return events;
                     // The last item has announced more events of its revision, and the rest of that revision has none for these keys.
@@ -384,49 +403,48 @@ public sealed class Watch
         }
     }
 
-    /// <summary>Takes the events of one revision. For <see cref="TableWatches"/>, under its lock.</summary>
-    /// <param name="events">All events of its keys.</param>
-    /// <returns>False: the queue is full, and the watch reads the changelog from this revision on.</returns>
-    internal bool Offer(RevisionEvents reading, List<WatchEvent> events)
+    /// <summary>Whether a record begins its next revision, in its history. For <see cref="TableWatches"/>, under its lock.</summary>
+    internal bool IsContinuedBy(StoredChange record)
     {
-        long revision = reading.Revision;
         lock (_gate)
         {
-            if (revision < _next)
-                return true;
-            int bytes = events.Sum(static change => change.Bytes);
-            if (_queued + bytes > QueueBytes)
-            {
-                FallBehindLocked(reading);
-                return false;
-            }
+            bool continues = _next == record.Revision && new RevisionEvents(_before).Continues(record);
+            _isProven |= continues;
+            return continues;
+        }
+    }
 
-            (_next, _before) = (revision + 1, reading.Chain);
-            int before = _queue.Count;
-            _queue.AddRange(revision == _start ? events.Where(Wants) : events);
-            _queued += bytes;
-            if (_queue.Count > before)
-                ScheduleLocked();
+    /// <summary>Queues the next batch of its group. For <see cref="TableWatches"/>, under its lock.</summary>
+    /// <param name="oldest">The least <see cref="EventBatch.Offset"/> that a queued batch may have.</param>
+    /// <returns>False: the queue is full, and <see cref="FallBehind"/> must follow.</returns>
+    internal bool Offer(EventBatch batch, long oldest)
+    {
+        lock (_gate)
+        {
+            if (_queue.Count == MostBatches || (_queue.Count > 0 ? _queue.Peek() : batch).Offset < oldest)
+                return false;
+            _queue.Enqueue(batch);
+            ScheduleLocked();
             return true;
         }
     }
 
     /// <summary>
-    /// Detaches it from the shared reader: it reads the changelog from that reader's revision on. For <see cref="TableWatches"/>, under its
-    /// lock.
+    /// Detaches it from the shared reader and drops its queue: it reads the changelog from its first unsent event on, or from that reader's
+    /// revision. For <see cref="TableWatches"/>, under its lock.
     /// </summary>
     internal void FallBehind(RevisionEvents reading)
     {
         lock (_gate)
-            FallBehindLocked(reading);
-    }
-
-    private void FallBehindLocked(RevisionEvents reading)
-    {
-        _isLive = false;
-        if (reading.Revision > _next || (reading.Revision == _next && _before is null))
-            (_next, _before) = (reading.Revision, reading.Before);
-        ScheduleLocked();
+        {
+            (long revision, ChainHash? before) =
+                _queue.TryPeek(out EventBatch? unsent) ? (unsent.First.Number, unsent.First.Before) : (reading.Revision, reading.Before);
+            if (revision > _next || (revision == _next && _before is null))
+                (_next, _before) = (revision, before);
+            _isLive = false;
+            _queue.Clear();
+            ScheduleLocked();
+        }
     }
 
     /// <summary>The table cannot feed it any more. For <see cref="TableWatches"/>, under its lock.</summary>
@@ -449,7 +467,7 @@ public sealed class Watch
     {
         lock (_gate)
         {
-            if (!_isProgressDue || !_isLive || _queue.Count > 0 || Math.Max(next, _next) <= _leastProgress)
+            if (!_isProgressDue || !_isLive || IsClosed || _queue.Count > 0 || Math.Max(next, _next) <= _leastProgress)
                 return null;
             _isProgressDue = false;
             return next >= _next ? new WatchItem.Progress(next - 1, before) : new WatchItem.Progress(_next - 1, _before);

@@ -16,7 +16,29 @@ public abstract record WatchItem
     /// <param name="Chain">
     /// The chain hash (running hash of the table's history) at the last completely sent revision; null: unknown.
     /// </param>
-    public sealed record Events(ImmutableArray<WatchEvent> Items, long Revision, bool IsComplete, ChainHash? Chain) : WatchItem;
+    public sealed record Events(ImmutableArray<WatchEvent> Items, long Revision, bool IsComplete, ChainHash? Chain) : WatchItem
+    {
+        /// <summary>Shared by the watches that get exactly these events; null: no other does.</summary>
+        public EventEncodings? Encodings { get; private init; }
+
+        /// <summary>Approximate memory, without previous values.</summary>
+        internal long Bytes
+        {
+            get
+            {
+                long bytes = 0;
+                foreach (ref readonly WatchEvent change in Items.AsSpan())
+                    bytes += change.Bytes;
+                return bytes;
+            }
+        }
+
+        /// <param name="items">Of complete revisions; at least one.</param>
+        internal static Events OfRevisions(ImmutableArray<WatchEvent> items, EventEncodings? encodings = null) =>
+            new(items, items[^1].Revision, IsComplete: true, items[^1].In.Chain) { Encodings = encodings };
+
+        internal Events With(ImmutableArray<WatchEvent> items) => new(items, Revision, IsComplete, Chain);
+    }
 
     /// <summary>A progress notification: all events up to <paramref name="Revision"/> have been sent.</summary>
     /// <param name="Chain">

@@ -47,7 +47,7 @@ internal abstract record WatchCommand(long Id)
     public sealed record StreamProgress() : WatchCommand(0);
 }
 
-/// <summary>A message from the server to a client about one watch. Immutable: watches of the same keys may get the same object.</summary>
+/// <summary>A message from the server to a client about one watch. Immutable.</summary>
 internal abstract record WatchMessage(long Id)
 {
     /// <summary>Confirms that the watch is open; its first message. The watch begins after the header's revision.</summary>
@@ -65,7 +65,11 @@ internal abstract record WatchMessage(long Id)
     /// allowed to see it.
     /// </param>
     public sealed record Changes(long Id, ReplyHeader Header, ImmutableArray<WatchEvent> Events, bool More, ChainHash? Chain)
-        : WatchMessage(Id);
+        : WatchMessage(Id)
+    {
+        /// <inheritdoc cref="WatchItem.Events.Encodings"/>
+        public EventEncodings? Encodings { get; init; }
+    }
 
     /// <summary>All watches of the stream have sent their events up to the header's revision, and none has sent a later one.</summary>
     public sealed record StreamProgress(ReplyHeader Header) : WatchMessage(0);

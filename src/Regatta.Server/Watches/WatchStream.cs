@@ -21,9 +21,6 @@ internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, 
     private readonly Dictionary<long, OpenWatch> _open = [];
     private readonly SemaphoreSlim _answers = new(MostAnswers);
 
-    /// <summary>The last events of any stream: watches of the same keys get them one after the other.</summary>
-    private static volatile SharedMessage? _last;
-
     // Bounded in practice: each watch is in it at most once, and the number of answers is limited.
     private readonly Channel<Work> _work = Channel.CreateUnbounded<Work>(new UnboundedChannelOptions { SingleReader = true });
 
@@ -259,9 +256,7 @@ internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, 
         {
             case WatchItem.Events events:
                 watch.LastSent = events.Items[^1].Revision;
-                return _last is { } last && last.IsFor(watch, events)
-                    ? last.Message
-                    : (_last = new SharedMessage(watch, events, Changes(watch, events))).Message;
+                return Changes(watch, events);
             case WatchItem.Progress progress:
                 return new WatchMessage.Changes(
                     watch.Id, watch.Table.Header(progress.Revision), [], More: false, watch.HasHashes ? progress.Chain : null);
@@ -275,7 +270,10 @@ internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, 
     }
 
     private static WatchMessage.Changes Changes(OpenWatch watch, WatchItem.Events events) =>
-        new(watch.Id, watch.Table.Header(events.Revision), events.Items, More: !events.IsComplete, watch.HasHashes ? events.Chain : null);
+        new(watch.Id, watch.Table.Header(events.Revision), events.Items, More: !events.IsComplete, watch.HasHashes ? events.Chain : null)
+        {
+            Encodings = events.Encodings,
+        };
 
     /// <summary>The memory that a message needs; 0: it is small.</summary>
     private static long LargeSize(WatchItem.Events events)
@@ -336,20 +334,6 @@ internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, 
             watch?.Watch.AskForProgress();
             return watch is not null;
         }
-    }
-
-    /// <summary>Caches the message built for a batch of events, so that watches with the same id on other streams can reuse it.</summary>
-    private sealed class SharedMessage(OpenWatch watch, WatchItem.Events events, WatchMessage message)
-    {
-        private readonly bool _hasHashes = watch.HasHashes;
-
-        public WatchMessage Message => message;
-
-        /// <summary>Events from memory are the same objects for all watches.</summary>
-        public bool IsFor(OpenWatch other, WatchItem.Events ofOther) =>
-            other.Id == watch.Id && other.Table == watch.Table && other.HasHashes == _hasHashes && ofOther.IsComplete == events.IsComplete
-                && ofOther.Revision == events.Revision
-            && ofOther.Items.AsSpan().SequenceEqual(events.Items.AsSpan());
     }
 
     /// <summary>An item in the queue of the sending loop: a watch with changes, an answer, or a request for progress.</summary>

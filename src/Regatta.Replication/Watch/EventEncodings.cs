@@ -1,0 +1,27 @@
+using System.Collections.Immutable;
+
+namespace Regatta.Replication.Watch;
+
+/// <summary>Caches the bytes of events that go to several watches, so that each protocol encodes them once. Thread-safe.</summary>
+public sealed class EventEncodings
+{
+    private readonly Lock _gate = new();
+    private readonly List<(Delegate Encode, byte[] Bytes)> _known = [];
+
+    /// <param name="events">The events that this object came with.</param>
+    /// <param name="encode">Identifies the protocol. Its result must depend only on the events.</param>
+    public ReadOnlyMemory<byte> GetOrAdd(ImmutableArray<WatchEvent> events, Func<ImmutableArray<WatchEvent>, byte[]> encode)
+    {
+        lock (_gate)
+        {
+            foreach ((Delegate known, byte[] bytes) in _known)
+            {
+                if (known.Equals(encode))
+                    return bytes;
+            }
+
+            _known.Add((encode, encode(events)));
+            return _known[^1].Bytes;
+        }
+    }
+}
