@@ -116,6 +116,19 @@ let grant (client: EtcdClient) (count: int) (ttl: int -> int64) =
         return List.ofSeq granted
     }
 
+let private order =
+    atBothSites "leases are listed in the order of their grants" (fun client _ ->
+        task {
+            let ids = ResizeArray()
+
+            for _ in 1..8 do
+                let! granted = grant client 1 (fun _ -> 600L)
+                ids.Add(fst granted.Head)
+
+            let! all = client.Lease.LeaseLeasesAsync(LeaseLeasesRequest(), options ()).ResponseAsync
+            Expect.sequenceEqual (all.Leases |> Seq.map _.ID |> Seq.filter ids.Contains) ids "the ids"
+        })
+
 /// Renews leases of 5 s as etcd's Go client does: on one stream, each after a third of its time, and at the next node after an error.
 let private keepAlive (clients: EtcdClient list) (leases: ConcurrentDictionary<int64, TimeSpan>) (ending: CancellationToken) =
     task {
@@ -191,4 +204,4 @@ let private distant =
                     (client :> IDisposable).Dispose()
             }))
 
-let tests = testList "leases" [ Tier.medium expiry; shared; Tier.long distant ]
+let tests = testList "leases" [ Tier.medium expiry; shared; order; Tier.long distant ]

@@ -38,10 +38,23 @@ internal sealed class LeaseOperations(
     /// <param name="ttl">A shorter one than 2 is raised to that.</param>
     public async Task<(ReplyHeader Header, long Id, long Ttl)> GrantAsync(Call call, ByteString table, long id, long ttl)
     {
-        GrantLeaseCommand grant = new(id != 0 ? id : Random.Shared.NextInt64(1, long.MaxValue), Math.Max(ttl, ShortestTtl));
         if (ttl > LongestTtl)
             throw new ServerException(ErrorKind.LeaseTtlTooLarge, $"ttl_seconds must be at most {LongestTtl}");
-        return ((await writes.ExecuteAsync(call, table, grant)).Header, grant.Id, grant.Ttl);
+        try
+        {
+            return await OnceAsync();
+        }
+        catch (ServerException e) when (id == 0 && e.Error.Kind == ErrorKind.ProposalLost)
+        {
+            // Clients of etcd expect a grant to survive a change of the leader. If the first lease exists, it expires without keys.
+            return await OnceAsync();
+        }
+
+        async Task<(ReplyHeader, long, long)> OnceAsync()
+        {
+            GrantLeaseCommand grant = new(id != 0 ? id : Random.Shared.NextInt64(1, long.MaxValue), Math.Max(ttl, ShortestTtl));
+            return ((await writes.ExecuteAsync(call, table, grant)).Header, grant.Id, grant.Ttl);
+        }
     }
 
     /// <summary>Ends a lease and deletes its keys.</summary>
@@ -130,12 +143,14 @@ internal sealed class LeaseOperations(
         },
         (forwarded, deadline) => leaderSite.GetLeaseAsync(forwarded, id, withKeys, deadline));
 
+    /// <summary>The ids of a table's leases, in the order in which they were granted.</summary>
     public Task<LeaseList> ListAsync(Call call, ByteString table) => RunAsync(
         call, table, RequiredAccess.ReadAll(table.ToStringUtf8()),
         async (here, deadline) =>
         {
             await here.Group.BarrierAsync(deadline);
-            return new LeaseList(here.Header(), [.. here.Group.Reader.ReadLeases(withKeys: false).Select(static lease => lease.Id)]);
+            IEnumerable<TableLease> all = here.Group.Reader.ReadLeases(withKeys: false).OrderBy(static lease => lease.Granted);
+            return new LeaseList(here.Header(), [.. all.Select(static lease => lease.Id)]);
         },
         leaderSite.ListLeasesAsync);
 
