@@ -15,6 +15,8 @@ internal sealed class TableSnapshot
 
     private readonly FrozenDictionary<byte[], ServerError>.AlternateLookup<ReadOnlySpan<byte>> _faults;
 
+    private readonly Lazy<Dictionary<long, ServedTable>> _byIncarnation;
+
     /// <param name="faults">Name and reason of the tables that are in the catalogue and cannot be served.</param>
     public TableSnapshot(IEnumerable<ServedTable> tables, IReadOnlyDictionary<string, ServerError> faults)
     {
@@ -22,6 +24,7 @@ internal sealed class TableSnapshot
         _faults = faults.ToFrozenDictionary(fault => Encoding.UTF8.GetBytes(fault.Key), fault => fault.Value, NameComparer.Instance)
             .GetAlternateLookup<ReadOnlySpan<byte>>();
         Tables = [.. tables.OrderBy(table => table.Name, StringComparer.Ordinal)];
+        _byIncarnation = new(() => Tables.ToDictionary(static table => table.Incarnation.Number));
         _byName = Tables.ToFrozenDictionary(table => Encoding.UTF8.GetBytes(table.Name), NameComparer.Instance)
             .GetAlternateLookup<ReadOnlySpan<byte>>();
     }
@@ -42,6 +45,8 @@ internal sealed class TableSnapshot
     public bool TryGet(ReadOnlySpan<byte> name, [NotNullWhen(true)] out ServedTable? table) => _byName.TryGetValue(name, out table);
 
     public ServedTable? Find(string name) => TryGet(Encoding.UTF8.GetBytes(name), out ServedTable? table) ? table : null;
+
+    public ServedTable? Find(long incarnation) => _byIncarnation.Value.GetValueOrDefault(incarnation);
 
     /// <summary>Compares table names as bytes, so that a span can be used for a lookup.</summary>
     private sealed class NameComparer : IEqualityComparer<byte[]>, IAlternateEqualityComparer<ReadOnlySpan<byte>, byte[]>

@@ -19,6 +19,9 @@ internal sealed partial class Lessor(
     /// <summary>Revocations that are proposed together, and so share a commit.</summary>
     private const int RevocationsAtOnce = 512;
 
+    /// <summary>Tables that are checked in each interval for a first lease, or for a change of their leader to this node.</summary>
+    private const int TablesPerInterval = 200;
+
     private static readonly TimeSpan Interval = TimeSpan.FromMilliseconds(200);
 
     /// <summary>After a longer pause of this process, what holders of leases have sent meanwhile is still to be read.</summary>
@@ -28,6 +31,7 @@ internal sealed partial class Lessor(
     private static readonly TimeSpan Slack = TimeSpan.FromSeconds(1);
 
     private readonly ConcurrentDictionary<long, TableTimes> _tables = new();
+    private int _turn;
 
     /// <summary>Ends leases until cancelled. A table that waits for a majority does not keep the others waiting.</summary>
     public async Task RunAsync(CancellationToken cancellationToken)
@@ -45,10 +49,7 @@ internal sealed partial class Lessor(
 
             foreach (long done in running.Where(static pass => pass.Value.IsCompleted).Select(static pass => pass.Key).ToArray())
                 running.Remove(done);
-            IReadOnlyList<ServedTable> served = tables.Snapshot.Tables;
-            foreach (long deleted in _tables.Keys.Except(served.Select(static table => table.Group.GroupId)))
-                _tables.TryRemove(deleted, out _);
-            foreach (ServedTable table in served)
+            foreach (ServedTable table in TablesDue())
             {
                 if (!running.ContainsKey(table.Group.GroupId) && ExpireAsync(table, cancellationToken) is { IsCompleted: false } pass)
                     running[table.Group.GroupId] = pass;
@@ -71,6 +72,23 @@ internal sealed partial class Lessor(
             return null;
         times.Follow(table.Group.Reader);
         return [.. ids.Select(id => times.Left(id, renews ? asked : null))];
+    }
+
+    /// <summary>The tables whose leases this node times, and the others in turns, so that idle tables cost little.</summary>
+    private HashSet<ServedTable> TablesDue()
+    {
+        (KeyValuePair<long, TableTimes>[] timed, TableSnapshot served) = (_tables.ToArray(), tables.Snapshot);
+        _turn = _turn + TablesPerInterval < served.Tables.Count ? _turn + TablesPerInterval : 0;
+        HashSet<ServedTable> due = new(served.Tables.Skip(_turn).Take(TablesPerInterval), ReferenceEqualityComparer.Instance);
+        foreach ((long group, TableTimes times) in timed)
+        {
+            if (served.Find(times.Incarnation) is { } table && table.Group.GroupId == group)
+                due.Add(table);
+            else
+                _tables.TryRemove(group, out _);
+        }
+
+        return due;
     }
 
     /// <summary>Revokes the leases of a table whose time is over.</summary>
@@ -120,8 +138,8 @@ internal sealed partial class Lessor(
         long term = group.Term;
         if (!(await group.ReadBarrierAsync(cancellationToken)).Succeeded || term != group.Term)
             return null;
-        return _tables.AddOrUpdate(
-            group.GroupId, _ => new TableTimes(term, time), (_, present) => present.Term >= term ? present : new TableTimes(term, time));
+        TableTimes fresh = new(table.Incarnation.Number, term, time);
+        return _tables.AddOrUpdate(group.GroupId, fresh, (_, present) => present.Term >= term ? present : fresh);
     }
 
     [LoggerMessage(LogLevel.Error, "The leases of table {Table} cannot be ended. The node tries again")]
@@ -131,11 +149,13 @@ internal sealed partial class Lessor(
     private partial void LogEnded(string table, long lease);
 
     /// <summary>The expiry timers of one table's leases, valid for one Raft term of this node as leader. Thread-safe.</summary>
-    private sealed class TableTimes(long term, TimeProvider time)
+    private sealed class TableTimes(long incarnation, long term, TimeProvider time)
     {
         private readonly Lock _gate = new();
         private readonly Dictionary<long, LeaseTime> _leases = [];
         private long _seen;
+
+        public long Incarnation => incarnation;
 
         public long Term => term;
 

@@ -1,5 +1,6 @@
 using Microsoft.Extensions.Logging;
 using Regatta.Protocol.Replication;
+using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
 using Regatta.Server.Sites;
 
@@ -11,11 +12,16 @@ namespace Regatta.Server.Staleness;
 /// </summary>
 internal sealed class FreshnessProbes(
     SiteLeadership leadership, WatermarkCollector collector, LeaderSiteProbe leader, ProbeMessages messages, ServerOptions options,
-    Freshness freshness, TimeProvider time, ILogger<FreshnessProbes> logger)
+    Freshness freshness, ServedTables tables, TimeProvider time, ILogger<FreshnessProbes> logger)
 {
-    /// <summary>Runs until it is cancelled.</summary>
+    private const int TablesPerInterval = 200;
+    private const int MostIntervals = 5;
+
+    private int _intervals;
+
+    /// <summary>Runs until it is cancelled. Call it once.</summary>
     public Task RunAsync(CancellationToken cancellationToken) => WorkLoop.RunAsync(
-        token => leadership.Leads ? collector.RefreshAsync() : freshness.IsKnown ? leader.ProbeAllAsync(token) : Task.CompletedTask,
+        token => leadership.Leads ? RefreshIfDueAsync() : freshness.IsKnown ? leader.ProbeAllAsync(token) : Task.CompletedTask,
         options.ReplicationProbeInterval, time, logger, cancellationToken);
 
     /// <summary>
@@ -25,5 +31,16 @@ internal sealed class FreshnessProbes(
     {
         long received = time.GetTimestamp();
         return leadership.Leads ? messages.Of(await collector.LedAsync(), received) : messages.Known(received);
+    }
+
+    /// <summary>
+    /// A refresh visits every table, so it is rarer with many. A read that needs a newer watermark gets it within the site, by a barrier.
+    /// </summary>
+    private Task RefreshIfDueAsync()
+    {
+        if (++_intervals < MostIntervals && _intervals * TablesPerInterval < tables.Snapshot.Tables.Count)
+            return Task.CompletedTask;
+        _intervals = 0;
+        return collector.RefreshAsync();
     }
 }

@@ -52,11 +52,10 @@ internal sealed class ProbeMessages(ServedTables tables, Guid history, TimeProvi
     {
         if (reply.HistoryId != _history)
             throw new IOException("its history differs from this node's");
-        Dictionary<long, ServedTable> here = tables.Snapshot.Tables.ToDictionary(static table => table.Incarnation.Number);
+        TableSnapshot here = tables.Snapshot;
         foreach (ProbedTable row in reply.Tables)
         {
-            if (row.AgeUs > OldestMicroseconds || row.Revision > long.MaxValue
-                || !here.TryGetValue((long)row.Incarnation, out ServedTable? table))
+            if (row.AgeUs > OldestMicroseconds || row.Revision > long.MaxValue || here.Find((long)row.Incarnation) is not { } table)
                 continue;
             // Rounded up, so that the watermark is not too recent.
             long age = row.AgeUs == 0 ? 0 : (long)(row.AgeUs * ((double)time.TimestampFrequency / MicrosecondsPerSecond)) + 1;
