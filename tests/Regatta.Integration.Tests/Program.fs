@@ -24,6 +24,7 @@ let main argv =
               Tier.medium SiteAwayTests.tests
               Tier.medium RestoredCopyTests.tests
               SiteScaleTests.tests
+              Tier.medium CostTests.tests
               Tier.medium SiteHashTests.tests
               Tier.medium SiteListTests.tests
               Tier.medium FollowerSiteTests.tests

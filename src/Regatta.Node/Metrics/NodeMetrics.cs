@@ -95,6 +95,12 @@ internal sealed class NodeMetrics
             "Free bytes on the file system of the data directory.");
         meter.CreateObservableGauge(
             "process_start_time_seconds", static () => ProcessStart, null, "When the process started, in seconds since 1970.");
+        meter.CreateObservableCounter(
+            "regatta_allocated_bytes_total", static () => GC.GetTotalAllocatedBytes(), null,
+            "Bytes that the process has allocated on the managed heap.");
+        meter.CreateObservableCounter(
+            "regatta_work_items_total", static () => ThreadPool.CompletedWorkItemCount, null,
+            "Work items that the thread pool of the process has run: hand-overs between threads, and timers.");
 
         void Gauge(string name, string help, Func<GroupStatus, long> read) =>
             meter.CreateObservableGauge(name, () => _statuses.Latest.Select(one => Measure(one.Table, read(one.Status))), null, help);

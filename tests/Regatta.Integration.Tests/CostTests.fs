@@ -1,0 +1,100 @@
+/// Budgets for what a site of three nodes spends on a call, and while idle. They are counts, so they hold on a slow machine, too.
+/// Each is about a third above what was measured. Lower it after an improvement; raise it only with a reason.
+module Regatta.Integration.Tests.CostTests
+
+open System
+open System.Diagnostics
+open System.Net.Http
+open System.Threading.Tasks
+open Expecto
+open Regatta.Protocol.V1
+open Regatta.Testing.Nodes
+
+/// Of all nodes together. A work item of the thread pool is a hand-over between threads, or a timer.
+type private Cost = { Bytes: float; WorkItems: float; Seconds: float }
+
+let private less (times: float) (part: Cost) (whole: Cost) =
+    { Bytes = whole.Bytes - times * part.Bytes
+      WorkItems = whole.WorkItems - times * part.WorkItems
+      Seconds = whole.Seconds - times * part.Seconds }
+
+let private per (count: float) (cost: Cost) =
+    { Bytes = cost.Bytes / count
+      WorkItems = cost.WorkItems / count
+      Seconds = cost.Seconds / count }
+
+let private spent (http: HttpClient) (site: Site) =
+    task {
+        let! pages = Task.WhenAll [ for index in Site.All -> http.GetStringAsync $"http://127.0.0.1:{site.Rest index}/metrics" ]
+
+        let total (name: string) =
+            pages
+            |> Array.sumBy (fun page -> page.Split '\n' |> Array.find _.StartsWith(name) |> (fun line -> float (line.Split(' ')[1])))
+
+        return
+            { Bytes = total "regatta_allocated_bytes_total"
+              WorkItems = total "regatta_work_items_total"
+              Seconds = Stopwatch.GetElapsedTime(0L).TotalSeconds }
+    }
+
+/// The medians of five rounds: a flush or a compilation in one of them does not count.
+let private measure http site (correct: Cost -> Cost) (work: unit -> Task) =
+    task {
+        let rounds = ResizeArray()
+
+        for _ in 1..5 do
+            let! before = spent http site
+            do! work ()
+            let! after = spent http site
+            rounds.Add(after |> less 1.0 before |> correct)
+
+        let median (part: Cost -> float) = rounds |> Seq.map part |> Seq.sort |> Seq.item 2
+        return { Bytes = median _.Bytes; WorkItems = median _.WorkItems; Seconds = median _.Seconds }
+    }
+
+let private budgets =
+    Case.ofTask "a put, a get and an idle second stay within their allocated bytes and work items" (fun () ->
+        task {
+#if DEBUG
+            skiptest "the budgets are for the Release build"
+#endif
+            use scratch = new Scratch()
+            use http = new HttpClient()
+            // No leader is lost for want of a processor.
+            use site = new Site((fun index -> scratch.Sub $"node-{index + 1}"), [ "--raft.election-timeout"; "5s" ])
+            site.EndTraces()
+            do! site.StartAll()
+            let! leader = site.Leader()
+            use client = new Client(site.Port leader, Launch.table)
+            // So that a timer for each table would show.
+            let! _ =
+                Task.WhenAll [ for number in 1..10 -> client.Tables.CreateAsync(CreateTableRequest(Name = $"t{number}")).ResponseAsync ]
+
+            do! site.Ready()
+            let! scrape = measure http site id (fun () -> Task.CompletedTask)
+
+            let! idle =
+                measure http site (less 1.0 scrape >> fun cost -> per cost.Seconds cost) (fun () -> Task.Delay(TimeSpan.FromSeconds 2.0))
+
+            // One caller, because the size of batches depends on the machine.
+            let ofCall (count: int) (call: unit -> Task) =
+                measure http site (less 1.0 scrape >> (fun cost -> less cost.Seconds idle cost) >> per (float count)) (fun () ->
+                    task {
+                        for _ in 1..count do
+                            do! call ()
+                    })
+
+            let! put = ofCall 300 (fun () -> client.Put("key", String('v', 128)))
+            let! get = ofCall 1000 (fun () -> client.Get("key", false))
+            let all = [ "a put", put, 24_000., 21.; "a get", get, 3_200., 8.; "an idle second", idle, 550_000., 550. ]
+
+            for name, cost, _, _ in all do
+                Report.fact $"%s{name} costs three nodes %.0f{cost.Bytes} allocated bytes and %.1f{cost.WorkItems} work items"
+
+            for name, cost, bytes, workItems in all do
+                Expect.isLessThan cost.Bytes bytes $"allocated bytes of {name}"
+                Expect.isLessThan cost.WorkItems workItems $"work items of {name}"
+                Expect.isGreaterThan (min cost.Bytes cost.WorkItems) 0.0 $"the nodes have counted {name}"
+        })
+
+let tests = testList "costs" [ budgets ]
