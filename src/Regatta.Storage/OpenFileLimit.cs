@@ -9,34 +9,48 @@ namespace Regatta.Storage;
 /// </param>
 public sealed record OpenFileLimit(long Files)
 {
-    /// <summary>Data files that every table may keep open. RocksDB's minimum.</summary>
-    internal const int DataFilesPerTable = 10;
+    /// <summary>A table's files without data, such as its lock and its manifest.</summary>
+    private const int FixedPerTable = 6;
 
-    /// <summary>Reserved for every table: its data files, and 6 others, such as its lock and its manifest.</summary>
-    private const int PerTable = DataFilesPerTable + 6;
+    private const int UsualPerTable = FixedPerTable + 10;
 
-    /// <summary>
-    /// Reserved for the runtime, which has about 230 open files, for the log of the groups, compactions and snapshots. A quarter of the
-    /// rest is for connections.
-    /// </summary>
+    /// <summary>RocksDB never closes the first two data files that it has opened.</summary>
+    private const int LeastPerTable = FixedPerTable + 2;
+
+    /// <summary>Reserved for the runtime, which has about 230 open files, for the log of the groups, compactions and snapshots.</summary>
     private const int OfNode = 400;
 
-    /// <summary>Tables that the node can open, not counting the catalogue; at least 1.</summary>
-    public int MaxTables => (int)Math.Clamp((Files - OfNode) * 3 / 4 / PerTable, 1, int.MaxValue);
+    /// <summary>
+    /// The operator's limit of tables. The higher it is, the fewer data files each may keep open. 0: as many as can keep 10 open.
+    /// </summary>
+    public int WantedTables { get; init; }
 
-    /// <summary>Connections to all ports that the node can have open.</summary>
-    public int Connections => (int)Math.Clamp((Files - OfNode) / 4, 1, int.MaxValue);
+    /// <summary>Tables that the node can open, not counting the catalogue; at least 1.</summary>
+    public int MaxTables => (int)Math.Clamp(
+        WantedTables == 0 ? Shared * 3 / 4 / UsualPerTable : Math.Min(WantedTables, Shared * 7 / 8 / LeastPerTable), 1, int.MaxValue);
+
+    /// <summary>Connections to all ports that the node can have open: a quarter of the files, and with the most tables an eighth.</summary>
+    public int Connections => (int)Math.Clamp(Math.Min(Shared / 4, Shared - ((long)MaxTables * PerTable)), 1, int.MaxValue);
 
     /// <summary>Files that RocksDB keeps open for the log of all groups.</summary>
     public int FilesOfLog => Files >= 16_384 ? 256 : 64;
 
+    /// <summary>Data files that every table may keep open. Others are opened when they are read.</summary>
+    internal int DataFilesPerTable => PerTable - FixedPerTable;
+
+    private long Shared => Files - OfNode;
+
+    private int PerTable => (int)Math.Clamp(Shared * 3 / 4 / MaxTables, LeastPerTable, UsualPerTable);
+
     /// <summary>The limit of this process: the hard limit, because .NET raises the soft limit to it at start.</summary>
-    /// <param name="nodes">Number of nodes in this process, which share the limit.</param>
-    public static OpenFileLimit OfProcess(int nodes = 1) => new(LibC.OpenFiles() / nodes);
+    public static OpenFileLimit OfProcess() => new(LibC.OpenFiles());
+
+    /// <summary>The share of one of several nodes in a process.</summary>
+    public OpenFileLimit DividedAmong(int nodes) => this with { Files = Files / nodes };
 
     /// <summary>
     /// Files that the open tables may borrow from the reservations of tables that do not exist. At most as many as there are
     /// <see cref="Connections"/>: if those tables are created later, connections may lack files, but the tables never do.
     /// </summary>
-    internal long SpareFiles(int openTables) => Math.Min(Connections, ((long)MaxTables - openTables) * PerTable);
+    internal long SpareFiles(int openTables) => Math.Min(Connections, Shared - Connections - ((long)openTables * PerTable));
 }

@@ -89,6 +89,39 @@ let private atItsLimit =
                 Expect.equal (found |> Option.map _.Value) (Some "value-3") $"{name} without a limit"
         })
 
+let private manyTables =
+    Case.ofLongTask "with limits.max-tables a node has 2,000 tables within 20,000 open files, and their leases end" (fun () ->
+        task {
+            Machine.needsCommand "a limit of open files" "prlimit"
+            use scratch = new Scratch()
+            use ports = Ports.Take()
+            use client = Rounds.client ports
+            let start = within 20_000 (Launch.leader (scratch.Sub "data") ports [ "--limits.max-tables"; "2000" ])
+            use! first = Rounds.ready start
+            let! names = fill client
+            Expect.equal names.Length 1999 "tables beside the first one"
+            do! writeAll ports names "value"
+            let! _ = first.Terminate(TimeSpan.FromMinutes 3.0)
+            use! node = Rounds.ready start
+            use all = new Regatta.Client.RegattaClient(Regatta.Client.ClientOptions.Of $"127.0.0.1:{ports.Clients}")
+            use patience = new Threading.CancellationTokenSource(TimeSpan.FromMinutes 5.0)
+
+            for name in names do
+                let! found = all.Table(name).GetAsync("key", patience.Token)
+                Expect.equal (nonNull found).Text "value" name
+                do! all.Leases.GrantAsync(name, 2L, patience.Token) :> Task
+
+            for name in names do
+                let mutable left = 1
+
+                while left > 0 do
+                    let! leases = all.Leases.ListAsync(name, patience.Token)
+                    left <- leases.Count
+
+            Report.fact $"a node with 2,000 tables has {openFiles node} open files"
+            Expect.isLessThan (openFiles node) 19_000 "open files, with room for connections"
+        })
+
 let private follower =
     Case.ofTask "a node of a follower site stays up when the leader site has more tables than it can open" (fun () ->
         task {
@@ -114,4 +147,4 @@ let private follower =
             Expect.isFalse node.HasExited "the node runs"
         })
 
-let tests = testList "limit of open files" [ atItsLimit; follower ]
+let tests = testList "limit of open files" [ atItsLimit; manyTables; follower ]

@@ -10,7 +10,6 @@ open Regatta.Core.Codecs
 open Regatta.Storage
 open Regatta.Storage.Stores
 open Regatta.Storage.Tests
-open RocksDbSharp
 
 let private records = 20_000
 let private key number = Bytes.ofText $"k%06d{number}"
@@ -36,16 +35,15 @@ let private filled body =
 
 /// How many deleted entries the database passes until it finds the first record.
 let private passed (store: TableStore) =
-    let rocks = Native.Instance
-    rocks.rocksdb_set_perf_level 2
-    let context = rocks.rocksdb_perfcontext_create ()
-    rocks.rocksdb_perfcontext_reset context
+    Native.rocksdb_set_perf_level 2
+    let context = Native.rocksdb_perfcontext_create ()
+    Native.rocksdb_perfcontext_reset context
     use view = store.OpenView()
     use cursor = view.Scan(KeyRange.From ReadOnlyMemory.Empty)
     Expect.isTrue (cursor.MoveNext()) "there is a record"
-    let skipped = rocks.rocksdb_perfcontext_metric (context, 10) + rocks.rocksdb_perfcontext_metric (context, 11)
-    rocks.rocksdb_perfcontext_destroy context
-    rocks.rocksdb_set_perf_level 1
+    let skipped = Native.rocksdb_perfcontext_metric (context, 10) + Native.rocksdb_perfcontext_metric (context, 11)
+    Native.rocksdb_perfcontext_destroy context
+    Native.rocksdb_set_perf_level 1
     int64 skipped
 
 let tests =

@@ -10,17 +10,18 @@ open Regatta.Storage.Rocks
 open Regatta.Storage.Stores
 open Regatta.Storage.Tests
 open Regatta.Testing
-open RocksDbSharp
 
 let private dataFiles directory = Directory.GetFiles(directory, "*.sst").Length
 let private ascending (number: int) = $"key-%08d{number}"
 
 /// Waits until RocksDB has no compaction left, and has deleted their inputs.
 let private settle (store: TableStore) =
-    let options = Native.Instance.rocksdb_wait_for_compact_options_create ()
-    Native.Instance.rocksdb_wait_for_compact_options_set_wait_for_purge (options, 1uy)
-    Native.Instance.rocksdb_wait_for_compact (store.Database.DangerousGetHandle(), options)
-    Native.Instance.rocksdb_wait_for_compact_options_destroy options
+    let options = Native.rocksdb_wait_for_compact_options_create ()
+    Native.rocksdb_wait_for_compact_options_set_wait_for_purge (options, 1uy)
+    let mutable error = 0n
+    Native.rocksdb_wait_for_compact (store.Database.DangerousGetHandle(), options, &error)
+    Expect.equal error 0n "the compactions have succeeded"
+    Native.rocksdb_wait_for_compact_options_destroy options
 
 let private mergeAll (store: TableStore) =
     settle store
@@ -160,6 +161,17 @@ let tests =
               pileUp (scratch.Path "third") 12
               use third = Store.openAt (scratch.Path "third") environment
               Expect.equal (openDataFiles scratch.Root) (dataFiles third.Directory) "the next table keeps all its files open")
+
+          testCase "with the highest limit of tables, each keeps two data files open and can read all others" (fun () ->
+              use scratch = new Scratch()
+              let limit = OpenFileLimit(420L, WantedTables = 100)
+              Expect.equal (limit.MaxTables, limit.Connections) (2, 4) "tables and connections"
+              pileUp (scratch.Path "table") 20
+              use environment = Store.environment (StorageOptions(OpenFiles = limit))
+              use _ = Store.openAt (scratch.Path "other") environment
+              use store = Store.openAt (scratch.Path "table") environment
+              expectAll store 20
+              Expect.isLessThanOrEqual (openDataFiles store.Directory) 2 "open files")
 
           testCase "restarts leave no files behind" (fun () ->
               use scratch = new Scratch()

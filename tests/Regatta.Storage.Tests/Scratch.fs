@@ -9,7 +9,6 @@ open Regatta.Core.Changes
 open Regatta.Storage
 open Regatta.Storage.Rocks
 open Regatta.Storage.Stores
-open RocksDbSharp
 
 /// A directory of this test's own, gone with it.
 type Scratch() =
@@ -101,7 +100,7 @@ module Store =
     /// Moves all files of all families to the last level, and waits for it.
     let compact (store: TableStore) =
         for family in [ Family.Data; Family.Changelog; Family.Meta ] do
-            Native.Instance.rocksdb_compact_range_cf (store.Database.DangerousGetHandle(), store.Database.Handle family, 0n, 0un, 0n, 0un)
+            Native.rocksdb_compact_range_cf (store.Database.DangerousGetHandle(), store.Database.Handle family, 0n, 0un, 0n, 0un)
 
     let put store key (value: string) = apply store [ [ Put(key, Bytes.ofText value) ] ]
 

@@ -3,7 +3,6 @@ using Microsoft.Extensions.Logging;
 using Regatta.Node;
 using Regatta.Node.Options;
 using Regatta.Node.Startup;
-using Regatta.Storage;
 
 namespace Regatta.Cli.Nodes;
 
@@ -33,9 +32,9 @@ internal sealed class StartedNodes : IAsyncDisposable
         IReadOnlyList<NodeOptions> options, ILoggerFactory loggers, TimeProvider clock, CancellationToken stop)
     {
         using CancellationTokenSource starting = CancellationTokenSource.CreateLinkedTokenSource(stop);
-        OpenFileLimit files = OpenFileLimit.OfProcess(options.Count);
-        Task<RegattaNode>[] starts = [.. options.Select(
-            one => RegattaNode.StartAsync(one with { OpenFiles = files }, Named(loggers, one, options.Count), clock, starting.Token))];
+        Task<RegattaNode>[] starts = [.. options.Select(one => RegattaNode.StartAsync(
+            one with { OpenFiles = one.OpenFiles.DividedAmong(options.Count) },
+            Named(loggers, one, options.Count), clock, starting.Token))];
         Task<RegattaNode>? failed = null;
         await foreach (Task<RegattaNode> start in Task.WhenEach(starts))
         {

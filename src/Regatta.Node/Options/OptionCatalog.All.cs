@@ -158,7 +158,8 @@ public static partial class OptionCatalog
         Ranged("replication.probe-interval", OptionKinds.Duration, o => o.ReplicationProbeInterval, (o, v) =>
             o with { ReplicationProbeInterval = v },
             TimeSpan.FromMilliseconds(10), TimeSpan.FromHours(1),
-            "How often the node updates its freshness watermarks. The reported staleness exceeds the real one by about this much."),
+            "How often the node updates its freshness watermarks. The reported staleness exceeds the real one by about this much. "
+                + "A leader site with more than 200 tables waits up to five times as long, unless a read or a follower site asks."),
         Ranged("replication.reconcile-interval", OptionKinds.Duration, o => o.ReplicationReconcileInterval, (o, v) =>
             o with { ReplicationReconcileInterval = v },
             Millisecond, TimeSpan.FromDays(1), "Follower sites of a Go Regatta leader site only: how often to ask for the list of tables."),
@@ -260,6 +261,12 @@ public static partial class OptionCatalog
             1, 1_000_000, "Maximum number of compares in a transaction, and of operations in each of its branches.", "operations"),
         Ranged("limits.max-iterations", OptionKinds.Number, o => o.MaxIterations, (o, v) => o with { MaxIterations = v },
             1, 100_000, "Maximum concurrent IterateRange calls on this node; each keeps a RocksDB snapshot open.", "calls"),
+        Ranged("limits.max-tables", OptionKinds.Number,
+            o => o.OpenFiles.WantedTables, (o, v) => o with { OpenFiles = o.OpenFiles with { WantedTables = (int)v } },
+            0, 1_000_000,
+            "Maximum tables on this node. 0: about one for every 21 files that the process may open. At most one for every 9 is "
+                + "possible, but then reads must often reopen files: prefer a higher ulimit -n.",
+            "tables"),
         Ranged("limits.max-watches", OptionKinds.Number, o => o.MaxWatches, (o, v) => o with { MaxWatches = v },
             1, 1_000_000,
             "Maximum concurrent watches on this node. A watch with a slow client uses up to 16 KiB of memory, "

@@ -83,7 +83,7 @@ public static partial class OptionCatalog
             MiB, TiB, "Maximum bytes of log entries that wait to be synced, over all tables."),
         Ranged("log.tail-cache-bytes", OptionKinds.Bytes, o => o.Log.TailCacheBytes, (o, v) =>
             o with { Log = o.Log with { TailCacheBytes = v } },
-            0, TiB, "Bytes of a table's newest log entries to keep in memory."),
+            0, TiB, "Bytes of a table's newest log entries to keep in memory until they are applied."),
     ];
 
     private static OptionDefinition[] Storage() =>

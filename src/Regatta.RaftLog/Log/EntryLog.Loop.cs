@@ -8,6 +8,12 @@ internal sealed partial class EntryLog
     /// <summary>Terms and the first index of each, as the log was when it was opened.</summary>
     private readonly List<(long First, long Term)> _terms = [];
 
+    /// <summary>
+    /// Applied entries leave the memory at once, before they survive a garbage collection. The loop has sent them already, except to a node
+    /// that lags, and it knows their terms.
+    /// </summary>
+    private bool _dropsApplied;
+
     /// <summary>So many bytes wait for a sync that no entry should be proposed now.</summary>
     public bool IsBacklogged => store.Budget.Taken >= store.Options.MaxPendingBytes;
 
@@ -17,6 +23,7 @@ internal sealed partial class EntryLog
     {
         lock (_gate)
         {
+            _dropsApplied = true;
             Raft.Core.HardState hard = new(_hard.Term, (int)_hard.Vote);
             Membership first = MembersAtCore(_hard.SnapshotIndex)?.Membership ?? founding;
             return new RaftCore(node, hard, new LogIndex(_hard.SnapshotIndex, _hard.SnapshotTerm, first, Headers()), _commit, options);

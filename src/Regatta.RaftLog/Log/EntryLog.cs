@@ -162,6 +162,10 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
                 if (_tail[index].Proposal is not null)
                     _tail.ForgetProposal(index);
             }
+
+            // The last one stays for its term.
+            if (_dropsApplied)
+                _tail.DropThrough(to - 1);
         }
     }
 

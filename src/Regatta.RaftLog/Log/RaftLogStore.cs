@@ -1,7 +1,7 @@
 using System.Buffers.Binary;
 using Regatta.Raft.Loop;
+using Regatta.Storage;
 using Regatta.Storage.Rocks;
-using RocksDbSharp;
 
 namespace Regatta.RaftLog.Log;
 
@@ -14,13 +14,10 @@ internal sealed class RaftLogStore : IDisposable
     private const string Advice =
         "Nothing was changed. Restore the data directory from a copy; or, if other nodes have the data, start the node with an empty one.";
 
-    private readonly RocksDb _database;
+    private static readonly byte[] AfterLast = LogKey.Of(long.MaxValue, long.MaxValue);
 
-    /// <summary>The only column family. It is closed with the database; the handle itself leaks a few bytes.</summary>
-    private readonly nint _family;
-    private readonly Cache _cache;
+    private readonly LogDatabase _database;
     private readonly SyncCounter _syncCounter;
-    private readonly ReadOptions _verified = new ReadOptions().SetVerifyChecksums(true);
     private readonly RaftLogWriter _writer;
 
     /// <summary>Running reads, and one until the store is disposed. RocksDB ends the process if a closed database is read.</summary>
@@ -29,12 +26,10 @@ internal sealed class RaftLogStore : IDisposable
     private bool _disposed;
 
     private RaftLogStore(
-        RocksDb database, Cache cache, SyncCounter syncCounter, string directory, RaftLogOptions options, FailStop failStop,
+        LogDatabase database, SyncCounter syncCounter, string directory, RaftLogOptions options, FailStop failStop,
         Action? beforeWrite, GroupTrace? trace)
     {
         _database = database;
-        _family = Native.Instance.rocksdb_get_default_column_family_handle(database.Handle);
-        _cache = cache;
         _syncCounter = syncCounter;
         Directory = directory;
         Options = options;
@@ -70,9 +65,8 @@ internal sealed class RaftLogStore : IDisposable
         RaftLogStore? store = null;
         try
         {
-            Cache cache = Cache.CreateLru((ulong)options.BlockCacheBytes);
-            RocksDb database = RocksDb.Open(DatabaseOptions(options, cache), directory);
-            store = new RaftLogStore(database, cache, syncCounter, directory, options, failStop, beforeWrite, trace);
+            LogDatabase database = new(directory, options.BlockCacheBytes, Settings(options));
+            store = new RaftLogStore(database, syncCounter, directory, options, failStop, beforeWrite, trace);
             long groupCommits = store.CheckGroupCommits(newest);
             trace?.Began(groupCommits);
             store._writer.Start(groupCommits);
@@ -82,7 +76,7 @@ internal sealed class RaftLogStore : IDisposable
         {
             store?.Dispose();
             syncCounter.Dispose();
-            throw e is RocksDbException ? Refused(directory, e) : e;
+            throw e is StorageException ? Refused(directory, e) : e;
         }
     }
 
@@ -105,11 +99,16 @@ internal sealed class RaftLogStore : IDisposable
     public List<long> Groups()
     {
         List<long> groups = [];
-        using Use use = new(this);
-        using Iterator iterator = _database.NewIterator(readOptions: _verified);
-        for (iterator.Seek(LogKey.Of(LogKey.GroupCommits + 1, 0)); iterator.Valid(); iterator.Seek(LogKey.Of(groups[^1] + 1, 0)))
-            groups.Add(LogKey.Group(iterator.GetKeySpan()));
-        Check(iterator, "its list of groups");
+        for (int known = -1; known < groups.Count;)
+        {
+            known = groups.Count;
+            Scan("its list of groups", LogKey.Of(groups.LastOrDefault(LogKey.GroupCommits) + 1, 0), AfterLast, (key, _) =>
+            {
+                groups.Add(LogKey.Group(key));
+                return false;
+            });
+        }
+
         return groups;
     }
 
@@ -138,21 +137,9 @@ internal sealed class RaftLogStore : IDisposable
     /// visitor must detect gaps.
     /// </summary>
     /// <exception cref="InvalidDataException">A record is damaged.</exception>
-    public void Scan(long group, long from, long to, Func<long, byte[], bool> visit)
-    {
-        using Use use = new(this);
-        ReadOptions bounded = new ReadOptions().SetVerifyChecksums(true).SetFillCache(false).SetIterateUpperBound(LogKey.Of(group, to + 1));
-        using Iterator iterator = _database.NewIterator(readOptions: bounded);
-        for (iterator.Seek(LogKey.Of(group, from)); iterator.Valid(); iterator.Next())
-        {
-            long index = LogKey.Index(iterator.GetKeySpan());
-            if (!visit(index, Verified(iterator.GetValueSpan().ToArray(), group, index)))
-                break;
-        }
-
-        Check(iterator, $"group {group}");
-        GC.KeepAlive(bounded);
-    }
+    public void Scan(long group, long from, long to, Func<long, byte[], bool> visit) => Scan(
+        $"group {group}", LogKey.Of(group, from), LogKey.Of(group, to + 1),
+        (key, record) => visit(LogKey.Index(key), Verified(record.ToArray(), group, LogKey.Index(key))));
 
     /// <summary>An exception that names directory, group and record.</summary>
     public InvalidDataException Damaged(long group, string what, string fault) =>
@@ -162,18 +149,17 @@ internal sealed class RaftLogStore : IDisposable
     public string? BackgroundError()
     {
         using Use use = new(this);
-        return _database.GetProperty("rocksdb.background-errors") is { } count && count != "0"
+        return _database.BackgroundErrors is > 0 and var count
             ? $"The database of the Raft log in '{Directory}' reports {count} background error(s); see the file LOG there."
             : null;
     }
 
     /// <summary>Releases the disk space of deleted entries.</summary>
-    /// <exception cref="RocksDbException">The flush failed. <see cref="BackgroundError"/> reports it, too.</exception>
+    /// <exception cref="StorageException">The flush failed. <see cref="BackgroundError"/> reports it, too.</exception>
     public void ReleaseSpace()
     {
         using Use use = new(this);
-        _database.Flush(new FlushOptions().SetWaitForFlush(true));
-        DeletedKeys.Compact(_database.Handle, _family, LogKey.Of(LogKey.GroupCommits, 0), LogKey.Of(long.MaxValue, long.MaxValue));
+        _database.ReleaseSpace(LogKey.Of(LogKey.GroupCommits, 0), AfterLast);
     }
 
     /// <summary>
@@ -191,36 +177,24 @@ internal sealed class RaftLogStore : IDisposable
         _uses.Wait();
         _database.Dispose();
         _syncCounter.Dispose();
-        GC.KeepAlive(_cache);
     }
 
-    private static DbOptions DatabaseOptions(RaftLogOptions options, Cache cache)
-    {
-        DbOptions database = new DbOptions()
-            .SetCreateIfMissing()
-            .SetParanoidChecks()
-            .SetCompression(Compression.No)
-            .SetWriteBufferSize((ulong)options.WriteBufferBytes)
-            .SetMaxWriteBufferNumber(options.WriteBuffers)
-            .SetMaxTotalWalSize((ulong)options.MaxTotalWalBytes)
-            .SetTargetFileSizeBase(64 << 20)
-            .SetMaxOpenFiles(options.OpenFiles)
-            .SetInfoLogLevel(InfoLogLevel.Warn)
-            .SetKeepLogFileNum(2)
-            // By default LOG grows without limit, and MANIFEST up to 1 GiB.
-            .SetMaxLogFileSize(1 << 20)
-            .SetMaxManifestFileSize(4 << 20)
-            .SetStatsDumpPeriodSec(0)
-            // PointInTime, the default, would silently drop all records after a flipped byte.
-            .SetWalRecoveryMode(Recovery.TolerateCorruptedTailRecords)
-            .SetBlockBasedTableFactory(new BlockBasedTableOptions().SetBlockCache(cache).SetBlockSize(32 << 10));
-        Native native = Native.Instance;
-        native.rocksdb_options_set_avoid_flush_during_recovery(database.Handle, 0);
-        native.rocksdb_options_set_avoid_flush_during_shutdown(database.Handle, 1);
-        native.rocksdb_options_set_track_and_verify_wals_in_manifest(database.Handle, 1);
-        native.rocksdb_options_set_track_and_verify_wals(database.Handle, 1);
-        return database;
-    }
+    private static string[] Settings(RaftLogOptions options) =>
+    [
+        "create_if_missing=true", "paranoid_checks=true", "compression=kNoCompression",
+        $"write_buffer_size={options.WriteBufferBytes}", $"max_write_buffer_number={options.WriteBuffers}",
+        $"max_total_wal_size={options.MaxTotalWalBytes}", $"max_open_files={options.OpenFiles}",
+        "target_file_size_base=64M", "block_based_table_factory.block_size=32K",
+        // Each group appends to its own keys, so an insert begins its search at the group's last one.
+        $"memtable_insert_with_hint_prefix_extractor=fixed:{sizeof(long)}", "allow_concurrent_memtable_write=false",
+        "info_log_level=WARN_LEVEL", "keep_log_file_num=2", "stats_dump_period_sec=0",
+        // By default LOG grows without limit, and MANIFEST up to 1 GiB.
+        "max_log_file_size=1M", "max_manifest_file_size=4M",
+        // kPointInTimeRecovery, the default, would silently drop all records after a flipped byte.
+        "wal_recovery_mode=kTolerateCorruptedTailRecords",
+        "avoid_flush_during_recovery=false", "avoid_flush_during_shutdown=true",
+        "track_and_verify_wals_in_manifest=true", "track_and_verify_wals=true",
+    ];
 
     private static Exception Refused(string directory, Exception cause) => cause.Message.StartsWith("Corruption", StringComparison.Ordinal)
         ? new InvalidDataException($"The Raft log in '{directory}' is damaged: {cause.Message}{InFile(directory, cause)}. {Advice}", cause)
@@ -249,9 +223,9 @@ internal sealed class RaftLogStore : IDisposable
         using Use use = new(this);
         try
         {
-            return _database.Get(LogKey.Of(group, index), readOptions: _verified);
+            return _database.Get(LogKey.Of(group, index));
         }
-        catch (RocksDbException e)
+        catch (StorageException e)
         {
             throw Damaged(group, $"index {index}", e.Message);
         }
@@ -260,14 +234,14 @@ internal sealed class RaftLogStore : IDisposable
     private byte[] Verified(byte[] record, long group, long index) =>
         LogRecord.Fault(record, group, index) is { } fault ? throw Damaged(group, $"entry {index}", fault) : record;
 
-    private void Check(Iterator iterator, string what)
+    private void Scan(string what, byte[] start, byte[] end, Func<ReadOnlySpan<byte>, ReadOnlySpan<byte>, bool> visit)
     {
+        using Use use = new(this);
         try
         {
-            // At a damaged block an iterator just ends. Without this check the log would only look shorter.
-            Native.Instance.rocksdb_iter_get_error(iterator.Handle);
+            _database.Scan(start, end, visit);
         }
-        catch (RocksDbException e)
+        catch (StorageException e)
         {
             throw new InvalidDataException($"The Raft log in '{Directory}' is damaged while reading {what}: {e.Message} {Advice}", e);
         }

@@ -2,7 +2,7 @@ using System.Buffers.Binary;
 using System.Diagnostics;
 using System.Runtime.InteropServices;
 using Regatta.Raft.Loop;
-using RocksDbSharp;
+using Regatta.Storage.Rocks;
 
 namespace Regatta.RaftLog.Log;
 
@@ -13,15 +13,11 @@ namespace Regatta.RaftLog.Log;
 /// </summary>
 /// <param name="beforeWrite">A hook with which tests delay or fail a group commit; null in production.</param>
 internal sealed class RaftLogWriter(
-    RocksDb database, string directory, SyncCounter syncCounter, ByteBudget budget, FailStop failStop, Action? beforeWrite,
+    LogDatabase database, string directory, SyncCounter syncCounter, ByteBudget budget, FailStop failStop, Action? beforeWrite,
     GroupTrace? trace) : IDisposable
 {
-    /// <summary>The batch's buffer is reused unless it is larger than this.</summary>
-    private const int BatchBytesKept = 4 << 20;
-
     /// <summary>A monitor, not a semaphore: the writer sleeps here, and SemaphoreSlim.Wait spins before it does (decision 0008).</summary>
     private readonly object _gate = new();
-    private readonly WriteOptions _synced = new WriteOptions().SetSync(true);
     private List<LogOp> _ops = [];
     private List<LogOp> _spare = [];
     private TaskCompletionSource _groupCommit = NewGroupCommit();
@@ -119,7 +115,6 @@ internal sealed class RaftLogWriter(
 
     private void Run()
     {
-        WriteBatch batch = new();
         try
         {
             while (WaitForWork())
@@ -128,10 +123,9 @@ internal sealed class RaftLogWriter(
                 loop?.Step();
                 if (TakeGroupCommit() is not (List<LogOp> ops, TaskCompletionSource groupCommit))
                     continue;
-                if (!TryWrite(batch, ops, groupCommit))
+                if (!TryWrite(ops, groupCommit))
                     return;
                 ops.Clear();
-                batch = Emptied(batch);
                 loop?.Synced();
             }
         }
@@ -142,7 +136,6 @@ internal sealed class RaftLogWriter(
         }
         finally
         {
-            batch.Dispose();
             Volatile.Read(ref _loop)?.End();
         }
     }
@@ -182,16 +175,16 @@ internal sealed class RaftLogWriter(
         }
     }
 
-    private bool TryWrite(WriteBatch batch, List<LogOp> ops, TaskCompletionSource groupCommit)
+    private bool TryWrite(List<LogOp> ops, TaskCompletionSource groupCommit)
     {
         ReadOnlySpan<LogOp> span = CollectionsMarshal.AsSpan(ops);
         long bytes = BudgetedBytes(span);
         try
         {
-            int entries = Fill(batch, span, _groupCommits + 1);
+            int entries = Fill(span, _groupCommits + 1);
             beforeWrite?.Invoke();
             long started = Stopwatch.GetTimestamp();
-            database.Write(batch, _synced);
+            database.Write();
             syncCounter.Advance(++_groupCommits);
             trace?.Synced(_groupCommits);
             RaftMetrics.SyncSeconds.Record(Stopwatch.GetElapsedTime(started).TotalSeconds);
@@ -233,37 +226,28 @@ internal sealed class RaftLogWriter(
         next.SetException(failure);
     }
 
-    private static unsafe int Fill(WriteBatch batch, ReadOnlySpan<LogOp> ops, long groupCommit)
+    private int Fill(ReadOnlySpan<LogOp> ops, long groupCommit)
     {
         Span<byte> key = stackalloc byte[LogKey.Bytes];
         Span<byte> end = stackalloc byte[LogKey.Bytes];
         LogKey.Write(key, LogKey.GroupCommits, 0);
         BinaryPrimitives.WriteInt64LittleEndian(end, groupCommit);
-        batch.Put(key, end[..sizeof(long)]);
+        database.Put(key, end[..sizeof(long)]);
         int entries = 0;
         foreach (ref readonly LogOp op in ops)
         {
             LogKey.Write(key, op.Group, op.Index);
             if (op.Record is not null)
             {
-                batch.Put(key, op.Record);
+                database.Put(key, op.Record);
                 entries += op.Index == LogKey.HardState ? 0 : 1;
                 continue;
             }
 
             LogKey.Write(end, op.Group, op.End);
-            fixed (byte* from = key, to = end)
-                batch.DeleteRange(from, LogKey.Bytes, to, LogKey.Bytes);
+            database.DeleteRange(key, end);
         }
 
         return entries;
-    }
-
-    private static WriteBatch Emptied(WriteBatch batch)
-    {
-        if (batch.AsSpan().Length <= BatchBytesKept)
-            return batch.Clear();
-        batch.Dispose();
-        return new WriteBatch();
     }
 }

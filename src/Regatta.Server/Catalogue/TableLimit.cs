@@ -32,5 +32,6 @@ internal sealed class TableLimit(long nodeId, OpenFileLimit files)
         string.Create(CultureInfo.InvariantCulture,
             $"the table was not created: node {nodeId} can open {most} tables within its limit of open files. {Advice}"));
 
-    private const string Advice = "Raise the limit (ulimit -n, or LimitNOFILE of its service) and restart the node, or delete tables";
+    private const string Advice =
+        "Raise the limit (ulimit -n, or LimitNOFILE of its service) or limits.max-tables and restart the node, or delete tables";
 }

@@ -1,4 +1,4 @@
-using RocksDbSharp;
+using static Regatta.Storage.Rocks.LibRocksDb;
 
 namespace Regatta.Storage.Rocks;
 
@@ -16,13 +16,13 @@ internal static class DamagedTableFiles
     {
         string links = directory + Links;
         string lost = Path.Combine(links, "lost");
-        nint options = Native.Instance.rocksdb_options_create();
+        nint options = rocksdb_options_create();
         try
         {
             Directory.CreateDirectory(links);
             foreach (string file in Directory.EnumerateFiles(directory, "*.sst"))
                 File.CreateSymbolicLink(Path.Combine(links, Path.GetFileName(file)), file);
-            Native.Instance.rocksdb_repair_db(options, links, out nint error);
+            rocksdb_repair_db(options, links, out nint error);
             if (error != 0) RocksError.Text(error);
             return Directory.Exists(lost)
                 ? [.. Directory.EnumerateFiles(lost, "*.sst").Select(Path.GetFileName).Order(StringComparer.Ordinal)!]
@@ -35,7 +35,7 @@ internal static class DamagedTableFiles
         }
         finally
         {
-            Native.Instance.rocksdb_options_destroy(options);
+            rocksdb_options_destroy(options);
             if (Directory.Exists(links)) Directory.Delete(links, recursive: true);
         }
     }

@@ -1,4 +1,4 @@
-using RocksDbSharp;
+using static Regatta.Storage.Rocks.LibRocksDb;
 
 namespace Regatta.Storage.Rocks;
 
@@ -6,10 +6,9 @@ namespace Regatta.Storage.Rocks;
 /// Triggers a RocksDB compaction of a key range to free the disk space of deleted keys. By itself RocksDB would compact only after enough
 /// further writes.
 /// </summary>
-public static unsafe class DeletedKeys
+internal static unsafe class DeletedKeys
 {
     private const int Levels = 7;
-    private static readonly Native Rocks = Native.Instance;
 
     /// <summary>
     /// Compacts the files of a column family that overlap [first, last]: synchronously if all files are at level 0, because they are few
@@ -25,11 +24,11 @@ public static unsafe class DeletedKeys
             // A suggested compaction skips files at the last level in use.
             if (IsAtLevelZero(database, family))
             {
-                Rocks.rocksdb_compact_range_cf(database, family, start, (nuint)first.Length, limit, (nuint)last.Length);
+                rocksdb_compact_range_cf(database, family, start, (nuint)first.Length, limit, (nuint)last.Length);
                 return;
             }
 
-            Rocks.rocksdb_suggest_compact_range_cf(database, family, start, (nuint)first.Length, limit, (nuint)last.Length, out nint error);
+            rocksdb_suggest_compact_range_cf(database, family, start, (nuint)first.Length, limit, (nuint)last.Length, out nint error);
             if (error != 0) throw new StorageException(RocksError.Text(error));
         }
     }
@@ -38,7 +37,7 @@ public static unsafe class DeletedKeys
     {
         for (int level = 1; level < Levels; level++)
         {
-            if (Rocks.rocksdb_property_value_cf_string(database, family, $"rocksdb.num-files-at-level{level}") != "0")
+            if (RocksError.Text(rocksdb_property_value_cf(database, family, $"rocksdb.num-files-at-level{level}")) != "0")
                 return false;
         }
 

@@ -1,5 +1,5 @@
 using System.Runtime.InteropServices;
-using RocksDbSharp;
+using static Regatta.Storage.Rocks.LibRocksDb;
 
 namespace Regatta.Storage.Rocks;
 
@@ -9,7 +9,6 @@ namespace Regatta.Storage.Rocks;
 /// </summary>
 internal sealed unsafe class FamilyIterator : IDisposable
 {
-    private static readonly Native Rocks = Native.Instance;
     private readonly TableDatabase _database;
     private readonly nint _options;
     private readonly byte* _bound;
@@ -22,45 +21,36 @@ internal sealed unsafe class FamilyIterator : IDisposable
         TableDatabase database, Family family, nint snapshot, ReadOnlySpan<byte> start, ReadOnlySpan<byte> end, bool bounded)
     {
         _database = database;
-        _options = Rocks.rocksdb_readoptions_create();
-        if (snapshot != 0) Rocks.rocksdb_readoptions_set_snapshot(_options, snapshot);
+        _options = rocksdb_readoptions_create();
+        if (snapshot != 0) rocksdb_readoptions_set_snapshot(_options, snapshot);
         if (bounded)
         {
             _bound = (byte*)NativeMemory.Alloc((nuint)Math.Max(end.Length, 1));
             end.CopyTo(new Span<byte>(_bound, end.Length));
-            Rocks.rocksdb_readoptions_set_iterate_upper_bound(_options, _bound, (nuint)end.Length);
+            rocksdb_readoptions_set_iterate_upper_bound(_options, _bound, (nuint)end.Length);
         }
 
         _iterator = database.NewIterator(family, _options);
-        fixed (byte* first = start) Rocks.rocksdb_iter_seek(_iterator, first, (nuint)start.Length);
+        fixed (byte* first = start) rocksdb_iter_seek(_iterator, first, (nuint)start.Length);
     }
 
-    internal ReadOnlySpan<byte> Key
-    {
-        get
-        {
-            nint start = Rocks.rocksdb_iter_key(_iterator, out nuint length);
-            return new ReadOnlySpan<byte>((void*)start, (int)length);
-        }
-    }
+    internal ReadOnlySpan<byte> Key => KeyOf(_iterator);
 
-    internal ReadOnlySpan<byte> Value
-    {
-        get
-        {
-            nint start = Rocks.rocksdb_iter_value(_iterator, out nuint length);
-            return new ReadOnlySpan<byte>((void*)start, checked((int)length));
-        }
-    }
+    internal ReadOnlySpan<byte> Value => ValueOf(_iterator);
+
+    internal static ReadOnlySpan<byte> KeyOf(nint iterator) => new((void*)rocksdb_iter_key(iterator, out nuint length), (int)length);
+
+    internal static ReadOnlySpan<byte> ValueOf(nint iterator) =>
+        new((void*)rocksdb_iter_value(iterator, out nuint length), checked((int)length));
 
     /// <summary>Moves to the next record, at first to the first one. False at the end; throws if a file is unreadable.</summary>
     internal bool MoveNext()
     {
         ObjectDisposedException.ThrowIf(_iterator == 0, this);
-        if (_started && Rocks.rocksdb_iter_valid(_iterator) != 0) Rocks.rocksdb_iter_next(_iterator);
+        if (_started && rocksdb_iter_valid(_iterator) != 0) rocksdb_iter_next(_iterator);
         _started = true;
-        if (Rocks.rocksdb_iter_valid(_iterator) != 0) return true;
-        Rocks.rocksdb_iter_get_error(_iterator, out nint error);
+        if (rocksdb_iter_valid(_iterator) != 0) return true;
+        rocksdb_iter_get_error(_iterator, out nint error);
         if (error != 0) _database.ThrowRead(error);
         return false;
     }
@@ -69,23 +59,23 @@ internal sealed unsafe class FamilyIterator : IDisposable
     internal void SkipTo(ReadOnlySpan<byte> key)
     {
         _started = false;
-        fixed (byte* first = key) Rocks.rocksdb_iter_seek(_iterator, first, (nuint)key.Length);
+        fixed (byte* first = key) rocksdb_iter_seek(_iterator, first, (nuint)key.Length);
     }
 
     /// <summary>The greatest key of a family; null if it is empty. Needs a reference on the database.</summary>
     internal static byte[]? LastKey(TableDatabase database, Family family)
     {
         using var records = new FamilyIterator(database, family, 0, default, default, bounded: false);
-        Rocks.rocksdb_iter_seek_to_last(records._iterator);
+        rocksdb_iter_seek_to_last(records._iterator);
         return records.MoveNext() ? records.Key.ToArray() : null;
     }
 
     public void Dispose()
     {
         if (_iterator == 0) return;
-        Rocks.rocksdb_iter_destroy(_iterator);
+        rocksdb_iter_destroy(_iterator);
         _iterator = 0;
-        Rocks.rocksdb_readoptions_destroy(_options);
+        rocksdb_readoptions_destroy(_options);
         NativeMemory.Free(_bound);
     }
 }

@@ -26,7 +26,7 @@ internal sealed class OpenFileBudget(OpenFileLimit limit)
     /// </returns>
     internal int Reserve(object table, int files)
     {
-        int wanted = Math.Max(files + Headroom - OpenFileLimit.DataFilesPerTable, 0);
+        int wanted = Math.Max(files + Headroom - limit.DataFilesPerTable, 0);
         lock (_gate)
         {
             _loans.TryAdd(table, 0);
@@ -35,7 +35,7 @@ internal sealed class OpenFileBudget(OpenFileLimit limit)
             int granted = (int)Math.Min(wanted, held + Math.Max(limit.SpareFiles(_loans.Count) - _lent, 0));
             _loans[table] = granted;
             _lent += granted - held;
-            return granted == wanted ? KeepAll : OpenFileLimit.DataFilesPerTable + granted + OtherFiles;
+            return granted == wanted ? KeepAll : limit.DataFilesPerTable + granted + OtherFiles;
         }
     }
 

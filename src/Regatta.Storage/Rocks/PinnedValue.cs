@@ -1,4 +1,4 @@
-using RocksDbSharp;
+using static Regatta.Storage.Rocks.LibRocksDb;
 
 namespace Regatta.Storage.Rocks;
 
@@ -14,7 +14,7 @@ internal readonly unsafe ref struct PinnedValue
     {
         _slice = slice;
         if (slice == 0) return;
-        nint start = Native.Instance.rocksdb_pinnableslice_value(slice, out nuint length);
+        nint start = rocksdb_pinnableslice_value(slice, out nuint length);
         Bytes = new ReadOnlySpan<byte>((void*)start, checked((int)length));
     }
 
@@ -24,6 +24,6 @@ internal readonly unsafe ref struct PinnedValue
 
     public void Dispose()
     {
-        if (_slice != 0) Native.Instance.rocksdb_pinnableslice_destroy(_slice);
+        if (_slice != 0) rocksdb_pinnableslice_destroy(_slice);
     }
 }

@@ -1,6 +1,6 @@
 using System.Diagnostics.CodeAnalysis;
 using System.Runtime.InteropServices;
-using RocksDbSharp;
+using static Regatta.Storage.Rocks.LibRocksDb;
 
 namespace Regatta.Storage.Rocks;
 
@@ -15,7 +15,7 @@ internal static class RocksError
     internal static string Text(nint error)
     {
         string text = Marshal.PtrToStringUTF8(error) ?? "unknown error";
-        Native.Instance.rocksdb_free(error);
+        rocksdb_free(error);
         return text;
     }
 

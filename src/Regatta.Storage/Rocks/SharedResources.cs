@@ -1,5 +1,5 @@
 using System.Runtime.InteropServices;
-using RocksDbSharp;
+using static Regatta.Storage.Rocks.LibRocksDb;
 
 namespace Regatta.Storage.Rocks;
 
@@ -14,18 +14,16 @@ internal sealed class SharedResources : SafeHandle
     /// <summary>Larger than the blocks of files and the write buffers of small tables; smaller than the blocks for large values.</summary>
     private const int LargeBlockBytes = 128 << 10;
 
-    private static readonly Native Rocks = Native.Instance;
-
     internal SharedResources(StorageOptions options) : base(0, ownsHandle: true)
     {
         OpenFiles = new OpenFileBudget(options.OpenFiles);
         LibC.ReturnBlocksFrom(LargeBlockBytes);
-        SetHandle(Rocks.rocksdb_cache_create_hyper_clock((nuint)options.BlockCacheBytes, 0));
+        SetHandle(rocksdb_cache_create_hyper_clock((nuint)options.BlockCacheBytes, 0));
         // For measuring, and as a last resort: RocksDB flushes the table that writes next. Never stalls writers.
-        WriteBuffers = Rocks.rocksdb_write_buffer_manager_create((nuint)(LastResort * options.WriteBufferBytes), 0);
-        Env = Rocks.rocksdb_create_default_env();
-        Rocks.rocksdb_env_set_background_threads(Env, options.CompactionThreads);
-        Rocks.rocksdb_env_set_high_priority_background_threads(Env, options.FlushThreads);
+        WriteBuffers = rocksdb_write_buffer_manager_create((nuint)(LastResort * options.WriteBufferBytes), 0);
+        Env = rocksdb_create_default_env();
+        rocksdb_env_set_background_threads(Env, options.CompactionThreads);
+        rocksdb_env_set_high_priority_background_threads(Env, options.FlushThreads);
     }
 
     public override bool IsInvalid => handle == 0;
@@ -38,15 +36,15 @@ internal sealed class SharedResources : SafeHandle
 
     internal OpenFileBudget OpenFiles { get; }
 
-    internal long BlockCacheUsage => (long)Rocks.rocksdb_cache_get_usage(BlockCache);
+    internal long BlockCacheUsage => (long)rocksdb_cache_get_usage(BlockCache);
 
-    internal long WriteBufferUsage => (long)Rocks.rocksdb_write_buffer_manager_memory_usage(WriteBuffers);
+    internal long WriteBufferUsage => (long)rocksdb_write_buffer_manager_memory_usage(WriteBuffers);
 
     protected override bool ReleaseHandle()
     {
-        Rocks.rocksdb_write_buffer_manager_destroy(WriteBuffers);
-        Rocks.rocksdb_cache_destroy(handle);
-        Rocks.rocksdb_env_destroy(Env);
+        rocksdb_write_buffer_manager_destroy(WriteBuffers);
+        rocksdb_cache_destroy(handle);
+        rocksdb_env_destroy(Env);
         return true;
     }
 }

@@ -1,5 +1,5 @@
 using System.Runtime.InteropServices;
-using RocksDbSharp;
+using static Regatta.Storage.Rocks.LibRocksDb;
 
 namespace Regatta.Storage.Rocks;
 
@@ -21,24 +21,22 @@ internal static class SmallFiles
     /// <summary>Limits the duration of one merge.</summary>
     private const int MaxFiles = 512;
 
-    private static readonly Native Rocks = Native.Instance;
-
     /// <summary>All files of a database, by family and level. Below level 0 they are in key order.</summary>
     internal static List<LiveFile> List(nint database)
     {
-        nint files = Rocks.rocksdb_livefiles(database);
+        nint files = rocksdb_livefiles(database);
         List<LiveFile> all = [];
-        for (int i = 0; i < Rocks.rocksdb_livefiles_count(files); i++)
+        for (int i = 0; i < rocksdb_livefiles_count(files); i++)
         {
-            string? family = Marshal.PtrToStringUTF8(Rocks.rocksdb_livefiles_column_family_name(files, i));
+            string? family = Marshal.PtrToStringUTF8(rocksdb_livefiles_column_family_name(files, i));
             all.Add(new LiveFile(
                 (Family)Array.IndexOf(TableDatabaseOptions.FamilyNames, family),
-                Rocks.rocksdb_livefiles_level(files, i),
-                Marshal.PtrToStringUTF8(Rocks.rocksdb_livefiles_name(files, i))!,
-                (long)Rocks.rocksdb_livefiles_size(files, i)));
+                rocksdb_livefiles_level(files, i),
+                Marshal.PtrToStringUTF8(rocksdb_livefiles_name(files, i))!,
+                (long)rocksdb_livefiles_size(files, i)));
         }
 
-        Rocks.rocksdb_livefiles_destroy(files);
+        rocksdb_livefiles_destroy(files);
         return all;
     }
 

@@ -1,7 +1,7 @@
 using System.Diagnostics.CodeAnalysis;
 using System.Globalization;
 using System.Runtime.InteropServices;
-using RocksDbSharp;
+using static Regatta.Storage.Rocks.LibRocksDb;
 
 namespace Regatta.Storage.Rocks;
 
@@ -22,7 +22,10 @@ internal sealed unsafe class TableDatabase : SafeHandle
 {
     private const int PersistedTier = 2;
     private const int CompressionOfLevel = 0xff;
-    private static readonly Native Rocks = Native.Instance;
+
+    /// <summary>RocksDB accepts a lower <c>max_open_files</c> only once the database is open.</summary>
+    private const int LeastFilesAtOpen = 20;
+
     private readonly nint[] _families;
     private readonly nint _writeOptions;
     private readonly nint _flushOptions;
@@ -37,9 +40,10 @@ internal sealed unsafe class TableDatabase : SafeHandle
     {
         _families = new nint[TableDatabaseOptions.FamilyNames.Length];
         _openFiles = shared.OpenFiles;
-        _maxOpenFiles = _openFiles.Reserve(this, create ? 0 : System.IO.Directory.GetFiles(directory, "*.sst").Length);
+        int limit = _openFiles.Reserve(this, create ? 0 : System.IO.Directory.GetFiles(directory, "*.sst").Length);
+        _maxOpenFiles = limit < 0 ? limit : Math.Max(limit, LeastFilesAtOpen);
         using var options = new TableDatabaseOptions(shared, wanted, create, _maxOpenFiles);
-        nint database = Rocks.rocksdb_open_column_families(
+        nint database = rocksdb_open_column_families(
             options.Database, directory, _families.Length, TableDatabaseOptions.FamilyNames, options.Families, _families, out nint error);
         if (error != 0)
         {
@@ -48,14 +52,23 @@ internal sealed unsafe class TableDatabase : SafeHandle
         }
 
         Directory = directory;
-        PointOptions = Rocks.rocksdb_readoptions_create();
-        _persistedOptions = Rocks.rocksdb_readoptions_create();
-        Rocks.rocksdb_readoptions_set_read_tier(_persistedOptions, PersistedTier);
-        _writeOptions = Rocks.rocksdb_writeoptions_create();
-        Rocks.rocksdb_writeoptions_disable_WAL(_writeOptions, 1);
-        _flushOptions = Rocks.rocksdb_flushoptions_create();
-        Rocks.rocksdb_flushoptions_set_wait(_flushOptions, 1);
+        PointOptions = rocksdb_readoptions_create();
+        _persistedOptions = rocksdb_readoptions_create();
+        rocksdb_readoptions_set_read_tier(_persistedOptions, PersistedTier);
+        _writeOptions = rocksdb_writeoptions_create();
+        rocksdb_writeoptions_disable_WAL(_writeOptions, 1);
+        _flushOptions = rocksdb_flushoptions_create();
+        rocksdb_flushoptions_set_wait(_flushOptions, 1);
         SetHandle(database);
+        try
+        {
+            LimitOpenFiles(limit);
+        }
+        catch
+        {
+            Dispose();
+            throw;
+        }
     }
 
     internal string Directory { get; }
@@ -123,7 +136,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
     {
         fixed (byte* start = key)
         {
-            nint slice = Rocks.rocksdb_get_pinned_cf(handle, readOptions, Handle(family), start, (nuint)key.Length, out nint error);
+            nint slice = rocksdb_get_pinned_cf(handle, readOptions, Handle(family), start, (nuint)key.Length, out nint error);
             if (error != 0) ThrowRead(error);
             return new PinnedValue(slice);
         }
@@ -133,33 +146,33 @@ internal sealed unsafe class TableDatabase : SafeHandle
     internal PinnedValue GetPersisted(Family family, ReadOnlySpan<byte> key) => Get(family, _persistedOptions, key);
 
     /// <summary>Needs a reference; the caller destroys the iterator, then the options.</summary>
-    internal nint NewIterator(Family family, nint readOptions) => Rocks.rocksdb_create_iterator_cf(handle, readOptions, Handle(family));
+    internal nint NewIterator(Family family, nint readOptions) => rocksdb_create_iterator_cf(handle, readOptions, Handle(family));
 
-    internal nint NewSnapshot() => Rocks.rocksdb_create_snapshot(handle);
+    internal nint NewSnapshot() => rocksdb_create_snapshot(handle);
 
-    internal void ReleaseSnapshot(nint snapshot) => Rocks.rocksdb_release_snapshot(handle, snapshot);
+    internal void ReleaseSnapshot(nint snapshot) => rocksdb_release_snapshot(handle, snapshot);
 
     /// <summary>Writes a batch without the WAL. Needs a reference.</summary>
     internal void Write(nint batch)
     {
-        Rocks.rocksdb_write(handle, _writeOptions, batch, out nint error);
+        rocksdb_write(handle, _writeOptions, batch, out nint error);
         if (error != 0) RocksError.Throw(error, Directory);
     }
 
     /// <summary>Brings all families to disk in one atomic step and waits for it. Needs a reference.</summary>
     internal void Flush()
     {
-        Rocks.rocksdb_flush_cfs(handle, _flushOptions, _families, _families.Length, out nint error);
+        rocksdb_flush_cfs(handle, _flushOptions, _families, _families.Length, out nint error);
         if (error != 0) RocksError.Throw(error, Directory);
     }
 
     /// <summary>Needs a reference.</summary>
     internal void Checkpoint(string directory)
     {
-        nint checkpoint = Rocks.rocksdb_checkpoint_object_create(handle, out nint error);
+        nint checkpoint = rocksdb_checkpoint_object_create(handle, out nint error);
         if (error != 0) RocksError.Throw(error, Directory);
-        Rocks.rocksdb_checkpoint_create(checkpoint, directory, 0, out error);
-        Rocks.rocksdb_checkpoint_object_destroy(checkpoint);
+        rocksdb_checkpoint_create(checkpoint, directory, 0, out error);
+        rocksdb_checkpoint_object_destroy(checkpoint);
         if (error != 0) RocksError.Throw(error, Directory);
     }
 
@@ -169,7 +182,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
         fixed (byte* first = start)
         fixed (byte* limit = end)
         {
-            Rocks.rocksdb_delete_file_in_range_cf(
+            rocksdb_delete_file_in_range_cf(
                 handle, Handle(family), first, (nuint)start.Length, limit, (nuint)end.Length, out nint error);
             if (error != 0) RocksError.Throw(error, Directory);
         }
@@ -189,12 +202,12 @@ internal sealed unsafe class TableDatabase : SafeHandle
     /// <returns>False: a background compaction has taken one of the files, and nothing was done.</returns>
     internal bool TryMerge(LiveFile[] run)
     {
-        nint options = Rocks.rocksdb_compaction_options_create();
-        Rocks.rocksdb_compaction_options_set_compression(options, CompressionOfLevel);
+        nint options = rocksdb_compaction_options_create();
+        rocksdb_compaction_options_set_compression(options, CompressionOfLevel);
         string[] names = [.. run.Select(static file => file.Name)];
-        Rocks.rocksdb_compact_files_cf(
+        rocksdb_compact_files_cf(
             handle, Handle(run[0].Family), options, names, (nuint)names.Length, run[0].Level, 0, 0, 0, 0, out nint error);
-        Rocks.rocksdb_compaction_options_destroy(options);
+        rocksdb_compaction_options_destroy(options);
         if (error == 0) return true;
         string text = RocksError.Text(error);
         // The C API has no status codes. Aborted: a file is being compacted. Invalid argument: it is gone, or at another level.
@@ -204,11 +217,12 @@ internal sealed unsafe class TableDatabase : SafeHandle
     }
 
     /// <summary>Adjusts the limit of open files to the number of data files. One thread at a time. Needs a reference.</summary>
-    internal void ReserveOpenFiles(int files)
+    internal void ReserveOpenFiles(int files) => LimitOpenFiles(_openFiles.Reserve(this, files));
+
+    private void LimitOpenFiles(int limit)
     {
-        int limit = _openFiles.Reserve(this, files);
         if (limit == _maxOpenFiles) return;
-        Rocks.rocksdb_set_db_options(handle, 1, ["max_open_files"], [limit.ToString(CultureInfo.InvariantCulture)], out nint error);
+        rocksdb_set_db_options(handle, 1, ["max_open_files"], [limit.ToString(CultureInfo.InvariantCulture)], out nint error);
         if (error != 0) RocksError.Throw(error, Directory);
         _maxOpenFiles = limit;
     }
@@ -216,15 +230,14 @@ internal sealed unsafe class TableDatabase : SafeHandle
     /// <summary>Reads every block of every file. Needs a reference.</summary>
     internal void VerifyChecksums()
     {
-        Rocks.rocksdb_verify_checksum(handle, out nint error);
+        rocksdb_verify_checksum(handle, out nint error);
         if (error != 0) RocksError.Throw(error, Directory);
     }
 
     /// <summary>Reads a numeric property of RocksDB. Needs a reference.</summary>
     internal long Property(Family family, string name)
     {
-        ulong value = 0;
-        if (Rocks.rocksdb_property_int_cf(handle, Handle(family), name, (nint)(&value)) != 0)
+        if (rocksdb_property_int_cf(handle, Handle(family), name, out ulong value) != 0)
             throw new InvalidOperationException($"RocksDB does not know the property {name}");
         return (long)value;
     }
@@ -250,13 +263,13 @@ internal sealed unsafe class TableDatabase : SafeHandle
 
     protected override bool ReleaseHandle()
     {
-        foreach (nint family in _families) Rocks.rocksdb_column_family_handle_destroy(family);
-        Rocks.rocksdb_close(handle);
+        foreach (nint family in _families) rocksdb_column_family_handle_destroy(family);
+        rocksdb_close(handle);
         _openFiles.Release(this);
-        Rocks.rocksdb_readoptions_destroy(PointOptions);
-        Rocks.rocksdb_readoptions_destroy(_persistedOptions);
-        Rocks.rocksdb_writeoptions_destroy(_writeOptions);
-        Rocks.rocksdb_flushoptions_destroy(_flushOptions);
+        rocksdb_readoptions_destroy(PointOptions);
+        rocksdb_readoptions_destroy(_persistedOptions);
+        rocksdb_writeoptions_destroy(_writeOptions);
+        rocksdb_flushoptions_destroy(_flushOptions);
         _released.SetResult();
         return true;
     }

@@ -1,5 +1,5 @@
 using Regatta.Storage.Rocks;
-using RocksDbSharp;
+using static Regatta.Storage.Rocks.LibRocksDb;
 
 namespace Regatta.Storage.Stores;
 
@@ -9,7 +9,6 @@ namespace Regatta.Storage.Stores;
 /// </summary>
 internal sealed class SnapshotView : TableView
 {
-    private static readonly Native Rocks = Native.Instance;
     private readonly nint _readOptions;
     private long _revision;
 
@@ -18,8 +17,8 @@ internal sealed class SnapshotView : TableView
     {
         database.AddReference();
         Snapshot = database.NewSnapshot();
-        _readOptions = Rocks.rocksdb_readoptions_create();
-        Rocks.rocksdb_readoptions_set_snapshot(_readOptions, Snapshot);
+        _readOptions = rocksdb_readoptions_create();
+        rocksdb_readoptions_set_snapshot(_readOptions, Snapshot);
     }
 
     public override long Revision => _revision;
@@ -42,7 +41,7 @@ internal sealed class SnapshotView : TableView
 
     protected override void Release()
     {
-        Rocks.rocksdb_readoptions_destroy(_readOptions);
+        rocksdb_readoptions_destroy(_readOptions);
         Database.ReleaseSnapshot(Snapshot);
         Database.DangerousRelease();
     }

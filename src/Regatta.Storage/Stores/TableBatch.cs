@@ -1,7 +1,7 @@
 using Regatta.Core;
 using Regatta.Storage.Formats;
 using Regatta.Storage.Rocks;
-using RocksDbSharp;
+using static Regatta.Storage.Rocks.LibRocksDb;
 
 namespace Regatta.Storage.Stores;
 
@@ -16,12 +16,11 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
     /// <summary>Estimated number of deleted records in a range delete, which is used for many keys.</summary>
     private const int DeletionsOfRange = 10_000;
 
-    private static readonly Native Rocks = Native.Instance;
     private byte[] _scratch = new byte[4096];
     private bool _inUse;
 
     /// <summary>The native batch.</summary>
-    internal nint Handle { get; } = Rocks.rocksdb_writebatch_create();
+    internal nint Handle { get; } = rocksdb_writebatch_create();
 
     internal TableDatabase Database => database;
 
@@ -130,26 +129,26 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
     {
         fixed (byte* k = key)
         fixed (byte* v = value)
-            Rocks.rocksdb_writebatch_put_cf(Handle, database.Handle(family), k, (nuint)key.Length, v, (nuint)value.Length);
+            rocksdb_writebatch_put_cf(Handle, database.Handle(family), k, (nuint)key.Length, v, (nuint)value.Length);
     }
 
     internal void DeleteRaw(Family family, ReadOnlySpan<byte> key)
     {
         fixed (byte* start = key)
-            Rocks.rocksdb_writebatch_delete_cf(Handle, database.Handle(family), start, (nuint)key.Length);
+            rocksdb_writebatch_delete_cf(Handle, database.Handle(family), start, (nuint)key.Length);
     }
 
     internal void DeleteRange(Family family, ReadOnlySpan<byte> start, ReadOnlySpan<byte> end)
     {
         fixed (byte* first = start)
         fixed (byte* limit = end)
-            Rocks.rocksdb_writebatch_delete_range_cf(Handle, database.Handle(family), first, (nuint)start.Length, limit, (nuint)end.Length);
+            rocksdb_writebatch_delete_range_cf(Handle, database.Handle(family), first, (nuint)start.Length, limit, (nuint)end.Length);
     }
 
     /// <summary>Prepares a reused batch.</summary>
     internal void Begin()
     {
-        Rocks.rocksdb_writebatch_clear(Handle);
+        rocksdb_writebatch_clear(Handle);
         HasChanges = HasLeaseChanges = false;
         Deletions = ChangelogBytes = LastRevision = FirstRevision = 0;
         _inUse = true;
@@ -158,11 +157,11 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
     /// <summary>True if the batch is small enough to be reused.</summary>
     internal bool IsReusable()
     {
-        _ = Rocks.rocksdb_writebatch_data(Handle, out nuint bytes);
+        _ = rocksdb_writebatch_data(Handle, out nuint bytes);
         return bytes <= KeepBytes && _scratch.Length <= KeepBytes;
     }
 
-    internal void Destroy() => Rocks.rocksdb_writebatch_destroy(Handle);
+    internal void Destroy() => rocksdb_writebatch_destroy(Handle);
 
     internal void ThrowIfDisposed() => ObjectDisposedException.ThrowIf(!_inUse, this);
 

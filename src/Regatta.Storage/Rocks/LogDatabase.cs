@@ -1,0 +1,128 @@
+using static Regatta.Storage.Rocks.LibRocksDb;
+
+namespace Regatta.Storage.Rocks;
+
+/// <summary>
+/// A RocksDB database with one column family and a write-ahead log, as the Raft log needs it. One thread writes, and any may read. No call
+/// may run during or after <see cref="Dispose"/>. A failure is a <see cref="StorageException"/> with RocksDB's own text.
+/// </summary>
+public sealed unsafe class LogDatabase : IDisposable
+{
+    /// <summary>The batch's buffer is reused unless it is larger than this.</summary>
+    private const int BatchBytesKept = 4 << 20;
+
+    private readonly nint _database;
+    private readonly nint _family;
+    private readonly nint _readOptions;
+    private readonly nint _writeOptions;
+    private nint _batch;
+
+    /// <param name="settings">RocksDB's options, each as <c>name=value</c>.</param>
+    public LogDatabase(string directory, long blockCacheBytes, ReadOnlySpan<string> settings)
+    {
+        nint cache = rocksdb_cache_create_lru((nuint)blockCacheBytes);
+        nint options = RocksOptions.Create(cache, settings);
+        nint[] families = [0];
+        _database = rocksdb_open_column_families(options, directory, 1, ["default"], [options], families, out nint error);
+        rocksdb_options_destroy(options);
+        rocksdb_cache_destroy(cache);
+        ThrowOn(error);
+        (_family, _batch) = (families[0], rocksdb_writebatch_create());
+        (_readOptions, _writeOptions) = (rocksdb_readoptions_create(), rocksdb_writeoptions_create());
+        rocksdb_writeoptions_set_sync(_writeOptions, 1);
+    }
+
+    /// <summary>The number of flushes and compactions that have failed.</summary>
+    public long BackgroundErrors =>
+        rocksdb_property_int_cf(_database, _family, "rocksdb.background-errors", out ulong count) == 0 ? (long)count : 0;
+
+    /// <returns>Null: there is no such key.</returns>
+    public byte[]? Get(ReadOnlySpan<byte> key)
+    {
+        fixed (byte* start = key)
+        {
+            using PinnedValue value =
+                new(rocksdb_get_pinned_cf(_database, _readOptions, _family, start, (nuint)key.Length, out nint error));
+            ThrowOn(error);
+            return value.Found ? value.Bytes.ToArray() : null;
+        }
+    }
+
+    /// <summary>Visits the keys in [start, end) with their values, in order, until the visitor returns false.</summary>
+    public void Scan(ReadOnlySpan<byte> start, ReadOnlySpan<byte> end, Func<ReadOnlySpan<byte>, ReadOnlySpan<byte>, bool> visit)
+    {
+        fixed (byte* first = start, bound = end)
+        {
+            nint options = rocksdb_readoptions_create();
+            rocksdb_readoptions_set_fill_cache(options, 0);
+            rocksdb_readoptions_set_iterate_upper_bound(options, bound, (nuint)end.Length);
+            nint records = rocksdb_create_iterator_cf(_database, options, _family);
+            try
+            {
+                rocksdb_iter_seek(records, first, (nuint)start.Length);
+                while (rocksdb_iter_valid(records) != 0 && visit(FamilyIterator.KeyOf(records), FamilyIterator.ValueOf(records)))
+                    rocksdb_iter_next(records);
+                // At a damaged block an iterator just ends. Without this check the log would only look shorter.
+                rocksdb_iter_get_error(records, out nint error);
+                ThrowOn(error);
+            }
+            finally
+            {
+                rocksdb_iter_destroy(records);
+                rocksdb_readoptions_destroy(options);
+            }
+        }
+    }
+
+    /// <summary>Adds a record to the next <see cref="Write"/>.</summary>
+    public void Put(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
+    {
+        fixed (byte* k = key, v = value)
+            rocksdb_writebatch_put_cf(_batch, _family, k, (nuint)key.Length, v, (nuint)value.Length);
+    }
+
+    /// <summary>Adds the deletion of [start, end) to the next <see cref="Write"/>.</summary>
+    public void DeleteRange(ReadOnlySpan<byte> start, ReadOnlySpan<byte> end)
+    {
+        fixed (byte* first = start, limit = end)
+            rocksdb_writebatch_delete_range_cf(_batch, _family, first, (nuint)start.Length, limit, (nuint)end.Length);
+    }
+
+    /// <summary>Writes what was added since the last call, atomically, and syncs it.</summary>
+    public void Write()
+    {
+        rocksdb_write(_database, _writeOptions, _batch, out nint error);
+        ThrowOn(error);
+        _ = rocksdb_writebatch_data(_batch, out nuint bytes);
+        rocksdb_writebatch_clear(_batch);
+        if (bytes <= BatchBytesKept) return;
+        rocksdb_writebatch_destroy(_batch);
+        _batch = rocksdb_writebatch_create();
+    }
+
+    /// <summary>Flushes, and frees the disk space of the deleted keys in [first, last].</summary>
+    public void ReleaseSpace(ReadOnlySpan<byte> first, ReadOnlySpan<byte> last)
+    {
+        nint options = rocksdb_flushoptions_create();
+        rocksdb_flushoptions_set_wait(options, 1);
+        rocksdb_flush_cfs(_database, options, [_family], 1, out nint error);
+        rocksdb_flushoptions_destroy(options);
+        ThrowOn(error);
+        DeletedKeys.Compact(_database, _family, first, last);
+    }
+
+    /// <summary>Call it once.</summary>
+    public void Dispose()
+    {
+        rocksdb_writebatch_destroy(_batch);
+        rocksdb_column_family_handle_destroy(_family);
+        rocksdb_close(_database);
+        rocksdb_readoptions_destroy(_readOptions);
+        rocksdb_writeoptions_destroy(_writeOptions);
+    }
+
+    private static void ThrowOn(nint error)
+    {
+        if (error != 0) throw new StorageException(RocksError.Text(error));
+    }
+}

@@ -1,0 +1,24 @@
+using static Regatta.Storage.Rocks.LibRocksDb;
+
+namespace Regatta.Storage.Rocks;
+
+/// <summary>Creates RocksDB's native options from settings in the form of its OPTIONS files.</summary>
+internal static class RocksOptions
+{
+    /// <param name="settings">Each is <c>name=value</c>.</param>
+    /// <returns>Options that the caller destroys.</returns>
+    /// <exception cref="ArgumentException">RocksDB does not know a name or a value.</exception>
+    internal static nint Create(nint blockCache, ReadOnlySpan<string> settings)
+    {
+        (nint basis, nint table) = (rocksdb_options_create(), rocksdb_block_based_options_create());
+        rocksdb_block_based_options_set_block_cache(table, blockCache);
+        rocksdb_options_set_block_based_table_factory(basis, table);
+        rocksdb_block_based_options_destroy(table);
+        nint options = rocksdb_options_create();
+        rocksdb_get_options_from_string(basis, string.Join(';', settings), options, out nint error);
+        rocksdb_options_destroy(basis);
+        if (error == 0) return options;
+        rocksdb_options_destroy(options);
+        throw new ArgumentException(RocksError.Text(error), nameof(settings));
+    }
+}
