@@ -1,13 +1,15 @@
 using Regatta.Benchmarks;
+using Regatta.Benchmarks.Compare;
 using Regatta.Benchmarks.Load;
+using Regatta.Benchmarks.Soak;
 
 return args switch
 {
     ["load", .. var rest] => await LoadBenchmark.RunAsync(rest),
     ["raft", .. var rest] => await RaftBenchmark.RunAsync(rest),
     ["watch", .. var rest] => await WatchBenchmark.RunAsync(rest),
-    ["fan-out", .. var rest] => await FanOutBenchmark.RunAsync(rest),
-    ["leases", .. var rest] => await LeaseBenchmark.RunAsync(rest),
+    ["compare", .. var rest] => await Comparison.RunAsync(rest),
+    ["soak", .. var rest] => await SoakRun.RunAsync(rest),
     _ => Usage(),
 };
 
@@ -25,12 +27,9 @@ static int Usage()
                    [--watchers 1000] [--stalled 0] [--rate 1000] [--seconds 10] [--value-bytes 128] [--server-pid PID]
         Watches on a running node, one per key, while those keys are written: latency of the events, memory of the node before and after.
 
-        usage: dotnet run -c Release --project tests/Regatta.Benchmarks -- fan-out [--endpoint 127.0.0.1:2379] [--watchers 1000]
-                   [--callers 8] [--seconds 10] [--warmup 5] [--value-bytes 128] [--server-pids PID]
-        Watches of the same keys by etcd's API, while callers put as fast as they can: events that all watches got together.
+        {CompareOptions.Usage}
 
-        usage: dotnet run -c Release --project tests/Regatta.Benchmarks -- leases [--endpoint 127.0.0.1:2379] (--waiters N | --expiring N)
-        By etcd's API: seconds until N callers have each had one lock, or seconds that the last of N leases that end together is late.
+        {SoakRun.Usage}
         """);
     return 2;
 }

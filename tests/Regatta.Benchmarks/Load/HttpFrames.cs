@@ -44,7 +44,7 @@ internal static class HttpFrames
         Span<byte> settings = stackalloc byte[18];
         Setting(settings, HeaderTableSize, 0);
         Setting(settings[6..], EnablePush, 0);
-        Setting(settings[12..], InitialWindowSize, 16 << 20);
+        Setting(settings[12..], InitialWindowSize, 1 << 30);
         Write(output, HttpFrameKind.Settings, 0, 0, settings);
         WriteWindowUpdate(output, int.MaxValue - ushort.MaxValue);
     }

@@ -57,7 +57,10 @@ internal static class LoadBenchmark
         return succeeded;
     }
 
-    private static async Task PreloadAsync(LoadOptions options)
+    /// <summary>For single calls. Go Regatta needs one.</summary>
+    public static DateTime Deadline() => TimeProvider.System.GetUtcNow().UtcDateTime.AddSeconds(10);
+
+    public static async Task PreloadAsync(LoadOptions options)
     {
         int callers = options.Callers.Max();
         LoadConnection[] connections = Connect(options.For(callers), LoadOperation.Put, callers, phase: null);
@@ -66,7 +69,7 @@ internal static class LoadBenchmark
             throw new IOException($"the keys could not be written: {error}");
     }
 
-    private static async Task<LoadResult> MeasureAsync(LoadOptions options, LoadOperation operation, int callers)
+    public static async Task<LoadResult> MeasureAsync(LoadOptions options, LoadOperation operation, int callers)
     {
         LoadPhase phase = new();
         LoadConnection[] connections = Connect(options, operation, callers, phase);

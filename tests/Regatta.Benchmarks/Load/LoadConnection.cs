@@ -89,12 +89,12 @@ internal sealed class LoadConnection(LoadOptions options, LoadOperation operatio
 
     private void SendRequests(LoadRequest request, byte[] headers)
     {
-        while (!IsOver && _idle.Count > 0 && _calls.Count < _maxStreams && _sendWindow >= request.Length && !IsAhead())
+        while (!IsOver && _idle.Count > 0 && _calls.Count < _maxStreams && _sendWindow >= request.Length && NextStart() is { } start)
         {
             int caller = _idle.Dequeue();
             int key = phase is null ? _nextKey : _random.Next(options.Keys);
             HttpFrames.WriteCall(_output, _nextStream, headers, request.For(key, caller % options.Tables));
-            _calls.Add(_nextStream, new Call(caller, Stopwatch.GetTimestamp(), 0));
+            _calls.Add(_nextStream, new Call(caller, start, 0));
             _nextStream += 2;
             _sendWindow -= request.Length;
             _nextKey += options.Connections;
@@ -102,10 +102,17 @@ internal sealed class LoadConnection(LoadOptions options, LoadOperation operatio
         }
     }
 
-    private bool IsAhead()
+    /// <summary>
+    /// The timestamp from which the next call's latency counts; null: it is not due yet. The time for which a due call could not be sent
+    /// counts (no coordinated omission), except for the resolution of this thread's timer.
+    /// </summary>
+    private long? NextStart()
     {
-        _firstSent ??= Stopwatch.GetTimestamp();
-        return options.Rate > 0 && _sent > Stopwatch.GetElapsedTime(_firstSent.Value).TotalSeconds * options.Rate / options.Connections;
+        long now = Stopwatch.GetTimestamp();
+        if (options.Rate == 0)
+            return now;
+        long due = (_firstSent ??= now) + (long)((double)_sent * options.Connections / options.Rate * Stopwatch.Frequency);
+        return due > now ? null : Math.Min(now, due + (long)(Glance.TotalSeconds * Stopwatch.Frequency));
     }
 
     /// <returns>Bytes of a frame that is not complete; they are at the start of the buffer.</returns>

@@ -30,7 +30,7 @@ internal sealed record LoadOptions
           --operations LIST            put, get (serializable), linearizable-get, separated by commas. [put,get,linearizable-get]
           --callers LIST               Concurrent callers; one run for each number. [64]
           --connections N              Connections that the callers share. [2]
-          --rate N                     Requests per second at most; 0: no limit. [0]
+          --rate N                     Open loop: requests per second; latency counts from when one was due. 0: closed loop. [0]
           --table NAME                 Regatta: the table. [default]
           --tables N                   Regatta: spread the callers over the tables NAME000, NAME001, ... [1]
           --session TOKEN              Regatta: sent with each request, as `regatta kv put --session FILE` stores it.
@@ -44,29 +44,29 @@ internal sealed record LoadOptions
           --label TEXT                 Copied into the JSON object.
         """;
 
-    public bool IsEtcd { get; private init; }
-    public ImmutableArray<IPEndPoint> Endpoints { get; private init; } = [IPEndPoint.Parse("127.0.0.1:8443")];
-    public ImmutableArray<LoadOperation> Operations { get; private init; } =
+    public bool IsEtcd { get; init; }
+    public ImmutableArray<IPEndPoint> Endpoints { get; init; } = [IPEndPoint.Parse("127.0.0.1:8443")];
+    public ImmutableArray<LoadOperation> Operations { get; init; } =
         [LoadOperation.Put, LoadOperation.Get, LoadOperation.LinearizableGet];
-    public ImmutableArray<int> Callers { get; private init; } = [64];
-    public int Connections { get; private init; } = 2;
-    public int Rate { get; private init; }
-    public string Table { get; private init; } = "default";
-    public int Tables { get; private init; } = 1;
-    public string Session { get; private init; } = "";
-    public int Keys { get; private init; } = 100_000;
-    public int ValueBytes { get; private init; } = 128;
-    public bool Preload { get; private init; }
-    public TimeSpan Warmup { get; private init; } = TimeSpan.FromSeconds(3);
-    public TimeSpan Duration { get; private init; } = TimeSpan.FromSeconds(10);
-    public ImmutableArray<int> ServerPids { get; private init; } = [];
-    public IPEndPoint? Follower { get; private init; }
-    public CertificateFiles Tls { get; private init; } = new();
-    public bool Json { get; private init; }
-    public string Label { get; private init; } = "";
+    public ImmutableArray<int> Callers { get; init; } = [64];
+    public int Connections { get; init; } = 2;
+    public int Rate { get; init; }
+    public string Table { get; init; } = "default";
+    public int Tables { get; init; } = 1;
+    public string Session { get; init; } = "";
+    public int Keys { get; init; } = 100_000;
+    public int ValueBytes { get; init; } = 128;
+    public bool Preload { get; init; }
+    public TimeSpan Warmup { get; init; } = TimeSpan.FromSeconds(3);
+    public TimeSpan Duration { get; init; } = TimeSpan.FromSeconds(10);
+    public ImmutableArray<int> ServerPids { get; init; } = [];
+    public IPEndPoint? Follower { get; init; }
+    public CertificateFiles Tls { get; init; } = new();
+    public bool Json { get; init; }
+    public string Label { get; init; } = "";
 
     /// <summary>Null: no TLS.</summary>
-    public CertificateStore? Certificates { get; private init; }
+    public CertificateStore? Certificates { get; init; }
 
     /// <summary>Each connection needs a caller.</summary>
     public LoadOptions For(int callers) => this with { Connections = Math.Min(Connections, callers) };

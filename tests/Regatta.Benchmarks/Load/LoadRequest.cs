@@ -10,8 +10,9 @@ namespace Regatta.Benchmarks.Load;
 /// </summary>
 internal sealed class LoadRequest
 {
+    public const int KeyBytes = 16;
+
     private const int PrefixBytes = 5;
-    private const int KeyBytes = 16;
 
     private readonly byte[] _message;
     private readonly int _key;

@@ -17,7 +17,7 @@ internal sealed record LoadResult(
     public static string Heading => Row(
         "operation", "callers", "calls/s", "p50 ms", "p99 ms", "max ms", "CPU us", "memory MB", "lag p50", "lag p99", "errors", "misses");
 
-    private double PerSecond => Latencies.Count / Seconds;
+    public double PerSecond => Latencies.Count / Seconds;
 
     private double? CpuPerCall => Usage?.Cpu.TotalMicroseconds / Math.Max(1, Latencies.Count);
 

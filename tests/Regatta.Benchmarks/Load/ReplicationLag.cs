@@ -23,18 +23,21 @@ internal static class ReplicationLag
         {
             Table = ByteString.CopyFromUtf8(options.Table),
             Key = ByteString.CopyFromUtf8("lag"),
-            Value = ByteString.CopyFromUtf8("lag"),
         };
         LatencyHistogram lag = new();
         while (!phase.IsOver)
         {
-            PutResponse written = await leader.PutAsync(put);
+            put.Value = ByteString.CopyFrom(Guid.NewGuid().ToByteArray());
+            PutResponse written = await leader.PutAsync(put, deadline: LoadBenchmark.Deadline());
             long acknowledged = Stopwatch.GetTimestamp();
-            // Without a deadline the node's own ends the call.
-            await reader.RangeAsync(new RangeRequest { Table = put.Table, Key = put.Key, MinRevision = written.Header.Revision });
+            RangeRequest read = new() { Table = put.Table, Key = put.Key, MinRevision = written.Header.Revision };
+            // Go Regatta ignores the revision, so it is polled.
+            while ((await reader.RangeAsync(read, deadline: LoadBenchmark.Deadline())).Kvs.FirstOrDefault()?.Value != put.Value)
+                await Task.Delay(Pause, TimeProvider.System);
             if (phase.IsMeasuring)
                 lag.Add(Stopwatch.GetElapsedTime(acknowledged));
-            await Task.Delay(Pause, TimeProvider.System);
+            // At random, or every write would come just after a follower site that polls has done so.
+            await Task.Delay(Pause + (TimeSpan.FromMilliseconds(lag.MaxMs) * Random.Shared.NextDouble()), TimeProvider.System);
         }
 
         return lag;

@@ -1,15 +1,13 @@
 using System.Diagnostics;
-using System.Globalization;
-using System.Text.Json;
 using Google.Protobuf;
 using Grpc.Net.Client;
 using Regatta.Protocol.Etcd;
 using LockClient = Regatta.Protocol.Etcd.Lock.LockClient;
 
-namespace Regatta.Benchmarks;
+namespace Regatta.Benchmarks.Load;
 
-/// <summary>Many waiters at one lock, or many leases that end together, on a server with etcd's API. Prints the seconds.</summary>
-internal sealed class LeaseBenchmark(GrpcChannel channel)
+/// <summary>Many waiters at one lock, or many leases that end together, on a server with etcd's API.</summary>
+internal sealed class LeaseLoad(GrpcChannel channel)
 {
     private static readonly ParallelOptions Callers = new() { MaxDegreeOfParallelism = 64 };
 
@@ -17,21 +15,8 @@ internal sealed class LeaseBenchmark(GrpcChannel channel)
     private readonly KV.KVClient _kv = new(channel);
     private readonly string _name = Guid.NewGuid().ToString("N");
 
-    public static async Task<int> RunAsync(string[] arguments)
-    {
-        Dictionary<string, string> options = arguments.Chunk(2).ToDictionary(static pair => pair[0].TrimStart('-'), static pair => pair[1]);
-        using GrpcChannel channel = GrpcChannel.ForAddress("http://" + options.GetValueOrDefault("endpoint", "127.0.0.1:2379"));
-        LeaseBenchmark benchmark = new(channel);
-        TimeSpan took = options.TryGetValue("waiters", out string? waiters)
-            ? await benchmark.QueueAsync(int.Parse(waiters, CultureInfo.InvariantCulture))
-            : await benchmark.ExpireAsync(int.Parse(options["expiring"], CultureInfo.InvariantCulture));
-        Console.WriteLine(
-            JsonSerializer.Serialize(new { label = options.GetValueOrDefault("label", ""), seconds = Math.Round(took.TotalSeconds, 2) }));
-        return 0;
-    }
-
     /// <summary>All ask for the lock at once, and each releases it as soon as it has it.</summary>
-    private async Task<TimeSpan> QueueAsync(int waiters)
+    public async Task<TimeSpan> QueueAsync(int waiters)
     {
         LockClient locks = new(channel);
         long[] ids = new long[waiters];
@@ -46,7 +31,8 @@ internal sealed class LeaseBenchmark(GrpcChannel channel)
     }
 
     /// <summary>Each lease has one key, and a TTL that ends within the same second.</summary>
-    private async Task<TimeSpan> ExpireAsync(int count)
+    /// <returns>How late the last one has ended.</returns>
+    public async Task<TimeSpan> ExpireAsync(int count)
     {
         TimeSpan end = TimeSpan.FromSeconds(10 + (count / 1000));
         long began = Stopwatch.GetTimestamp();

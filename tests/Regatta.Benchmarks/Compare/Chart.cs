@@ -1,0 +1,46 @@
+using OxyPlot;
+using OxyPlot.Axes;
+using OxyPlot.Legends;
+using OxyPlot.Series;
+
+namespace Regatta.Benchmarks.Compare;
+
+/// <summary>A line chart of Regatta and its peer, saved as SVG.</summary>
+internal sealed class Chart
+{
+    private readonly PlotModel _model;
+
+    public Chart(string title, Axis across, Axis up)
+    {
+        (across.Position, up.Position, up.MajorGridlineStyle) = (AxisPosition.Bottom, AxisPosition.Left, LineStyle.Dot);
+        across.StringFormat = up.StringFormat = "#,0.#";
+        across.MaximumPadding = across.MinimumPadding = up.MaximumPadding = 0.05;
+        _model = new PlotModel
+        {
+            Title = title,
+            DefaultFont = "Arial",
+            Background = OxyColors.White,
+            Axes = { across, up },
+            Legends = { new Legend { LegendPlacement = LegendPlacement.Outside, LegendPosition = LegendPosition.RightTop } },
+        };
+    }
+
+    /// <summary>Adds a point to the end of a line.</summary>
+    public void Add(string line, bool isOurs, double across, double up, LineStyle style = LineStyle.Solid)
+    {
+        if (_model.Series.FirstOrDefault(known => known.Title == line) is not LineSeries series)
+        {
+            OxyColor colour = isOurs ? OxyColors.SteelBlue : OxyColors.DarkOrange;
+            series = new() { Title = line, Color = colour, LineStyle = style, MarkerType = MarkerType.Circle, MarkerFill = colour };
+            _model.Series.Add(series);
+        }
+
+        series.Points.Add(new DataPoint(across, up));
+    }
+
+    public void Save(string directory, string name)
+    {
+        using FileStream file = File.Create(Path.Combine(Directory.CreateDirectory(directory).FullName, name));
+        new SvgExporter { Width = 760, Height = 380 }.Export(_model, file);
+    }
+}

@@ -1,0 +1,63 @@
+using System.Collections.Immutable;
+using System.Globalization;
+using Regatta.Benchmarks.Sites;
+
+namespace Regatta.Benchmarks.Compare;
+
+/// <summary>The options of <c>compare</c>.</summary>
+internal sealed record CompareOptions
+{
+    public const string Usage =
+        """
+        usage: tests/bench/compare (--etcd PATH | --baseline PATH) [options]
+        Starts Regatta and a peer on this machine, gives them the same loads in turn, and prints the medians.
+        The exit code is 1 if a gate is missed. Nothing else should run on the machine.
+
+          --etcd PATH         The peer: etcd 3.6 or newer, with etcdctl in the same directory.
+          --baseline PATH     Instead, another build of regatta: shows what a change has done. There are no gates then.
+          --regatta PATH      The build to measure. [the package of the last commit]
+          --go-regatta PATH   Go Regatta, for the part of that name.
+          --only PART,...     puts, gets, tables, watches, locks, leases, latency, idle, large, go-regatta. [all]
+          --pairs N           Runs of each load on each side. [5]
+          --seconds S         Duration of a run. [5]
+          --pictures DIR      Where to draw latency.svg and tables.svg. [artifacts/bench]
+        """;
+
+    public string Regatta { get; private init; } = "";
+    public string? Etcd { get; private init; }
+    public string? Baseline { get; private init; }
+    public string? GoRegatta { get; private init; }
+    public ImmutableArray<string> Only { get; private init; } = [];
+    public int Pairs { get; private init; } = 5;
+    public TimeSpan Duration { get; private init; } = TimeSpan.FromSeconds(5);
+    public string Pictures { get; private init; } = "artifacts/bench";
+
+    /// <exception cref="FormatException">An option is unknown or has a wrong value; the message says which.</exception>
+    public static CompareOptions Parse(string[] arguments)
+    {
+        CompareOptions all = arguments.Chunk(2).Aggregate(new CompareOptions(), static (options, pair) => pair switch
+        {
+            ["--regatta", var path] => options with { Regatta = Program(path) },
+            ["--etcd", var path] => options with { Etcd = Program(path) },
+            ["--baseline", var path] => options with { Baseline = Program(path) },
+            ["--go-regatta", var path] => options with { GoRegatta = Program(path) },
+            ["--only", var parts] => options with { Only = [.. parts.Split(',')] },
+            ["--pairs", var count] => options with { Pairs = Positive(count) },
+            ["--seconds", var count] => options with { Duration = TimeSpan.FromSeconds(Positive(count)) },
+            ["--pictures", var path] => options with { Pictures = path },
+            _ => throw new FormatException($"{pair[0]} is not an option of compare, or lacks its value"),
+        });
+        return all.Regatta.Length > 0 && (all.Etcd is null) != (all.Baseline is null)
+            ? all
+            : throw new FormatException("give --regatta, and either --etcd or --baseline");
+    }
+
+    public Site StartPeer(SiteShape shape) => Etcd is null ? new RegattaSite(Baseline!, shape) : new EtcdSite(Etcd, shape.Nodes);
+
+    private static string Program(string path) =>
+        File.Exists(path) ? Path.GetFullPath(path) : throw new FormatException($"there is no program {path}");
+
+    private static int Positive(string text) => int.TryParse(text, CultureInfo.InvariantCulture, out int number) && number > 0
+        ? number
+        : throw new FormatException($"'{text}' is not a positive number");
+}

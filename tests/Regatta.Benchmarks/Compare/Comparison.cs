@@ -1,0 +1,111 @@
+using Regatta.Benchmarks.Load;
+using Regatta.Benchmarks.Sites;
+
+namespace Regatta.Benchmarks.Compare;
+
+/// <summary>
+/// Compares Regatta with a peer, see <see cref="CompareOptions.Usage"/>. Each part starts new sites. The table goes to standard output,
+/// and each single run to standard error.
+/// </summary>
+internal sealed partial class Comparison(CompareOptions options, string peerName)
+{
+    private const double MiB = 1 << 20;
+
+    /// <summary>The JIT needs so long under a load to finish optimizing it.</summary>
+    private static readonly TimeSpan Warmup = TimeSpan.FromSeconds(10);
+
+    private readonly Report _report = new(hasGates: options.Etcd is not null);
+
+    /// <returns>0: all gates are met; 1: one is missed; 2: wrong options, or a server failed.</returns>
+    public static async Task<int> RunAsync(string[] arguments)
+    {
+        try
+        {
+            CompareOptions options = CompareOptions.Parse(arguments);
+            string peer = options.Etcd is { } etcd ? "etcd " + (await Site.RunAsync(etcd, "--version")).Split()[2] : "baseline";
+            return await new Comparison(options, peer).RunAsync() ? 0 : 1;
+        }
+        catch (Exception e) when (e is FormatException or IOException)
+        {
+            await Console.Error.WriteLineAsync($"compare: {e.Message}{(e is FormatException ? "\n\n" + CompareOptions.Usage : "")}");
+            return 2;
+        }
+    }
+
+    private async Task<bool> RunAsync()
+    {
+        SiteShape etcdApi = new(HasEtcdPort: true) { Options = ["--limits.max-watches=30000"] };
+        OrderedDictionary<string, Func<Task>> parts = new()
+        {
+            ["puts"] = () => WithSitesAsync(new(), PutsAsync),
+            ["gets"] = () => WithSitesAsync(new(), GetsAsync),
+            ["tables"] = () => WithSitesAsync(new(), TablesAsync),
+            ["watches"] = () => WithSitesAsync(etcdApi, WatchesAsync),
+            ["locks"] = () => WithSitesAsync(etcdApi, LocksAsync),
+            ["leases"] = () => WithSitesAsync(etcdApi, LeasesAsync),
+            ["latency"] = () => WithSitesAsync(new(), LatencyAsync),
+            ["idle"] = IdleTablesAsync,
+            ["large"] = LargeTableAsync,
+            ["go-regatta"] = GoRegattaAsync,
+        };
+        if (options.Only.Except(parts.Keys).FirstOrDefault() is { } unknown)
+            throw new FormatException($"there is no part '{unknown}'");
+        Console.WriteLine($"Medians of {options.Pairs} pairs of {options.Duration.TotalSeconds} s, {Environment.ProcessorCount} cores\n");
+        Report.Begin("Regatta", peerName);
+        foreach (string part in options.Only.IsEmpty ? [.. parts.Keys] : options.Only)
+            await parts[part]();
+        return !_report.HasMissedGate;
+    }
+
+    private async Task WithSitesAsync(SiteShape shape, Func<Side, Side, Task> measure)
+    {
+        await using RegattaSite ours = new(options.Regatta, shape);
+        await using Site peer = options.StartPeer(shape);
+        await measure(await SideOfAsync(ours), await SideOfAsync(peer));
+    }
+
+    private async Task<Side> SideOfAsync(Site site) => new(site, Timed(await site.AtLeaderAsync()));
+
+    private LoadOptions Timed(LoadOptions load) => load with { Warmup = TimeSpan.FromSeconds(0.5), Duration = options.Duration };
+
+    /// <summary>Measures both sides in turn.</summary>
+    /// <returns>Their medians.</returns>
+    private async Task<(double Ours, double Other)> PairsAsync(Side ours, Side other, Func<Side, Task<double>> measure)
+    {
+        List<(double Ours, double Other)> pairs = [];
+        while (pairs.Count < options.Pairs)
+            pairs.Add((await measure(ours), await measure(other)));
+        return (Report.Median(pairs.Select(static pair => pair.Ours)), Report.Median(pairs.Select(static pair => pair.Other)));
+    }
+
+    private Task<(double Ours, double Other)> RatesAsync(Side ours, Side other, LoadOperation operation, int callers) =>
+        PairsAsync(ours, other, async side => (await side.RunAsync(operation, callers)).PerSecond);
+
+    private static async Task WarmUpAsync(LoadOperation operation, params Side[] sides)
+    {
+        foreach (Side side in sides)
+            await LoadBenchmark.MeasureAsync(side.Load with { Duration = side.Site is EtcdSite ? Warmup / 5 : Warmup }, operation, 64);
+    }
+
+    /// <summary>A site, and the load that it gets.</summary>
+    private sealed record Side(Site Site, LoadOptions Load)
+    {
+        /// <exception cref="IOException">Calls have failed, so the figures mean nothing.</exception>
+        public async Task<LoadResult> RunAsync(LoadOperation operation, int callers)
+        {
+            LoadResult result = await LoadBenchmark.MeasureAsync(Load.For(callers), operation, callers);
+            await Console.Error.WriteLineAsync($"{result.ToRow()}  {Site.Program}");
+            return result is { Errors: 0, Misses: 0 }
+                ? result
+                : throw new IOException($"{Site.Program}: {result.FirstError ?? "gets found no value"}");
+        }
+
+        /// <summary>Writes all keys of the load.</summary>
+        public async Task<Side> FilledAsync(int keys)
+        {
+            LoadOptions load = Load with { Keys = keys };
+            await LoadBenchmark.PreloadAsync(load with { Callers = [1024] });
+            return this with { Load = load };
+        }
+    }
+}

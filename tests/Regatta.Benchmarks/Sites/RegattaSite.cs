@@ -1,0 +1,108 @@
+using System.Collections.Immutable;
+using System.Globalization;
+using System.Net;
+using Google.Protobuf;
+using Regatta.Benchmarks.Load;
+using Regatta.Protocol.V1;
+using TablesClient = Regatta.Protocol.V1.Tables.TablesClient;
+
+namespace Regatta.Benchmarks.Sites;
+
+/// <summary>How a <see cref="RegattaSite"/> differs from a leader site of three nodes with the default options.</summary>
+/// <param name="HasEtcdPort">Loads at the leader use etcd's API.</param>
+/// <param name="IsGo">The program is Go Regatta.</param>
+internal sealed record SiteShape(int Nodes = 3, bool HasEtcdPort = false, bool IsGo = false, RegattaSite? Follows = null)
+{
+    public ImmutableArray<string> Options { get; init; } = [];
+}
+
+/// <summary>A site of Regatta or Go Regatta, which have the same API and nearly the same options.</summary>
+internal sealed class RegattaSite : Site
+{
+    private const string Default = "default";
+
+    private readonly SiteShape _shape;
+    private readonly ImmutableArray<IPEndPoint> _replication;
+
+    /// <summary>The etcd ports, or Go Regatta's ports for gossip.</summary>
+    private readonly ImmutableArray<IPEndPoint> _extra;
+    private readonly HashSet<string> _tables = [];
+
+    public RegattaSite(string program, SiteShape shape) : base(program, shape.Nodes)
+    {
+        (_shape, _replication, _extra) = (shape, FreeEndpoints(shape.Nodes), FreeEndpoints(shape.Nodes));
+        ImmutableArray<IPEndPoint> peers = FreeEndpoints(shape.Nodes);
+        string members = string.Join(',', peers.Select(static (peer, node) => $"{node + 1}={peer}"));
+        for (int node = 0; node < shape.Nodes; node++)
+        {
+            Start([
+                shape.Follows is null ? "leader" : "follower", $"--raft.node-id={node + 1}", $"--raft.initial-members={members}",
+                $"--raft.address={peers[node]}", $"--api.address=http://{Endpoints[node]}", $"--rest.address=http://{FreeEndpoints(1)[0]}",
+                .. OptionsOf(node), .. shape.Options,
+            ]);
+        }
+    }
+
+    public IEnumerable<string> DataDirectories => Enumerable.Range(0, _shape.Nodes).Select(node => $"{Directory}/{node}");
+
+    /// <summary>The name of a table of <see cref="SpreadAsync"/>.</summary>
+    public static string TableName(int number) => $"t{number:D3}";
+
+    public override async Task<LoadOptions> AtLeaderAsync()
+    {
+        await EnsureTableAsync(Default);
+        StatusResponse status =
+            await UntilAnsweredAsync(Endpoints[0], static channel => new Cluster.ClusterClient(channel).StatusAsync(new()));
+        int leader = int.Parse(status.Tables[Default].Leader, CultureInfo.InvariantCulture) - 1;
+        return new LoadOptions
+        {
+            IsEtcd = _shape.HasEtcdPort,
+            Endpoints = [(_shape.HasEtcdPort ? _extra : Endpoints)[leader]],
+            ServerPids = Pids,
+        };
+    }
+
+    public override async Task<LoadOptions> SpreadAsync(int tables)
+    {
+        LoadOptions load = await base.SpreadAsync(tables) with { IsEtcd = false };
+        if (tables == 1)
+            return load;
+        foreach (int[] some in Enumerable.Range(0, tables).Chunk(25))
+            await Task.WhenAll(some.Select(number => EnsureTableAsync(TableName(number))));
+        return load with { Table = "t", Tables = tables, Keys = load.Keys / tables };
+    }
+
+    public override string[] GetCommand(string key) => [Program, "kv", "get", key, $"--endpoints={Endpoints[0]}"];
+
+    private IEnumerable<string> OptionsOf(int node)
+    {
+        if (_shape.Follows is { } leaderSite)
+            yield return $"--replication.leader-address=http://{leaderSite._replication[0]}";
+        if (_shape.Follows is null || !_shape.IsGo)
+            yield return $"--replication.address=http://{_replication[node]}";
+        if (_shape.HasEtcdPort)
+            yield return $"--etcd.listen={_extra[node].Port}={Default}";
+        if (!_shape.IsGo)
+        {
+            yield return $"--data-dir={Directory}/{node}";
+            yield break;
+        }
+
+        yield return $"--memberlist.address={_extra[node]}";
+        yield return $"--raft.node-host-dir={Directory}/{node}/raft";
+        yield return $"--raft.state-machine-dir={Directory}/{node}/state";
+    }
+
+    /// <summary>Completes when all nodes serve the table.</summary>
+    private async Task EnsureTableAsync(string name)
+    {
+        if (!_tables.Add(name))
+            return;
+        // A site creates the table of an etcd port itself.
+        if (_shape.Follows is null && !(_shape.HasEtcdPort && name == Default))
+            await UntilAnsweredAsync(Endpoints[0], channel => new TablesClient(channel).CreateAsync(new() { Name = name }));
+        RangeRequest read = new() { Table = ByteString.CopyFromUtf8(name), Key = ByteString.CopyFrom(1), Linearizable = true };
+        foreach (IPEndPoint node in Endpoints)
+            await UntilAnsweredAsync(node, channel => new KV.KVClient(channel).RangeAsync(read, deadline: LoadBenchmark.Deadline()));
+    }
+}

@@ -1,0 +1,107 @@
+using System.Collections.Immutable;
+using System.Diagnostics;
+using System.Net;
+using System.Net.Sockets;
+using Grpc.Core;
+using Grpc.Net.Client;
+using Regatta.Benchmarks.Load;
+
+namespace Regatta.Benchmarks.Sites;
+
+/// <summary>The node processes of one cluster on this machine. Disposing kills them and deletes their data. Not thread-safe.</summary>
+internal abstract class Site : IAsyncDisposable
+{
+    private static readonly TimeSpan StartTimeout = TimeSpan.FromMinutes(2);
+    private static readonly HashSet<int> TakenPorts = [];
+
+    private readonly List<Process> _nodes = [];
+
+    protected Site(string program, int nodes) => (Program, Endpoints) = (program, FreeEndpoints(nodes));
+
+    public string Program { get; }
+
+    public string Directory { get; } = System.IO.Directory.CreateTempSubdirectory("regatta-bench-").FullName;
+
+    /// <summary>For clients, by node.</summary>
+    public ImmutableArray<IPEndPoint> Endpoints { get; }
+
+    public ImmutableArray<int> Pids => [.. _nodes.Select(static node => node.Id)];
+
+    public ServerUsage Usage => ServerUsage.Of(Pids);
+
+    /// <summary>A load on the node that leads the default table.</summary>
+    public abstract Task<LoadOptions> AtLeaderAsync();
+
+    /// <summary>A load on all nodes, spread over so many tables if the server has tables.</summary>
+    public virtual async Task<LoadOptions> SpreadAsync(int tables) =>
+        await AtLeaderAsync() with { Endpoints = Endpoints, Connections = 2 * Endpoints.Length };
+
+    /// <summary>The program and arguments with which a user reads a key.</summary>
+    public abstract string[] GetCommand(string key);
+
+    /// <summary>Runs a program to its end.</summary>
+    /// <returns>What it printed.</returns>
+    /// <exception cref="IOException">It failed.</exception>
+    public static async Task<string> RunAsync(params string[] command)
+    {
+        using Process process = Process.Start(new ProcessStartInfo(command[0], command[1..]) { RedirectStandardOutput = true })!;
+        string printed = await process.StandardOutput.ReadToEndAsync();
+        await process.WaitForExitAsync();
+        return process.ExitCode == 0 ? printed : throw new IOException($"{string.Join(' ', command)} ended with {process.ExitCode}");
+    }
+
+    public async ValueTask DisposeAsync()
+    {
+        _nodes.ForEach(static node => node.Kill());
+        foreach (Process node in _nodes)
+        {
+            await node.WaitForExitAsync();
+            node.Dispose();
+        }
+
+        System.IO.Directory.Delete(Directory, recursive: true);
+    }
+
+    protected static ImmutableArray<IPEndPoint> FreeEndpoints(int count)
+    {
+        List<IPEndPoint> free = [];
+        while (free.Count < count)
+        {
+            using TcpListener listener = new(IPAddress.Loopback, 0);
+            listener.Start();
+            if (listener.LocalEndpoint is IPEndPoint chosen && TakenPorts.Add(chosen.Port))
+                free.Add(chosen);
+        }
+
+        return [.. free];
+    }
+
+    /// <summary>Starts the next node. What it prints goes to a file in <see cref="Directory"/>.</summary>
+    protected void Start(IEnumerable<string> arguments) => _nodes.Add(Process.Start(
+        new ProcessStartInfo("sh", ["-c", $"exec \"$@\" >{_nodes.Count}.log 2>&1", "sh", Program, .. arguments])
+        {
+            WorkingDirectory = Directory,
+        })!);
+
+    /// <summary>Repeats a call until a node answers it.</summary>
+    /// <exception cref="IOException">A node has ended, or there was no answer in time.</exception>
+    protected async Task<T> UntilAnsweredAsync<T>(IPEndPoint node, Func<GrpcChannel, AsyncUnaryCall<T>> call)
+    {
+        for (long began = Stopwatch.GetTimestamp(); ; await Task.Delay(TimeSpan.FromMilliseconds(100), TimeProvider.System))
+        {
+            using GrpcChannel channel = GrpcChannel.ForAddress($"http://{node}");
+            try
+            {
+                return await call(channel);
+            }
+            catch (RpcException e)
+            {
+                if (_nodes.Exists(static one => one.HasExited) || Stopwatch.GetElapsedTime(began) > StartTimeout)
+                {
+                    IEnumerable<string> logs = System.IO.Directory.GetFiles(Directory, "*.log").SelectMany(File.ReadLines).TakeLast(30);
+                    throw new IOException($"{Program} does not answer: {e.Status.Detail}\n{string.Join('\n', logs)}", e);
+                }
+            }
+        }
+    }
+}
