@@ -52,7 +52,7 @@ internal static class CommandLine
     public static RootCommand Tree(CommandContext context, bool withNodeOptions)
     {
         CommonOptions common = new(context);
-        return new RootCommand("Regatta, a geo-distributed key-value store: run a node, and work with its tables.")
+        return new RootCommand("Regatta is a geo-distributed key-value store. Use this command to run nodes and work with their tables.")
         {
             DevCommand.Create(context),
             withNodeOptions ? NodeCommand.Create(NodeCommand.Leader, context) : NodeCommand.Bare(NodeCommand.Leader),

@@ -19,12 +19,12 @@ internal static class AccessCommands
 
     public static Command Create(CommonOptions common) => common.Connected(new Command(
         "access",
-        "Who may do what. Without rules everybody who gets through the ports may do everything. The first rule must be `regatta access "
-            + "grant YOU '*' admin`, where YOU is the name in the client certificate or token that you use.")
+        "Manage access rules and tokens. Until you add a rule, anyone who can connect has full access. The first rule must be `regatta "
+            + "access grant YOU '*' admin`, where YOU is the name in your client certificate or token.")
     {
-        Change("grant", "Allow an identity something. Replaces what it was allowed with the same tables and prefix.", needsRights: true,
+        Change("grant", "Grant rights to an identity, replacing any rule it has for the same tables and prefix.", needsRights: true,
             common),
-        Change("revoke", "Remove a rule. Running watches end, too.", needsRights: false, common),
+        Change("revoke", "Remove a rule and cancel any watches that depend on it.", needsRights: false, common),
         List(common),
         Token(common),
     });
@@ -32,13 +32,13 @@ internal static class AccessCommands
     private static Command Change(string name, string description, bool needsRights, CommonOptions common)
     {
         Positional<string> who = new("WHO",
-            "The common name of a client certificate, or whom a token was created for; group:NAME for the organization in a certificate; "
-                + "'*' for everybody.");
-        Positional<string> tables = new("TABLES", "A table, the beginning of table names with a * after it, or '*'.");
+            "The common name in a client certificate, or the owner of a token. Use group:NAME to match a certificate's organization, or "
+                + "'*' to match everyone.");
+        Positional<string> tables = new("TABLES", "A table name, a name prefix followed by *, or '*' for all tables.");
         Positional<string> rights = new("RIGHTS",
-            "Separated by commas. For clients: read, write and admin, which includes both. For the nodes of a site, on '*': follow, "
-                + "forward and promote.");
-        ValueOption<string?> prefix = new("--prefix", "PREFIX", "Only keys that begin so.");
+            "Comma-separated list of rights. Clients can have read, write and admin (which includes both). A site's nodes can have follow, "
+                + "forward and promote, on '*' only.");
+        ValueOption<string?> prefix = new("--prefix", "PREFIX", "Limit the rule to keys with this prefix.");
         Command command = new(name, description) { who, tables };
         if (needsRights)
             command.Add(rights);
@@ -86,7 +86,7 @@ internal static class AccessCommands
 
     private static Command List(CommonOptions common)
     {
-        Command command = new("list", "List the rules.");
+        Command command = new("list", "List access rules.");
         return common.Runs(command, async (run, token) =>
         {
             ListAccessResponse reply = await run.Client.Access.ListAsync(token);
@@ -97,20 +97,20 @@ internal static class AccessCommands
 
     private static Command Token(CommonOptions common)
     {
-        Positional<string> who = new("WHO", "The identity.");
-        Command create = new("create", "Create a token: a client that sends it is WHO. It is shown only once.") { who };
+        Positional<string> who = new("WHO", "The identity that owns the token.");
+        Command create = new("create", "Create a token that authenticates a client as WHO. The token is shown only once.") { who };
         common.Runs(create, async (run, token) =>
         {
             string created = await run.Client.Access.CreateTokenAsync(run.Get(who), token);
             // The simple format is what --token-file reads.
             await (run.Format() == OutputFormat.Simple ? run.Context.PrintLineAsync(created) : run.PrintFieldsAsync(("token", created)));
         });
-        Command delete = new("delete", "Delete the tokens of an identity, but not the one that this command uses.") { who };
+        Command delete = new("delete", "Delete all of an identity's tokens, except the one used to run this command.") { who };
         common.Runs(delete, async (run, token) =>
         {
             AccessChanged changed = await run.Client.Access.DeleteTokensAsync(run.Get(who), token);
             await run.PrintFieldsAsync(("revision", changed.Revision));
         });
-        return new Command("token", "Tokens, for clients without a certificate.") { create, delete };
+        return new Command("token", "Manage tokens for clients that have no certificate.") { create, delete };
     }
 }

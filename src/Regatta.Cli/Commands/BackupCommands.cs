@@ -14,7 +14,8 @@ internal static class BackupCommands
     private static readonly string[] Columns = ["backup", "table", "revision", "bytes", "staleness_ms", "complete", "data_time"];
 
     public static Command Create(CommonOptions common) =>
-        common.Connected(new Command("backup", "Back up tables of a running site, at one revision each, and restore them.")
+        common.Connected(new Command("backup",
+            "Back up and restore the tables of a running site. Each table is captured at a single revision.")
         {
             MakeCreate(common), MakeList(common), MakeVerify(common), BackupRestoreCommand.Create(common), MakePrune(common),
         });
@@ -23,12 +24,13 @@ internal static class BackupCommands
     {
         BackupPlace place = new();
         ValueOption<string> tables = new(
-            "--tables", "NAMES", "Tables to back up, separated by commas. When left out: all, and the access rules.",
+            "--tables", "NAMES", "Comma-separated list of tables to back up. Defaults to all tables and the access rules.",
             defaultValue: "");
         ValueOption<string?> directory = new(
-            "--data-dir", "DIR", "Read the data directory of a stopped node instead of a running site. Its data time is unknown.");
+            "--data-dir", "DIR",
+            "Back up a stopped node's data directory instead of a running site. The backup's data time will be unknown.");
         Command command = new("create",
-            "Back up tables. Files that an earlier backup in the same place has are not sent again; so use the same node each time.")
+            "Back up tables. Files already stored by an earlier backup in the same location are skipped, so use the same node each time.")
             {
                 tables, directory,
             };
@@ -53,8 +55,8 @@ internal static class BackupCommands
     {
         BackupPlace place = new();
         Command command = new("list",
-            "List the tables of all backups, in the order in which they were made. A backup has every write from before its data time; "
-                + "a complete one has all tables and the access rules.");
+            "List all backups and their tables in order of creation. A backup contains every write made before its data time. A complete "
+                + "backup includes all tables and the access rules.");
         place.AddTo(command);
         return common.Runs(command, async (run, token) =>
         {
@@ -78,7 +80,7 @@ internal static class BackupCommands
     {
         BackupPlace place = new();
         Option<string> id = BackupPlace.MakeId();
-        Command command = new("verify", "Read all files of a backup and compare them with their hashes.") { id };
+        Command command = new("verify", "Check every file in a backup against its hash.") { id };
         place.AddTo(command);
         return common.Runs(command, async (run, token) =>
         {
@@ -103,7 +105,7 @@ internal static class BackupCommands
     private static Command MakePrune(CommonOptions common)
     {
         BackupPlace place = new();
-        ValueOption<int> keep = new("--keep", "COUNT", "How many complete backups, and how many copies of each table, to keep.")
+        ValueOption<int> keep = new("--keep", "COUNT", "Number of complete backups, and of copies of each table, to keep.")
         {
             Required = true,
         };
@@ -113,9 +115,9 @@ internal static class BackupCommands
                 result.AddError("--keep must be at least 1");
         });
         Command command = new("prune",
-            "Delete the backups with the oldest data, and the files that only they had. The backup that was made last stays, and so do "
-                + "the newest access rules and the newest copy of each table that still exists. "
-                + "Files younger than a day stay until the next time.") { keep };
+            "Delete the backups with the oldest data, along with any files that no other backup uses. Always keeps the most recently "
+                + "created backup, the latest access rules and the latest copy of each existing table. Files less than a day old are left "
+                + "for a later run.") { keep };
         place.AddTo(command);
         return common.Runs(command, async (run, token) =>
         {

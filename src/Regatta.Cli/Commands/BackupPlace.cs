@@ -9,13 +9,14 @@ namespace Regatta.Cli.Commands;
 /// <summary>The arguments that tell a backup command where the backups are, and their key.</summary>
 internal sealed class BackupPlace
 {
-    private readonly Positional<string> _place = new("PLACE", "Where the backups are: a directory of this machine, or s3://BUCKET/PREFIX.");
+    private readonly Positional<string> _place = new("PLACE", "Backup location: a local directory or s3://BUCKET/PREFIX.");
 
     private readonly ValueOption<string?> _key = new("--encryption-key-file", "FILE",
-        "The key that encrypts and authenticates the backups of this place: 32 random bytes in base64. Other backups are refused.");
+        "File containing the key that encrypts and authenticates backups in this location (32 random bytes, base64-encoded). Backups made "
+            + "without this key are rejected.");
 
     public static ValueOption<string> MakeId() => new("--backup", "BACKUP",
-        "The backup, as `regatta backup list` names it. When left out: the complete one with the newest data.", defaultValue: "");
+        "Name of the backup, as shown by `regatta backup list`. Defaults to the complete backup with the newest data.", defaultValue: "");
 
     /// <summary>The time of a backup's data; null: unknown.</summary>
     public static string? DataTime(StoredBackup backup) => backup.Manifest.AsOf == DateTimeOffset.UnixEpoch

@@ -17,19 +17,19 @@ internal static class BackupRestoreCommand
         BackupPlace place = new();
         Option<string> id = BackupPlace.MakeId();
         ValueOption<string> tables = new(
-            "--tables", "NAMES", "Tables to restore, separated by commas. When left out: all of the backup.", defaultValue: "");
-        ValueOption<string?> name = new("--as", "NAME", "Restore one table under another name.");
+            "--tables", "NAMES", "Comma-separated list of tables to restore. Defaults to all tables in the backup.", defaultValue: "");
+        ValueOption<string?> name = new("--as", "NAME", "Restore a single table under a different name.");
         ValueOption<ulong> bump = BumpRevision.Create();
         Flag replace = new("--replace",
-            "Replace tables that exist, at every site. What was written to them since the backup is lost. "
-                + "Prints a plan and asks for confirmation.");
+            "Replace existing tables at every site, discarding all writes made to them since the backup. Prints a plan and asks for "
+                + "confirmation.");
         Flag withoutAccess = new("--without-access-rules",
-            "Do not install the access rules of the backups. At a site without rules, everybody can then read the restored tables.");
+            "Do not restore access rules. If the site has no rules of its own, anyone will be able to read the restored tables.");
         Command command = new(
             "restore",
-            "Restore tables from a backup, at the leader site; its follower sites get them from there. A site without access rules first "
-                + "gets the newest rules of any backup; rules that exist never change. "
-                + "A restored table is a new one for sessions and watches.")
+            "Restore tables from a backup to the leader site, which replicates them to its follower sites. If the site has no access "
+                + "rules, the latest rules from any backup are restored first. Existing rules are never changed. Sessions and watches "
+                + "treat a restored table as a new table.")
         {
             id, tables, name, replace, withoutAccess, bump,
         };

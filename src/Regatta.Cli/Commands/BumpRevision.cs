@@ -7,6 +7,6 @@ internal static class BumpRevision
 {
     public static ValueOption<ulong> Create() => new(
         "--bump-revision", "COUNT",
-        "After a recovery the revisions jump to at least the time in microseconds. Jump so many further. "
-            + "Only needed if the clock is wrong, or if an earlier recovery has used this option.");
+        "Advance revisions by this additional amount. A recovery already advances them to at least the current time in microseconds, so "
+            + "you only need this if the clock is wrong or an earlier recovery used this option.");
 }

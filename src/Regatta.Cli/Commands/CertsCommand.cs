@@ -14,25 +14,28 @@ internal static class CertsCommand
 
     private static readonly TimeSpan AuthorityLifetime = TimeSpan.FromDays(3650);
 
-    public static Command Create(CommandContext context) => new("certs", "Certificates for TLS.") { MakeCreate(context) };
+    public static Command Create(CommandContext context) => new("certs", "Create TLS certificates.") { MakeCreate(context) };
 
     private static Command MakeCreate(CommandContext context)
     {
         ValueOption<string> directory = new(
-            "--dir", "DIR", "Directory for the files. An existing ca.crt and ca.key there are used; other existing files are an error.",
+            "--dir", "DIR",
+            "Output directory. An existing ca.crt and ca.key are reused. The command fails rather than overwrite any other file.",
             defaultValue: "certs");
         ValueOption<string> nodes = new("--nodes", "HOST,...",
-            "Hosts of the nodes, separated by commas, as in raft.initial-members without ports: a certificate for each. "
-                + "HOST+NAME adds another name by which clients reach it.",
+            "Comma-separated list of hosts to create node certificates for, as in raft.initial-members but without ports. Use HOST+NAME to "
+                + "add another name that clients use to reach the node.",
             defaultValue: "");
         ValueOption<string> site = new("--site", "NAME",
-            "The site of these nodes. Access rules can then name all its nodes as group:NAME.", defaultValue: "");
+            "Name of the site these nodes belong to. Access rules can then refer to all of its nodes as group:NAME.", defaultValue: "");
         ValueOption<string> clients = new(
-            "--clients", "NAME,...", "Names of clients, separated by commas: a certificate for each.", defaultValue: "");
+            "--clients", "NAME,...", "Comma-separated list of names to create client certificates for.", defaultValue: "");
         ValueOption<int> days = new(
-            "--days", "DAYS", "Days until the new certificates expire, 1 to 3650. The CA's is valid for ten years.", defaultValue: 365);
+            "--days", "DAYS",
+            "Number of days the new certificates are valid, from 1 to 3650. The CA certificate is valid for ten years.", defaultValue: 365);
         Command command = new("create",
-            "Create a CA, and certificates for nodes and clients that it signs: FILE.crt with FILE.key for each. Run it again to add more.")
+            "Create a CA and use it to sign node and client certificates, each written to FILE.crt and FILE.key. Run the command again to "
+                + "add more.")
         {
             directory, nodes, site, clients, days,
         };

@@ -16,7 +16,7 @@ internal sealed class CommonOptions(CommandContext context)
 
     public Option<string> Context { get; } = new("--context")
     {
-        Description = "Saved connection to use, see `regatta context`. Other options override its values.",
+        Description = "Saved connection to use (see `regatta context`). Other options override its settings.",
         HelpName = "NAME",
         Recursive = true,
         DefaultValueFactory = _ => Variable(context, SavedContexts.Variable, ""),
@@ -25,8 +25,8 @@ internal sealed class CommonOptions(CommandContext context)
     public Option<string> Endpoints { get; } = new("--endpoints")
     {
         Description =
-            "Nodes of one site, HOST:PORT separated by commas; https://HOST:PORT uses TLS, and so does HOST:PORT with --cacert or --cert. "
-            + "Reads move on to the next when one is unavailable; writes only if nothing can have been written.",
+            "Comma-separated list of nodes in one site, as HOST:PORT. To use TLS, write https://HOST:PORT or pass --cacert or --cert. If a "
+                + "node is unavailable, reads fail over to the next one. Writes fail over only if they cannot have been applied.",
         HelpName = "HOST:PORT,...",
         Recursive = true,
         DefaultValueFactory = result => Variable(context, "REGATTA_ENDPOINTS", Saved(context, result).Endpoints ?? "127.0.0.1:8443"),
@@ -42,7 +42,7 @@ internal sealed class CommonOptions(CommandContext context)
 
     public Option<string> Timeout { get; } = new("--timeout")
     {
-        Description = "Timeout of a call, and of each message of a stream: 500ms, 5s, 1m.",
+        Description = "Timeout for each request, or each message in a stream, such as 500ms, 5s or 1m.",
         HelpName = "DURATION",
         Recursive = true,
         DefaultValueFactory = _ => Variable(context, "REGATTA_TIMEOUT", "5s"),
@@ -51,31 +51,33 @@ internal sealed class CommonOptions(CommandContext context)
     public Option<string> Token { get; } = new("--token")
     {
         Description =
-            "Token to identify yourself with, from `regatta access token create`; or the node's tables.token, "
-            + "for the `regatta table` commands. Prefer --token-file: other users can see command lines.",
+            "Token to authenticate with, from `regatta access token create`. The `regatta table` commands also accept the node's "
+                + "tables.token. Prefer --token-file, because other users can see your command line.",
         HelpName = "TOKEN",
         Recursive = true,
         DefaultValueFactory = _ => Variable(context, "REGATTA_TOKEN", ""),
     };
 
     public Option<string> Certificate { get; } = OfFile(
-        context, "--cert", "REGATTA_CERT", static saved => saved.Cert, "Certificate to identify yourself with (PEM).");
+        context, "--cert", "REGATTA_CERT", static saved => saved.Cert, "Client certificate to authenticate with (PEM).");
 
-    public Option<string> Key { get; } = OfFile(context, "--key", "REGATTA_KEY", static saved => saved.Key, "Private key of --cert (PEM).");
+    public Option<string> Key { get; } = OfFile(context, "--key", "REGATTA_KEY", static saved => saved.Key,
+        "Private key for --cert (PEM).");
 
     public Option<string> Authorities { get; } =
         OfFile(context, "--cacert", "REGATTA_CACERT", static saved => saved.Cacert,
-            "Certificate of the CA that signed the nodes' certificates (PEM). When left out: the CAs of the operating system.");
+            "CA certificate used to verify the nodes (PEM). Defaults to the operating system's trusted CAs.");
 
     public Option<string> TokenFile { get; } = OfFile(
-        context, "--token-file", "REGATTA_TOKEN_FILE", static saved => saved.TokenFile, "File with the token, instead of --token.");
+        context, "--token-file", "REGATTA_TOKEN_FILE", static saved => saved.TokenFile,
+        "Read the token from this file instead of --token.");
 
     public Option<string?> Output { get; } = MakeOutput();
 
     /// <summary>For the commands that make one call.</summary>
     public ValueOption<string?> Session { get; } = new("--session", "FILE",
-        "Session file: reads see everything that earlier commands with this file have read or written, at any node of any site. "
-            + "Created if missing. For one command at a time.");
+        "Session file, created if it does not exist. Reads at any node or site see everything that earlier commands read or wrote using "
+            + "this file. Do not share the file between concurrent commands.");
 
     public void AddConnection(Command command)
     {
@@ -173,7 +175,7 @@ internal sealed class CommonOptions(CommandContext context)
         Option<string?> option = new("--output", "-o")
         {
             Description =
-                "Output format: table (for people), json (one document), jsonl (one object per line) or simple (fields separated by tabs).",
+                "Output format: table (human-readable), json (one document), jsonl (one object per line) or simple (tab-separated fields).",
             HelpName = "table|json|jsonl|simple",
             Recursive = true,
         };

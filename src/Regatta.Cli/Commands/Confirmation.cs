@@ -10,8 +10,8 @@ namespace Regatta.Cli.Commands;
 /// </summary>
 internal sealed class Confirmation
 {
-    private readonly Flag _yes = new("--yes", "Do not ask for confirmation. Needed without a terminal.", "-y");
-    private readonly Flag _dryRun = new("--dry-run", "Only print the plan; change nothing.");
+    private readonly Flag _yes = new("--yes", "Skip the confirmation prompt. Required when not running in a terminal.", "-y");
+    private readonly Flag _dryRun = new("--dry-run", "Print the plan without changing anything.");
 
     /// <summary>Adds --yes and --dry-run to a command.</summary>
     public Confirmation(Command command)

@@ -12,7 +12,7 @@ internal static class ContextCommands
     {
         Positional<string> name = new("NAME", "Name of the context.");
         Command set = new("set",
-            "Save the connection options of this command line under a name, and use them from now on. Replaces a context of that name.")
+            "Save the given connection options as a context and switch to it. Replaces any context with the same name.")
             {
                 name,
             };
@@ -34,7 +34,7 @@ internal static class ContextCommands
             return ExitCode.Ok;
         });
 
-        Command use = new("use", "Use a context from now on; with \"\" none.") { name };
+        Command use = new("use", "Switch to a context. Pass \"\" to stop using one.") { name };
         use.SetAction(parsed =>
         {
             SavedContexts saved = SavedContexts.Load(context.Environment);
@@ -45,7 +45,7 @@ internal static class ContextCommands
             return ExitCode.Ok;
         });
 
-        Command delete = new("delete", "Forget a context. Its files stay.") { name };
+        Command delete = new("delete", "Delete a context, but not the files it refers to.") { name };
         delete.SetAction(parsed =>
         {
             SavedContexts saved = SavedContexts.Load(context.Environment);
@@ -56,7 +56,7 @@ internal static class ContextCommands
             return ExitCode.Ok;
         });
 
-        Command list = new("list", "List the contexts.") { common.Output };
+        Command list = new("list", "List saved contexts.") { common.Output };
         common.Runs(list, async (run, token) =>
         {
             SavedContexts saved = SavedContexts.Load(run.Context.Environment);
@@ -66,7 +66,8 @@ internal static class ContextCommands
             ]));
         });
         return new Command(
-            "context", "Saved connections: endpoints, certificates, token and table under a name.") { set, use, list, delete };
+            "context",
+            "Manage contexts. A context saves endpoints, certificates, a token and a table under one name.") { set, use, list, delete };
     }
 
     private static string? Given(ParseResult parsed, Option<string> option) =>

@@ -15,15 +15,15 @@ internal sealed class ImportCommands(CommonOptions common)
     private static readonly TimeSpan LeastTimeout = TimeSpan.FromMinutes(1);
 
     private readonly ValueOption<string> _from = new("--from", "HOST:PORT,...",
-        "Members of the etcd cluster, separated by commas; https://HOST:PORT uses TLS, and so does HOST:PORT with --from-cacert or "
-            + "--from-cert.")
+        "Comma-separated list of etcd endpoints. To use TLS, write https://HOST:PORT or pass --from-cacert or --from-cert.")
     { Recursive = true, Required = true };
 
-    private readonly ValueOption<string?> _authorities = Shared("--from-cacert", "FILE", "Certificate of etcd's CA (PEM).");
+    private readonly ValueOption<string?> _authorities = Shared("--from-cacert", "FILE", "CA certificate used to verify etcd (PEM).");
     private readonly ValueOption<string?> _certificate = Shared("--from-cert", "FILE", "Client certificate for etcd (PEM).");
-    private readonly ValueOption<string?> _key = Shared("--from-key", "FILE", "Private key of --from-cert (PEM).");
-    private readonly ValueOption<string?> _user = Shared("--from-user", "NAME", "A user of etcd who may read all keys.");
-    private readonly ValueOption<string?> _password = Shared("--from-password-file", "FILE", "File with the password of --from-user.");
+    private readonly ValueOption<string?> _key = Shared("--from-key", "FILE", "Private key for --from-cert (PEM).");
+    private readonly ValueOption<string?> _user = Shared("--from-user", "NAME", "An etcd user with permission to read all keys.");
+    private readonly ValueOption<string?> _password = Shared("--from-password-file", "FILE",
+        "File containing the password for --from-user.");
 
     public static Command Create(CommonOptions common) => new ImportCommands(common).Create();
 
@@ -31,7 +31,7 @@ internal sealed class ImportCommands(CommonOptions common)
         new(name, valueName, description) { Recursive = true };
 
     private Command Create() => common.Connected(new Command(
-        "import", "Move a running etcd into a table, with its revisions, versions and leases. Nothing is written to etcd.")
+        "import", "Migrate a running etcd cluster into a table, preserving revisions, versions and leases. Nothing is written to etcd.")
     {
         MakeEtcd(), MakeFinish(), MakeVerify(), common.Table, _from, _authorities, _certificate, _key, _user, _password,
     });
@@ -39,14 +39,15 @@ internal sealed class ImportCommands(CommonOptions common)
     private Command MakeEtcd()
     {
         ValueOption<uint> history = new("--history", "REVISIONS",
-            "So many of etcd's latest revisions come with their changes, as far as etcd has them. Watches can continue from those.",
+            "Number of recent revisions to import history for, if etcd still has them. Watches can resume from these revisions.",
             100_000);
-        Flag once = new("--once", "End when the table has caught up and is verified, instead of following etcd.");
-        Flag restart = new("--restart", "Give up an unfinished import of the table, and copy etcd again.");
+        Flag once = new("--once", "Exit once the table is caught up and verified, instead of continuing to follow etcd.");
+        Flag restart = new("--restart", "Discard an unfinished import of the table and start over.");
         Command command = new(
             "etcd",
-            "Copy etcd into a new or empty table, verify the copy, and follow etcd's changes until Ctrl-C. Run it again to continue. "
-                + "Until `regatta import finish` clients can read and watch the table but not write, and its leases do not expire.")
+            "Copy etcd into a new or empty table, verify the copy, and follow etcd's changes until you press Ctrl-C. Run the command again "
+                + "to resume. Until you run `regatta import finish`, clients can only read and watch the table, and its leases do not "
+                + "expire.")
         {
             history, once, restart,
         };
@@ -69,15 +70,15 @@ internal sealed class ImportCommands(CommonOptions common)
     private Command MakeFinish() => Runs(
         new Command(
             "finish",
-            "Switch over, after etcd's clients were cut off from it: take the last changes and all leases, verify the table, and let "
-                + "clients write to it. Refused while clients write to etcd."),
+            "Complete the migration: copy the remaining changes and all leases, verify the table, and make it writable. Disconnect all "
+                + "clients from etcd first. The command fails if any are still writing."),
         static async (run, import, token) => await run.PrintFieldsAsync(("revision", await import.FinishAsync(token))));
 
     private Command MakeVerify() => Runs(
         new Command(
             "verify",
-            "During an import: compare all keys of the table with etcd's, at one revision. After it: check that etcd has accepted no "
-                + "write since the switch. Exit code 1 if the check fails."),
+            "During an import, compare every key in the table with etcd at the same revision. After an import, check that etcd has not "
+                + "accepted any writes since the switchover. Exits with code 1 if the check fails."),
         static async (run, import, token) =>
         {
             (long revision, long? keys) = await import.VerifyAsync(token);

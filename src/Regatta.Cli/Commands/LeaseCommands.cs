@@ -10,33 +10,33 @@ internal static class LeaseCommands
 {
     public static Command Create(CommonOptions common)
     {
-        Positional<string> ttl = new("DURATION", "How long it lasts unless it is renewed: 30s, 5m. At least 2s.");
-        Command grant = new("grant", "Begin a lease, and print its id.") { ttl };
+        Positional<string> ttl = new("DURATION", "Time to live (TTL), such as 30s or 5m. The minimum is 2s.");
+        Command grant = new("grant", "Create a lease and print its ID.") { ttl };
         common.Runs(grant, (run, token) =>
             PrintAsync(run, run.Client.Leases.GrantAsync(run.Table, LeaseId.Seconds(run.Get(ttl), "DURATION"), token)));
 
-        Positional<string> id = new("LEASE", "The lease's id.");
-        Command renew = new("renew", "Give a lease its full time again.") { id };
+        Positional<string> id = new("LEASE", "ID of the lease.");
+        Command renew = new("renew", "Reset a lease to its full TTL.") { id };
         common.Runs(renew, (run, token) => PrintAsync(run, run.Client.Leases.RenewAsync(run.Table, LeaseId.Parse(run.Get(id)), token)));
 
-        Command get = new("get", "Show how long a lease still lasts, and its keys.") { id };
+        Command get = new("get", "Show a lease's remaining TTL and attached keys.") { id };
         common.Runs(get, (run, token) => PrintAsync(run, run.Client.Leases.GetAsync(run.Table, LeaseId.Parse(run.Get(id)), token)));
 
-        Command revoke = new("revoke", "End a lease, and delete its keys.") { id };
+        Command revoke = new("revoke", "Revoke a lease and delete its keys.") { id };
         common.Runs(revoke, async (run, token) =>
         {
             RevokeLeaseResponse reply = await run.Client.Leases.RevokeAsync(run.Table, LeaseId.Parse(run.Get(id)), token);
             await run.PrintFieldsAsync(("revision", reply.Header.Revision));
         });
 
-        Command list = new("list", "List the ids of all leases.");
+        Command list = new("list", "List the IDs of all leases.");
         common.Runs(list, async (run, token) =>
         {
             IReadOnlyList<long> ids = await run.Client.Leases.ListAsync(run.Table, token);
             await run.PrintRowsAsync(["lease"], ids.Select(static id => (object[])[LeaseId.Text(id)]), OutputFormat.Simple);
         });
 
-        return common.Connected(new Command("lease", "Leases delete their keys when nobody renews them.")
+        return common.Connected(new Command("lease", "Manage leases. If a lease is not renewed, it expires and its keys are deleted.")
         {
             grant, renew, get, revoke, list, common.Table,
         });

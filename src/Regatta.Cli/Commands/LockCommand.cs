@@ -18,16 +18,16 @@ internal static class LockCommand
 
     public static Command Create(CommonOptions common)
     {
-        Positional<string> name = new("NAME", "Callers with the same name get the lock one after the other.");
+        Positional<string> name = new("NAME", "Name of the lock. Only one caller can hold it at a time.");
         Positional<string[]> program = new("COMMAND",
-            "Run while the lock is held; put -- before it if it has options. It ends when the lock is lost. "
-                + "REGATTA_LOCK_KEY and REGATTA_LOCK_REVISION tell it the lock's key and create revision. "
-                + "Without a command the lock is held until Ctrl-C.")
+            "Command to run while holding the lock. Put -- before it if it takes options. The command is terminated if the lock is lost. "
+                + "It receives the lock's key and create revision in REGATTA_LOCK_KEY and REGATTA_LOCK_REVISION. If you omit the command, "
+                + "the lock is held until you press Ctrl-C.")
         { Arity = ArgumentArity.ZeroOrMore };
         ValueOption<string> ttl = new(
-            "--ttl", "DURATION", "If this machine fails, others get the lock after this time.", defaultValue: "30s");
+            "--ttl", "DURATION", "Time after which the lock is released if this machine fails.", defaultValue: "30s");
         Command command = new(
-            "lock", "Wait for a lock of a table, and run a command while holding it. etcdctl lock waits for the same locks.")
+            "lock", "Acquire a lock in a table and run a command while holding it. Uses the same locks as etcdctl lock.")
         {
             name, program, ttl, common.Table,
         };

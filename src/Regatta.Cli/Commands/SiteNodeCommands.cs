@@ -14,7 +14,7 @@ internal static class SiteNodeCommands
     private static readonly string[] Columns = ["node", "address", "state", "votes", "tables", "connected"];
 
     public static Command Create(CommonOptions common) =>
-        common.Connected(new Command("node", "Add, remove and replace nodes of a site while it runs.")
+        common.Connected(new Command("node", "Add, remove and replace nodes in a running site.")
         {
             MakeList(common), MakeAdd(common), MakeRemove(common), MakeReplace(common),
         });
@@ -28,9 +28,10 @@ internal static class SiteNodeCommands
 
     private static Command MakeAdd(CommonOptions common)
     {
-        Argument<NodeAddress> added = Address("NODE", "The new node's id, and HOST:PORT for the other nodes.");
+        Argument<NodeAddress> added = Address("NODE", "ID of the new node, and the HOST:PORT where its peers can reach it.");
         Command command = new(
-            "add", "Add a node to the site. It joins when it runs; prints the settings that it needs. Add one node at a time.") { added };
+            "add",
+            "Add a node to the site and print the settings it needs. The node joins when you start it. Add one node at a time.") { added };
         return common.Runs(command, async (run, token) =>
         {
             NodeAddress node = run.Get(added);
@@ -43,10 +44,10 @@ internal static class SiteNodeCommands
 
     private static Command MakeRemove(CommonOptions common)
     {
-        Positional<ulong> removed = new("NODE", "The node's id.");
+        Positional<ulong> removed = new("NODE", "ID of the node.");
         Command command = new("remove",
-            "Remove a node from the site, also one that is lost. Waits until no table has it any more; then stop it. "
-                + "Prints a plan and asks for confirmation.") { removed };
+            "Remove a node from the site, even if it is lost. Prints a plan, asks for confirmation, and waits until the node is removed "
+                + "from every table. You can then stop the node.") { removed };
         Confirmation confirmation = new(command);
         return common.Runs(command, async (run, token) =>
         {
@@ -71,14 +72,14 @@ internal static class SiteNodeCommands
 
     private static Command MakeReplace(CommonOptions common)
     {
-        Positional<ulong> removed = new("NODE", "The id of the node to replace; it may be lost.");
+        Positional<ulong> removed = new("NODE", "ID of the node to replace, which can be a lost node.");
         Argument<NodeAddress> added = Address("NEW",
-            "The id of the new node, and HOST:PORT for the other nodes. With the same id the node moves to that address, "
-                + "with its data directory.");
+            "ID of the new node, and the HOST:PORT where its peers can reach it. Use the same ID to move a node and its data directory to "
+                + "a new address.");
         Command command = new(
             "replace",
-            "Replace a node by a new one: adds the new one, waits until it has all tables, and removes the old one. "
-                + "Can be repeated after an interruption.") { removed, added };
+            "Replace a node: add the new node, wait until it has every table, and remove the old one. If the command is interrupted, you "
+                + "can run it again.") { removed, added };
         return common.Runs(command, async (run, token) =>
         {
             ulong old = run.Get(removed);
@@ -165,7 +166,8 @@ internal static class SiteNodeCommands
             return;
         string members = string.Join(',', nodes.Where(static known => known.State != SiteNode.Types.State.Leaving)
             .Select(static known => $"{known.NodeId}={known.Address}"));
-        context.Error.WriteLine($"Start node {node.Id} with an empty data directory and the settings of the other nodes, but for these:");
+        context.Error.WriteLine(
+            $"Start node {node.Id} with an empty data directory and the same settings as the other nodes, except for these:");
         context.Error.WriteLine(
             $"  --raft.join true --raft.node-id {node.Id} --raft.address ADDRESS:PORT --raft.initial-members {members}");
     }

@@ -17,25 +17,26 @@ internal static class SitePromoteCommand
     public static Command Create(CommonOptions common)
     {
         Flag force = new("--force",
-            "The leader site is lost. Prints a plan and asks; then takes what this site lacks from all sites that answer. Writes that none "
-                + "of them has are given up; if the leader site returns, it keeps them for `regatta site surplus`.");
+            "Promote this site when the leader site is lost. Prints a plan, asks for confirmation, and catches up from all reachable "
+                + "sites. Writes that none of them received are discarded. If the old leader site comes back, `regatta site surplus` lists "
+                + "them there.");
         Flag fromGo = new("--from-go-regatta",
-            "The leader site runs Go Regatta. Compares all keys and values with it, prints a plan and asks; then checks that nobody else "
-                + "writes there, and takes over. With --dry-run it only compares.");
+            "Take over from a leader site that runs Go Regatta. Compares all keys and values, prints a plan, asks for confirmation, and "
+                + "checks that no one else is writing there. With --dry-run, only runs the comparison.");
         ValueOption<string> giveUp = new(
             "--give-up-tables", "NAMES",
-            "With --force: remove these tables if no site that answers has all of them. With --from-go-regatta: go on without these "
-                + "tables, whose names are not allowed here. Separated by commas.",
+            "Comma-separated list of tables to abandon. With --force, they are removed if no reachable site has a complete copy. With "
+                + "--from-go-regatta, use this to skip tables whose names are not valid in Regatta.",
             defaultValue: "");
         ValueOption<string> skip = new(
-            "--skip-sites", "NAMES", "With --force: take nothing from these sites, as the plan names them. Separated by commas.",
+            "--skip-sites", "NAMES", "With --force, a comma-separated list of sites not to catch up from. Use the names shown in the plan.",
             defaultValue: "");
         ValueOption<ulong> bump = BumpRevision.Create();
         Command command = new(
             "promote",
-            "Make this follower site the leader site, and the former one a follower site. No write is lost, and writes wait for less than "
-                + "two seconds. Prints for each table the last revision of the former leader site that this site has, "
-                + "and the last one that the former leader site is known to have had. Can be repeated.")
+            "Make this follower site the leader site, and turn the current leader site into a follower. No writes are lost, and writes "
+                + "pause for less than two seconds. For each table, prints the last revision received from the old leader site and the "
+                + "last revision that site is known to have had. Safe to run again.")
         {
             force, fromGo, giveUp, skip, bump,
         };

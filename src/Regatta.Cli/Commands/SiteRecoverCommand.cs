@@ -12,12 +12,12 @@ internal static class SiteRecoverCommand
 
     public static Command Create(CommonOptions common)
     {
-        ValueOption<string> directory = new("--data-dir", "DIR", "The data directory of a stopped node.") { Required = true };
+        ValueOption<string> directory = new("--data-dir", "DIR", "Data directory of a stopped node.") { Required = true };
         Command command = new(
             "recover",
-            "The majority of a site's nodes is lost for good: make the data directory of a stopped node a site of one node. At the leader "
-                + "site, writes that neither this disk nor another site has are given up. Run it as the user that runs the node. "
-                + "Can be repeated.")
+            "Recover a site that has permanently lost a majority of its nodes, by turning a stopped node's data directory into a "
+                + "single-node site. At the leader site, writes that are neither on this disk nor at another site are discarded. Run this "
+                + "as the same user as the node. Safe to run again.")
         {
             directory,
         };
@@ -32,7 +32,7 @@ internal static class SiteRecoverCommand
             await run.PrintRowsAsync(
                 Columns, disk.Tables.Select(static object[] (table) => [table.Name, table.Revision, table.Problem is null ? "yes" : "no"]));
             await run.Context.Error.WriteLineAsync(
-                "Start the node with its former settings, but for these; then add others with `regatta node add`:");
+                "Start the node with these changes to its settings, then add more nodes with `regatta node add`:");
             await run.Context.Error.WriteLineAsync(
                 $"  --raft.join false --raft.node-id {disk.NodeId} --raft.initial-members {disk.NodeId}=HOST:PORT");
         });

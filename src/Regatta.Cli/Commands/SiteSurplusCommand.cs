@@ -15,14 +15,14 @@ internal static class SiteSurplusCommand
 
     public static Command Create(CommonOptions common)
     {
-        ValueOption<string> table = new("--table", "NAME", "Name of the table. When left out: all tables.", defaultValue: "");
+        ValueOption<string> table = new("--table", "NAME", "Name of the table. Defaults to all tables.", defaultValue: "");
         table.Aliases.Add("-t");
         Command command = new(
             "surplus",
-            "Show the writes that this site had accepted, or received, and gave up because the present leader site did not have them. "
-                + "Decide which of them to write again. Changes of tables, access rules and tokens are listed under $catalogue; "
-                + "revocations among them are repeated automatically. "
-                + "The node keeps them until its directory that `regatta cluster status` names is deleted.")
+            "Show writes that this site accepted or replicated, but later discarded because the current leader site did not have them, so "
+                + "that you can decide which to reapply. Changes to tables, access rules and tokens are listed under $catalogue. "
+                + "Revocations are reapplied automatically. The node keeps these writes until you delete the directory shown by `regatta "
+                + "cluster status`.")
         {
             table,
         };

@@ -10,7 +10,7 @@ namespace Regatta.Cli.Commands;
 internal static class TableCommands
 {
     public static Command Create(CommonOptions common) =>
-        common.Connected(new Command("table", "Create, delete, list and revert tables, and compare them between nodes.")
+        common.Connected(new Command("table", "Create, delete, list and revert tables, and compare them across nodes.")
         {
             MakeCreate(common), MakeDelete(common), MakeList(common),
             TableHashCommand.Create(common), TableRevertCommand.Create(common), MakeAdopt(common),
@@ -18,8 +18,9 @@ internal static class TableCommands
 
     private static Command MakeCreate(CommonOptions common)
     {
-        Positional<string> name = new("NAME", "1 to 128 characters of A-Z, a-z, 0-9, '.', '_' and '-', the first one a letter or a digit.");
-        Command command = new("create", "Create an empty table, and wait until it accepts writes.") { name };
+        Positional<string> name = new("NAME",
+            "Name of the table: 1 to 128 characters from A-Z, a-z, 0-9, '.', '_' and '-', starting with a letter or digit.");
+        Command command = new("create", "Create an empty table and wait until it accepts writes.") { name };
         return common.Runs(command, async (run, token) =>
         {
             CreateTableResponse reply = await run.Client.Tables.CreateAsync(run.Get(name), token);
@@ -29,9 +30,9 @@ internal static class TableCommands
 
     private static Command MakeDelete(CommonOptions common)
     {
-        Positional<string> name = new("NAME", "The table.");
+        Positional<string> name = new("NAME", "Name of the table.");
         Command command = new(
-            "delete", "Delete a table and all its data, at every site. Prints a plan and asks for confirmation.") { name };
+            "delete", "Delete a table and all of its data from every site. Prints a plan and asks for confirmation.") { name };
         Confirmation confirmation = new(command);
         return common.Runs(command, async (run, token) =>
         {
@@ -50,7 +51,7 @@ internal static class TableCommands
 
     private static Command MakeList(CommonOptions common)
     {
-        Command command = new("list", "List the tables, by name.");
+        Command command = new("list", "List tables, sorted by name.");
         return common.Runs(command, async (run, token) =>
         {
             ListTablesResponse reply = await run.Client.Tables.ListAsync(token);
@@ -60,12 +61,12 @@ internal static class TableCommands
 
     private static Command MakeAdopt(CommonOptions common)
     {
-        Positional<string> name = new("NAME", "The table.");
+        Positional<string> name = new("NAME", "Name of the table.");
         Command command = new(
             "adopt",
-            "At a follower site: replace a fenced table by the leader site's table. A table is fenced if the leader site was restored from "
-                + "an older backup and has accepted writes since. Changes that only this site has are lost: save them with 'regatta kv "
-                + "dump' first. Prints a plan, asks for confirmation, and waits until the table has been replaced.")
+            "Replace a fenced table at a follower site with the leader site's copy. A table is fenced when the leader site is restored "
+                + "from an older backup and then accepts new writes. Changes that exist only at this site are lost, so save them first "
+                + "with `regatta kv dump`. Prints a plan, asks for confirmation, and waits until the table is replaced.")
         {
             name,
         };

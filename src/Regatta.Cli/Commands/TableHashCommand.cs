@@ -14,14 +14,14 @@ internal static class TableHashCommand
     public static Command Create(CommonOptions common)
     {
         ValueOption<ulong> revision = new("--revision", "REVISION",
-            "Revision to compare; the newest one if missing. The command waits for a future revision until the timeout, "
-                + "and may use a slightly later one: nodes can stop between two log entries only. "
-                + "For a past revision only the chain hashes are compared, while the changelogs reach back to it.");
+            "Revision to compare. Defaults to the latest. For a future revision, the command waits up to the timeout and may use a "
+                + "slightly later one, because nodes can only pause between log entries. For a past revision, only chain hashes are "
+                + "compared, and the revision must still be in the changelogs.");
         Command command = new(
             "hash",
-            "Compare a table between the nodes of the site: print each node's hash of the content and of the history (chain hash), "
-                + "all at one revision, also under load. Exit code 1 if they differ or a node does not answer. "
-                + "Each node reads its whole table: use a longer --timeout for large tables.")
+            "Check that a table is identical on every node in the site. Prints each node's content hash and history (chain) hash at the "
+                + "same revision, even under load. Exits with code 1 if the hashes differ or a node does not respond. Each node reads the "
+                + "entire table, so increase --timeout for large tables.")
         {
             common.Table, revision,
         };

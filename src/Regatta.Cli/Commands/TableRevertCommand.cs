@@ -13,17 +13,17 @@ internal static class TableRevertCommand
 {
     public static Command Create(CommonOptions common)
     {
-        Positional<string> name = new("NAME", "The table.");
+        Positional<string> name = new("NAME", "Name of the table.");
         ValueOption<string?> to = new("--to", "REVISION|TIME",
-            "The revision, or the time, such as 2026-12-24T18:00:00Z, or 90m for 90 minutes ago. Times are exact to a minute: "
-                + "see --dry-run.");
+            "Revision or time to revert to, such as 2026-12-24T18:00:00Z, or 90m for 90 minutes ago. Times are accurate to one minute, so "
+                + "check the result with --dry-run.");
         ValueOption<string?> like = new(
-            "--like", "TABLE", "Instead: the content that this table has now, for example one restored from a backup.");
+            "--like", "TABLE", "Instead of --to, match the current contents of another table, such as one restored from a backup.");
         Command command = new(
             "revert",
-            "Write a table's earlier content as one new revision. Follower sites and watches see an ordinary change; "
-                + "keys that are written meanwhile keep what was written, and keys that have or had a lease are skipped. "
-                + "Prints a plan and asks for confirmation; --dry-run also lists the keys that would change.")
+            "Revert a table to an earlier state in a single new revision. Follower sites and watches see an ordinary change. Keys written "
+                + "while the command runs keep their new values, and keys that have or had a lease are skipped. Prints a plan and asks for "
+                + "confirmation. With --dry-run, also lists the keys that would change.")
         {
             name, to, like,
         };

@@ -14,7 +14,7 @@ internal static class VersionCommand
 
     public static Command Create(CommandContext context)
     {
-        Command command = new("version", "Print the version of this program.");
+        Command command = new("version", "Print the Regatta version.");
         command.SetAction((_, _) => context.PrintLineAsync("regatta " + Version));
         return command;
     }

@@ -14,20 +14,21 @@ internal static class NodeCommand
 
     public const string Follower = "follower";
 
-    private const string Sources = "Flags override environment variables, these override the file, and the file overrides defaults.";
+    private const string Sources =
+        "In order of precedence, settings come from flags, environment variables, the configuration file and defaults.";
 
     /// <summary>The command without its options, which are created from the node's.</summary>
     public static Command Bare(string name) => new(name, name == Leader
-        ? "Run one node of the leader site in the foreground, until Ctrl-C or SIGTERM. " + Sources
-        : "Run one node of a follower site in the foreground, until Ctrl-C or SIGTERM: "
-            + "it follows the leader site at replication.leader-address. " + Sources);
+        ? "Run a node of the leader site in the foreground until it receives Ctrl-C or SIGTERM. " + Sources
+        : "Run a node of a follower site in the foreground until it receives Ctrl-C or SIGTERM. The node replicates from the leader site "
+            + "at replication.leader-address. " + Sources);
 
     public static Command Create(string name, CommandContext context)
     {
         NodeOptions defaults = new() { Role = name == Leader ? NodeRole.Leader : NodeRole.Follower };
         ValueOption<string?> config = new(
-            "--config", "FILE", "Configuration file, YAML (.yaml, .yml) or JSON (.json); also REGATTA_CONFIG.");
-        Flag print = new("--print-config", "Print all options with their effective values and sources as YAML, and exit.");
+            "--config", "FILE", "Configuration file in YAML (.yaml, .yml) or JSON (.json). You can also set REGATTA_CONFIG.");
+        Flag print = new("--print-config", "Print the effective value and source of every option as YAML, then exit.");
         Command command = Bare(name);
         command.Add(config);
         command.Add(print);
