@@ -24,8 +24,8 @@ let private singleFile =
         Machine.needsRoot "the single file"
         use scratch = new Scratch()
         let withoutDotnet = "mount -t tmpfs none \"$(dirname \"$(readlink -f \"$(command -v dotnet)\")\")\""
-        Page.run scratch [] [ (commands scratch "A single file").Head ]
-        useMade scratch [ withoutDotnet; $"export HOME={scratch.Path}" ] "A single file"
+        Page.run scratch [] [ (commands scratch "Standalone binary").Head ]
+        useMade scratch [ withoutDotnet; $"export HOME={scratch.Path}" ] "Standalone binary"
         let regatta = scratch.Sub "regatta-install/regatta"
         let nobody = [ "--reuid=65534"; "--regid=65534"; "--clear-groups"; "env"; "-i"; "HOME=/proc" ]
         Machine.must "chmod" [ "755"; scratch.Path ] |> ignore
@@ -56,7 +56,7 @@ let private makeArchive () =
     use scratch = new Scratch()
     use ports = Ports.Take()
     let withBase = Path.Combine(Build.repository, here, "with-base-image")
-    Page.run scratch ("env" :: podman scratch @ [ withBase; string ports.Base ]) [ (commands scratch "An image").Head ]
+    Page.run scratch ("env" :: podman scratch @ [ withBase; string ports.Base ]) [ (commands scratch "Container image").Head ]
     File.ReadAllBytes(scratch.Sub archiveName)
 
 /// The image, which is made once for all tests.
@@ -74,7 +74,7 @@ let private image =
             [ "export " + String.concat " " (podman scratch)
               // crun refuses machines that have control groups of both versions.
               "! mountpoint -q /sys/fs/cgroup/unified || umount /sys/fs/cgroup/unified" ]
-            "An image")
+            "Container image")
 
 let private refusals =
     [ "", "set exactly one of"

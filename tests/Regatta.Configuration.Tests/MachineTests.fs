@@ -47,10 +47,10 @@ let private oneMachine (scratch: Scratch) =
 
 /// Clients write while the page upgrades the nodes.
 let private threeMachines (scratch: Scratch) =
-    let page = commands "A site of three machines"
+    let page = commands "One site on three machines"
     let upgrade = page |> List.findIndexBack _.StartsWith("for n in")
     // With the page's longer election timeout: after an election, which a busy machine may cause, a write may have an unknown outcome.
-    let options = [ "A site of three machines"; "Good to know" ] |> List.collect (Page.files "docs/how-to/services.md")
+    let options = [ "One site on three machines"; "Good to know" ] |> List.collect (Page.files "docs/how-to/services.md")
     File.WriteAllText(scratch.Sub "node.yaml", String.concat "" options)
     File.WriteAllText(scratch.Sub "regatta", $"#!/bin/sh\nexec dotnet {Build.regatta} \"$@\"\n")
     File.SetUnixFileMode(scratch.Sub "regatta", UnixFileMode.UserRead ||| UnixFileMode.UserExecute)
@@ -83,7 +83,7 @@ let private services =
                 Machine.needsCommand "machines with systemd" name
 
             use scratch = new Scratch()
-            let make = (commands "# Nodes as services, with systemd").Head.Replace("/tmp", scratch.Path)
+            let make = (commands "# Run nodes as systemd services").Head.Replace("/tmp", scratch.Path)
             Page.run scratch [] [ make; $"{start} {scratch.Path}" ]
             let trial = $"cd '{Build.repository}'; machines={scratch.Path}; . {start}; boot trial --private-network"
             let started = Machine.run (TimeSpan.FromMinutes 3.) "unshare" [ "-mn"; "bash"; "-c"; trial ]

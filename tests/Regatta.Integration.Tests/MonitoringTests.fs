@@ -94,7 +94,7 @@ let private rowOf (rule: JsonElement) =
 
     let after =
         match (rule.GetProperty "duration").GetDouble() with
-        | 0.0 -> "at once"
+        | 0.0 -> "none"
         | seconds -> $"{seconds / 60.0} min"
 
     let name, severity = text "name" rule, text "severity" (rule.GetProperty "labels")
