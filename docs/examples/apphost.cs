@@ -3,7 +3,7 @@
 #:property TreatProjectReferencesAsResources=false
 #:property RestorePackagesWithLockFile=false
 
-// Aspire runs a leader site, a follower site, and the application shop.cs near the latter. Needs the command `regatta`:
+// Uses Aspire to run a leader site, a follower site, and shop.cs next to the follower. Requires the `regatta` command:
 //
 //     dotnet run docs/examples/apphost.cs
 //     curl -X PUT http://127.0.0.1:5000/tea/3

@@ -2,7 +2,7 @@
 #:project ../../src/Regatta.Client.Hosting
 #:property RestorePackagesWithLockFile=false
 
-// A price list that works at every site: the application of docs/tutorials/developer.md, which says how to run it.
+// A price list that works at any site. See docs/tutorials/developer.md for how to run it.
 
 using Regatta.Client;
 using Regatta.Client.Hosting;

@@ -2,7 +2,7 @@
 #:project ../../src/Regatta.Client.Configuration
 #:property RestorePackagesWithLockFile=false
 
-// An application that reads its settings from the table `default`, keys below `shop/`. Run it with the address of a node:
+// Reads its settings from the keys under `shop/` in the `default` table. Run it with the address of a node:
 //
 //     dotnet run docs/examples/settings.cs -- --site 127.0.0.1:8443 --urls http://127.0.0.1:5000
 

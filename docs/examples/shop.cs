@@ -4,7 +4,7 @@
 #:package OpenTelemetry.Extensions.Hosting
 #:property RestorePackagesWithLockFile=false
 
-// Prices in the table `default`, with a health check, traces and metrics. Run it with the address of a node:
+// Stores prices in the `default` table, with a health check, traces and metrics. Run it with the address of a node:
 //
 //     dotnet run docs/examples/shop.cs -- --ConnectionStrings:regatta 127.0.0.1:8443 --urls http://127.0.0.1:5000
 //     curl -X PUT http://127.0.0.1:5000/tea/3

@@ -1,7 +1,7 @@
 #:project ../../src/Regatta.Client
 #:property RestorePackagesWithLockFile=false
 
-// Sells one of a product, of which there are ten at first. However many do so at the same time, none is sold twice:
+// Sells one item from an initial stock of ten. No item is sold twice, no matter how many instances run at once:
 //
 //     dotnet run docs/examples/stock.cs -- 127.0.0.1:8443 tea
 
@@ -21,7 +21,7 @@ while (true)
         return;
     }
 
-    // False if somebody else was faster. Then look again.
+    // False if another client got there first. In that case, read the stock again and retry.
     if (await table.TryPutAsync(key, $"{left - 1}", before: stock))
     {
         Console.WriteLine($"sold, {left - 1} left");

@@ -1,24 +1,24 @@
-# Alerts for Prometheus. Each one means that somebody has to do something: at once (severity page) or this week (ticket).
-# They need the label `site` on every node, as in prometheus.yml. chaos/README.md shows which fault fires which alert.
+# Prometheus alerting rules. Every alert requires action, either immediately (severity: page) or this week (ticket).
+# Every node needs a `site` label, as in prometheus.yml. See chaos/README.md for which faults trigger each alert.
 groups:
   - name: regatta
     rules:
       - alert: RegattaSiteRefusesWrites
-        # A node that does not answer has no regatta_ready, and counts as 0.
+        # An unreachable node has no regatta_ready series and counts as 0.
         expr: max by (site) (regatta_ready{job="regatta"} or up{job="regatta"} * 0) == 0
         for: 3m
         labels:
           severity: page
         annotations:
-          summary: "Site {{ $labels.site }} refuses writes"
+          summary: "Site {{ $labels.site }} is rejecting writes"
           description: >-
-            No node of the site accepts writes to all tables. Clients there get errors for writes, and old data or errors for reads.
-            If this is the leader site, nobody can write. Ask each node for the reason: GET /readyz.
+            No node in the site accepts writes to all tables. Writes at this site fail, and reads return stale data or errors. If
+            this is the leader site, writes fail everywhere. Check GET /readyz on each node for the reason.
           runbook: docs/how-to/operations.md#a-site-refuses-writes
 
       - alert: RegattaSiteIsStale
-        # Only follower sites: at the leader site RegattaSiteRefusesWrites fires instead, and for one node RegattaNodeNotReady.
-        # Under a leader site that runs Go Regatta the staleness is not known, only whether replication is interrupted.
+        # Follower sites only. RegattaSiteRefusesWrites covers the leader site, and RegattaNodeNotReady covers single nodes.
+        # If the leader site runs Go Regatta, staleness is unknown, so check whether replication is interrupted instead.
         expr: >-
           count by (site) (
             (regatta_staleness_seconds{job="regatta"} > 10 and on (instance) regatta_ready{job="regatta"} == 1)
@@ -32,14 +32,14 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "Site {{ $labels.site }} has old data"
+          summary: "Site {{ $labels.site }} is serving stale data"
           description: >-
-            The follower site does not keep up with the leader site. Its clients read old data, and if the leader site is unreachable,
-            their writes fail. The command `regatta site status` shows the tables and the reason.
+            The follower site is not keeping up with the leader site. Its clients are reading stale data, and their writes fail if
+            the leader site is unreachable. Run `regatta site status` to see which tables are affected and why.
           runbook: docs/how-to/operations.md#a-follower-site-lags
 
       - alert: RegattaTableIsMissing
-        # The node may be ready: only the calls to this table fail.
+        # The node may still be ready, because only requests to this table fail.
         expr: max by (site, table) (regatta_table_missing{job="regatta"}) == 1
         for: 15m
         labels:
@@ -47,8 +47,8 @@ groups:
         annotations:
           summary: "Table {{ $labels.table }} has not arrived at site {{ $labels.site }}"
           description: >-
-            Reads of the table fail there, or get the table from before a restore, and the site cannot back it up. A large table may need
-            longer. The command `regatta site status` shows the progress, and the reason if there is none.
+            Reads from the table at this site fail or return data from before a restore, and the site can't back it up. A large
+            table may just need more time. Run `regatta site status` to check progress or see why it has stalled.
           runbook: docs/how-to/operations.md#a-follower-site-lags
 
       - alert: RegattaNodeNotReady
@@ -57,10 +57,10 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "Node {{ $labels.instance }} of site {{ $labels.site }} is down or not ready"
+          summary: "Node {{ $labels.instance }} at site {{ $labels.site }} is down or not ready"
           description: >-
-            The other nodes go on, but a site of three nodes stops when it loses another one. The node's log and GET /readyz show the
-            reason. Start the node again, or replace it.
+            The other nodes keep running, but a three-node site can't survive another failure. Check the node's log and GET
+            /readyz for the reason, then restart or replace the node.
           runbook: docs/how-to/operations.md#a-node-is-not-ready
 
       - alert: RegattaNodesDisconnected
@@ -72,10 +72,10 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "Nodes of site {{ $labels.site }} run, but cannot reach each other"
+          summary: "Nodes at site {{ $labels.site }} are running but cannot reach each other"
           description: >-
-            The site may go on, but can lose its majority when one more node or connection fails. Look for a firewall, a
-            wrong address or an expired certificate. The command `regatta node list` shows all nodes and addresses.
+            The site may still be working, but it could lose its majority if another node or connection fails. Check for a
+            firewall, a wrong address or an expired certificate. Run `regatta node list` to see all nodes and addresses.
           runbook: docs/how-to/operations.md#a-node-is-not-ready
 
       - alert: RegattaNodeRestarts
@@ -83,10 +83,10 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "Node {{ $labels.instance }} of site {{ $labels.site }} has restarted {{ $value }} times in 15 minutes"
+          summary: "Node {{ $labels.instance }} at site {{ $labels.site }} has restarted {{ $value }} times in 15 minutes"
           description: >-
-            The node starts, and ends again. Meanwhile the site has one node less. The end of the node's log shows the reason; if there is
-            none, the system has killed it, usually for its memory.
+            The node keeps exiting, which leaves the site one node short. Check the end of its log for the reason. If there is
+            none, the operating system killed it, usually for using too much memory.
           runbook: docs/how-to/operations.md#a-node-is-not-ready
 
       - alert: RegattaDiskLow
@@ -95,10 +95,10 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "Node {{ $labels.node }} of site {{ $labels.site }} is low on disk space"
+          summary: "Node {{ $labels.node }} at site {{ $labels.site }} is low on disk space"
           description: >-
-            The node has less free space than disk.low-water-bytes. When a majority of the site's nodes is low, the site refuses writes that
-            add data. Make space, or give the node a larger disk.
+            The node's free space is below disk.low-water-bytes. If this happens on a majority of nodes, the site rejects writes
+            that add data. Free up space or give the node a larger disk.
           runbook: docs/how-to/operations.md#a-disk-fills-up
 
       - alert: RegattaDiskSlow
@@ -109,10 +109,10 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "The disk of node {{ $labels.instance }} of site {{ $labels.site }} needs {{ $value | humanizeDuration }} for a write"
+          summary: "Disk writes on node {{ $labels.instance }} at site {{ $labels.site }} are taking {{ $value | humanizeDuration }}"
           description: >-
-            Every write waits until a majority of the nodes has synced it, so writes are slow when this node leads or another one is down.
-            A healthy SSD needs less than 10 ms. Check the disk's health, and what else uses it.
+            Every write waits for a majority of nodes to sync it, so writes are slow when this node is the leader or another node
+            is down. A healthy SSD takes less than 10 ms. Check the disk's health and what else is using it.
           runbook: docs/how-to/operations.md#a-disk-is-slow
 
       - alert: RegattaBackupIsOld
@@ -124,8 +124,8 @@ groups:
         annotations:
           summary: "The newest backup of site {{ $labels.site }} is {{ $value | humanizeDuration }} old"
           description: >-
-            If all sites are lost now, all writes since then are lost, too. The node's log says why backups fail.
-            At a follower site that is cut off, new backups have old data.
+            If you lost every site now, you would lose all writes since that backup. Check the node's log to see why backups are
+            failing. At a disconnected follower site, even new backups contain stale data.
           runbook: docs/how-to/backup.md#back-up-regularly
 
       - alert: RegattaRevocationPending
@@ -133,9 +133,10 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "Site {{ $labels.site }} accepts tokens or rules that a former leader site has revoked"
+          summary: "Site {{ $labels.site }} still accepts tokens or rules that a former leader site revoked"
           description: >-
-            They were not revoked again automatically, for example because no administrator would remain. `regatta cluster status` names them.
+            The revocations could not be reapplied automatically, for example because that would remove the last administrator.
+            Run `regatta cluster status` to list them.
           runbook: docs/how-to/security.md#after-a-forced-promotion
 
       - alert: RegattaCertificateExpires
@@ -144,7 +145,8 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "The certificate {{ $labels.file }} of node {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          summary: "The certificate {{ $labels.file }} on node {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: >-
-            Then clients and other nodes refuse to connect. Replace the files of the certificate; the node reads them again by itself.
+            Once it expires, clients and other nodes will refuse to connect. Replace the certificate files. The node reloads them
+            automatically.
           runbook: docs/how-to/security.md#renew-certificates

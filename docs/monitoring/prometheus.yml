@@ -1,4 +1,4 @@
-# Prometheus for the nodes of `regatta dev --sites 2`, which have the same ports as those of docs/tutorials/quickstart.md.
+# Scrapes the nodes of `regatta dev --sites 2`. The nodes in docs/tutorials/quickstart.md use the same ports.
 global:
   scrape_interval: 15s
 rule_files: [alerts.yaml]
@@ -8,7 +8,7 @@ scrape_configs:
     # scheme: https
     # tls_config: { ca_file: ca.crt }
     static_configs:
-      # Alerts and dashboards need the label `site`.
+      # The alerts and dashboards require the `site` label.
       - targets: ["127.0.0.1:8446", "127.0.0.1:8456", "127.0.0.1:8466"]
         labels: { site: leader }
       - targets: ["127.0.0.1:8546"]

@@ -1,10 +1,10 @@
-# Settings of this node; `regatta leader --help` and `regatta follower --help` list all.
-# Start it with `systemctl enable --now regatta-leader@node`, or regatta-follower@node for a node of a follower site.
+# Configuration for this node. To list all options, run `regatta leader --help` or `regatta follower --help`.
+# Start the node with `systemctl enable --now regatta-leader@node`. At a follower site, use regatta-follower@node.
 data-dir: /var/lib/regatta
-# Created if they do not exist. Not on nodes of a follower site, which has the tables of its leader site.
+# Tables to create if they don't exist. Remove this at a follower site, which gets its tables from the leader site.
 tables.names: [default]
 
-# As it is, only programs on this machine can use the node. Others need certificates, see `regatta certs create`:
+# By default, only local clients can connect. To allow remote clients, run `regatta certs create` and set these options:
 # api.address: https://0.0.0.0:8443
 # tls.cert: /etc/regatta/node.crt
 # tls.key: /etc/regatta/node.key

@@ -1,4 +1,4 @@
-# Node 1 of the leader site in docs/tutorials/quickstart.md. The files of the three nodes differ in directory, id and addresses.
+# Node 1 of the leader site in docs/tutorials/quickstart.md. Each node has its own directory, ID and addresses.
 data-dir: /tmp/regatta/node-1
 log-level: WARN
 memberlist.cluster-name: frankfurt

@@ -1,4 +1,4 @@
-# Node 4 of the leader site in docs/how-to/operations.md: it joins the site while that runs, and replaces node 3.
+# Node 4 of the leader site in docs/how-to/operations.md. It joins the running site and replaces node 3.
 data-dir: /tmp/regatta/node-4
 log-level: WARN
 memberlist.cluster-name: frankfurt

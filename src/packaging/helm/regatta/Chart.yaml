@@ -1,6 +1,6 @@
 apiVersion: v2
 name: regatta
-description: A site of Regatta, a distributed key-value store for data that is written in one place and read in many
+description: Runs one site of Regatta, a distributed key-value store for data that is written in one place and read in many
 type: application
 version: 0.1.0
 appVersion: 0.1.0

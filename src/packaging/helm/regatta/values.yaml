@@ -1,49 +1,50 @@
-# One release is one site. docs/how-to/install.md has the steps; `helm show values` prints this file.
+# Each release runs one site. See docs/how-to/install.md for instructions. To print this file, run `helm show values`.
 
-# leader or follower. A follower site needs replication.leader-address in config.
+# Either leader or follower. For a follower site, also set replication.leader-address under config.
 role: leader
 
 # Number of nodes: 1, 3 or 5. To change it later, see docs/how-to/install.md.
 replicas: 3
-# Ids of the nodes in the order of their pods. Empty: 1, 2, 3 and so on. The id of a removed node is never used again.
+# Node IDs, in pod order. Defaults to 1, 2, 3 and so on. You can't reuse the ID of a removed node.
 nodeIds: []
-# The site runs already, and pods with an empty volume join it. Otherwise nodes that all have empty volumes found a new site.
+# Set to true if the site already exists, so that pods with empty volumes join it. If false and all volumes are empty, the nodes
+# create a new site.
 join: false
 
-# Options of the nodes by the names in docs/reference/options.md, such as changelog.max-age: 3d.
+# Node options, such as changelog.max-age: 3d. See docs/reference/options.md for the full list.
 config: {}
-# Further environment variables, for instance REGATTA_TABLES_TOKEN from a Secret.
+# Additional environment variables, such as REGATTA_TABLES_TOKEN from a Secret.
 env: []
 
 image:
   repository: regatta
-  # Empty: the version of this chart.
+  # Defaults to the chart's version.
   tag: ""
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# Exactly one of the three: secretName, certManager.issuer.name, or insecure.
+# Set exactly one of secretName, certManager.issuer.name and insecure.
 tls:
-  # A Secret with tls.crt, tls.key and ca.crt. The certificate must be for all names that NOTES.txt lists.
+  # A Secret containing tls.crt, tls.key and ca.crt. The certificate must cover all the names listed in NOTES.txt.
   secretName: ""
-  # cert-manager creates and renews the certificate. The issuer's CA signs clients' certificates, too.
+  # Have cert-manager issue and renew the certificate. Client certificates must be signed by the same CA.
   certManager:
     issuer:
       name: ""
       kind: Issuer
-    # Further names by which clients and other sites reach the nodes.
+    # Additional names that clients and other sites use to reach the nodes.
     dnsNames: []
-  # No TLS: everybody who reaches the pods can read and write all data.
+  # Disables TLS. Anyone who can reach the pods can read and write all data.
   insecure: false
 
-# For clients (8443) and follower sites (8444).
+# The Service for clients (8443) and follower sites (8444).
 service:
   type: ClusterIP
   annotations: {}
 
 volume:
   size: 10Gi
-  # Empty: the cluster's default.
+  # If empty, the cluster's default is used.
   storageClass: ""
 
 resources:
@@ -53,13 +54,13 @@ resources:
   limits:
     memory: 1Gi
 
-# required: a machine never runs two nodes of the site; preferred: only if there is no other.
+# With required, two nodes of the site never share a machine. With preferred, they do only if no other is available.
 antiAffinity: required
 
-# Further fields of the pods' spec, such as nodeSelector, tolerations, priorityClassName or topologySpreadConstraints.
+# Additional pod spec fields, such as nodeSelector, tolerations, priorityClassName or topologySpreadConstraints.
 podSpec: {}
 
-# For the Prometheus operator.
+# A ServiceMonitor for the Prometheus Operator.
 serviceMonitor:
   enabled: false
   labels: {}

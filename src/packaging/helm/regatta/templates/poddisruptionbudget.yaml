@@ -1,4 +1,4 @@
-# Machines are drained one at a time. A node that is not ready counts, so the site keeps its majority.
+# Drain one machine at a time. Nodes that aren't ready count against the budget, so the site keeps its majority.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

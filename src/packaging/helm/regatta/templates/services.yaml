@@ -1,4 +1,4 @@
-# Gives each pod a host name, also before it is ready: nodes must reach each other to become ready.
+# Gives each pod a host name even before it is ready, because nodes must reach each other to become ready.
 apiVersion: v1
 kind: Service
 metadata:

@@ -9,7 +9,7 @@ metadata:
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ $name }}-nodes
-  # A node is ready when the site has a majority, so pods must not wait for each other. Upgrades still take one at a time.
+  # Start pods in parallel, because no node is ready until the site has a majority. Upgrades still go one pod at a time.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {{- include "regatta.selector" . | nindent 6 }}
@@ -17,13 +17,13 @@ spec:
     metadata:
       labels: {{- include "regatta.selector" . | nindent 8 }}
       annotations:
-        # Nodes read their options once.
+        # Nodes read their options only at startup.
         checksum/config: {{ include (print $.Template.BasePath "/configmap.yaml") . | sha256sum }}
     spec:
       automountServiceAccountToken: false
-      # Their variables have names like those of options.
+      # Service link variables look like Regatta options.
       enableServiceLinks: false
-      # Time to hand over leaderships and to write what is in memory.
+      # Allows time to transfer leadership and flush to disk.
       terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
@@ -77,10 +77,10 @@ spec:
             httpGet: { path: /healthz, port: rest, scheme: {{ $scheme }} }
             periodSeconds: 10
             timeoutSeconds: 5
-            # A restart cures little: the node stops by itself when it cannot go on.
+            # Restarting rarely helps, because a node exits on its own if it can't continue.
             failureThreshold: 12
           readinessProbe:
-            # The volumes of a site fill together. Clients must still reach it to read, and to delete.
+            # A site's volumes all fill up at the same time, and clients must still be able to read and delete keys.
             httpGet: { path: "/readyz?exclude=disk", port: rest, scheme: {{ $scheme }} }
             periodSeconds: 3
             timeoutSeconds: 3
