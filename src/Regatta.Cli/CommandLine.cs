@@ -116,7 +116,7 @@ internal static class CommandLine
     {
         string path = Path(parsed.CommandResult);
         string[] known = [.. Options(parsed.CommandResult).Select(option => option.Name)];
-        string literal = parsed.CommandResult.Command.Arguments.Count > 0 ? "; if it is a key or a value, write -- before it" : "";
+        string literal = parsed.CommandResult.Command.Arguments.Count > 0 ? "; if it is a key or a value, put -- before it" : "";
         (string message, string hint) = known.Contains(word)
             ? ($"{word} is an option of `{path}` and must come after it", $"write `{path} {word} ...`")
             : ($"`{path}` has no option {word}{Suggestions.Question(word, known)}", $"`{path} --help` lists its options{literal}");

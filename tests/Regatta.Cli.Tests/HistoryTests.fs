@@ -50,8 +50,8 @@ let private reverting =
                       [ "--to"; "1h" ], ExitCode.Failed, "the changelog "
                       [ "--to"; "2999-01-01T00:00:00Z" ], ExitCode.Failed, "the time must be between 1970 and now"
                       [ "--to"; "soon" ], ExitCode.Usage, "--to must be a revision or a time"
-                      [], ExitCode.Usage, "give either --to or --like"
-                      [ "--to"; "1"; "--like"; "other" ], ExitCode.Usage, "give either --to or --like"
+                      [], ExitCode.Usage, "specify either --to or --like"
+                      [ "--to"; "1"; "--like"; "other" ], ExitCode.Usage, "specify either --to or --like"
                       [ "--like"; "none" ], ExitCode.Failed, "table not found" ] do
                     let! result = run ([ "table"; "revert"; "default" ] @ arguments)
                     Expect.equal result.Code code $"%A{arguments}"

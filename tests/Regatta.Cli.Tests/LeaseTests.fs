@@ -50,7 +50,7 @@ let private leases =
                       [ "kv"; "put"; "a"; "1"; "--lease"; id ], ExitCode.Failed, "there is no such lease, or it has ended"
                       [ "kv"; "put"; "a"; "1"; "--lease"; id; "--ttl"; "9s" ], ExitCode.Failed, "exclude each other"
                       [ "kv"; "put"; "a"; "1"; "--ttl"; "9" ], ExitCode.Usage, "--ttl: \"9\" is not a duration"
-                      [ "lease"; "get"; "x" ], ExitCode.Usage, "\"x\" is not the id of a lease"
+                      [ "lease"; "get"; "x" ], ExitCode.Usage, "\"x\" is not a valid lease ID"
                       [ "lease"; "grant"; "9s"; "-t"; "none" ], ExitCode.Failed, "table not found" ] do
                     let! result = run arguments
                     Expect.equal result.Code code $"%A{arguments}"

@@ -48,9 +48,9 @@ let private certificates =
 
 let private refused =
     [ [], "there is nothing to create"
-      [ "--nodes"; "10.0.0.1:8445" ], "\"10.0.0.1:8445\" is no host name and no address"
-      [ "--clients"; "a/b" ], "\"a/b\" cannot be the name of a certificate's file"
-      [ "--clients"; "ca" ], "\"ca\" cannot be the name of a certificate's file"
+      [ "--nodes"; "10.0.0.1:8445" ], "\"10.0.0.1:8445\" is not a valid host name or address"
+      [ "--clients"; "a/b" ], "\"a/b\" is not a valid file name for a certificate"
+      [ "--clients"; "ca" ], "\"ca\" is not a valid file name for a certificate"
       [ "--clients"; "a"; "--days"; "0" ], "--days must be from 1 to 3650, not 0" ]
 
 let private mistakes =

@@ -79,7 +79,7 @@ let all =
               task {
                   use! site = seeing [ two @ [ joined ]; [ two[0]; joined ] ]
                   let! refused = Run.at site [ "node"; "replace"; "2"; "4=host-4:8445" ]
-                  Expect.stringContains refused.Errors "node 4 has joined already" "the refusal"
+                  Expect.stringContains refused.Errors "node 4 has already joined" "the refusal"
                   Expect.isEmpty (changes site) "changes of the site"
               })
 
@@ -94,7 +94,7 @@ let all =
               task {
                   use! site = seeing [ two ]
                   let! unknown = Run.at site [ "node"; "replace"; "9"; "4=host-4:8445" ]
-                  Expect.stringContains unknown.Errors "node 9 is no node of this site" "an unknown one"
+                  Expect.stringContains unknown.Errors "node 9 is not a member of this site" "an unknown one"
 
                   for text in [ "host-4:8445"; "=host-4:8445"; "4="; "x=host-4:8445" ] do
                       let! shown = Run.at site [ "node"; "add"; text ]

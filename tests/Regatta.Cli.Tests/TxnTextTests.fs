@@ -135,7 +135,7 @@ let private operations =
               expectError 2 "given twice" [ ""; "get a --prefix --prefix" ]
               expectError 2 "del takes" [ ""; "del a b --prefix" ]
               expectError 2 "RANGE_END is empty" [ ""; "get a ''" ]
-              expectError 2 "a blank must follow the quote" [ ""; "put \"a\"b c" ]
+              expectError 2 "a space must follow the quote" [ ""; "put \"a\"b c" ]
               expectError 2 "is not an escape" [ ""; "put \"\\q\" c" ]) ]
 
 let private sections =

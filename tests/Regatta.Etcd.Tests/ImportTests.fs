@@ -419,7 +419,7 @@ let private mistakes =
                         put scene.Etcd "b" "" |> ignore
 
                         for command in [ "etcd"; "finish"; "verify" ] do
-                            scene.Refuses($"import {command}", "key \"a\" has another value at etcd")
+                            scene.Refuses($"import {command}", "key \"a\" has a different value in etcd")
 
                         Expect.equal (revisionOf scene.Ours) 2L "nothing was applied"
                         scene.Must "import etcd --once --restart" |> ignore
@@ -442,7 +442,7 @@ let private busy =
             writer.Stop()
 
             if result.ExitCode = 1 then
-                Expect.stringContains result.Error "clients still write to etcd" "the reason"
+                Expect.stringContains result.Error "clients are still writing to etcd" "the reason"
                 expectReadOnly scene.Ours
                 scene.Must "import finish" |> ignore
                 expectCopy scene.Ours scene.Etcd

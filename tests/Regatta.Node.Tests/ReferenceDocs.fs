@@ -10,46 +10,46 @@ open Regatta.Node.Options
 module ReferenceDocs =
     /// Surprising behaviour of Go Regatta, and Regatta's.
     let private quirks =
-        [ "`ResponseHeader.revision` of a read is 0", "every reply carries the revision of the state that it shows"
-          "`create_revision` and `mod_revision` of a pair are always 0", "both are kept, and `version` (field 100) with them"
-          "the revision filters of RangeRequest end with UNIMPLEMENTED", "they work, before `limit`"
-          "with `limit`, `more` means that at least two further keys exist", "it means at least one"
+        [ "`ResponseHeader.revision` of a read is 0", "every reply includes the revision that was read"
+          "`create_revision` and `mod_revision` of a pair are always 0", "both are tracked, along with `version` (field 100)"
+          "the revision filters of RangeRequest return UNIMPLEMENTED", "they are applied before `limit`"
+          "with `limit`, `more` means that at least two more keys exist", "it means at least one"
           "DeleteRange of a range with `prev_kv` returns the first page only, and counts only that; everything is deleted",
-          "the answer is complete; if it would not fit into a reply, the call is refused before anything is deleted"
-          "a transaction whose taken branch is empty returns revision 0", "it returns the revision that it took"
-          "IterateRange does not check the lengths of keys", "it does, as Range"
+          "the response is complete; if it would be too large, the call is rejected before anything is deleted"
+          "a transaction that runs an empty branch returns revision 0", "it returns the transaction's revision"
+          "IterateRange does not check the lengths of keys", "it checks them, as Range does"
           "DeleteRange does not check the length of `range_end`", "it does"
-          "keys and values inside of transactions are not checked, empty keys included", "they are, `range_end` and compares too"
-          "Compare knows VALUE only; any other compare holds if the key exists",
-          "VERSION, CREATE and MOD are known; on a missing key they are 0, so that \"create if absent\" is a compare. Others are refused"
-          "a table may have any name; one with `/` is stored, and never listed", "names follow a rule, which is checked"
-          "`logSize`, `dbSize` and `info` of Status are never filled", "they are"
-          "there is no grpc.health.v1", "there is, for the node and for each table by its name"
-          "a revision of 0, or one that is never signalled, lets a call hang for ever", "every wait ends with the call's deadline"
+          "keys and values in transactions are not validated, even empty keys", "they are, as are `range_end` and comparisons"
+          "Compare supports only VALUE; any other comparison is true if the key exists",
+          "VERSION, CREATE and MOD also work, and are 0 for a missing key, which allows \"create if absent\". Others are rejected"
+          "a table may have any name; one with `/` is stored but never listed", "table names are validated"
+          "`logSize`, `dbSize` and `info` of Status are never set", "they are"
+          "there is no grpc.health.v1", "it is available for the node, and for each table by name"
+          "a revision of 0, or one that is never signalled, makes a call hang forever", "every wait ends at the call's deadline"
           "the range operations of a transaction have a page each, so its reply may be too large to be received",
-          "they share one page; `more` says which of them was cut" ]
+          "they share one page; `more` says which one was truncated" ]
 
     let private kept =
-        [ "`deleted` is 0 unless `count` or `prev_kv` is asked for"
+        [ "`deleted` is 0 unless `count` or `prev_kv` is requested"
           "NOT_EQUAL on the value of a missing key is false"
-          "a missing single key is an empty answer, not NOT_FOUND"
-          "over-long keys and values are FAILED_PRECONDITION, not INVALID_ARGUMENT"
-          "an unknown table is NOT_FOUND for KV calls and INVALID_ARGUMENT for Tables.Delete" ]
+          "a missing single key returns an empty response, not NOT_FOUND"
+          "keys and values that are too long return FAILED_PRECONDITION, not INVALID_ARGUMENT"
+          "an unknown table returns NOT_FOUND for KV calls and INVALID_ARGUMENT for Tables.Delete" ]
 
     /// The meaning of each status, and whether a write with it was applied.
     let private meanings =
-        [ "INVALID_ARGUMENT, FAILED_PRECONDITION", "The request breaks a rule that the message names.", "no", "Correct the request."
-          "NOT_FOUND, ALREADY_EXISTS", "The table does not exist, or does already.", "no", "Check the name."
+        [ "INVALID_ARGUMENT, FAILED_PRECONDITION", "The request is invalid. The message says why.", "no", "Correct the request."
+          "NOT_FOUND, ALREADY_EXISTS", "The table does not exist, or already exists.", "no", "Check the name."
           "OUT_OF_RANGE", "The revision is compacted or does not exist yet.", "no", "Read the table again."
-          "UNAUTHENTICATED, PERMISSION_DENIED", "A token is missing or wrong.", "no", "Give the token of the node's options."
-          "UNIMPLEMENTED", "This node does not have the call, or not in its role.", "no", "Ask a node of the leader site."
+          "UNAUTHENTICATED, PERMISSION_DENIED", "A token is missing or wrong.", "no", "Send the token configured on the node."
+          "UNIMPLEMENTED", "This node or its role does not support the call.", "no", "Use a node at the leader site."
           "RESOURCE_EXHAUSTED",
-          "A limit of the node is reached: size, memory, disk space, open calls. The message names it.",
+          "The node reached a limit on size, memory, disk space or open calls. The message says which.",
           "no",
           "Send less, or try again later."
           "UNAVAILABLE", "This node cannot serve the call now.", "no, if the trailer says so", "Try another node."
-          "UNKNOWN, DEADLINE_EXCEEDED", "The outcome did not arrive in time.", "perhaps", "Read before you repeat the write."
-          "DATA_LOSS", "Files of the table are damaged.", "no, unless the trailer says so", "See the node's log." ]
+          "UNKNOWN, DEADLINE_EXCEEDED", "The outcome was not known in time.", "possibly", "Check with a read before you retry."
+          "DATA_LOSS", "The table's files are damaged.", "no, unless the trailer says so", "See the node's log." ]
 
     let private services =
         [ "Tables", [ "Create"; "Delete"; "List" ]
@@ -78,7 +78,7 @@ module ReferenceDocs =
         "<!-- Made by tests/Regatta.Node.Tests (REGATTA_WRITE_DOCS=1 dotnet run --project tests/Regatta.Node.Tests): do not edit. -->"
 
     let private section (lines: StringBuilder) (rows: Row list) (call: string) =
-        lines.Append($"\n## {title call}\n\n| when | status | message |\n|---|---|---|\n") |> ignore
+        lines.Append($"\n## {title call}\n\n| Condition | Status | Message |\n|---|---|---|\n") |> ignore
 
         for row in rows |> List.filter (fun row -> row.Call = call) do
             let message = if row.Message = "" then "" else $"`{cell row.Message}`"
@@ -92,13 +92,12 @@ module ReferenceDocs =
         add "# Calls, status codes and limits"
         add ""
 
-        add
-            "Every row is a test (`tests/Regatta.Node.Tests/CallCatalogue.fs`). `...` in a message stands for a part that varies. Calls are checked in the order"
-
-        add "of the rows: the first error is returned. A *group* is a table's Raft group ([glossary](glossary.md))."
+        add "This page lists the status codes that each call can return. Conditions are checked in the order shown, and the"
+        add "first error is returned. In messages, `...` stands for variable text, and a *group* is a table's Raft group"
+        add "(see the [glossary](glossary.md)). Every row is tested in `tests/Regatta.Node.Tests/CallCatalogue.fs`."
 
         add ""
-        add "| status | meaning | was a write applied? | what to do |"
+        add "| Status | Meaning | Was the write applied? | What to do |"
         add "|---|---|---|---|"
 
         for codes, meaning, isApplied, advice in meanings do
@@ -106,33 +105,25 @@ module ReferenceDocs =
 
         add ""
 
-        add
-            "Programs read the outcome of a failed write from the trailer `regatta-write-outcome`: `not-applied` (repeating it is safe) or `applied` (do not repeat"
-
-        add
-            "it). After UNAVAILABLE, UNKNOWN and DEADLINE_EXCEEDED without the trailer the outcome is unknown: a proxy may have sent the status."
+        add "To find out whether a failed write took effect, check the `regatta-write-outcome` trailer. It is either"
+        add "`not-applied` (safe to retry) or `applied` (do not retry). If UNAVAILABLE, UNKNOWN or DEADLINE_EXCEEDED arrives"
+        add "without this trailer, the outcome is unknown, because the status may have come from a proxy."
 
         add ""
 
-        add "Some calls have several steps, and an earlier one can remain after an error, also after `not-applied`:"
+        add "Some calls have several steps. An earlier step can remain in effect after an error, even with `not-applied`:"
         add ""
 
-        add
-            "* A lock or campaign may keep its key in the queue, and get its turn. Repeat the call with the same lease, or revoke the lease."
-
-        add "  After UNKNOWN or DEADLINE_EXCEEDED at an etcd port, revoke it: the failed call may still delete its key."
-        add "* A put with `ttl_seconds` may leave a lease without keys, which expires."
-        add "* A restore may keep the table's name reserved. Repeat it at the same node, or restart that node."
+        add "* A lock or campaign may stay queued and later succeed. Retry with the same lease, or revoke the lease. After"
+        add "  UNKNOWN or DEADLINE_EXCEEDED on an etcd port, always revoke it, because the failed call may still delete its key."
+        add "* A put with `ttl_seconds` may leave behind a lease with no keys, which expires on its own."
+        add "* A restore may leave the table's name reserved. Retry on the same node, or restart that node."
         add "* A promotion or an adoption may have begun. `regatta site status` shows it."
         add ""
 
-        add
-            "A write with an unknown outcome gets UNKNOWN and never UNAVAILABLE, because client libraries repeat calls after UNAVAILABLE. Calls without a deadline"
-
-        add
-            "get `api.default-deadline`. A node answers before the deadline, by a fifth of the remaining time and at most 500 ms, so that the client receives the"
-
-        add "outcome. This works if the round-trip time is shorter."
+        add "A write with an unknown outcome returns UNKNOWN, never UNAVAILABLE, because client libraries retry on UNAVAILABLE."
+        add "Calls without a deadline use `api.default-deadline`. To make sure you learn the outcome, a node responds before the"
+        add "deadline, with a margin of one fifth of the remaining time, up to 500 ms. The round-trip time must fit in that margin."
 
         for call in CallCatalogue.rows |> List.map _.Call |> List.distinct do
             section lines CallCatalogue.rows call
@@ -140,7 +131,7 @@ module ReferenceDocs =
         add ""
         add "## Limits"
         add ""
-        add "| option | default | what |"
+        add "| Option | Default | Description |"
         add "|---|---|---|"
 
         for option in OptionCatalog.All do
@@ -148,18 +139,18 @@ module ReferenceDocs =
                 let unit = if option.Unit = "" then "" else " " + option.Unit
                 add $"| `{option.Name}` | {option.Default}{unit} | {cell option.Description} |"
 
-        add "| (fixed) | 1 to 128 characters | The name of a table: A-Z, a-z, 0-9, `.`, `_`, `-`, the first one a letter or a digit. |"
+        add "| (fixed) | 1 to 128 characters | Table names use A-Z, a-z, 0-9, `.`, `_` and `-`, starting with a letter or digit. |"
         add ""
         add "## Differences from Go Regatta"
         add ""
-        add "| there | here |"
+        add "| In Go Regatta | In Regatta |"
         add "|---|---|"
 
         for there, here in quirks do
             add $"| {cell there} | {cell here} |"
 
         add ""
-        add "Kept as they are, because clients see them: "
+        add "Regatta keeps the following behaviour because it is visible to clients:"
         add ""
 
         for habit in kept do
@@ -172,21 +163,20 @@ module ReferenceDocs =
         let add (text: string) = lines.Append(text).Append('\n') |> ignore
         add note
         add ""
-        add "# Options of a node"
+        add "# Node options"
         add ""
 
-        add
-            "As a flag `--name value`, as a key in a configuration file, or in the environment under the name below (or the option's name in capitals, as"
-
-        add "Go Regatta has it). Sizes may carry KiB, MiB, GiB; durations are written as `100ms`, `5s`, `1m30s`, `7d`."
+        add "You can set each option with a flag (`--name value`), a key in the configuration file, or the environment variable"
+        add "shown below. As in Go Regatta, the option's name in upper case also works as a variable. Sizes accept the suffixes"
+        add "KiB, MiB and GiB. Write durations as `100ms`, `5s`, `1m30s` or `7d`."
         add ""
-        add "| option | type | default | allowed | environment | what |"
+        add "| Option | Type | Default | Allowed values | Environment variable | Description |"
         add "|---|---|---|---|---|---|"
 
         for option in OptionCatalog.All do
             let value = if option.Default = "" then "" else $"`{option.Default}`"
             let unit = if option.Unit = "" then "" else " " + option.Unit
-            let secret = if option.IsSecret then " A secret: never shown." else ""
+            let secret = if option.IsSecret then " This value is secret and is never displayed." else ""
 
             let row =
                 $"| `{option.Name}` | {option.Type} | {value} | {option.Range}{(if option.Range = String.Empty then String.Empty else unit)} | "

@@ -403,7 +403,7 @@ let private rules =
             let! built = fleet.Leader()
             let! planted = built.Run "access token create root" |> output
             let restore = $"backup restore {place} --backup {older} --replace --yes"
-            do! built.Run $"{restore} --token={job}" |> refused "you are no administrator"
+            do! built.Run $"{restore} --token={job}" |> refused "you are not an administrator"
             let! nothing = built.Run "kv get a"
             Expect.equal nothing.Code ExitCode.NotFound "no data without its rules"
             let files, away = Path.Combine(place, "files"), fleet.Path "away"

@@ -184,7 +184,7 @@ let private withOtherSites =
             let follower = alone fleet "follower" 3 follows
             Directory.Move(site[2].Data, follower.Data)
             let! plan = regatta $"site recover --data-dir {follower.Data} --yes"
-            Expect.stringContains plan.Errors "as far as this disk knows, this is a follower site" "the plan"
+            Expect.stringContains plan.Errors "according to this disk, this is a follower site" "the plan"
             Expect.stringContains plan.Errors "regatta site promote --force" "what to do if the site was promoted"
             do! follower.Start()
             let! first = other.Put("a", "2")
@@ -219,9 +219,9 @@ let private addresses =
             let site = fleet.Site("leader", 3, withDefault)
             do! startAll site
             let! _ = site[0].Put("a", "1")
-            do! site[0].Run "node add 2=127.0.0.1:1" |> fails "node 2 is a node of this site already"
+            do! site[0].Run "node add 2=127.0.0.1:1" |> fails "node 2 is already a member of this site"
             do! site[0].Run "node replace 2 2=127.0.0.1:1" |> fails "node 2 is running"
-            do! site[0].Run "node replace 3 2=127.0.0.1:1" |> fails "node 2 is a node of this site already"
+            do! site[0].Run "node replace 3 2=127.0.0.1:1" |> fails "node 2 is already a member of this site"
             do! site[0].Run $"node replace 3 2={raft site[1].Ports}" |> fails "regatta node remove 3"
 
             let ports = Ports.Take()

@@ -41,7 +41,7 @@ internal sealed class LoadReport
         foreach ((string lines, string message) in Runs())
             error.WriteLine($"regatta: {source}, {lines}: {message}");
         if (_failed > _errors.Count)
-            error.WriteLine(string.Create(CultureInfo.InvariantCulture, $"regatta: and {_failed - _errors.Count} further lines"));
+            error.WriteLine(string.Create(CultureInfo.InvariantCulture, $"regatta: and {_failed - _errors.Count} more lines"));
         if (_errors.Count > 0 && !skipping)
             error.WriteLine(string.Create(CultureInfo.InvariantCulture, $"  every line before {_errors[0].Line} is written; {Advice()}"));
         if (_interrupted)
@@ -52,7 +52,7 @@ internal sealed class LoadReport
     {
         string goOn = string.Create(
             CultureInfo.InvariantCulture, $"continue with --from-line {_errors[0].Line} (writing a record twice is harmless)");
-        return _errors[0].ExitCode == ExitCode.Failed ? $"put it right and {goOn}, or skip such records with --continue" : goOn;
+        return _errors[0].ExitCode == ExitCode.Failed ? $"fix the line and {goOn}, or skip bad records with --continue" : goOn;
     }
 
     // When a connection breaks, all lines in flight fail for the same reason.

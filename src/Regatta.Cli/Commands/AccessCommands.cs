@@ -73,7 +73,7 @@ internal static class AccessCommands
                 Promote => rule.Promote = true,
                 _ => throw CommandException.Usage(
                     $"\"{right}\" is no right",
-                    $"write {Read}, {Write}, {Admin}, {Follow}, {Forward} or {Promote}, or several with commas between them"),
+                    $"use {Read}, {Write}, {Admin}, {Follow}, {Forward} or {Promote}, or a comma-separated list of them"),
             };
         }
     }

@@ -47,7 +47,9 @@ internal static class BackupCommands
                 ("bytes", created.Backup.Manifest.Bytes), ("sent_bytes", created.Sent), ("complete", Complete(created.Backup)),
                 ("data_time", BackupPlace.DataTime(created.Backup)));
             if (node is null && created.Backup.Manifest.Created - created.Backup.Manifest.AsOf > StaleAfter)
-                run.Warn("the site lags or is cut off, so this backup may lack recent writes", "see data_time, and `regatta site status`");
+                run.Warn(
+                    "the site is lagging or disconnected, so this backup may be missing recent "
+                        + "writes", "see data_time, and `regatta site status`");
         });
     }
 
@@ -72,7 +74,7 @@ internal static class BackupCommands
                 ? ExitCode.Ok
                 : throw new CommandException(
                     ExitCode.Failed, string.Join("; ", found.Unreadable.Select(static backup => backup.Problem)),
-                    "such backups cannot be restored: check the key, or delete these files");
+                    "these backups cannot be restored: check the key, or delete the files");
         });
     }
 
@@ -93,7 +95,7 @@ internal static class BackupCommands
                 run.Context, progress => backups.VerifyAsync(backup, progress, token));
             if (problems.Count > 0)
                 throw new CommandException(ExitCode.Failed, $"backup {backup.Id}: {string.Join("; ", problems)}",
-                    "delete these files: the next backup sends those that the tables still have again");
+                    "delete these files; the next backup copies them again if the tables still use them");
             await run.PrintFieldsAsync(("intact", backup.Id), ("bytes", backup.Manifest.Bytes));
         });
     }

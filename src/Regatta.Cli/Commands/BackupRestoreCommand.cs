@@ -44,7 +44,7 @@ internal static class BackupRestoreCommand
             StoredBackup backup = run.Get(id).Length > 0 ? await backups.FindAsync(run.Get(id), token) : Newest(all, names);
             ImmutableArray<BackedUpTable> chosen = Choose(backup, names);
             if (run.Get(name) is not null && chosen.Length != 1)
-                throw CommandException.Usage($"--as is for one table, and {chosen.Length} are to be restored", "name one with --tables");
+                throw CommandException.Usage($"--as requires a single table, but {chosen.Length} are selected", "name one with --tables");
             HashSet<string> present = [.. (await run.Client.Tables.ListAsync(token)).Tables.Select(static table => table.Name)];
             Step[] steps =
             [
@@ -64,12 +64,12 @@ internal static class BackupRestoreCommand
             }
             else if (caveats.Length > 0)
             {
-                run.Warn(string.Join("; ", caveats), "`regatta backup list` shows what each backup has");
+                run.Warn(string.Join("; ", caveats), "run `regatta backup list` to see what each backup contains");
             }
 
             bool hasInstalled = await RestoreAccessAsync(run, rules, isDryRun: false, token);
             if (hasInstalled)
-                run.Warn($"the access rules and tokens of backup {rules!.Id} are installed", "`regatta access list` shows them");
+                run.Warn($"the access rules and tokens of backup {rules!.Id} are installed", "run `regatta access list` to see them");
             await RestoreAsync(run, backups, backup, steps, run.Get(bump), hasInstalled, token);
         });
     }
@@ -83,7 +83,7 @@ internal static class BackupRestoreCommand
         })
         ?? throw new CommandException(
             ExitCode.Failed, names.Length == 0 ? "there is no complete backup" : $"no backup has {string.Join(" and ", names)}",
-            "`regatta backup list` shows what each backup has; choose with --tables or --backup");
+            "run `regatta backup list` to see what each backup contains, then choose with --tables or --backup");
 
     /// <summary>What the restored tables may lack.</summary>
     /// <param name="isWhole">No tables were named, so the operator expects all of the site's.</param>
@@ -122,7 +122,8 @@ internal static class BackupRestoreCommand
     {
         if (names.Except(backup.Manifest.Tables.Select(static table => table.Name)).ToArray() is [var missing, ..])
             throw new CommandException(
-                ExitCode.Failed, $"backup {backup.Id} has no table {missing}", "`regatta backup list` shows what each backup has");
+                ExitCode.Failed, $"backup {backup.Id} has no table {missing}",
+                "run `regatta backup list` to see what each backup contains");
         return names.Length == 0 ? backup.Manifest.Tables : [.. backup.Manifest.Tables.Where(table => names.Contains(table.Name))];
     }
 
@@ -145,7 +146,7 @@ internal static class BackupRestoreCommand
                     + $"by the backup's revision {step.Table.Revision}, at every site"
                 : $"create table {step.Name} from the backup's revision {step.Table.Revision}");
         if (steps.Any(static step => step.Replaces))
-            plan.Add("what was written since the backup is lost; `regatta backup create` saves it");
+            plan.Add("writes made since the backup will be lost; to save them, run `regatta backup create` first");
         return plan;
     }
 

@@ -51,7 +51,7 @@ internal static class CertsCommand
                 .. CommaList.Split(parsed.GetValue(clients)!).Select(static client => (client, Array.Empty<string>())),
             ];
             if (wanted.Count == 0)
-                throw CommandException.Usage("there is nothing to create", "name hosts with --nodes, clients with --clients, or both");
+                throw CommandException.Usage("there is nothing to create", "specify hosts with --nodes, clients with --clients, or both");
             Refuse(wanted, root);
             OutputSink output = new(context.Output);
             Directory.CreateDirectory(root);
@@ -81,14 +81,14 @@ internal static class CertsCommand
         foreach ((string name, string[] hosts) in wanted)
         {
             if (name is Authority or "." or ".." || name.AsSpan().IndexOfAny(Path.GetInvalidFileNameChars()) >= 0)
-                throw CommandException.Usage($"\"{name}\" cannot be the name of a certificate's file");
+                throw CommandException.Usage($"\"{name}\" is not a valid file name for a certificate");
             // *.NAME is for all hosts right below NAME, such as the pods of a Kubernetes service.
             if (hosts.FirstOrDefault(static host => Uri.CheckHostName(
                 host.StartsWith("*.", StringComparison.Ordinal) ? host[2..] : host) == UriHostNameType.Unknown) is { } host)
-                throw CommandException.Usage($"\"{host}\" is no host name and no address", "write hosts without port");
+                throw CommandException.Usage($"\"{host}\" is not a valid host name or address", "write hosts without port");
             if (Files(root, name).FirstOrDefault(File.Exists) is { } existing)
                 throw CommandException.Usage(
-                    $"{existing} exists, and nothing was created", "remove the old files first, or name another --dir");
+                    $"{existing} exists, and nothing was created", "remove the old files first, or use a different --dir");
         }
     }
 

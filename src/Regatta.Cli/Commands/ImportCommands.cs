@@ -132,6 +132,6 @@ internal sealed class ImportCommands(CommonOptions common)
     {
         (null, null) => null,
         ({ } user, { } file) => new AuthenticateRequest { Name = user, Password = UserFile.ReadText(file).TrimEnd('\r', '\n') },
-        _ => throw CommandException.Usage("--from-user and --from-password-file need each other"),
+        _ => throw CommandException.Usage("--from-user and --from-password-file must be used together"),
     };
 }

@@ -50,7 +50,7 @@ internal static class LockCommand
     }
 
     private static CommandException Lost(string name) =>
-        new(ExitCode.Failed, $"the lock {name} was lost: no node has renewed its lease in time, or somebody has revoked it");
+        new(ExitCode.Failed, $"the lock {name} was lost: its lease was revoked or could not be renewed in time");
 
     private static async Task<int> RunAsync(string[] words, HeldLock held, CancellationToken ending)
     {

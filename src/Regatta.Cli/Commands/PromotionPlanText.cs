@@ -22,12 +22,12 @@ internal static class PromotionPlanText
             : $"table {table.Name}: all {table.EqualKeys} keys and values are equal at both sites at revision {table.Revision}"),
         "this site becomes the leader site; writes through it wait for a few seconds, and none is lost",
         "Go Regatta keeps accepting writes: those that reach it afterwards, from its clients or its other follower sites, are lost",
-        "revisions jump, watches end as compacted, and follower sites that run Go Regatta fetch all tables again",
+        "revisions jump, watches end with a compaction error, and follower sites that run Go Regatta fetch all tables again",
     ];
 
     private static string Line(AskedSite site) => site switch
     {
-        { Problem.Length: > 0 } => $"site {site.Name}: {site.Problem}; what only it has is given up",
+        { Problem.Length: > 0 } => $"site {site.Name}: {site.Problem}; writes that exist only there will be discarded",
         { Leads: true } => $"site {site.Name} answers and still accepts writes; without --force none of them is lost",
         _ => $"site {site.Name} answers",
     };
@@ -36,7 +36,7 @@ internal static class PromotionPlanText
     {
         string ownChanges = isCatalogue
             ? "the promotion is refused if this site has changes that the other lacks"
-            : "changes that only this site has are given up";
+            : "changes that exist only at this site will be discarded";
         string better = table.BestSite.Length > 0 ? $", and first fetches up to {table.BestRevision} from site {table.BestSite}" : "";
         string own = table.GivesUpOwn ? $", which has followed a later leader site; {ownChanges}" : "";
         string lost = table.FormerLeaderRevision > table.BestRevision

@@ -87,14 +87,15 @@ internal static class SiteNodeCommands
             // A second run finds the new node there.
             SiteNode[] before = await NodesAsync(run, token);
             if (before.FirstOrDefault(known => known.NodeId == old) is not { } replaced)
-                throw new CommandException(ExitCode.Failed, $"node {old} is no node of this site", "`regatta node list` lists the nodes");
+                throw new CommandException(ExitCode.Failed, $"node {old} is not a member of this site",
+                    "run `regatta node list` to see the nodes");
             if (node.Id != old)
             {
                 ThrowIfTaken(node, before);
                 // Otherwise a mistyped id would remove a node without a plan, and add none.
                 if (replaced.State != SiteNode.Types.State.Leaving
                     && before.Any(known => known.NodeId == node.Id && known.State == SiteNode.Types.State.Member))
-                    throw new CommandException(ExitCode.Failed, $"node {node.Id} has joined already",
+                    throw new CommandException(ExitCode.Failed, $"node {node.Id} has already joined",
                         $"if it is the new node, finish with `regatta node remove {old}`");
             }
 
@@ -114,8 +115,8 @@ internal static class SiteNodeCommands
     private static void ThrowIfTaken(NodeAddress node, SiteNode[] nodes)
     {
         if (nodes.FirstOrDefault(known => known.NodeId == node.Id) is { Votes: > 0 } member && member.Address != node.Address)
-            throw new CommandException(ExitCode.Failed, $"node {node.Id} is a node of this site already, at {member.Address}",
-                $"use an id that is free; to move the node, stop it and run `regatta node replace {node.Id} {node.Id}={node.Address}`");
+            throw new CommandException(ExitCode.Failed, $"node {node.Id} is already a member of this site, at {member.Address}",
+                $"choose an unused ID; to move the node, stop it and run `regatta node replace {node.Id} {node.Id}={node.Address}`");
     }
 
     private static Argument<NodeAddress> Address(string name, string description) => new(name)

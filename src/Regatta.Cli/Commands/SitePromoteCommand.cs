@@ -54,9 +54,10 @@ internal static class SitePromoteCommand
             bool hasPlan = request.Force || request.FromGoRegatta;
             if (request.FromGoRegatta && (request.Force || request.SkipSites.Count > 0))
                 throw CommandException.Usage(
-                    "--from-go-regatta excludes --force and --skip-sites", "if Go Regatta is lost, use --force alone");
+                    "--from-go-regatta cannot be used with --force or --skip-sites", "if Go Regatta is lost, use --force alone");
             if (!hasPlan && (confirmation.IsDryRun(run) || request.GiveUpTables.Count + request.SkipSites.Count > 0))
-                throw CommandException.Usage("--dry-run, --give-up-tables and --skip-sites need --force", "without it no write is lost");
+                throw CommandException.Usage("--dry-run, --give-up-tables and --skip-sites need --force",
+                    "a promotion without --force loses no writes");
             if (hasPlan && !await ConfirmAsync(run, confirmation, request, token))
                 return ExitCode.Ok;
             using RegattaClient client = PatientClient.Of(run, hasPlan ? PatientClient.FetchTimeout : TimeSpan.Zero);
@@ -93,10 +94,10 @@ internal static class SitePromoteCommand
             Confirmation.Show(run, lines);
             (string problem, string remedy) = request.FromGoRegatta
                 ? ("this site cannot have", "copy the data to a table with another name")
-                : ("no site that answers has all of", "start a site that has the data");
+                : ("no reachable site has a complete copy of", "start a site that has the data");
             throw new CommandException(
                 ExitCode.Failed, $"{problem} {string.Join(", ", missing)}; nothing was changed",
-                $"{remedy}, or go on without it: --give-up-tables {string.Join(',', missing)}");
+                $"{remedy}, or continue without it: --give-up-tables {string.Join(',', missing)}");
         }
 
         request.Planned.AddRange(plan.Tables);

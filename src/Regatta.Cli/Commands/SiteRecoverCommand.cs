@@ -67,16 +67,16 @@ internal static class SiteRecoverCommand
 
         if (!disk.Leads)
         {
-            yield return "as far as this disk knows, this is a follower site: it fetches what it lacks from the leader site";
-            yield return "if the site was promoted after this node stopped, run `regatta site promote --force` when the node runs";
+            yield return "according to this disk, this is a follower site: it will fetch any missing data from the leader site";
+            yield return "if the site was promoted after this node stopped, run `regatta site promote --force` once the node is running";
             yield break;
         }
 
-        yield return "this is the leader site: at its start the node promotes it by force, and later writes of the lost nodes are given up";
+        yield return "this is the leader site: the node will force-promote it at startup, discarding any later writes on the lost nodes";
         yield return "with TLS between sites, the node's certificate must keep the right `promote`";
         yield return disk.OtherSites.IsEmpty
-            ? "no other site is known; the disk of another node may have more: compare with --dry-run"
-            : $"before that it takes what it lacks from the sites that it reaches at {string.Join(", ", disk.OtherSites)}";
+            ? "no other site is known; another node's disk may have newer data: compare them with --dry-run"
+            : $"it will first catch up from any sites it can reach at {string.Join(", ", disk.OtherSites)}";
         if (disk.Tables.Any(static table => table.Problem is not null))
             yield return "if no other site has a missing table, the site accepts no writes until you give that table up: /readyz says how";
     }

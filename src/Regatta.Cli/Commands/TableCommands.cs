@@ -89,8 +89,8 @@ internal static class TableCommands
         string there = followed is { Following.LeaderRevision: > 0 and var revision } ? $", last seen at revision {revision}" : "";
         return
         [
-            $"replace table {table} of this site, which has {here}, by the leader site's{there}",
-            $"changes that only this site has are lost; `regatta kv dump --table {table}` saves them",
+            $"replace table {table} of this site, which has {here}, with the leader site's{there}",
+            $"changes that exist only at this site will be lost; to save them, run `regatta kv dump --table {table}` first",
         ];
     }
 }

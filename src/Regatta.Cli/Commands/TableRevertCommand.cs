@@ -31,7 +31,7 @@ internal static class TableRevertCommand
         command.Validators.Add(result =>
         {
             if (result.GetResult(to) is null == result.GetResult(like) is null)
-                result.AddError("give either --to or --like");
+                result.AddError("specify either --to or --like");
         });
         return common.Runs(command, async (run, token) =>
         {
@@ -68,7 +68,8 @@ internal static class TableRevertCommand
             return new PastState { TimeMs = (clock.GetUtcNow() - ago).ToUnixTimeMilliseconds() };
         return DateTimeOffset.TryParse(to, CultureInfo.InvariantCulture, DateTimeStyles.AssumeLocal, out DateTimeOffset time)
             ? new PastState { TimeMs = time.ToUnixTimeMilliseconds() }
-            : throw CommandException.Usage($"--to must be a revision or a time, not {to}", "write 1234, 2026-12-24T18:00:00Z or 90m");
+            : throw CommandException.Usage($"--to must be a revision or a time, not {to}",
+                "use a value such as 1234, 2026-12-24T18:00:00Z or 90m");
     }
 
     private static string[] Plan(string table, string? like, CompareResponse first, Difference[] differences)
@@ -80,7 +81,7 @@ internal static class TableRevertCommand
             $"give table {table}, which is at revision {first.Header.Revision}, the content of "
                 + (like is null ? $"revision {first.Revision}" : $"table {like}"),
             $"delete {KeyCount.Of(deleted)}, overwrite {differences.Length - deleted - created}, bring back {created}",
-            $"skip {KeyCount.Of((long)first.Skipped)} with a lease, now or then",
+            $"skip {KeyCount.Of((long)first.Skipped)} with a current or former lease",
         ];
     }
 

@@ -9,9 +9,8 @@ internal static class ReferenceSections
 {
     public static string Before { get; } = $"""
 
-        Results are written to standard output; errors, questions and progress to standard error. An error
-        has one line that says what is wrong, and a second one that says what to do. Only the progress bar
-        uses colours, and only in a terminal.
+        Results go to standard output. Errors, prompts and progress go to standard error. An error message
+        has two lines: what went wrong, and what to do about it. Colours are used only in a terminal.
 
         ## Exit codes
 
@@ -25,7 +24,8 @@ internal static class ReferenceSections
         |---|---|
         {string.Join('\n', ClientVariables.All.Select(row => $"| `{row.Variable}` | {row.Meaning} |"))}
 
-        Flags override variables. `regatta leader` and `regatta follower` also read every option of the node from the environment.
+        Flags take precedence over environment variables. With `regatta leader` and `regatta follower`, you
+        can also set any node option in the environment.
 
         ## Output formats
 
@@ -34,33 +34,34 @@ internal static class ReferenceSections
 
         | Format | |
         |---|---|
-        | `table` | columns with headings, for people; values are shortened to 60 characters |
+        | `table` | human-readable columns with headings; values are truncated to 60 characters |
         | `json` | one JSON document |
         | `jsonl` | one JSON object per line; `kv load` reads what `kv range -o jsonl` prints |
-        | `simple` | fields separated by tabs; `kv get KEY` prints only the value, unchanged, and a line feed |
+        | `simple` | tab-separated fields; `kv get KEY` prints only the raw value and a newline |
 
-        Keys and values are bytes. In `table` and `simple`, bytes that are not printable UTF-8 are escaped
-        as `\n`, `\t`, `\r`, `\\` and `\xNN`; with `--escaped`, arguments use the same escapes. In JSON,
-        UTF-8 is a string (`key`, `value`), other bytes are base64 (`key_b64`, `value_b64`).
+        Keys and values are byte strings. In the `table` and `simple` formats, bytes that are not printable
+        UTF-8 are escaped as `\n`, `\t`, `\r`, `\\` and `\xNN`. Pass `--escaped` to use the same escapes in
+        arguments. In JSON, valid UTF-8 appears as a string (`key`, `value`), and anything else is
+        base64-encoded (`key_b64`, `value_b64`).
 
         """;
 
     public static string After { get; } = $"""
 
-        ## The configuration of a node
+        ## Node configuration
 
-        Each option of `regatta leader` and `regatta follower` has four sources. The first one that sets it wins:
+        `regatta leader` and `regatta follower` read each option from these sources, in order of precedence:
 
         1. the flag: `--api.address http://127.0.0.1:8443`
         2. the environment: `REGATTA_API_ADDRESS=...`, the name in upper case, with `_` for dots and dashes
-           (or the name in Go Regatta, `API.ADDRESS`)
+           (Go Regatta's form, `API.ADDRESS`, also works)
         3. the file given with `--config` (or `REGATTA_CONFIG`)
         4. the default
 
-        All values are checked, also those that are overridden. Unknown options in the file, and unknown
-        variables that start with `REGATTA_`, are errors; variables that Kubernetes sets for services, such
-        as `REGATTA_SERVICE_HOST`, are ignored. `--print-config` prints the values in effect and their
-        sources. The file is YAML or JSON, with full or nested names:
+        All values are validated, even those that are overridden. Unknown options in the file and unknown
+        variables that start with `REGATTA_` are errors, except for Kubernetes service variables such as
+        `REGATTA_SERVICE_HOST`. Use `--print-config` to see each effective value and its source. The file
+        can be YAML or JSON, with dotted or nested names:
 
         ```yaml
         data-dir: /var/lib/regatta
@@ -70,21 +71,22 @@ internal static class ReferenceSections
         limits.max-value-bytes: 1MiB
         ```
 
-        SIGTERM and Ctrl-C stop a node cleanly within 10 seconds: it finishes running requests and transfers
-        its leaderships to other nodes; the exit code is 0. A second Ctrl-C stops it at once; acknowledged
-        writes are on disk anyway. After a disk failure a node stops by itself, prints the reason, and the
-        exit code is 1.
+        On SIGTERM or Ctrl-C, a node shuts down gracefully within 10 seconds. It finishes in-flight
+        requests, transfers leadership to other nodes, and exits with code 0. Press Ctrl-C again to stop it
+        immediately. Acknowledged writes are already on disk. If its disk fails, a node prints the reason
+        and exits with code 1.
 
-        ## Files of `kv load` and `kv dump`
+        ## File format for `kv load` and `kv dump`
 
-        JSON lines: one object per line with `key` or `key_b64`, and `value` or `value_b64`. Revisions, as
-        printed by `kv range -o jsonl`, are ignored; other fields are refused. `kv dump` writes the keys in
-        order and with a fixed encoding, so equal tables give equal files.
+        These commands use JSON Lines. Each line is an object with `key` or `key_b64`, and `value` or
+        `value_b64`. The revision fields printed by `kv range -o jsonl` are ignored, and any other field is
+        an error. `kv dump` writes keys in order with a fixed encoding, so identical tables produce
+        identical files.
 
-        ## Transactions as text
+        ## Transaction syntax
 
-        `kv txn` reads three sections, which start with the lines `compares:`, `success:` and `failure:`.
-        Without these lines, empty lines separate the sections, as in etcdctl. Lines that start with `#` are
+        `kv txn` reads three sections, headed `compares:`, `success:` and `failure:`. You can also omit the
+        headings and separate the sections with blank lines, as in etcdctl. Lines that start with `#` are
         comments.
 
         ```
@@ -100,19 +102,20 @@ internal static class ReferenceSections
         | `get KEY [RANGE_END] [--prefix] [--limit N] [--keys-only] [--count-only]` | |
         | `del KEY [RANGE_END] [--prefix] [--prev-kv] [--count]` | |
 
-        A compare with `(KEY, RANGE_END)` is true if it is true for every key of the range, and the range is
-        not empty. Quote words with blanks or punctuation: `'...'` without escapes, `"..."` with the escapes
-        `\n`, `\t`, `\r`, `\\`, `\"` and `\xNN`. The first line of the output is `SUCCESS` or `FAILURE`, the
-        section that was executed; the exit code is 0 for both.
+        A comparison on `(KEY, RANGE_END)` is true if the range is not empty and every key in it matches.
+        Quote any word that contains spaces or punctuation. Use `'...'` for literal text, or `"..."` to
+        allow the escapes `\n`, `\t`, `\r`, `\\`, `\"` and `\xNN`. The first line of output is `SUCCESS` or
+        `FAILURE`, depending on which section ran. The exit code is 0 in both cases.
 
-        ## Ports of `regatta dev`
+        ## Ports used by `regatta dev`
 
-        With base port P (8443 unless given): clients P, replication P+1, peers P+2, REST (`/healthz`,
-        `/readyz`, `/metrics`) P+3, etcd's clients P+4 (2379 with the default P). The second node of the
-        leader site begins at P+10, the third at P+20; follower sites begin at P+100, P+200. With
-        `--base-port 0` the system chooses, except for the ports that others must know beforehand, those of
-        the peers and, with follower sites, of replication: they are looked for between 21000 and 32000 and
-        may, rarely, be gone when the node wants them; it says so then.
+        Given a base port P (8443 by default), the first node uses P for clients, P+1 for replication, P+2
+        for peers, P+3 for REST (`/healthz`, `/readyz`, `/metrics`) and P+4 for etcd clients (2379 if P is
+        the default). The leader site's second and third nodes start at P+10 and P+20, and follower sites
+        start at P+100 and P+200. With `--base-port 0`, the operating system assigns the ports. The
+        exceptions are peer ports and, if there are follower sites, replication ports. Other nodes need to
+        know these in advance, so Regatta picks free ports between 21000 and 32000. In the rare case that
+        another process takes one first, the node reports an error.
 
         ## Completion
 

@@ -107,7 +107,7 @@ internal sealed class EtcdException(StatusCode status, string message) : Excepti
     public CommandException ForCommand() => IsTransient
         ? new(ExitCode.Unreachable, Message, "check --from; with TLS also --from-cacert, --from-cert and --from-key")
         : new(ExitCode.Failed, Message, status is StatusCode.PermissionDenied or StatusCode.Unauthenticated or StatusCode.InvalidArgument
-            ? "--from-user and --from-password-file must name a user who may read all keys"
+            ? "use --from-user and --from-password-file with a user who can read all keys"
             : "");
 }
 

@@ -227,7 +227,7 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
         IReadOnlyDictionary<long, long> leases = await etcd.TtlsAsync(await etcd.LeasesAsync(token), token);
         (long revision, long keys) = await _check.CompareAsync(long.MaxValue, token);
         if (await _check.FindWritesAsync(last, token) is { } writes)
-            throw Failed($"clients still write to etcd: {writes}", "the import is not finished; stop them, and run this again");
+            throw Failed($"clients are still writing to etcd: {writes}", "the import is not finished; stop them, and run this again");
         Report($"verified {keys} keys at revision {revision}; etcd has {leases.Count} leases");
         return await client.Imports.FinishAsync(
             new ImportFinishRequest { Table = table, Incarnation = status.Incarnation, Revision = revision },
@@ -252,7 +252,7 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
             throw new CommandException(
                 exitCode,
                 $"the import was finished at revision {status.FinishedRevision}, and table {table} lacks later changes of etcd: {writes}",
-                "stop the clients that still use etcd, and repeat their writes at the table");
+                "stop the clients that still use etcd, and reapply their writes to the table");
         }
     }
 

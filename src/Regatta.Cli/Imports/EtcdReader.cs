@@ -101,7 +101,7 @@ internal sealed class EtcdReader(EtcdConnection etcd)
             {
                 long revision = change.Kv.ModRevision;
                 if (revision != last && revision != last + 1)
-                    throw new HistoryLostException($"etcd has sent revision {revision} after revision {last}");
+                    throw new HistoryLostException($"etcd sent revision {revision} after revision {last}");
                 if (revision != last && bytes >= BatchBytes)
                 {
                     yield return batch;
@@ -114,7 +114,7 @@ internal sealed class EtcdReader(EtcdConnection etcd)
 
             bool isDone = response.Events.Any(change => change.Kv.ModRevision >= until);
             if (isDone && last < until)
-                throw new HistoryLostException($"etcd has left out revision {last + 1}");
+                throw new HistoryLostException($"etcd skipped revision {last + 1}");
             // A response has complete revisions. Those that have arrived meanwhile share a batch, and so a commit.
             if (batch.Count > 0 && (isDone || !hasNext))
             {
@@ -221,7 +221,8 @@ internal sealed class EtcdReader(EtcdConnection etcd)
         if ((_cluster ??= header.ClusterId) != header.ClusterId)
         {
             throw new CommandException(
-                ExitCode.Failed, $"etcd cluster {header.ClusterId:x} has answered instead of {Source}", "--from must name one cluster");
+                ExitCode.Failed, $"etcd cluster {header.ClusterId:x} responded instead of {Source}",
+                "all endpoints in --from must belong to the same cluster");
         }
     }
 }

@@ -101,7 +101,7 @@ internal sealed class ImportCheck(EtcdReader etcd, RegattaClient client, string 
         null or > 0 => $"only etcd has {Name(theirs.Key)}",
         < 0 => $"only the table has {Name(ours.Key)}",
         _ when ours.Equals(theirs) => null,
-        _ when ours.Value != theirs.Value => $"{Name(ours.Key)} has another value at etcd",
+        _ when ours.Value != theirs.Value => $"{Name(ours.Key)} has a different value in etcd",
         _ => $"{Name(ours.Key)} has {Header(ours)} in the table, but {Header(theirs)} at etcd",
     };
 
@@ -111,6 +111,6 @@ internal sealed class ImportCheck(EtcdReader etcd, RegattaClient client, string 
     private static string Name(ByteString key) => $"key \"{EscapedText.Shortened(key.Span, ShownLength)}\"";
 
     private CommandException Differs(string how) => new(
-        ExitCode.Failed, $"table {table} is no copy of this etcd: {how}",
+        ExitCode.Failed, $"table {table} is not a copy of this etcd: {how}",
         "check --from; if etcd was restored from a snapshot, run `regatta import etcd --restart`");
 }

@@ -21,7 +21,7 @@ internal static class BytesArgument
             return ParseEscaped(text, what);
         // .NET replaces invalid UTF-8 in arguments with U+FFFD. Refuse it, since it would silently be another key.
         if (text.Contains('\uFFFD', StringComparison.Ordinal))
-            throw CommandException.Usage($"{what} is not UTF-8", "write it with --escaped, bytes as \\xNN");
+            throw CommandException.Usage($"{what} is not UTF-8", "use --escaped, and write bytes as \\xNN");
         return ByteString.CopyFrom(text, Encoding.UTF8);
     }
 

@@ -15,7 +15,7 @@ internal static class Duration
     /// <exception cref="CommandException">The text is not a duration.</exception>
     public static TimeSpan Parse(string text, string option) => TryParse(text, out TimeSpan value)
         ? value
-        : throw CommandException.Usage($"{option}: \"{text}\" is not a duration from 1ms to 24h", "write 500ms, 5s or 1m");
+        : throw CommandException.Usage($"{option}: \"{text}\" is not a duration from 1ms to 24h", "use a value such as 500ms, 5s or 1m");
 
     /// <summary>More than 0 and at most a day.</summary>
     public static bool TryParse(string text, out TimeSpan value)

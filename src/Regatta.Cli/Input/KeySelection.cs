@@ -31,7 +31,7 @@ internal readonly record struct KeySelection(ByteString Key, ByteString RangeEnd
         bool isEscaped = parsed.GetValue(escaped);
         ByteString first = BytesArgument.Parse(parsed.GetValue(key)!, "KEY", isEscaped);
         if (first.IsEmpty)
-            throw CommandException.Usage("KEY is empty", "to mean all keys, use `regatta kv range --all`");
+            throw CommandException.Usage("KEY is empty", "to select all keys, use `regatta kv range --all`");
         string? last = parsed.GetValue(end);
         if (last is not null && parsed.GetValue(prefix))
             throw CommandException.Usage("RANGE_END and --prefix exclude each other");
@@ -47,6 +47,6 @@ internal readonly record struct KeySelection(ByteString Key, ByteString RangeEnd
         return !end.IsEmpty
             ? end
             : throw CommandException.Usage(
-                "RANGE_END is empty", "leave it out for one key; for all keys from KEY on use `regatta kv range --from KEY`");
+                "RANGE_END is empty", "omit it for a single key; for all keys starting at KEY, use `regatta kv range --from KEY`");
     }
 }

@@ -10,7 +10,7 @@ internal static class LeaseId
     public static long Parse(string text) =>
         long.TryParse(text, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out long id) && id != 0
             ? id
-            : throw CommandException.Usage($"\"{text}\" is not the id of a lease", "write it as `regatta lease grant` has printed it");
+            : throw CommandException.Usage($"\"{text}\" is not a valid lease ID", "enter it exactly as `regatta lease grant` printed it");
 
     public static string Text(long id) => id.ToString("x", CultureInfo.InvariantCulture);
 

@@ -36,7 +36,7 @@ internal static class UserFile
     public static string Reason(string path, Exception e) => e switch
     {
         _ when path.Length == 0 => "the file name is empty",
-        _ when Directory.Exists(path) => "it is a directory; name a file",
+        _ when Directory.Exists(path) => "it is a directory; specify a file",
         FileNotFoundException => "it does not exist",
         DirectoryNotFoundException => "its directory does not exist",
         UnauthorizedAccessException => "permission denied",

@@ -63,7 +63,7 @@ internal static class EscapedText
         }
         int index = rest.Length < 2 ? -1 : "ntr\\\"'".IndexOf(rest[1], StringComparison.Ordinal);
         if (index < 0)
-            return $"\"{rest[..Math.Min(rest.Length, 4)]}\" is not an escape; \\n \\t \\r \\\\ \\\" \\' and \\xNN are";
+            return $"\"{rest[..Math.Min(rest.Length, 4)]}\" is not an escape; use \\n \\t \\r \\\\ \\\" \\' or \\xNN";
         buffer.Write([(byte)"\n\t\r\\\"'"[index]]);
         rest = rest[2..];
         return null;

@@ -49,14 +49,14 @@ internal static class ErrorReport
     private static string HintOf(RegattaException e) => e switch
     {
         { Status: StatusCode.NotFound, Message: "table not found" } =>
-            "see `regatta table list`; `regatta table create NAME` makes one, -t chooses it",
+            "see `regatta table list`, or create a table with `regatta table create NAME` and select it with -t",
         {
             Kind: FailureKind.Unreachable, Status: StatusCode.Unavailable, InnerException: RpcException { Status.DebugException: not null },
         } =>
             "start a node with `regatta dev`, or use --endpoints with the address of a running one",
         { Kind: FailureKind.TimedOut } => "allow more time with --timeout, or try again",
         { Status: StatusCode.Unauthenticated, Message: "Invalid token" or "Request unauthenticated with bearer" } =>
-            "give the node's tables.token with --token or REGATTA_TOKEN",
+            "pass the node's tables.token with --token or REGATTA_TOKEN",
         { Status: StatusCode.Unauthenticated } => "use --cert and --key, or --token",
         // The node's messages say what to do; gRPC's do not.
         { Status: StatusCode.Unimplemented } when e.Message.EndsWith("is unimplemented.", StringComparison.Ordinal) =>

@@ -15,14 +15,14 @@ internal static class ExitCode
 
     public static readonly (int Code, string Meaning)[] Meanings =
     [
-        (Ok, "done"),
-        (Failed, "refused by the node, or failed; for a write: nothing was written. For a node: it stopped after a failure"),
-        (Usage, "the command line, the configuration or the input text is wrong; nothing was sent"),
-        (NotFound, "`kv get`: the key, or the range, holds nothing"),
-        (Unreachable, "no node could be reached or answered in time; nothing was changed"),
-        (OutcomeUnknown, "a write was sent and its answer was lost: it may have been applied"),
-        (Applied, "a write was applied, and something after it failed, which the message names: do not repeat the write"),
-        (Interrupted, "interrupted by Ctrl-C or SIGTERM"),
-        (ClosedPipe, "the reader of a pipe stopped reading"),
+        (Ok, "Success."),
+        (Failed, "The request was rejected or failed, and nothing was written. For a node: it stopped after a failure."),
+        (Usage, "The command line, configuration or input is invalid. Nothing was sent."),
+        (NotFound, "`kv get` found no matching keys."),
+        (Unreachable, "No node was reachable or responded in time. Nothing was changed."),
+        (OutcomeUnknown, "A write was sent, but the response was lost. The write may have been applied."),
+        (Applied, "A write was applied, but a later step failed, as described in the message. Do not retry the write."),
+        (Interrupted, "The command was interrupted by Ctrl-C or SIGTERM."),
+        (ClosedPipe, "The output pipe was closed."),
     ];
 }

@@ -5,16 +5,16 @@ internal static class ClientVariables
 {
     public static readonly IReadOnlyList<(string Variable, string Meaning)> All =
     [
-        ("REGATTA_ENDPOINTS", "default of --endpoints"),
-        ("REGATTA_TABLE", "default of --table"),
-        ("REGATTA_TIMEOUT", "default of --timeout"),
-        ("REGATTA_TOKEN", "default of --token"),
-        ("REGATTA_TOKEN_FILE", "default of --token-file"),
-        ("REGATTA_CONTEXT", "default of --context"),
-        ("REGATTA_CERT", "default of --cert"),
-        ("REGATTA_KEY", "default of --key"),
-        ("REGATTA_CACERT", "default of --cacert"),
-        ("REGATTA_CONFIG", "default of --config (`regatta leader`)"),
-        ("NO_COLOR", "when set: no colours in the progress bar. There are none elsewhere"),
+        ("REGATTA_ENDPOINTS", "Default for --endpoints"),
+        ("REGATTA_TABLE", "Default for --table"),
+        ("REGATTA_TIMEOUT", "Default for --timeout"),
+        ("REGATTA_TOKEN", "Default for --token"),
+        ("REGATTA_TOKEN_FILE", "Default for --token-file"),
+        ("REGATTA_CONTEXT", "Default for --context"),
+        ("REGATTA_CERT", "Default for --cert"),
+        ("REGATTA_KEY", "Default for --key"),
+        ("REGATTA_CACERT", "Default for --cacert"),
+        ("REGATTA_CONFIG", "Default for --config (`regatta leader`)"),
+        ("NO_COLOR", "If set, disables coloured output"),
     ];
 }

@@ -51,7 +51,7 @@ internal static class ConfigSyntax
             {
                 0 => new ConfigMap(path, []),
                 1 => OfYaml(path, stream.Documents[0].RootNode),
-                _ => throw new FormatException($"{path} has several documents; one is enough"),
+                _ => throw new FormatException($"{path} has several documents; only one is allowed"),
             };
         }
         catch (YamlException e)

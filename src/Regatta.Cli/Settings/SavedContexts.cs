@@ -47,7 +47,7 @@ internal sealed record SavedContexts(string Current, SortedDictionary<string, Sa
         }
         catch (Exception e) when (e is JsonException or IOException or UnauthorizedAccessException)
         {
-            throw CommandException.Usage($"the contexts in {path} cannot be read: {e.Message}", "mend or remove the file");
+            throw CommandException.Usage($"the contexts in {path} cannot be read: {e.Message}", "fix or remove the file");
         }
     }
 
@@ -70,7 +70,7 @@ internal sealed record SavedContexts(string Current, SortedDictionary<string, Sa
             return new SavedContext();
         return All.GetValueOrDefault(wanted)
             ?? throw CommandException.Usage(
-                $"there is no context {wanted}{Suggestions.Question(wanted, All.Keys)}", "`regatta context list` shows them");
+                $"there is no context {wanted}{Suggestions.Question(wanted, All.Keys)}", "run `regatta context list` to see your contexts");
     }
 
     private static string PathOf(IReadOnlyDictionary<string, string> environment)

@@ -48,7 +48,7 @@ internal static class TxnCompareLine
             "!=" => Compare.Types.CompareResult.NotEqual,
             "<" => Compare.Types.CompareResult.Less,
             ">" => Compare.Types.CompareResult.Greater,
-            _ => throw new FormatException($"{rest[0]} is not a comparison; = != < > are"),
+            _ => throw new FormatException($"{rest[0]} is not a comparison; use =, !=, < or >"),
         };
         SetTarget(compare, target, rest[1]);
         return compare;
@@ -76,12 +76,12 @@ internal static class TxnCompareLine
                 compare.ModRevision = Number(value);
                 break;
             default:
-                throw new FormatException($"{target} cannot be compared; value, version, create and mod can");
+                throw new FormatException($"{target} cannot be compared; use value, version, create or mod");
         }
     }
 
     private static long Number(TxnWord word) =>
         long.TryParse(word.Text, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out long number)
             ? number
-            : throw new FormatException($"{word} is not a whole number; versions and revisions are");
+            : throw new FormatException($"{word} is not a whole number, so it cannot be a version or revision");
 }

@@ -23,12 +23,12 @@ internal static class TxnOperationLine
             "put" => Put(operands, options),
             "get" => Get(operands, options),
             "del" => Del(operands, options),
-            _ => throw new FormatException($"{words[0]} is not an operation; put, get and del are"),
+            _ => throw new FormatException($"{words[0]} is not an operation; use put, get or del"),
         };
     }
 
     private static RequestOp Put(List<TxnWord> operands, Dictionary<string, string> options) => operands.Count != 2
-        ? throw new FormatException("put takes KEY VALUE; quote what has blanks")
+        ? throw new FormatException("put takes KEY VALUE; quote anything that contains spaces")
         : new RequestOp
         {
             RequestPut = new() { Key = Bytes(operands[0]), Value = Bytes(operands[1]), PrevKv = options.ContainsKey("--prev-kv") },

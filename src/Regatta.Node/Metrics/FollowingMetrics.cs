@@ -30,7 +30,7 @@ internal sealed class FollowingMetrics
             new(Long(table.Revision), Label("role", "follower"), Name(table)),
             new(Long(table.Following.LeaderRevision), Label("role", "leader"), Name(table)),
         ]);
-        Gauge("regatta_replication_behind_bytes", "Approximate bytes of changes that the leader site has and this site lacks.",
+        Gauge("regatta_replication_behind_bytes", "Approximate size in bytes of the leader site's changes that have not reached this site.",
             static table => [new(Long(table.Following.BehindBytes), Name(table))]);
         Gauge("regatta_replication_state", "1 for the current replication state of the table, 0 for the others.", static table => States
             .Select(state => new Measurement<long>(state == table.Following.State ? 1 : 0,

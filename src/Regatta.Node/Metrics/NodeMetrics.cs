@@ -40,36 +40,36 @@ internal sealed class NodeMetrics
         Meter meter = meters.Create(MeterName);
         Gauge("regatta_applied_index", "Raft index of the last applied entry.", status => status.Applied.Index);
         Gauge("regatta_commit_index", "Raft index of the last committed entry.", status => status.CommitIndex);
-        Gauge("regatta_durable_index", "Raft index of the last entry that is flushed to the table's files.", status => status.FlushedIndex);
+        Gauge("regatta_durable_index", "Raft index of the last entry flushed to the table's files.", status => status.FlushedIndex);
         Gauge("regatta_term", "Raft term of the table.", status => status.Term);
         Gauge("regatta_has_leader", "1 if the table has a leader.", status => status.LeaderNodeId == 0 ? 0 : 1);
         Gauge("regatta_table_revision", "Revision of the table.", status => status.Applied.Revision);
-        Gauge("regatta_table_oldest_revision", "Oldest revision in the changelog of the table; 0 if it is empty.", status =>
+        Gauge("regatta_table_oldest_revision", "Oldest revision in the table's changelog, or 0 if the changelog is empty.", status =>
             status.OldestRevision);
-        Gauge("regatta_table_storage_disk_usage_bytes", "Bytes of the files and write buffers of the table.", status => status.StoreBytes);
-        Gauge("regatta_table_log_bytes", "Bytes of the Raft log of the table.", status => status.LogBytes);
+        Gauge("regatta_table_storage_disk_usage_bytes",
+            "Size of the table's files and write buffers in bytes.", status => status.StoreBytes);
+        Gauge("regatta_table_log_bytes", "Size of the table's Raft log in bytes.", status => status.LogBytes);
         meter.CreateObservableGauge(
             "regatta_table_withheld",
             () => _statuses.Latest.Select(static one => Measure(one.Table, one.Table.Group.Withheld is null ? 0 : 1)),
             null,
-            "1 while this node does not serve the table, "
-                + "because its state differs from the leader's or was not compared with it since the start.");
+            "1 if this node is not serving the table because its state differs from the leader's or has not been checked since startup.");
         meter.CreateObservableGauge(
             "regatta_table_missing",
             () => _statuses.Latest.Select(static one => Measure(one.Table, one.Table.HasArrived ? 0 : 1)),
             null,
-            "1 while the table has not arrived at this node: its first fetch, or the fetch after a restore, is not complete.");
+            "1 if this node has not finished fetching the table, either for the first time or after a restore.");
         meter.CreateObservableGauge(StalenessGauge.Name, staleness.Measure, null, StalenessGauge.Description);
         meter.CreateObservableGauge(
             "regatta_ready", () => readiness.Reasons().Count == 0 ? 1 : 0, null, "1 if every table accepts writes.");
         meter.CreateObservableGauge("regatta_unreachable_nodes", () => readiness.UnreachableNodes, null,
-            "Other nodes of the site that this node has no connection with.");
+            "Number of nodes in the site that this node is not connected to.");
         meter.CreateObservableGauge(
-            "regatta_site_leads", () => leadership.Leads ? 1 : 0, null, "1 if this is the leader site, as this node knows it.");
+            "regatta_site_leads", () => leadership.Leads ? 1 : 0, null, "1 if this node believes that its site is the leader site.");
         meter.CreateObservableGauge("regatta_site_epoch", () => leadership.Latest.Number, null,
-            "Number of the site epoch: it grows when another site becomes the leader site.");
+            "Current site epoch. Increases whenever the leader site changes.");
         meter.CreateObservableGauge("regatta_revocations_pending", () => access.Policy.PendingRevocations.Length, null,
-            "Tokens and access rules that a former leader site has revoked, and that are still valid.");
+            "Number of tokens and access rules that were revoked at a former leader site but are still valid.");
         meter.CreateObservableGauge("regatta_tables", () => served.Snapshot.Tables.Count, null, "Tables served.");
         meter.CreateObservableGauge("regatta_tables_faulty", () => served.Snapshot.Faults.Count, null, "Tables that cannot be opened.");
         meter.CreateObservableGauge("regatta_iterations", () => reads.Iterations.Taken, null, "IterateRange calls in progress.");
@@ -78,29 +78,29 @@ internal sealed class NodeMetrics
             () => readiness.Disks.Select(static disk =>
                 new Measurement<int>(disk.Level == DiskLevel.Normal ? 0 : 1, new KeyValuePair<string, object?>("node", disk.NodeId))),
             null,
-            "1 if the disk of that node of the site has less free space than disk.low-water-bytes, as far as this node knows.");
-        meter.CreateObservableGauge("regatta_client_connections", () => clients.Count, null, "Open connections of clients.");
+            "1 if the given node's free disk space is below disk.low-water-bytes, as far as this node knows.");
+        meter.CreateObservableGauge("regatta_client_connections", () => clients.Count, null, "Open client connections.");
         meter.CreateObservableGauge(
-            "regatta_call_bytes", () => clients.Held, null, "Memory used by client calls; limits.max-call-bytes limits it.");
+            "regatta_call_bytes", () => clients.Held, null, "Memory used by client calls. Limited by limits.max-call-bytes.");
         meter.CreateObservableGauge(
             "regatta_certificate_not_after_seconds",
             () => certificates.Expiry.Select(
                 static one => new Measurement<long>(one.NotAfter.ToUnixTimeSeconds(), new KeyValuePair<string, object?>("file", one.File))),
             null,
-            "When the certificate in use expires, in seconds since 1970.");
+            "Expiry time of the certificate in use, in seconds since the Unix epoch.");
         if (backups is not null)
             meter.CreateObservableGauge("regatta_backup_age_seconds", () => (long)backups.Age.TotalSeconds, null,
-                "Age of the data in the newest scheduled backup in backup.storage; time since the node's start if there is none.");
+                "Age of the data in the newest scheduled backup in backup.storage, or the node's uptime if there is no backup.");
         meter.CreateObservableGauge("regatta_disk_free_bytes", () => FreeSpace.BytesAvailable(options.DataDirectory), null,
             "Free bytes on the file system of the data directory.");
         meter.CreateObservableGauge(
-            "process_start_time_seconds", static () => ProcessStart, null, "When the process started, in seconds since 1970.");
+            "process_start_time_seconds", static () => ProcessStart, null, "Start time of the process, in seconds since the Unix epoch.");
         meter.CreateObservableCounter(
             "regatta_allocated_bytes_total", static () => GC.GetTotalAllocatedBytes(), null,
             "Bytes that the process has allocated on the managed heap.");
         meter.CreateObservableCounter(
             "regatta_work_items_total", static () => ThreadPool.CompletedWorkItemCount, null,
-            "Work items that the thread pool of the process has run: hand-overs between threads, and timers.");
+            "Work items run by the thread pool, including handoffs between threads and timers.");
 
         void Gauge(string name, string help, Func<GroupStatus, long> read) =>
             meter.CreateObservableGauge(name, () => _statuses.Latest.Select(one => Measure(one.Table, read(one.Status))), null, help);

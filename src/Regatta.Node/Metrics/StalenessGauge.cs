@@ -14,8 +14,8 @@ internal sealed class StalenessGauge(ServedTables served, Freshness freshness)
     public const string Name = "regatta_staleness_seconds";
 
     public const string Description =
-        "Upper bound of the table's age on this node: every write acknowledged longer ago is visible. +Inf: "
-        + "not known since the node's start.";
+        "Upper bound on the table's staleness on this node. Writes acknowledged longer ago than this are visible. +Inf if "
+        + "unknown since startup.";
 
     private const int MostLines = 10;
 

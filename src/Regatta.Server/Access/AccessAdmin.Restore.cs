@@ -10,7 +10,7 @@ namespace Regatta.Server.Access;
 internal sealed partial class AccessAdmin
 {
     private static readonly ServerError NoAdministrator = ServerError.Precondition(
-        "the backup has access rules, and by them you are no administrator; nothing was changed. Use the certificate or token of an "
+        "the backup has access rules, under which you are not an administrator; nothing was changed. Use the certificate or token of an "
             + "administrator of the site that was backed up, or restore with --without-access-rules");
 
     /// <summary>Installs rules and tokens in one revision, if the site has no rules.</summary>
