@@ -12,12 +12,12 @@ internal static class TopCommand
 
     public static Command Create(CommonOptions common)
     {
-        Flag once = new("--once", "Print it once instead of every second until Ctrl-C.");
-        ValueOption<int> count = new("--count", "N", "Number of keys.", defaultValue: 20) { Aliases = { "-n" } };
+        Flag once = new("--once", "Print once and exit, instead of refreshing every second.");
+        ValueOption<int> count = new("--count", "N", "Number of keys to show.", defaultValue: 20) { Aliases = { "-n" } };
         Command command = new(
             "top",
-            "Show the tables and keys that have the most calls at a site, estimated from a sample of the last seconds. "
-                + "A row without a key is a whole table. Calls of etcd's API are not counted.")
+            "Show a site's busiest tables and keys, estimated from a sample of the last few seconds. Rows without a key are table totals. "
+                + "Requests to the etcd API are not counted.")
         {
             once, count,
         };
