@@ -152,6 +152,8 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
             headers.Add("authorization", "Bearer " + options.Token);
         if (options.ForwardReads)
             headers.Add("regatta-forward", "true");
+        if (options.WriteMessage.Length > 0)
+            headers.Add("regatta-message", Uri.EscapeDataString(options.WriteMessage));
         return headers.Count > 0 ? headers : null;
     }
 

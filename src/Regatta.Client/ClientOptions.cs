@@ -26,6 +26,9 @@ public sealed record ClientOptions
     /// <summary>Bearer token that identifies the client, sent with every call; empty for none.</summary>
     public string Token { get; init; } = "";
 
+    /// <summary>Describes this client's writes in the history of their keys, like a commit message. At most 1,024 bytes of UTF-8.</summary>
+    public string WriteMessage { get; init; } = "";
+
     /// <summary>The largest message that is accepted, in bytes. Replies to transactions are the largest.</summary>
     public int MaxReceiveBytes { get; init; } = 256 << 20;
 

@@ -8,9 +8,12 @@ public enum ChangeParts
     /// <summary>Its effects, in one record.</summary>
     Effects,
 
-    /// <summary>Also the keys that its range deletes removed, in records that follow.</summary>
+    /// <summary>Its effects and its <see cref="CommandOrigin"/>. A read never ends between the two.</summary>
+    Origin,
+
+    /// <summary>Its effects and the keys that its range deletes removed, in records that follow.</summary>
     RemovedKeys,
 
-    /// <summary>Also what it has replaced, as far as that was saved, and who has written it.</summary>
+    /// <summary>All of these, and the records that it replaced if they were saved.</summary>
     All,
 }

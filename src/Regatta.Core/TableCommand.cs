@@ -19,11 +19,14 @@ public abstract record TableCommand
     public CommandOrigin? Origin { get; init; }
 }
 
-/// <summary>The author of a write, for the table's history. Never influences the state.</summary>
-/// <param name="Author">Name of the client.</param>
-/// <param name="Time">Milliseconds since 1970, by the clock of the node that the client called.</param>
+/// <summary>Who made a write, when and why, for the table's history. Never influences the state.</summary>
+/// <param name="Author">The client's name, without a NUL character; empty if the client is anonymous.</param>
+/// <param name="Time">Unix time in milliseconds, by the clock of the node that accepted the write at the leader site.</param>
 public sealed record CommandOrigin(string Author, long Time)
 {
+    /// <summary>The client's description of the change, like a commit message; empty if there is none.</summary>
+    public string Message { get; init; } = "";
+
     /// <summary>The client's trace, which other sites continue; null: there is none. Not kept in the changelog.</summary>
     public ActivityContext? Trace { get; init; }
 }

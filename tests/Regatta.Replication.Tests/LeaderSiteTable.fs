@@ -150,7 +150,7 @@ type LeaderSiteTable
                         | :? Core.ChangelogRead.Records as records -> next.Value <- records.Items[records.Items.Length - 1].Revision + 1L
                         | _ -> ()
 
-                        if parts <> Core.ChangeParts.Effects then table.AfterRead()
+                        if parts >= Core.ChangeParts.RemovedKeys then table.AfterRead()
                         read }
 
     interface ITableGroup with

@@ -273,13 +273,17 @@ internal sealed partial class GrpcRemoteSites(
         { Compacted = Revision(message.Compacted) };
     }
 
-    private static RevisedCommand Command(ReplicateCommand message) => new(
-        Revision(message.LeaderIndex),
-        CommandMessages.Read(
-            message.Command ?? throw new InvalidDataException($"the leader site sent revision {message.LeaderIndex} without a command")))
+    private static RevisedCommand Command(ReplicateCommand message)
     {
-        Trace = message.Trace.Length == TraceBytes.Length ? TraceBytes.Read(message.Trace.Span) : null,
-    };
+        TableCommand command = CommandMessages.Read(
+            message.Command ?? throw new InvalidDataException($"the leader site sent revision {message.LeaderIndex} without a command"));
+        if (message.Origin is { TimeMs: >= 0 } origin)
+            command = command with { Origin = new CommandOrigin(origin.Author, origin.TimeMs) { Message = origin.Message } };
+        return new RevisedCommand(Revision(message.LeaderIndex), command)
+        {
+            Trace = message.Trace.Length == TraceBytes.Length ? TraceBytes.Read(message.Trace.Span) : null,
+        };
+    }
 
     private static long Revision(ulong index) =>
         index <= long.MaxValue

@@ -110,6 +110,8 @@ internal sealed class LeaderSiteCalls(ChannelSet leader)
             headers.Add(SiteMetadata.Entry(state));
         if (call.Caller.IsKnown)
             headers.Add(SiteMetadata.Entry(call.Caller));
+        if (call.Client.Message is { Length: > 0 } message)
+            headers.Add(SiteMetadata.Message, Uri.EscapeDataString(message));
         return new CallOptions(headers, deadline, cancellationToken);
     }
 

@@ -86,6 +86,9 @@ internal sealed class LogService(TableFeeds feeds, OpenStreams streams) : Log.Lo
                         LeaderIndex = (ulong)command.Revision,
                         Command = CommandMessages.Of(request.Table, command),
                         Trace = Trace(command),
+                        Origin = command.Command.Origin is { } origin && !request.HistoryId.IsEmpty
+                            ? new WriteOrigin { Author = origin.Author, TimeMs = origin.Time, Message = origin.Message }
+                            : null,
                     }));
                 break;
             case FeedItem.UseSnapshot:

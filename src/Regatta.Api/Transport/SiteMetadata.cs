@@ -15,6 +15,9 @@ internal static class SiteMetadata
     /// <summary>Sent by clients: a read may be forwarded if this site is too stale for it.</summary>
     public const string Forward = "regatta-forward";
 
+    /// <summary>Sent by clients: the message of a write, percent-encoded.</summary>
+    public const string Message = "regatta-message";
+
     // Binary: names may have any characters. Only believed on the port for sites.
     private const string CallerName = "regatta-caller-bin";
 

@@ -51,6 +51,7 @@ internal sealed class HistoryService(TableHistory history) : History.HistoryBase
                 Revision = (ulong)one.Change.Revision,
                 TimeMs = one.Change.Origin?.Time ?? one.Time?.ToUnixTimeMilliseconds() ?? 0,
                 Author = one.Change.Origin?.Author ?? "",
+                Message = one.Change.Origin?.Message ?? "",
                 Kv = V1Replies.Pair(one.Change.Record),
             }));
             await responseStream.WriteAsync(reply, context.CancellationToken);

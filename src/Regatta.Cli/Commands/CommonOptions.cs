@@ -79,6 +79,11 @@ internal sealed class CommonOptions(CommandContext context)
         "Session file, created if it does not exist. Reads at any node or site see everything that earlier commands read or wrote using "
             + "this file. Do not share the file between concurrent commands.");
 
+    /// <summary>For the commands that write keys.</summary>
+    public ValueOption<string?> Message { get; } = new(
+        "--message", "TEXT", "Describe the change, like a commit message. `regatta kv history` shows it.")
+    { Aliases = { "-m" } };
+
     public void AddConnection(Command command)
     {
         foreach (Option option in (Option[])[Context, Endpoints, Timeout, Token, Certificate, Key, Authorities, TokenFile])
@@ -141,6 +146,7 @@ internal sealed class CommonOptions(CommandContext context)
             Timeout = timeout,
             Certificates = files == new CertificateFiles() ? null : files,
             Token = bearer,
+            WriteMessage = parsed.GetValue(Message) ?? "",
             Session = parsed.GetValue(Session) is { } file ? SessionFile.Open(file, context.Error) : null,
             Clock = context.Clock,
         };

@@ -25,7 +25,7 @@ internal static class TableRevertCommand
                 + "while the command runs keep their new values, and keys that have or had a lease are skipped. Prints a plan and asks for "
                 + "confirmation. With --dry-run, also lists the keys that would change.")
         {
-            name, to, like,
+            name, to, like, common.Message,
         };
         Confirmation confirmation = new(command);
         command.Validators.Add(result =>

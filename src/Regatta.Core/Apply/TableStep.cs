@@ -231,7 +231,7 @@ internal sealed class TableStep(StepView view, int pageBytes, Guid site)
     {
         if (origin?.Trace is { } trace)
             Traced?.Invoke(_incarnation, Revision, trace);
-        Chain = _changes.End(origin is { Author.Length: > 0 } ? origin : null, Batch, Revision);
+        Chain = _changes.End(origin, Batch, Revision);
     }
 
     private DeleteRangeResult? DeleteRange(DeleteRangeCommand delete, bool wantResult)

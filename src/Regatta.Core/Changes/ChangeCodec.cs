@@ -22,7 +22,7 @@ namespace Regatta.Core.Changes;
 /// [format 2] [position of the change], then [key] [mod revision] ...: keys that a range delete removed
 /// [format 3], then [key] [value] [create revision] [mod revision] [version] ...: records that were replaced or deleted, see
 ///   <see cref="ITableStore.SavesBefore"/>
-/// [format 4] [author] [time]: who has written the revision, if it is known
+/// [format 4] [author and message] [time]: the revision's origin, if it is known
 /// </code>
 /// Lengths and numbers are varints; ranges as in Raft entries. The chain hash covers only the changes: the rest may differ between nodes.
 /// Decoded keys and values are slices of the record. Throws <see cref="InvalidDataException"/> if the record is truncated, damaged
@@ -59,7 +59,8 @@ public static class ChangeCodec
 
     /// <summary>Whether a reader wants a record.</summary>
     public static bool IsWanted(int part, ReadOnlySpan<byte> record, ChangeParts parts) =>
-        part == 0 || parts == ChangeParts.All || (parts == ChangeParts.RemovedKeys && record is [Format, ..]);
+        part == 0 || parts == ChangeParts.All || (parts == ChangeParts.RemovedKeys && record is [Format, ..])
+            || (parts == ChangeParts.Origin && record is [OriginFormat, ..]);
 
     /// <summary>The records that a revision has replaced or deleted, if the part has some; else empty.</summary>
     public static ImmutableArray<KeyRecord> ReadSaved(ReadOnlyMemory<byte> part)

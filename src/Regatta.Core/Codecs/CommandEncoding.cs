@@ -62,7 +62,7 @@ internal enum OperationKind : byte
 /// dummy        4
 /// replicated   5 [history, 16 bytes] [incarnation] [revision before] [n] n x command, none of them replicated
 /// install      6 [history, 16 bytes] [incarnation] [revision] [chain hash, 16 bytes] [hash of the files, 16 bytes LE], alone in its entry
-/// origin       7 [author, UTF-8] [time], before the command that it is about
+/// origin       7 [UTF-8: author, then NUL and the message if there is one] [time], before the command that it is about
 /// epoch        8 [number] [site, 16 bytes] [by, 16 bytes] [history, 16 bytes] [incarnation]
 /// install      9 [number] [site, 16 bytes] [by, 16 bytes], then as 6
 /// etcd txn     10 as txn, with all kinds of operations
@@ -196,16 +196,21 @@ internal static class CommandEncoding
     /// <summary>Also in the changelog.</summary>
     public static void Write(ByteWriter writer, CommandOrigin origin)
     {
-        writer.Bytes(Encoding.UTF8.GetBytes(origin.Author));
+        writer.Bytes(Encoding.UTF8.GetBytes(TextOf(origin)));
         writer.Varint(checked((ulong)origin.Time));
     }
 
-    public static CommandOrigin ReadOrigin(ref ByteReader reader) => new(Encoding.UTF8.GetString(reader.Bytes().Span), reader.Natural());
+    public static CommandOrigin ReadOrigin(ref ByteReader reader)
+    {
+        string text = Encoding.UTF8.GetString(reader.Bytes().Span);
+        int end = text.IndexOf('\0', StringComparison.Ordinal);
+        return end < 0 ? new(text, reader.Natural()) : new(text[..end], reader.Natural()) { Message = text[(end + 1)..] };
+    }
 
     public static long SizeOf(CommandOrigin origin)
     {
-        int author = Encoding.UTF8.GetByteCount(origin.Author);
-        return Sizes.Varint((uint)author) + author + Sizes.Varint(checked((ulong)origin.Time))
+        int text = Encoding.UTF8.GetByteCount(TextOf(origin));
+        return Sizes.Varint((uint)text) + text + Sizes.Varint(checked((ulong)origin.Time))
             + (origin.Trace is null ? 0 : TraceBytes.Length);
     }
 
@@ -233,6 +238,9 @@ internal static class CommandEncoding
 
     private static CommandKind KindOf(InstallCommand install) =>
         install.Epoch == default ? CommandKind.Install : CommandKind.InstallOfEpoch;
+
+    // Author and message share one field, so that versions without messages can apply the entry and keep both.
+    private static string TextOf(CommandOrigin origin) => origin.Message.Length == 0 ? origin.Author : $"{origin.Author}\0{origin.Message}";
 
     private static CommandKind Known(byte kind, in ByteReader reader) =>
         (CommandKind)kind is >= CommandKind.Put and <= CommandKind.Install or CommandKind.Epoch

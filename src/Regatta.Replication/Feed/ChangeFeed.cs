@@ -1,3 +1,4 @@
+using System.Collections.Immutable;
 using System.Diagnostics.CodeAnalysis;
 using System.Runtime.CompilerServices;
 using Regatta.Core;
@@ -55,7 +56,8 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
             if (read is ChangelogRead.Records { Items: var records })
             {
                 // Go Regatta knows no history breaks.
-                if (position.Incarnation is null && records.Any(static record => ChangeCodec.ReadBreak(record.Record.Span) is not null))
+                if (position.Incarnation is null
+                    && records.Any(static record => record.Part == 0 && ChangeCodec.ReadBreak(record.Record.Span) is not null))
                 {
                     yield return new FeedItem.UseSnapshot { BytesBehind = source.BytesLeft };
                     yield break;
@@ -68,13 +70,9 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
                 }
 
                 // The state may be replaced by one of another history at any time.
-                chain = position.Incarnation is null ? null : ChangeCodec.ReadChain(records[^1].Record);
+                chain = position.Incarnation is null ? null : ChangeCodec.ReadChain(records.Last(static one => one.Part == 0).Record);
                 next = records[^1].Revision + 1;
-                yield return new FeedItem.Commands(
-                    [.. records.Select(static record => new RevisedCommand(record.Revision, ChangeCodec.Read(record.Record).ToCommand()))])
-                {
-                    BytesBehind = source.BytesLeft,
-                };
+                yield return new FeedItem.Commands(Commands(records)) { BytesBehind = source.BytesLeft };
             }
             else if (read is ChangelogRead.Compacted)
             {
@@ -92,6 +90,20 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
                 yield return new FeedItem.End();
             }
         }
+    }
+
+    private static ImmutableArray<RevisedCommand> Commands(ImmutableArray<StoredChange> records)
+    {
+        ImmutableArray<RevisedCommand>.Builder commands = ImmutableArray.CreateBuilder<RevisedCommand>();
+        foreach (StoredChange record in records)
+        {
+            if (record.Part == 0)
+                commands.Add(new RevisedCommand(record.Revision, ChangeCodec.Read(record.Record).ToCommand()));
+            else
+                commands[^1] = new(record.Revision, commands[^1].Command with { Origin = ChangeCodec.ReadOrigin(record.Record) });
+        }
+
+        return commands.DrainToImmutable();
     }
 
     /// <returns>False: the revision was not written within the interval.</returns>
@@ -135,7 +147,7 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
     /// </summary>
     private sealed class Source(IChangeReader reader)
     {
-        public static Source Open(ITableGroup group, long next) => new(group.Reader.OpenChanges(next, ChangeParts.Effects));
+        public static Source Open(ITableGroup group, long next) => new(group.Reader.OpenChanges(next, ChangeParts.Origin));
 
         public long BytesLeft => reader.BytesLeft;
 

@@ -49,6 +49,10 @@ internal abstract class Call
     /// </summary>
     public abstract SessionToken? Session { get; set; }
 
+    /// <summary>The caller's description of its write, for the table's history; empty if there is none.</summary>
+    /// <exception cref="ServerException">It is too long.</exception>
+    public abstract string Message { get; }
+
     public abstract IReplyMemory Memory { get; }
 
     /// <summary>The caller expects etcd's rules also of a plain put: a table starts at revision 1, and the put takes the next.</summary>

@@ -1,4 +1,5 @@
 using System.Collections.Immutable;
+using System.Text;
 using Google.Protobuf;
 using Regatta.Core;
 using Regatta.Core.Admission;
@@ -11,6 +12,8 @@ namespace Regatta.Server.Calls;
 /// </summary>
 internal static class Validation
 {
+    private const int MaxMessageBytes = 1024;
+
     public static void ThrowOnForm(ByteString table, TableCommand command)
     {
         ThrowIfEmpty(table);
@@ -23,6 +26,11 @@ internal static class Validation
         ThrowIfEmpty(table);
         ThrowOn(CommandValidation.CheckPresence(query));
     }
+
+    /// <summary>Returns the message of a write unless it is too long.</summary>
+    public static string Message(string message) => Encoding.UTF8.GetByteCount(message) <= MaxMessageBytes
+        ? message
+        : throw ServerError.Invalid($"the message of a write can have at most {MaxMessageBytes} bytes; shorten it").ToException();
 
     public static void ThrowIfEmpty(ByteString table)
     {

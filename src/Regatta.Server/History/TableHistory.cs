@@ -133,7 +133,7 @@ internal sealed class TableHistory(
                 continue;
             hasFound = true;
             reauthorize();
-            yield return [.. found.Select(change => (change, RevisionTimes.TimeOf(change.Revision, times, oldest, time.GetUtcNow())))];
+            yield return [.. found.Select(change => (change, RevisionTimes.TimeOf(change.Revision, times, oldest)))];
             found.Clear();
         }
     }

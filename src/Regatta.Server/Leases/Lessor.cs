@@ -115,7 +115,11 @@ internal sealed partial class Lessor(
     private async Task RevokeAsync(ServedTable table, TableTimes times, long id, long granted, CancellationToken cancellationToken)
     {
         // If another node leads by now, it has given the lease its full time, and the command has no effect.
-        ProposalOutcome outcome = await table.Group.ProposeAsync(new RevokeLeaseCommand(id, times.Term, granted), cancellationToken);
+        RevokeLeaseCommand expiry = new(id, times.Term, granted)
+        {
+            Origin = new CommandOrigin(Author: "", time.GetUtcNow().ToUnixTimeMilliseconds()) { Message = "lease expired" },
+        };
+        ProposalOutcome outcome = await table.Group.ProposeAsync(expiry, cancellationToken);
         if (outcome.Result is AcceptedResult)
             LogEnded(table.Name, id);
         else

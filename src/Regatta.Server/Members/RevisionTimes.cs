@@ -9,11 +9,11 @@ internal static class RevisionTimes
     public static long RevisionAt(ITableReader table, DateTimeOffset time) => table.Times.LastOrDefault(one => one.Time <= time).Revision;
 
     /// <summary>
-    /// The time by which a revision was written, about a minute after it at most; null: that was before the changelog begins.
+    /// The time by which a revision was written, about a minute after it at most; null: no longer known, or not yet.
     /// </summary>
     /// <param name="times">Of the table.</param>
     /// <param name="oldest">Oldest revision in the changelog.</param>
-    public static DateTimeOffset? TimeOf(long revision, IReadOnlyList<RevisionTime> times, long oldest, DateTimeOffset now)
+    public static DateTimeOffset? TimeOf(long revision, IReadOnlyList<RevisionTime> times, long oldest)
     {
         if (revision < oldest)
             return null;
@@ -28,6 +28,6 @@ internal static class RevisionTimes
                 high = middle;
         }
 
-        return low < times.Count ? times[low].Time : now;
+        return low < times.Count ? times[low].Time : null;
     }
 }

@@ -8,7 +8,7 @@ using Regatta.Server.Options;
 namespace Regatta.Server.Writes;
 
 /// <summary>
-/// Stamps a write with the caller's name and the time, for the table's change history, and with the caller's trace context. Thread-safe.
+/// Stamps a write with the time and the caller's name and message, for the table's history, and with its trace context. Thread-safe.
 /// </summary>
 internal sealed class WriteOrigins(Authorizer access, SiteNodes nodes, ServerOptions options, TimeProvider time)
 {
@@ -22,8 +22,6 @@ internal sealed class WriteOrigins(Authorizer access, SiteNodes nodes, ServerOpt
         string author = access.CallerOf(call).Name;
         ActivityContext? trace =
             Activity.Current is { Recorded: true, IdFormat: ActivityIdFormat.W3C } span && MayTrace ? span.Context : null;
-        return author.Length > 0 || trace is not null
-            ? command with { Origin = new CommandOrigin(author, time.GetUtcNow().ToUnixTimeMilliseconds()) { Trace = trace } }
-            : command;
+        return command with { Origin = new(author, time.GetUtcNow().ToUnixTimeMilliseconds()) { Message = call.Message, Trace = trace } };
     }
 }

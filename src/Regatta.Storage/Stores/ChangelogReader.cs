@@ -52,7 +52,7 @@ public sealed class ChangelogReader(TableStore store, long from, ChangeParts par
         using FamilyIterator records = Scan(newest);
         (long Revision, int Part) expected = (_revision, _part);
         bool any = false;
-        int bytes = 0;
+        long bytes = 0;
         long skipped = 0;
         while (records.MoveNext())
         {
@@ -68,23 +68,17 @@ public sealed class ChangelogReader(TableStore store, long from, ChangeParts par
                 return;
             }
 
-            if (ChangeCodec.IsWanted(at.Part, record, parts))
-            {
-                if (items.Count > 0 && bytes + record.Length > maxBytes)
-                {
-                    (_revision, _part) = at;
-                    return;
-                }
-
-                items.Add(new StoredChange(at.Revision, at.Part, record.ToArray()));
-                bytes += record.Length;
-            }
-            else if (items.Count > 0 && (skipped += record.Length) > MostSkipped)
+            bool isWanted = ChangeCodec.IsWanted(at.Part, record, parts);
+            bytes += isWanted ? record.Length : 0;
+            skipped += isWanted ? 0 : record.Length;
+            bool mayEnd = items.Count > 0 && (at.Part == 0 || parts != ChangeParts.Origin);
+            if (mayEnd && ((isWanted && bytes > maxBytes) || skipped > MostSkipped))
             {
                 (_revision, _part) = at;
                 return;
             }
 
+            if (isWanted) items.Add(new StoredChange(at.Revision, at.Part, record.ToArray()));
             expected = (at.Revision, at.Part + 1);
             any = true;
         }

@@ -22,7 +22,7 @@ internal static class KvDelCommand
             "Delete a key or a range of keys. Exit code 0 also if there was none. For a range it prints a plan, asks for confirmation, "
                 + "and prints how many keys were deleted.")
         {
-            key, end, prefix, previous, count, escaped, common.Session,
+            key, end, prefix, previous, count, escaped, common.Message, common.Session,
         };
         Confirmation confirmation = new(command);
         return common.Runs(command, async (run, token) =>

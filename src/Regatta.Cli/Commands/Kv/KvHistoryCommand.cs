@@ -16,8 +16,8 @@ internal static class KvHistoryCommand
         Flag escaped = BytesArgument.MakeEscapedOption();
         Command command = new(
             "history",
-            "Show who changed a key and when, oldest first, as far as the changelog has it. Names are known of clients with a certificate "
-                + "or token, at the leader site. Without a name the time is exact to a minute.")
+            "Show who changed a key, when and why, oldest change first. History goes back as far as the table's changelog. "
+                + "Authors are recorded for clients that use a certificate or a token.")
         {
             key, escaped,
         };
@@ -32,7 +32,7 @@ internal static class KvHistoryCommand
             List<object?[]> rows = [];
             await foreach (KeyHistoryResponse page in run.Client.History.KeyAsync(request, token))
                 rows.AddRange(page.Changes.Select(change => Row(change, format)));
-            await run.PrintRowsAsync(["revision", "time", "author", "change", "value"], rows);
+            await run.PrintRowsAsync(["revision", "time", "author", "change", "value", "message"], rows);
             return rows.Count > 0 ? ExitCode.Ok : ExitCode.NotFound;
         });
     }
@@ -46,5 +46,6 @@ internal static class KvHistoryCommand
         change.Author.Length > 0 ? change.Author : null,
         change.Kv is null ? "delete" : "put",
         Records.ValueText(change.Kv?.Value, format),
+        change.Message.Length > 0 ? change.Message : null,
     ];
 }

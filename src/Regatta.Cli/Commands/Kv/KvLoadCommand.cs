@@ -21,7 +21,7 @@ internal static class KvLoadCommand
             "Write the records of a file, one put per record. Stops at the first error and prints its line. "
                 + "Records of one key keep their order.")
         {
-            file, concurrency, skip, from,
+            file, concurrency, skip, from, common.Message,
         };
         return common.Runs(command, async (run, token) =>
         {

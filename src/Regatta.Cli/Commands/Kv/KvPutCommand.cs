@@ -21,7 +21,7 @@ internal static class KvPutCommand
         Flag escaped = BytesArgument.MakeEscapedOption();
         ValueOption<string?> ttl = new("--ttl", "DURATION", "Delete the key after this time, at least 2s, unless it is written again.");
         ValueOption<string?> lease = new("--lease", "LEASE", "Delete the key when this lease ends, see `regatta lease`.");
-        Command command = new("put", "Write a key.") { key, value, ttl, lease, previous, literal, escaped, common.Session };
+        Command command = new("put", "Write a key.") { key, value, ttl, lease, previous, literal, escaped, common.Message, common.Session };
         return common.Runs(command, async (run, token) =>
         {
             ByteString bytes = await ValueAsync(run.Get(value), run.Get(literal), run.Get(escaped), run.Context, token);

@@ -31,7 +31,7 @@ internal static class KvTxnCommand
         Command command = new("txn",
             "Run a transaction: the success operations if all compares are true, otherwise the failure operations.")
             {
-                file, common.Session,
+                file, common.Message, common.Session,
             };
         return common.Runs(command, async (run, token) =>
         {
