@@ -34,6 +34,18 @@ let tests =
               let headerOnly = store.Get("b"B.AsSpan(), false)
               Expect.equal (headerOnly.Found, headerOnly.Value.Length) (true, 0) "no value asked for")
 
+          test "a cached read is not used after a write, or for another store at the same revision" (fun directory environment ->
+              use store = Store.openAt directory environment
+              use other = Store.openAt (directory + "-other") environment
+              let readOften store = List.distinct [ for _ in 1..100 -> Store.tryGet store "a" ]
+              Expect.equal (readOften store) [ None ] "missing"
+              Store.put store "a" "1"
+              Store.put other "a" "other"
+              Expect.equal (readOften store) [ Some "1" ] "written"
+              let first = store.Get("a"B.AsSpan(), true)
+              Expect.equal (store.Get("a"B.AsSpan(), true)) first "the same memory, so it was cached"
+              Expect.equal (readOften other) [ Some "other" ] "the other store")
+
           test "closing without a flush loses only unflushed writes" (fun directory environment ->
               using (Store.openAt directory environment) (fun store ->
                   Store.put store "flushed" "1"

@@ -16,6 +16,7 @@ public sealed class StorageEnvironment : IDisposable
         options.Validate();
         Options = options;
         Clock = clock;
+        PointReads = new PointReadCache(options.BlockCacheBytes);
         _shared = new SharedResources(options);
     }
 
@@ -29,6 +30,8 @@ public sealed class StorageEnvironment : IDisposable
 
     /// <summary>Bytes of write buffers, those being flushed included.</summary>
     public long WriteBufferUsage => Share(static shared => shared.WriteBufferUsage);
+
+    internal PointReadCache PointReads { get; }
 
     public void Dispose() => _shared.Dispose();
 

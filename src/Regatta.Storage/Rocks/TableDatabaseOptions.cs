@@ -51,6 +51,8 @@ internal sealed class TableDatabaseOptions : IDisposable
             $"max_open_files={maxOpenFiles}",
             // Each shard of the cache of open files keeps at least one: with the usual 64 a table would have more open than it may.
             "table_cache_numshardbits=0",
+            // Syncing a large file in one piece would hold up the Raft log's syncs on the same disk.
+            "bytes_per_sync=1M",
             // One writer per table.
             "allow_concurrent_memtable_write=false",
             $"max_background_jobs={_wanted.CompactionThreads + _wanted.FlushThreads}",

@@ -25,6 +25,7 @@ public sealed class TableStore : ITableStore, IDisposable
     private readonly KeyHistoryIndex _history;
     private readonly LatestView _latest;
     private readonly Durability _durability;
+    private readonly PointReadCache _pointReads;
     private readonly Lock _writing = new();
     private TableBatch? _shelf;
     private volatile PublishedState _applied;
@@ -41,13 +42,14 @@ public sealed class TableStore : ITableStore, IDisposable
     // The version of the files in which MergeSmallFiles last found nothing to do.
     private long _mergedVersion = -1;
 
-    private TableStore(TableDatabase database, Changelog changelog, Durability durability, in AppliedState applied)
+    private TableStore(TableDatabase database, Changelog changelog, Durability durability, PointReadCache reads, in AppliedState applied)
     {
         _database = database;
         _changelog = changelog;
         _history = new KeyHistoryIndex(database);
         _applied = new PublishedState(applied);
         _durability = durability;
+        _pointReads = reads;
         _pending = _published = applied.Revision;
         _latest = new LatestView(database, this);
     }
@@ -146,8 +148,8 @@ public sealed class TableStore : ITableStore, IDisposable
             using DatabaseLease lease = database.Lease();
             AppliedState applied = StoredState.Read(database, database.PointOptions);
             FlushedFile.Verify(full, flushed, applied);
-            return new TableStore(
-                database, Changelog.Load(database, environment, applied.Revision), new Durability(database, flushed), applied);
+            Changelog changelog = Changelog.Load(database, environment, applied.Revision);
+            return new TableStore(database, changelog, new Durability(database, flushed), environment.PointReads, applied);
         }
         catch
         {
@@ -242,6 +244,16 @@ public sealed class TableStore : ITableStore, IDisposable
     public PointRead Get(ReadOnlySpan<byte> key, bool withValue)
     {
         using DatabaseLease lease = _database.Lease();
+        if (!withValue) return GetStored(key, withValue);
+        PublishedState state = _applied;
+        if (_pointReads.Find(state, Volatile.Read(ref _pending), key) is { } known) return known;
+        PointRead read = GetStored(key, withValue);
+        _pointReads.Offer(state, key, read);
+        return read;
+    }
+
+    private PointRead GetStored(ReadOnlySpan<byte> key, bool withValue)
+    {
         long published = Volatile.Read(ref _published);
         using (PinnedValue found = _database.Get(Family.Data, _database.PointOptions, key))
         {

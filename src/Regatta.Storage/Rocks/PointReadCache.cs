@@ -1,0 +1,45 @@
+using System.IO.Hashing;
+using Regatta.Core;
+
+namespace Regatta.Storage.Rocks;
+
+/// <summary>
+/// Remembers the results of frequent point reads for all tables of a node. An entry is valid only for the state in which it was read, so
+/// writers never touch the cache. Direct-mapped, lock-free and thread-safe.
+/// </summary>
+/// <param name="bytes">An upper bound of its memory.</param>
+internal sealed class PointReadCache(long bytes)
+{
+    /// <summary>Of key and value together.</summary>
+    private const int MaxRecordBytes = 512;
+
+    /// <summary>The largest record with the objects that its entry keeps alive.</summary>
+    private const int MaxEntryBytes = 1024;
+
+    /// <summary>One miss in this many is stored, so that keys that are read once cost little. Prime, for readers that cycle.</summary>
+    private const int Admission = 13;
+
+    private readonly Entry?[] _slots = new Entry?[Math.Min(bytes / MaxEntryBytes, 1 << 16)];
+
+    /// <param name="state">The table's current state.</param>
+    /// <param name="pending">The revision of the latest write that has begun, which other readers may have seen already.</param>
+    public PointRead? Find(PublishedState state, long pending, ReadOnlySpan<byte> key) =>
+        Volatile.Read(ref SlotOf(state, key)) is { } entry
+            && entry.State == state && entry.Read.Revision == pending && key.SequenceEqual(entry.Key)
+            ? entry.Read
+            : null;
+
+    /// <param name="state">The table's state before the read began.</param>
+    /// <param name="read">With its value, which nobody may change.</param>
+    public void Offer(PublishedState state, ReadOnlySpan<byte> key, in PointRead read)
+    {
+        if (key.Length + read.Value.Length <= MaxRecordBytes && ++state.Misses % Admission == 0)
+            Volatile.Write(ref SlotOf(state, key), new Entry(state, key.ToArray(), read));
+    }
+
+    /// <summary>A key keeps its slot across writes, so the memory in use follows the number of keys that are read.</summary>
+    private ref Entry? SlotOf(PublishedState state, ReadOnlySpan<byte> key) =>
+        ref _slots[XxHash3.HashToUInt64(key, state.State.Incarnation.Number) % (uint)_slots.Length];
+
+    private sealed record Entry(PublishedState State, byte[] Key, PointRead Read);
+}
