@@ -15,13 +15,16 @@ internal sealed class Chart
         (across.Position, up.Position, up.MajorGridlineStyle) = (AxisPosition.Bottom, AxisPosition.Left, LineStyle.Dot);
         across.StringFormat = up.StringFormat = "#,0.#";
         across.MaximumPadding = across.MinimumPadding = up.MaximumPadding = 0.05;
+        // OxyPlot underestimates the size of text, so labels need extra room.
+        (across.AxisTitleDistance, up.AxisTitleDistance) = (12, 20);
         _model = new PlotModel
         {
             Title = title,
             DefaultFont = "Arial",
             Background = OxyColors.White,
+            Padding = new OxyThickness(8, 8, 40, 8),
             Axes = { across, up },
-            Legends = { new Legend { LegendPlacement = LegendPlacement.Outside, LegendPosition = LegendPosition.RightTop } },
+            Legends = { new Legend { LegendPlacement = LegendPlacement.Outside, LegendLineSpacing = 8 } },
         };
     }
 
