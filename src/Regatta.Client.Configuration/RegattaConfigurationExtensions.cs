@@ -28,7 +28,8 @@ public static class RegattaConfigurationExtensions
 
     private sealed class RegattaConfigurationSource(RegattaConfigurationOptions options) : IConfigurationSource
     {
-        public IConfigurationProvider Build(IConfigurationBuilder builder) => new RegattaConfigurationProvider(options);
+        public IConfigurationProvider Build(IConfigurationBuilder builder) =>
+            new RegattaConfigurationProvider(options, builder as IConfigurationRoot);
     }
 }
 
@@ -39,6 +40,6 @@ public static class RegattaConfigurationExtensions
 /// the node is reachable and its site is up to date.
 /// </param>
 /// <param name="Problem">
-/// Why the table cannot be read, the local cache file cannot be written, or the application rejected a value; null if there is no error.
+/// Why the table cannot be read, the local cache file cannot be written, or newer settings were rejected; null if there is no error.
 /// </param>
 public sealed record RegattaConfigurationStatus(string Table, long Revision, DateTimeOffset? CurrentAt, string? Problem);

@@ -1,3 +1,7 @@
+using System.Diagnostics.CodeAnalysis;
+using Microsoft.Extensions.Configuration;
+using Microsoft.Extensions.Options;
+
 namespace Regatta.Client.Configuration;
 
 /// <summary>
@@ -5,7 +9,7 @@ namespace Regatta.Client.Configuration;
 /// </summary>
 public sealed class RegattaConfigurationOptions
 {
-    /// <summary>The nodes, best of the nearest site.</summary>
+    /// <summary>The nodes to read from, ideally those of the nearest site.</summary>
     public ClientOptions Client { get; set; } = new();
 
     public string Table { get; set; } = "default";
@@ -24,4 +28,32 @@ public sealed class RegattaConfigurationOptions
 
     /// <summary>Start without values if there is no copy and no site answers in time; they are added when one does.</summary>
     public bool IsOptional { get; set; }
+
+    /// <summary>Called on a background thread when a problem appears, changes or goes away. Must not throw.</summary>
+    public Action<RegattaConfigurationStatus>? ProblemChanged { get; set; }
+
+    /// <summary>Each throws if it rejects the settings.</summary>
+    internal List<Action<IConfiguration>> Validators { get; } = [];
+
+    /// <summary>
+    /// Checks new settings before the application sees them: the section must bind to <typeparamref name="TOptions"/> and satisfy its data
+    /// annotations. Otherwise the whole revision is rejected, and the last good settings stay in use.
+    /// </summary>
+    /// <param name="section">The section's name, such as <c>Shop:Limits</c>; empty for the root.</param>
+    /// <param name="check">An additional rule. Returns why the options are invalid, or null if they are valid.</param>
+    [RequiresUnreferencedCode("Binding and data annotations use reflection.")]
+    [RequiresDynamicCode("Binding creates generic collections.")]
+    public void Validate<TOptions>(string section, Func<TOptions, string?>? check = null)
+        where TOptions : class, new()
+    {
+        ArgumentNullException.ThrowIfNull(section);
+        Validators.Add(configuration =>
+        {
+            TOptions bound = new();
+            (section.Length == 0 ? configuration : configuration.GetSection(section)).Bind(bound);
+            ValidateOptionsResult result = new DataAnnotationValidateOptions<TOptions>(name: null).Validate(section, bound);
+            if ((result.FailureMessage ?? check?.Invoke(bound)) is { } failure)
+                throw new OptionsValidationException(section, typeof(TOptions), [failure]);
+        });
+    }
 }

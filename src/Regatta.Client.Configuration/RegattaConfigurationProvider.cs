@@ -1,5 +1,6 @@
 using Google.Protobuf;
 using Microsoft.Extensions.Configuration;
+using Microsoft.Extensions.Configuration.Memory;
 using Regatta.Protocol.Mvcc;
 using Regatta.Protocol.V1;
 using Regatta.Security;
@@ -10,7 +11,9 @@ namespace Regatta.Client.Configuration;
 /// A .NET configuration provider that reads a table and then watches it for changes. Until the first read completes, it serves the values
 /// that an earlier run cached on disk.
 /// </summary>
-internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions options) : ConfigurationProvider, IDisposable
+/// <param name="root">The application's configuration, whose other sources take part in validation; null if it is not available.</param>
+internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions options, IConfigurationRoot? root)
+    : ConfigurationProvider, IDisposable
 {
     private static readonly TimeSpan TryAgain = TimeSpan.FromSeconds(1);
 
@@ -24,7 +27,9 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
     // Only FollowAsync uses these.
     private TimeSpan? _staleness;
     private ConfigurationCopy? _saved;
-    private string? _listenerProblem;
+    private SortedDictionary<string, string>? _examined;
+    private string? _rejection;
+    private string? _reported;
 
     public RegattaConfigurationStatus Status { get; private set; } = new(options.Table, 0, CurrentAt: null, Problem: null);
 
@@ -76,7 +81,7 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
             }
             catch (Exception e) when (e is RegattaException or CertificateException)
             {
-                Status = Status with { Problem = e.Message };
+                Report(e.Message);
             }
             catch (OperationCanceledException) when (stopping.IsCancellationRequested)
             {
@@ -135,24 +140,72 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
         return new Watermark(answer.Header.Revision, asked - _staleness);
     }
 
-    private string NameOf(string key) =>
-        key[options.Prefix.Length..].Trim('/').Replace("/", ConfigurationPath.KeyDelimiter, StringComparison.Ordinal);
-
     private void Publish(SortedDictionary<string, string> pairs, ulong revision, DateTimeOffset? currentAt)
     {
-        // Several keys can have the same name, which has no case. The last one counts, in whatever order they were written.
-        Dictionary<string, string?> values = new(StringComparer.OrdinalIgnoreCase);
-        foreach ((string key, string value) in pairs)
-            values[NameOf(key)] = value;
-        bool isChanged = !AreEqual(Data, values);
-        string? copyProblem = Save(new ConfigurationCopy(options.Table, options.Prefix, (long)revision, currentAt, values));
-        Data = values;
-        Status = new RegattaConfigurationStatus(
-            options.Table, (long)revision, currentAt, copyProblem ?? (isChanged ? null : _listenerProblem));
+        RegattaConfigurationStatus next = new(options.Table, (long)revision, currentAt, Problem: null);
+        // Most calls only report progress.
+        if (_examined is null || !_examined.SequenceEqual(pairs))
+        {
+            _examined = new(pairs, StringComparer.Ordinal);
+            _rejection = TryApply(pairs, next) is { } reason ? $"the settings of revision {revision} were rejected: {reason}" : null;
+        }
+
+        if (_rejection is not null)
+        {
+            Report(_rejection);
+            return;
+        }
+
+        Status = next with { Problem = Save(new ConfigurationCopy(options.Table, options.Prefix, next.Revision, currentAt, new(Data))) };
+        Report(Status.Problem);
         if (!_stopping.IsCancellationRequested)
             _hasRead.Set();
-        if (isChanged && (_listenerProblem = TellListeners()) is { } problem)
-            Status = Status with { Problem = problem };
+    }
+
+    /// <returns>Why the last good settings stay in use; null if the new ones were accepted.</returns>
+    private string? TryApply(SortedDictionary<string, string> pairs, RegattaConfigurationStatus next)
+    {
+        Dictionary<string, string?> values;
+        try
+        {
+            values = Settings.Of(pairs, options.Prefix, Data);
+            Validate(values);
+        }
+        catch (Exception e)
+        {
+            // Validators are the application's code, and can throw anything.
+            return e.Message;
+        }
+
+        if (AreEqual(Data, values))
+            return null;
+        (IDictionary<string, string?>, RegattaConfigurationStatus) lastGood = (Data, Status);
+        (Data, Status) = (values, next);
+        if (TellListeners() is not { } refusal)
+            return null;
+        (Data, Status) = lastGood;
+        _ = TellListeners();
+        return refusal;
+    }
+
+    /// <summary>Runs the validators on the configuration that the application would have with these values.</summary>
+    private void Validate(Dictionary<string, string?> values)
+    {
+        if (options.Validators.Count == 0)
+            return;
+        MemoryConfigurationProvider candidate = new(new MemoryConfigurationSource { InitialData = values });
+        // While it is first loaded, this provider is not in the root yet.
+        IEnumerable<IConfigurationProvider> sources = (root?.Providers ?? []).Union([this]);
+        using ConfigurationRoot preview = new([.. sources.Select(source => new BorrowedProvider(source == this ? candidate : source))]);
+        options.Validators.ForEach(validate => validate(preview));
+    }
+
+    private void Report(string? problem)
+    {
+        Status = Status with { Problem = problem };
+        if (problem != _reported)
+            options.ProblemChanged?.Invoke(Status);
+        _reported = problem;
     }
 
     /// <summary>Listeners throw if they cannot use a value, such as a mistyped log level. Its correction must still arrive.</summary>
@@ -166,7 +219,7 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
         }
         catch (AggregateException e)
         {
-            return $"the application has refused the settings: {e.GetBaseException().Message}";
+            return e.GetBaseException().Message;
         }
     }
 

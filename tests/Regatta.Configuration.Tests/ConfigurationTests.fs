@@ -148,6 +148,7 @@ let private mistakes =
                 let! _ = client.Put("shop/port", "eighty")
                 Expect.isTrue (SpinWait.SpinUntil((fun () -> not (isNull (status configuration).Problem)), patience)) "there is a problem"
                 Expect.stringContains (nonNull (status configuration).Problem) "'eighty'" "it names the value"
+                Expect.equal configuration["port"] "80" "the last good value is back"
                 let! _ = client.Put("shop/port", "81")
                 do! becomes configuration "port" "81"
                 Expect.equal (status configuration).Problem null "it was corrected"

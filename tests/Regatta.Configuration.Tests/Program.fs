@@ -11,6 +11,7 @@ let main argv =
         (testList
             "dotnet"
             [ ConfigurationTests.tests
+              OptionsTests.tests
               ServiceTests.tests
               FakeTableTests.tests
               Builds.exclusive SampleTests.tests

@@ -1,0 +1,83 @@
+using System.Globalization;
+using System.Text.Json;
+using Microsoft.Extensions.Configuration;
+
+namespace Regatta.Client.Configuration;
+
+/// <summary>Converts keys and values to .NET's flat settings, expanding JSON documents into sections. Pure.</summary>
+internal static class Settings
+{
+    private const string Extension = ".json";
+    private const string RootDocument = "appsettings.json";
+
+    // The same leniency as for appsettings.json on disk.
+    private static readonly JsonDocumentOptions Lenient = new() { AllowTrailingCommas = true, CommentHandling = JsonCommentHandling.Skip };
+
+    /// <summary>Names ignore case. A key overrides the same setting in a document; otherwise the last key in order wins.</summary>
+    /// <param name="pairs">Keys with the prefix, and their values.</param>
+    /// <param name="current">The settings in use. A value that is a document there must remain one.</param>
+    /// <exception cref="FormatException">A value that must be JSON does not parse.</exception>
+    public static Dictionary<string, string?> Of(
+        SortedDictionary<string, string> pairs, string prefix, IDictionary<string, string?> current)
+    {
+        Dictionary<string, string?> settings = new(StringComparer.OrdinalIgnoreCase);
+        foreach ((string key, string value) in pairs.OrderBy(pair => !IsRoot(NameOf(pair.Key))))
+        {
+            string name = NameOf(key);
+            bool isFile = name.EndsWith(Extension, StringComparison.OrdinalIgnoreCase);
+            if (Parse(value, out string error) is { } document)
+                Flatten(IsRoot(name) ? "" : isFile ? name[..^Extension.Length] : name, document, settings);
+            else if (isFile || LooksLikeObject(value) || (current.TryGetValue(name, out string? before) && Parse(before, out _) != null))
+                throw new FormatException($"{key} is not valid JSON: {error}");
+        }
+
+        foreach ((string key, string value) in pairs)
+            settings[NameOf(key)] = value;
+        return settings;
+
+        string NameOf(string key) => key[prefix.Length..].Trim('/').Replace("/", ConfigurationPath.KeyDelimiter, StringComparison.Ordinal);
+    }
+
+    private static bool IsRoot(string name) => name.Equals(RootDocument, StringComparison.OrdinalIgnoreCase);
+
+    /// <summary>Tells a broken document from a template such as <c>{Level} {Message}</c>.</summary>
+    private static bool LooksLikeObject(string value) => value.AsSpan().TrimStart() is ['{', .. var rest] && rest.TrimStart() is ['"', ..];
+
+    /// <returns>Null unless the value is a JSON object or array.</returns>
+    private static JsonElement? Parse(string? value, out string error)
+    {
+        error = "expected an object or an array";
+        ReadOnlySpan<char> text = value.AsSpan().TrimStart('\uFEFF');
+        try
+        {
+            return text.TrimStart() is ['{' or '[', ..] or ['/', '/' or '*', ..]
+                && JsonElement.Parse(text, Lenient) is { ValueKind: JsonValueKind.Object or JsonValueKind.Array } document
+                ? document
+                : null;
+        }
+        catch (JsonException e)
+        {
+            error = e.Message;
+            return null;
+        }
+    }
+
+    private static void Flatten(string name, JsonElement value, Dictionary<string, string?> settings)
+    {
+        string section = name.Length == 0 ? "" : name + ConfigurationPath.KeyDelimiter;
+        switch (value.ValueKind)
+        {
+            case JsonValueKind.Object:
+                foreach (JsonProperty property in value.EnumerateObject())
+                    Flatten(section + property.Name, property.Value, settings);
+                break;
+            case JsonValueKind.Array:
+                foreach ((int index, JsonElement item) in value.EnumerateArray().Index())
+                    Flatten(section + index.ToString(CultureInfo.InvariantCulture), item, settings);
+                break;
+            default:
+                settings[name] = value.ValueKind == JsonValueKind.Null ? null : value.ToString();
+                break;
+        }
+    }
+}

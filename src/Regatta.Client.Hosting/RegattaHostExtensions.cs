@@ -1,0 +1,31 @@
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Hosting;
+using Microsoft.Extensions.Logging;
+using Regatta.Client.Configuration;
+
+namespace Regatta.Client.Hosting;
+
+/// <summary>Adds settings from Regatta to a hosted application.</summary>
+public static class RegattaHostExtensions
+{
+    /// <summary>
+    /// Adds a table to the configuration, like <see cref="RegattaConfigurationExtensions.AddRegatta"/>. When settings are rejected or
+    /// cannot be read, it also logs a warning, and the health check <c>regatta-settings:TABLE/PREFIX</c> reports Degraded.
+    /// </summary>
+    /// <exception cref="InvalidOperationException">There is no local copy, and no valid settings arrived in time.</exception>
+    public static IHostApplicationBuilder AddRegattaSettings(
+        this IHostApplicationBuilder builder, Action<RegattaConfigurationOptions> configure)
+    {
+        ArgumentNullException.ThrowIfNull(builder);
+        ArgumentNullException.ThrowIfNull(configure);
+        SettingsMonitor monitor = new();
+        builder.Configuration.AddRegatta(options =>
+        {
+            configure(options);
+            options.ProblemChanged += monitor.Report;
+            builder.Services.AddHealthChecks().AddCheck($"regatta-settings:{options.Table}/{options.Prefix}", monitor);
+        });
+        builder.Services.AddSingleton<IHostedService>(services => monitor.LogTo(services.GetRequiredService<ILogger<SettingsMonitor>>()));
+        return builder;
+    }
+}

@@ -1,0 +1,57 @@
+using Microsoft.Extensions.Diagnostics.HealthChecks;
+using Microsoft.Extensions.Hosting;
+using Microsoft.Extensions.Logging;
+using Microsoft.Extensions.Logging.Abstractions;
+using Regatta.Client.Configuration;
+
+namespace Regatta.Client.Hosting;
+
+/// <summary>
+/// Reports the problems of one configuration source to the log and as a health check. It is a hosted service only to get a logger, which
+/// does not exist yet when configuration is first loaded. Thread-safe.
+/// </summary>
+internal sealed partial class SettingsMonitor : IHealthCheck, IHostedService
+{
+    private readonly Lock _gate = new();
+    private ILogger _logger = NullLogger.Instance;
+    private volatile RegattaConfigurationStatus? _status;
+
+    public void Report(RegattaConfigurationStatus status)
+    {
+        lock (_gate)
+        {
+            _status = status;
+            if (status.Problem is null)
+                LogRecovered(_logger, status.Table, status.Revision);
+            else
+                LogProblem(_logger, status.Table, status.Revision, status.Problem);
+        }
+    }
+
+    /// <summary>Starts logging, beginning with a problem that appeared earlier.</summary>
+    public SettingsMonitor LogTo(ILogger logger)
+    {
+        lock (_gate)
+        {
+            _logger = logger;
+            if (_status is { Problem: not null } status)
+                Report(status);
+        }
+
+        return this;
+    }
+
+    /// <summary>Never Unhealthy: one bad value must not take every instance of the application out of service.</summary>
+    public Task<HealthCheckResult> CheckHealthAsync(HealthCheckContext context, CancellationToken cancellationToken = default) =>
+        Task.FromResult(_status?.Problem is { } problem ? HealthCheckResult.Degraded(problem) : HealthCheckResult.Healthy());
+
+    public Task StartAsync(CancellationToken cancellationToken) => Task.CompletedTask;
+
+    public Task StopAsync(CancellationToken cancellationToken) => Task.CompletedTask;
+
+    [LoggerMessage(Level = LogLevel.Warning, Message = "Settings degraded: table {Table}, using revision {Revision}: {Problem}")]
+    private static partial void LogProblem(ILogger logger, string table, long revision, string problem);
+
+    [LoggerMessage(Level = LogLevel.Information, Message = "Settings recovered: table {Table}, using revision {Revision}")]
+    private static partial void LogRecovered(ILogger logger, string table, long revision);
+}
