@@ -3,6 +3,7 @@ using System.CommandLine.Invocation;
 using System.CommandLine.Parsing;
 using Regatta.Cli.Commands;
 using Regatta.Cli.Commands.Kv;
+using Regatta.Cli.Completion;
 using Regatta.Cli.Docs;
 using Regatta.Cli.Input;
 using Regatta.Cli.Nodes;
@@ -22,7 +23,11 @@ internal static class CommandLine
         {
             // No response files: `kv put KEY @FILE` uses the @.
             ParserConfiguration parser = new() { ResponseFileTokenReplacer = null };
-            ParseResult parsed = Tree(context, NeedsNodeOptions(arguments)).Parse(arguments, parser);
+            CommonOptions common = new(context);
+            RootCommand root = Tree(context, common, NeedsNodeOptions(arguments));
+            if (await new NameCompletion(root, parser, common, context).TryPrintAsync(arguments, interrupted))
+                return ExitCode.Ok;
+            ParseResult parsed = root.Parse(arguments, parser);
             if (MistypedOption(parsed) is { } mistyped)
                 return RefuseOption(mistyped, parsed, context);
             if (parsed.Action is ParseErrorAction)
@@ -49,10 +54,11 @@ internal static class CommandLine
     /// Whether to create the options of `leader` and `follower`: this loads the node's assembly, which takes longer than everything else
     /// that other commands do.
     /// </param>
-    public static RootCommand Tree(CommandContext context, bool withNodeOptions)
+    public static RootCommand Tree(CommandContext context, bool withNodeOptions) => Tree(context, new(context), withNodeOptions);
+
+    private static RootCommand Tree(CommandContext context, CommonOptions common, bool withNodeOptions)
     {
-        CommonOptions common = new(context);
-        return new RootCommand("Regatta is a geo-distributed key-value store. Use this command to run nodes and work with their tables.")
+        RootCommand root = new("Regatta, a geo-distributed key-value store: run a node, and work with its tables.")
         {
             DevCommand.Create(context),
             withNodeOptions ? NodeCommand.Create(NodeCommand.Leader, context) : NodeCommand.Bare(NodeCommand.Leader),
@@ -74,6 +80,19 @@ internal static class CommandLine
             CompletionCommand.Create(context),
             DocsCommand.Create(context, static plain => Tree(plain, withNodeOptions: true)),
         };
+        AddAliases(root);
+        return root;
+    }
+
+    /// <summary>Every command that lists is also <c>ls</c>, and every command that removes is also <c>rm</c>.</summary>
+    private static void AddAliases(Command parent)
+    {
+        foreach (Command command in parent.Subcommands)
+        {
+            if (command.Name is "list" or "del" or "delete" or "remove" or "revoke")
+                command.Aliases.Add(command.Name == "list" ? "ls" : "rm");
+            AddAliases(command);
+        }
     }
 
     private static bool NeedsNodeOptions(string[] arguments) => arguments switch

@@ -1,4 +1,5 @@
 using Google.Protobuf;
+using Grpc.Core;
 using Regatta.Protocol.V1;
 
 namespace Regatta.Client;
@@ -20,14 +21,25 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
 
     private const int KeptFailures = 100;
 
+    private static readonly TimeSpan RetryInterval = TimeSpan.FromMilliseconds(200);
+
     private readonly ByteString _table = ByteString.CopyFromUtf8(table);
     private readonly PutWindow _window = new(window, MaxBytesInFlight);
     private readonly Lock _lock = new();
     private readonly Dictionary<ByteString, Task> _inFlight = [];
     private readonly List<PutFailure> _failures = [];
+
+    /// <summary>Keys with a put that got no reply. Such a put may still be applied at any time.</summary>
+    private readonly HashSet<ByteString> _unsettled = [];
     private long _written;
     private long _failed;
     private volatile bool _stop;
+
+    /// <summary>
+    /// How long a put is retried when the site stops answering during the run, as in an election; by default not at all. A put whose reply
+    /// was lost may then be applied twice, and a later record of the same key fails because its order cannot be guaranteed.
+    /// </summary>
+    public TimeSpan RetryFor { get; init; }
 
     /// <summary>Number of acknowledged puts. Any thread may read it during the run.</summary>
     public long Written => Interlocked.Read(ref _written);
@@ -52,7 +64,7 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
                     _window.Leave(SizeOf(record));
                     break;
                 }
-                Start(record, skipRefused);
+                Start(record, skipRefused, token);
             }
         }
         catch (OperationCanceledException) when (token.IsCancellationRequested)
@@ -74,20 +86,20 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
             return _inFlight.GetValueOrDefault(key, Task.CompletedTask);
     }
 
-    private void Start(PutRecord record, bool skipRefused)
+    private void Start(PutRecord record, bool skipRefused, CancellationToken token)
     {
         TaskCompletionSource done = new(TaskCreationOptions.RunContinuationsAsynchronously);
         lock (_lock)
             _inFlight.Add(record.Key, done.Task);
         // Not awaited here: RunAsync waits until the window is empty, and PutAsync never throws.
-        _ = PutAsync(record, skipRefused, done);
+        _ = PutAsync(record, skipRefused, done, token);
     }
 
-    private async Task PutAsync(PutRecord record, bool skipRefused, TaskCompletionSource done)
+    private async Task PutAsync(PutRecord record, bool skipRefused, TaskCompletionSource done, CancellationToken token)
     {
         try
         {
-            await client.Kv.PutAsync(new PutRequest { Table = _table, Key = record.Key, Value = record.Value }, CancellationToken.None);
+            await SendAsync(new PutRequest { Table = _table, Key = record.Key, Value = record.Value }, token);
             Interlocked.Increment(ref _written);
         }
         catch (Exception e)
@@ -100,6 +112,52 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
                 _inFlight.Remove(record.Key);
             done.SetResult();
             _window.Leave(SizeOf(record));
+        }
+    }
+
+    /// <param name="token">Ends the retries, but not a call in flight.</param>
+    private async Task SendAsync(PutRequest request, CancellationToken token)
+    {
+        ThrowIfUnsettled(request.Key);
+        long began = client.Clock.GetTimestamp();
+        RegattaException? lost = null;
+        while (true)
+        {
+            try
+            {
+                await client.Kv.PutAsync(request, CancellationToken.None);
+                return;
+            }
+            catch (RegattaException e)
+            {
+                if (e.Kind == FailureKind.OutcomeUnknown)
+                {
+                    lost = e;
+                    lock (_lock)
+                        _unsettled.Add(request.Key);
+                }
+
+                // If no put has ever reached the site, the address is probably wrong.
+                bool isTransient = e.Kind is not (FailureKind.Refused or FailureKind.Applied)
+                    && (Written > 0 || lost is not null || e.Kind != FailureKind.Unreachable);
+                if (!isTransient || _stop || token.IsCancellationRequested || client.Clock.GetElapsedTime(began) >= RetryFor)
+                    throw lost ?? e;
+            }
+
+            await Task.Delay(RetryInterval, client.Clock, CancellationToken.None);
+        }
+    }
+
+    private void ThrowIfUnsettled(ByteString key)
+    {
+        lock (_lock)
+        {
+            if (_unsettled.Contains(key))
+            {
+                throw new RegattaException(
+                    FailureKind.OutcomeUnknown, StatusCode.Aborted, "an earlier put of this key got no reply, and could overwrite this one",
+                    "wait until the site is healthy again");
+            }
         }
     }
 

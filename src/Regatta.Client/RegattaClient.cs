@@ -13,6 +13,7 @@ public sealed class RegattaClient : IDisposable
     public RegattaClient(ClientOptions options)
     {
         _runner = new CallRunner(options);
+        Clock = options.Clock;
         Kv = new KeyValueCalls(_runner);
         Tables = new TableCalls(_runner);
         Cluster = new ClusterCalls(_runner);
@@ -41,6 +42,8 @@ public sealed class RegattaClient : IDisposable
     public ImportCalls Imports { get; }
 
     public LeaseCalls Leases { get; }
+
+    internal TimeProvider Clock { get; }
 
     /// <summary>A table for applications.</summary>
     public IKeyValueTable Table(string name) => new KeyValueTable(this, name);

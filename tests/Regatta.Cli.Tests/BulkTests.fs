@@ -216,7 +216,7 @@ let private load =
                       fun _ key -> if key = Bytes.ofText "b" then refuseWith StatusCode.Unknown "lost" else Task.CompletedTask
 
                   let text = String.concat "\n" [ record "a" "1"; record "b" "2" ]
-                  let! result = Run.atWithInput site (Bytes.ofText text) [ "kv"; "load"; "-"; "--continue" ]
+                  let! result = Run.atWithInput site (Bytes.ofText text) [ "kv"; "load"; "-"; "--continue"; "--retry-for"; "1ms" ]
                   Expect.equal result.Code ExitCode.OutcomeUnknown "exit code"
                   Expect.stringContains result.Errors "line 2: lost (the write may have been applied" "why"
               })

@@ -45,6 +45,9 @@ let private steps =
       "kv range", LeaderSite, "--all"
       "kv watch", LeaderSite, "key --from-revision 1"
       "kv history", LeaderSite, "key"
+      "kv list", LeaderSite, ""
+      "kv edit", LeaderSite, "key"
+      "kv revert", LeaderSite, "key"
       "kv dump", LeaderSite, "{dir}/dump"
       "kv load", LeaderSite, "{dir}/dump"
       "kv txn", LeaderSite, "{dir}/txn"
@@ -198,7 +201,9 @@ let private everyCommand (directory: string) =
                 let filled = filled.Replace("{node}", node).Replace("{etcd}", etcd)
 
                 let environment =
-                    [ "REGATTA_ENDPOINTS", endpoints[if target = Stopped then Nowhere else target]; "XDG_CONFIG_HOME", directory ]
+                    [ "REGATTA_ENDPOINTS", endpoints[if target = Stopped then Nowhere else target]
+                      "XDG_CONFIG_HOME", directory
+                      "EDITOR", "echo more >>" ]
 
                 let! result = run environment command (if format = "" then filled else $"{filled} -o {format}")
                 problem command format result |> Option.iter (fun text -> problems.Add $"{command} {filled} -o {format}: {text}")

@@ -18,6 +18,7 @@ let main argv =
               testSequenced ClientTelemetryTests.all
               ClientSessionTests.all
               PutPipelineTests.all
+              KvEditingTests.all
               UsageTests.all
               KvReadTests.all
               KvWriteTests.all

@@ -129,6 +129,19 @@ let private pipeline =
                   Expect.isLessThan result.Written 301L "it stopped at the third"
               })
 
+          testCaseTask "retry a put whose reply was lost, and stop before another record of its key" (fun () ->
+              task {
+                  use! site = start ()
+
+                  site.State.Fault <-
+                      fun _ _ -> if site.State.Calls.Count = 2 then refuseWith StatusCode.Unknown "lost" else Task.CompletedTask
+
+                  use client = connect patient [ site.Endpoint ]
+                  let pipeline = PutPipeline(client, "default", 1, RetryFor = patient)
+                  let! result = pipeline.RunAsync(records [ "a", "1"; "b", "1"; "a", "2"; "b", "2" ], true, none)
+                  Expect.equal (result.Written, [ for failure in result.Failures -> failure.Position ]) (3L, [ 4L ]) "written, failed"
+              })
+
           testCaseTask "that are cancelled wait for those in flight and count them" (fun () ->
               task {
                   use! site = start ()

@@ -1,9 +1,7 @@
 using System.CommandLine;
-using System.Globalization;
 using Google.Protobuf;
 using Regatta.Cli.Input;
 using Regatta.Cli.Output;
-using Regatta.Cli.Running;
 using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
@@ -35,7 +33,7 @@ internal static class TableRevertCommand
         });
         return common.Runs(command, async (run, token) =>
         {
-            PastState state = Parse(run.Get(to), run.Get(like), run.Context.Clock);
+            PastState state = run.Get(to) is { } past ? PastArgument.Parse(past, run.Context.Clock) : new() { OtherTable = run.Get(like) };
             state.Table = ByteString.CopyFromUtf8(run.Get(name));
             List<CompareResponse> pages = await run.Client.History.CompareAsync(state, token).ToListAsync(token);
             Difference[] differences = [.. pages.SelectMany(static page => page.Differences)];
@@ -56,20 +54,6 @@ internal static class TableRevertCommand
             await run.PrintFieldsAsync(("revision", reply.Header.Revision), ("changed", reply.Changed), ("skipped", reply.Skipped),
                 ("as_of_revision", reply.Revision > 0 || state.StateCase != PastState.StateOneofCase.OtherTable ? reply.Revision : null));
         });
-    }
-
-    private static PastState Parse(string? to, string? like, TimeProvider clock)
-    {
-        if (to is null)
-            return new PastState { OtherTable = like };
-        if (ulong.TryParse(to, NumberStyles.None, CultureInfo.InvariantCulture, out ulong revision))
-            return new PastState { Revision = revision };
-        if (Duration.TryParse(to, out TimeSpan ago))
-            return new PastState { TimeMs = (clock.GetUtcNow() - ago).ToUnixTimeMilliseconds() };
-        return DateTimeOffset.TryParse(to, CultureInfo.InvariantCulture, DateTimeStyles.AssumeLocal, out DateTimeOffset time)
-            ? new PastState { TimeMs = time.ToUnixTimeMilliseconds() }
-            : throw CommandException.Usage($"--to must be a revision or a time, not {to}",
-                "use a value such as 1234, 2026-12-24T18:00:00Z or 90m");
     }
 
     private static string[] Plan(string table, string? like, CompareResponse first, Difference[] differences)

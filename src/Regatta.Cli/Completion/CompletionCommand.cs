@@ -1,7 +1,7 @@
 using System.CommandLine;
 using Regatta.Cli.Running;
 
-namespace Regatta.Cli.Commands;
+namespace Regatta.Cli.Completion;
 
 /// <summary><c>regatta completion</c>: prints a shell script that enables tab completion for <c>regatta</c>.</summary>
 internal static class CompletionCommand
@@ -9,11 +9,16 @@ internal static class CompletionCommand
     private const string Bash = """
         # bash completion for regatta. Load it with:  source <(regatta completion bash)
         _regatta() {
-            local candidate word="${COMP_WORDS[COMP_CWORD]}"
+            local candidate line="${COMP_LINE:0:COMP_POINT}"
+            # bash replaces only what follows the last : or =, and does not quote it.
+            local kept="${line%"$2"}"
+            kept="${kept##* }"
             COMPREPLY=()
             while IFS= read -r candidate; do
-                [[ "$candidate" == "$word"* ]] && COMPREPLY+=("$candidate")
+                printf -v candidate %q "${candidate#"$kept"}"
+                [[ "$candidate" == "$2"* && "$candidate" != "''" ]] && COMPREPLY+=("$candidate")
             done < <(regatta "[suggest:${COMP_POINT}]" "${COMP_LINE}" 2>/dev/null)
+            [[ "${COMPREPLY[0]}" != */ ]] || compopt -o nospace 2>/dev/null
         }
         complete -o default -F _regatta regatta
         """;
@@ -24,7 +29,8 @@ internal static class CompletionCommand
         _regatta() {
             local -a candidates
             candidates=("${(@f)$(regatta "[suggest:${CURSOR}]" "${BUFFER}" 2>/dev/null)}")
-            compadd -- ${candidates:#}
+            compadd -S '' -- ${(M)candidates:#*/}
+            compadd -- ${${candidates:#*/}:#}
         }
         compdef _regatta regatta
         """;
@@ -36,7 +42,7 @@ internal static class CompletionCommand
 
     public static Command Create(CommandContext context)
     {
-        Command completion = new("completion", "Print a completion script for a shell.");
+        Command completion = new("completion", "Print a shell script that completes commands, options, tables and keys.");
         foreach ((string shell, string script, string load) in (ReadOnlySpan<(string, string, string)>)
             [
                 ("bash", Bash, "source <(regatta completion bash)"), ("zsh", Zsh, "source <(regatta completion zsh)"),

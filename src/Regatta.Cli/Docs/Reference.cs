@@ -27,6 +27,8 @@ internal static class Reference
         if (command.Hidden)
             return;
         text.Append($"\n## `{path}`\n\n{command.Description}\n");
+        foreach (string alias in command.Aliases)
+            text.Append($"\nAlias: `{alias}`\n");
         if (command.Subcommands.Count == 0)
             text.Append($"\n    {path}{string.Concat(command.Arguments.Select(Usage))} [options]\n");
         Table(

@@ -2,6 +2,7 @@ using System.Globalization;
 using System.Text;
 using System.Text.Encodings.Web;
 using System.Text.Json;
+using System.Text.Unicode;
 using Google.Protobuf;
 
 namespace Regatta.Cli.Output;
@@ -97,6 +98,9 @@ internal static class Records
             case int or uint or long or ulong:
                 writer.WriteNumberValue(Convert.ToDecimal(value, CultureInfo.InvariantCulture));
                 break;
+            case ByteString bytes:
+                writer.WriteStringValue(Utf8.IsValid(bytes.Span) ? bytes.ToStringUtf8() : EscapedText.Of(bytes.Span));
+                break;
             case IEnumerable<string> list:
                 writer.WriteStartArray();
                 foreach (string item in list)
@@ -115,6 +119,7 @@ internal static class Records
     {
         null => "-",
         string text => EscapedText.Of(Encoding.UTF8.GetBytes(text)),
+        ByteString bytes => EscapedText.Of(bytes.Span),
         IEnumerable<string> list => string.Join(',', list),
         _ => Convert.ToString(value, CultureInfo.InvariantCulture)!,
     };

@@ -8,12 +8,15 @@ internal static class KvCommands
     public static Command Create(CommonOptions common) => common.Connected(new Command("kv", "Read and write the keys of a table.")
     {
         KvGetCommand.Create(common),
+        KvListCommand.Create(common),
         KvRangeCommand.Create(common),
         KvPutCommand.Create(common),
+        KvEditCommand.Create(common),
         KvDelCommand.Create(common),
         KvTxnCommand.Create(common),
         KvWatchCommand.Create(common),
         KvHistoryCommand.Create(common),
+        KvRevertCommand.Create(common),
         KvLoadCommand.Create(common),
         KvDumpCommand.Create(common),
         common.Table,

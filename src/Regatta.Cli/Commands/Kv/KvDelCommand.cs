@@ -15,12 +15,12 @@ internal static class KvDelCommand
             "RANGE_END", "Delete the keys from KEY up to, but not including, this one.")
         { Arity = ArgumentArity.ZeroOrOne };
         Flag prefix = new("--prefix", "Delete all keys that begin with KEY.");
-        Flag previous = new("--prev-kv", "Print the deleted keys and values, and their number.");
-        Flag count = new("--count", "Print how many keys were deleted, also for a single key.");
+        Flag previous = new("--prev-kv", "Print the deleted keys and values, and how many there were.");
+        Flag count = new("--count", "Print how many keys were deleted, even for a single key.");
         Flag escaped = BytesArgument.MakeEscapedOption();
         Command command = new("del",
-            "Delete a key or a range of keys. Exit code 0 also if there was none. For a range it prints a plan, asks for confirmation, "
-                + "and prints how many keys were deleted.")
+            "Delete a key or a range of keys. Succeeds even if there is nothing to delete. For a range, shows a plan and asks for "
+                + "confirmation first.")
         {
             key, end, prefix, previous, count, escaped, common.Message, common.Session,
         };

@@ -18,11 +18,11 @@ internal static class KvDumpCommand
         Positional<string> file = new(
             "FILE", "Output file, created only when the dump is complete; - is standard output.")
         { DefaultValueFactory = _ => "-" };
-        ValueOption<string?> prefix = new("--prefix", "PREFIX", "Only keys that begin with this.");
+        ValueOption<string?> prefix = new("--prefix", "PREFIX", "Dump only the keys with this prefix.");
         Flag local = new("--local", "Read the node's own state. Without this option the dump is linearizable.");
         Flag escaped = BytesArgument.MakeEscapedOption();
         Command command = new("dump",
-            "Write all keys and values at one revision as JSON lines, which `kv load` reads. Equal tables give equal bytes.")
+            "Write all keys and values at one revision as JSON lines, which `kv load` reads. Identical tables give identical files.")
         {
             file, prefix, local, escaped,
         };

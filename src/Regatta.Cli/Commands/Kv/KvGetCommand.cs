@@ -20,7 +20,7 @@ internal static class KvGetCommand
         Flag escaped = BytesArgument.MakeEscapedOption();
         ReadOptions reading = new();
         Command command = new("get",
-            "Print the value of a key; with RANGE_END or --prefix, keys and values. Exit code 3 if nothing is found.")
+            "Print the value of a key, or the keys and values of a range. Exits with code 3 if nothing is found.")
             {
                 key, end, prefix, escaped,
             };

@@ -12,16 +12,18 @@ internal static class KvLoadCommand
     public static Command Create(CommonOptions common)
     {
         Positional<string> file = new(
-            "FILE", "JSON lines, each {\"key\": ..., \"value\": ...}, or key_b64 and value_b64 with base64; - is standard input.");
+            "FILE", "JSON lines of the form {\"key\": ..., \"value\": ...}; use key_b64 and value_b64 for base64. - is standard input.");
         ValueOption<int> concurrency = new("--concurrency", "N",
-            "Maximum concurrent writes, 1 to 1000; fewer if their keys and values exceed 4 MiB together.", defaultValue: 64);
-        Flag skip = new("--continue", "Skip refused and malformed records. They are reported, and the exit code is 1.");
+            "Maximum number of concurrent writes, from 1 to 1000. At most 4 MiB are in flight.", defaultValue: 64);
+        Flag skip = new("--continue", "Report and skip records that are malformed or rejected. The exit code is then 1.");
         ValueOption<long> from = new("--from-line", "LINE", "Start at this line.", defaultValue: 1);
+        ValueOption<string> retryFor = new("--retry-for", "DURATION",
+            "How long to retry a record when the site stops answering, as in an election. The record may then be written twice.", "1m");
         Command command = new("load",
-            "Write the records of a file, one put per record. Stops at the first error and prints its line. "
-                + "Records of one key keep their order.")
+            "Load records from a file, one write per record. Stops at the first error and prints its line number. "
+                + "Records with the same key are written in order.")
         {
-            file, concurrency, skip, from, common.Message,
+            file, concurrency, skip, from, retryFor, common.Message,
         };
         return common.Runs(command, async (run, token) =>
         {
@@ -32,7 +34,10 @@ internal static class KvLoadCommand
             string source = run.Get(file);
             await using Stream input = source == "-" ? run.Context.Input : UserFile.OpenRead(source);
             RecordReader reader = new(input, run.Get(from), run.Get(skip));
-            PutPipeline pipeline = new(run.Client, run.Table, run.Get(concurrency));
+            PutPipeline pipeline = new(run.Client, run.Table, run.Get(concurrency))
+            {
+                RetryFor = Duration.Parse(run.Get(retryFor), retryFor.Name),
+            };
             PutPipelineResult result = await ProgressDisplay.RunAsync(
                 run.Context,
                 input.CanSeek ? input.Length : null,

@@ -14,14 +14,25 @@ internal static class KvPutCommand
     {
         Positional<string> key = new("KEY", "The key.");
         Positional<string> value = new("VALUE",
-            "The value; - reads it from standard input, @FILE from a file (to the last byte). "
-                + "A value that begins with @ or is - is given with --literal.");
-        Flag previous = new("--prev-kv", "Print the replaced value.");
-        Flag literal = new("--literal", "VALUE is the value, even if it is - or begins with @.");
+            "The value. Use - to read it from standard input, or @FILE to read it from a file. A final newline is kept.");
+        Flag previous = new("--prev-kv", "Print the previous value.");
+        Flag literal = new("--literal", "Use VALUE as it is, even if it is - or starts with @.");
         Flag escaped = BytesArgument.MakeEscapedOption();
-        ValueOption<string?> ttl = new("--ttl", "DURATION", "Delete the key after this time, at least 2s, unless it is written again.");
-        ValueOption<string?> lease = new("--lease", "LEASE", "Delete the key when this lease ends, see `regatta lease`.");
-        Command command = new("put", "Write a key.") { key, value, ttl, lease, previous, literal, escaped, common.Message, common.Session };
+        ValueOption<string?> ttl = new("--ttl", "DURATION", "Delete the key after this time (at least 2s) unless it is written again.");
+        ValueOption<string?> lease = new("--lease", "LEASE", "Delete the key when this lease ends. See `regatta lease`.");
+        ValueOption<long?> ifRevision = new("--if-revision", "REVISION",
+            "Write only if the key was last changed at this revision (mod_revision in `regatta kv get -o json`).");
+        Flag ifAbsent = new("--if-absent", "Write only if the key does not exist.");
+        Command command = new("put", "Write a key. Exits with code 1 if the condition of --if-revision or --if-absent is false.")
+        {
+            key, value, ifRevision, ifAbsent, ttl, lease, previous, literal, escaped, common.Message, common.Session,
+        };
+        command.Validators.Add(result =>
+        {
+            Option[] given = [.. ((Option[])[ifRevision, ifAbsent, ttl, lease]).Where(one => result.GetResult(one) is { Implicit: false })];
+            if (given is [var first, var second, ..] && first != ttl)
+                result.AddError($"{first.Name} cannot be combined with {second.Name}");
+        });
         return common.Runs(command, async (run, token) =>
         {
             ByteString bytes = await ValueAsync(run.Get(value), run.Get(literal), run.Get(escaped), run.Context, token);
@@ -34,10 +45,21 @@ internal static class KvPutCommand
                 Lease = run.Get(lease) is { } id ? LeaseId.Parse(id) : 0,
                 TtlSeconds = run.Get(ttl) is { } duration ? LeaseId.Seconds(duration, "--ttl") : 0,
             };
-            PutResponse reply = await run.Client.Kv.PutAsync(request, token);
-            WriteReply reported = new(reply.Header, null, reply.PrevKv is { } pair ? [pair] : []);
-            await run.Context.PrintAsync(output => reported.Write(output, run.Format()));
+            WriteReply reply = await PutAsync(run, request, run.Get(ifAbsent) ? 0 : run.Get(ifRevision), token);
+            await run.Context.PrintAsync(output => reply.Write(output, run.Format()));
         });
+    }
+
+    private static async Task<WriteReply> PutAsync(Invocation run, PutRequest request, long? ifRevision, CancellationToken token)
+    {
+        if (ifRevision is { } expected)
+        {
+            using ConditionalWrite write = new(run, request.Key);
+            return await write.WriteAsync(expected, request.Value, request.PrevKv, token);
+        }
+
+        PutResponse reply = await run.Client.Kv.PutAsync(request, token);
+        return new WriteReply(reply.Header, null, reply.PrevKv is { } pair ? [pair] : []);
     }
 
     private static async Task<ByteString> ValueAsync(

@@ -12,7 +12,7 @@ internal static class KvTxnCommand
 {
     /// <summary>Shown by --help and in docs/reference/cli.md; a test parses it.</summary>
     public const string Example = """
-        # Take the lock if nobody has it, else say who has.
+        # Take the lock if it is free; otherwise show who holds it.
         compares:
         missing("lock")
         value("mode") = "open"
@@ -27,7 +27,7 @@ internal static class KvTxnCommand
 
     public static Command Create(CommonOptions common)
     {
-        Positional<string> file = new("FILE", "The transaction's text; - is standard input.") { DefaultValueFactory = _ => "-" };
+        Positional<string> file = new("FILE", "File with the transaction; - is standard input.") { DefaultValueFactory = _ => "-" };
         Command command = new("txn",
             "Run a transaction: the success operations if all compares are true, otherwise the failure operations.")
             {

@@ -18,14 +18,14 @@ internal static class KvWatchCommand
         { Arity = ArgumentArity.ZeroOrOne };
         Flag prefix = new("--prefix", "Watch all keys that begin with KEY; an empty KEY means all.");
         ValueOption<ulong> from = new("--from-revision", "REVISION",
-            "First revision to print; the changelog limits how old it may be. Without it: changes from now on.");
+            "Start at this revision, which must still be in the changelog. By default, only new changes are printed.");
         Flag previous = new("--prev-kv",
             "Also print the replaced value, as a fifth column. A value that has left the changelog is printed as (not kept), "
                 + "in JSON as a prev_kv with version 0.");
         Flag escaped = BytesArgument.MakeEscapedOption();
         Command command = new("watch",
             "Print every change of a key or range in order, until Ctrl-C. If a node fails, the watch continues at the next endpoint, "
-                + "at the same site or another. A line has revision, PUT or DELETE, key and value, separated by tabs; "
+                + "at the same site or another. Each line shows the revision, PUT or DELETE, key and value, separated by tabs; "
                 + "use -o jsonl in scripts.") { key, end, prefix, from, previous, escaped };
         return common.Runs(command, async (run, token) =>
         {

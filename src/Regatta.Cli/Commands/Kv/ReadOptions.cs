@@ -9,29 +9,29 @@ namespace Regatta.Cli.Commands.Kv;
 /// <summary>The command-line options that <c>kv get</c> and <c>kv range</c> share, such as the limit and the read consistency.</summary>
 internal sealed class ReadOptions
 {
-    private readonly ValueOption<long> _limit = new("--limit", "N", "Maximum number of keys. 0: no limit.");
+    private readonly ValueOption<long> _limit = new("--limit", "N", "Maximum number of keys; 0 means no limit.");
     private readonly Flag _keysOnly = new("--keys-only", "Print keys only.");
     private readonly Flag _countOnly = new("--count-only", "Print only the number of keys.");
 
     private readonly Flag _linearizable = new("--linearizable",
-        "Linearizable read: sees every write acknowledged in this site. Without it the node answers from its own state (serializable).");
+        "See every write that this site has acknowledged. By default, the node answers from its own copy, which may lag.");
 
     private readonly ValueOption<string> _consistency = new("--consistency", "local|site|global",
-        "local: the node's own state. site: as --linearizable. global: sees every write acknowledged at any site; "
-            + "a follower site asks the leader site.",
+        "local reads the node's own copy. site is the same as --linearizable. global sees every write acknowledged at any site, "
+            + "so a follower site has to ask the leader site.",
         defaultValue: "local");
 
     private readonly Flag _forward = new(
-        "--forward", "At a follower site: if the node lags behind --session, --min-revision or --max-staleness, the leader site answers.");
+        "--forward", "Let the leader site answer if a follower site is too far behind for --session, --min-revision or --max-staleness.");
 
     private readonly ValueOption<ulong> _minRevision = new(
-        "--min-revision", "REVISION", "Wait until the node has this revision of the table, at most until the timeout.");
+        "--min-revision", "REVISION", "Wait, up to the timeout, for the node to reach this revision of the table.");
 
     private readonly ValueOption<ulong> _revision = new("--revision", "REVISION",
-        "Read the table as it was at this revision. Only tables with a port for etcd's clients keep earlier revisions.");
+        "Read the table as it was at this revision. Only tables with an etcd port keep earlier revisions.");
 
     private readonly ValueOption<string?> _maxStaleness = new(
-        "--max-staleness", "DURATION", "Maximum age of the answer, such as 50ms: every write acknowledged earlier is visible.");
+        "--max-staleness", "DURATION", "See every write that was acknowledged more than this long ago, such as 50ms.");
 
     private readonly Option<long>[] _bounds =
     [

@@ -1,0 +1,60 @@
+using Google.Protobuf;
+using Regatta.Cli.Output;
+using Regatta.Cli.Running;
+using Regatta.Client;
+using Regatta.Protocol.Mvcc;
+using Regatta.Protocol.V1;
+
+namespace Regatta.Cli.Commands.Kv;
+
+/// <summary>Reads one key, and writes it only if nobody has changed it in the meantime (compare-and-swap).</summary>
+internal sealed class ConditionalWrite(Invocation run, ByteString key) : IDisposable
+{
+    // With an explicit session, the write fails if the table was recreated after the read and its revisions mean something else.
+    private readonly RegattaClient _client = new(run.Connection with { Session = run.Connection.Session ?? Session.Begin() });
+
+    /// <summary>The key as it is shown in messages.</summary>
+    public string Name => EscapedText.Of(key.Span);
+
+    /// <summary>Reads the key at the leader site, in order to change it.</summary>
+    /// <returns>The key, or null if it does not exist, and the table's revision.</returns>
+    /// <exception cref="CommandException">The key has a lease, which the write would remove.</exception>
+    public async Task<(KeyValue? Current, ulong Revision)> ReadAsync(CancellationToken token)
+    {
+        RangeResponse reply = await _client.Kv.RangeAsync(
+            new RangeRequest { Table = run.TableBytes, Key = key, Consistency = Consistency.Global }, token);
+        return reply.Kvs is [{ Lease: not 0 }]
+            ? throw new CommandException(
+                ExitCode.Failed, $"{Name} has a lease, and changing it would make it permanent", "use `regatta kv put --lease` instead")
+            : (reply.Kvs.FirstOrDefault(), reply.Header.Revision);
+    }
+
+    /// <param name="modRevision">The revision of the key's last change; 0 if the key must not exist.</param>
+    /// <param name="value">Null deletes the key.</param>
+    /// <exception cref="CommandException">The condition is false.</exception>
+    public async Task<WriteReply> WriteAsync(long modRevision, ByteString? value, bool wantPrevious, CancellationToken token)
+    {
+        RequestOp write = value is null
+            ? new() { RequestDeleteRange = new() { Key = key } }
+            : new() { RequestPut = new() { Key = key, Value = value, PrevKv = wantPrevious } };
+        TxnRequest request = new()
+        {
+            Table = run.TableBytes,
+            Compare = { new Compare { Key = key, Target = Compare.Types.CompareTarget.Mod, ModRevision = modRevision } },
+            Success = { write },
+            Failure = { new RequestOp { RequestRange = new() { Key = key, KeysOnly = true } } },
+        };
+        TxnResponse reply = await _client.Kv.TxnAsync(request, token);
+        if (reply.Succeeded)
+            return new WriteReply(reply.Header, null, reply.Responses[0].ResponsePut?.PrevKv is { } previous ? [previous] : []);
+        string conflict = reply.Responses[0].ResponseRange.Kvs switch
+        {
+            [] => "does not exist",
+            _ when modRevision == 0 => "already exists",
+            [var found, ..] => $"was last changed at revision {found.ModRevision}, not {modRevision}",
+        };
+        throw new CommandException(ExitCode.Failed, $"{Name} {conflict}; nothing was written", "`regatta kv history` shows what happened");
+    }
+
+    public void Dispose() => _client.Dispose();
+}

@@ -1,0 +1,68 @@
+using System.CommandLine;
+using System.Runtime.CompilerServices;
+using Google.Protobuf;
+using Regatta.Cli.Input;
+using Regatta.Cli.Output;
+using Regatta.Cli.Running;
+using Regatta.Client;
+using Regatta.Protocol.V1;
+using KeyValue = Regatta.Protocol.Mvcc.KeyValue;
+
+namespace Regatta.Cli.Commands.Kv;
+
+/// <summary><c>regatta kv list</c>: lists one level of keys, treating the slash as a folder separator.</summary>
+internal static class KvListCommand
+{
+    private const byte Separator = (byte)'/';
+    private const int PageKeys = 1000;
+
+    public static Command Create(CommonOptions common)
+    {
+        Positional<string?> folder = new("FOLDER", "The folder; by default, the top level.") { Arity = ArgumentArity.ZeroOrOne };
+        Flag escaped = BytesArgument.MakeEscapedOption();
+        Command command = new("list", "List the keys and subfolders of a folder. A slash in a key separates folders.")
+        {
+            folder, escaped, common.Session,
+        };
+        return common.Runs(command, async (run, token) =>
+        {
+            ByteString prefix = BytesArgument.Parse(run.Get(folder) ?? "", "FOLDER", run.Get(escaped));
+            if (prefix.Span is [.., not Separator])
+                prefix = Append(prefix.Span, Separator);
+            List<ByteString> names = await ListAsync(run.Client, run.TableBytes, prefix, token).ToListAsync(token);
+            if (names.Count == 0 && !prefix.IsEmpty)
+                throw new CommandException(ExitCode.NotFound, $"table {run.Table} has no folder {EscapedText.Of(prefix.Span)}");
+            await run.PrintRowsAsync(["key"], names.Select(static name => (object[])[name]), OutputFormat.Simple);
+        });
+    }
+
+    /// <summary>
+    /// The keys with a prefix, in order, each cut after the next slash. Skips over large folders, so it is not a snapshot of one revision.
+    /// </summary>
+    public static async IAsyncEnumerable<ByteString> ListAsync(
+        RegattaClient client, ByteString table, ByteString prefix, [EnumeratorCancellation] CancellationToken token)
+    {
+        KeySelection keys = KeySelection.Prefix(prefix);
+        RangeRequest request = new() { Table = table, Key = keys.Key, RangeEnd = keys.RangeEnd, KeysOnly = true, Limit = PageKeys };
+        ByteString last = ByteString.Empty;
+        for (bool more = true; more;)
+        {
+            RangeResponse page = await client.Kv.RangeAsync(request, token);
+            foreach (KeyValue pair in page.Kvs)
+            {
+                int slash = pair.Key.Span[prefix.Length..].IndexOf(Separator);
+                ByteString name = slash < 0 ? pair.Key : ByteString.CopyFrom(pair.Key.Span[..(prefix.Length + slash + 1)]);
+                if (name != last)
+                    yield return last = name;
+                // A key is read again rather than extended by a zero byte, which could exceed the length limit.
+                request.Key = slash < 0 ? name : KeySelection.Prefix(name).RangeEnd;
+            }
+
+            if (page is { More: true, Kvs: [var only] } && only.Key == request.Key)
+                request.Key = Append(last.Span, 0);
+            more = page.More;
+        }
+    }
+
+    private static ByteString Append(ReadOnlySpan<byte> bytes, byte last) => UnsafeByteOperations.UnsafeWrap((byte[])[.. bytes, last]);
+}

@@ -1,0 +1,59 @@
+using System.CommandLine;
+using System.CommandLine.Parsing;
+using System.Globalization;
+using Google.Protobuf;
+using Regatta.Cli.Commands;
+using Regatta.Cli.Commands.Kv;
+using Regatta.Cli.Running;
+using Regatta.Client;
+
+namespace Regatta.Cli.Completion;
+
+/// <summary>Completes the names of tables and keys by asking a node. The command-line library completes everything else.</summary>
+internal sealed class NameCompletion(RootCommand root, ParserConfiguration parser, CommonOptions common, CommandContext context)
+{
+    private const string Directive = "[suggest:";
+    private const int MostNames = 1000;
+
+    /// <summary>Marks the word under the cursor. No real argument contains it.</summary>
+    private const string Cursor = "\0";
+
+    /// <param name="arguments">What the completion scripts pass: <c>[suggest:POSITION]</c> and the command line.</param>
+    /// <returns>False if the arguments do not ask for a table or a key.</returns>
+    public async Task<bool> TryPrintAsync(string[] arguments, CancellationToken token)
+    {
+        if (arguments is not [[.., ']'] directive, var line] || !directive.StartsWith(Directive, StringComparison.Ordinal)
+            || !int.TryParse(directive[Directive.Length..^1], NumberStyles.None, CultureInfo.InvariantCulture, out int position))
+            return false;
+        string[] words = [.. CommandLineParser.SplitCommandLine(line.Insert(Math.Min(position, line.Length), Cursor))];
+        ParseResult parsed = root.Parse(words is [var program, ..] && Path.GetFileName(program) == "regatta" ? words[1..] : words, parser);
+        if (FindCursor(parsed.RootCommandResult) is not var (symbol, typed) || typed.StartsWith('-') || !(IsTable(symbol) || IsKey(symbol)))
+            return false;
+
+        using Invocation run = new(parsed, common, context);
+        RegattaClient client = run.Client;
+        IEnumerable<string> names = IsTable(symbol)
+            ? (await client.Tables.ListAsync(token)).Tables.Select(static table => table.Name)
+            : await KvListCommand.ListAsync(client, run.TableBytes, ByteString.CopyFromUtf8(typed), token)
+                .Take(MostNames).Select(static key => key.ToStringUtf8()).ToListAsync(token);
+        foreach (string name in names.Where(name => name.StartsWith(typed, StringComparison.Ordinal) && name.All(IsPrintable)))
+            await context.PrintLineAsync(name);
+        return true;
+    }
+
+    private static bool IsPrintable(char character) => !char.IsControl(character) && character != '\uFFFD';
+
+    private static (SymbolResult Symbol, string Typed)? FindCursor(SymbolResult result) => result is CommandResult command
+        ? command.Children.Select(FindCursor).FirstOrDefault(static found => found is not null)
+        : result.Tokens.FirstOrDefault(static one => one.Value.Contains(Cursor, StringComparison.Ordinal)) is { } word
+            ? (result, word.Value.Split(Cursor)[0])
+            : null;
+
+    private static bool IsKey(SymbolResult symbol) => symbol
+        is ArgumentResult { Argument.Name: "KEY" or "FOLDER" or "START" or "END" or "RANGE_END" }
+        or OptionResult { Option.HelpName: "KEY" or "PREFIX" };
+
+    private static bool IsTable(SymbolResult symbol) => symbol
+        is OptionResult { Option.Name: "--table" } or OptionResult { Option.HelpName: "TABLE" }
+        or ArgumentResult { Parent: CommandResult { Command.Name: not "create", Parent: CommandResult { Command.Name: "table" } } };
+}

@@ -1,0 +1,21 @@
+using System.Globalization;
+using Regatta.Cli.Running;
+using Regatta.Protocol.V1Ext;
+
+namespace Regatta.Cli.Input;
+
+/// <summary>Parses the value of <c>--to</c>: a revision, a time, or a duration before now.</summary>
+internal static class PastArgument
+{
+    /// <exception cref="CommandException">The text is none of these.</exception>
+    public static PastState Parse(string to, TimeProvider clock)
+    {
+        if (ulong.TryParse(to, NumberStyles.None, CultureInfo.InvariantCulture, out ulong revision))
+            return new PastState { Revision = revision };
+        if (Duration.TryParse(to, out TimeSpan ago))
+            return new PastState { TimeMs = (clock.GetUtcNow() - ago).ToUnixTimeMilliseconds() };
+        return DateTimeOffset.TryParse(to, CultureInfo.InvariantCulture, DateTimeStyles.AssumeLocal, out DateTimeOffset time)
+            ? new PastState { TimeMs = time.ToUnixTimeMilliseconds() }
+            : throw CommandException.Usage($"--to must be a revision or a time, not {to}", "for example, 1234, 2026-12-24T18:00:00Z or 90m");
+    }
+}

@@ -1,0 +1,116 @@
+/// Conditional puts, `kv edit`, `kv revert`, `kv ls` and the completion of names, with a real node.
+module KvEditingTests
+
+open System
+open System.IO
+open System.Text.RegularExpressions
+open System.Threading.Tasks
+open Expecto
+open Regatta.Cli.Running
+open Launched
+
+/// Runs command lines whose arguments contain no spaces.
+type private Shell(regatta: (string * string) list -> string list -> Task<Run.Result>) =
+    member _.Run(line: string) = regatta [] (List.ofArray (line.Split ' '))
+    member _.Edit(key, editor) = regatta [ "EDITOR", editor ] [ "kv"; "edit"; key ]
+    member _.Complete(line: string) = regatta [] [ $"[suggest:{line.Length}]"; line ]
+
+    member shell.Do(lines: string list) =
+        task {
+            for line in lines do
+                do! ok (shell.Run line) :> Task
+        }
+
+let private prints expected (running: Task<Run.Result>) =
+    task {
+        let! result = running
+        expectOutput expected result
+    }
+
+let private ends code (reason: string) (running: Task<Run.Result>) =
+    task {
+        let! result = running
+        Expect.stringContains result.Errors reason "the reason"
+        Expect.equal result.Code code reason
+    }
+
+let private withShell name (body: Shell -> Task<unit>) = testCaseTask name (fun () -> withNode (Shell >> body))
+
+let private conditions =
+    withShell "a conditional put writes only if its condition holds" (fun shell ->
+        task {
+            do! shell.Run "kv put a 1 --if-absent" |> prints [ "revision 1" ]
+            do! shell.Run "kv put a 2 --if-revision 1" |> prints [ "revision 2" ]
+            do! shell.Run "kv put a 3 --if-absent" |> ends ExitCode.Failed "a already exists"
+            do! shell.Run "kv put a 3 --if-revision 1" |> ends ExitCode.Failed "last changed at revision 2, not 1"
+            do! shell.Run "kv put b 3 --if-revision 1" |> ends ExitCode.Failed "b does not exist"
+            do! shell.Run "kv put b 3 --if-absent --ttl 1h" |> ends ExitCode.Usage "cannot be combined with --ttl"
+            do! shell.Run "kv range --all" |> prints [ "a\t2" ]
+        })
+
+let private editing =
+    withShell "edit saves a change, and keeps the text in a file if someone else wrote first" (fun shell ->
+        inDirectory (fun directory ->
+            task {
+                do! shell.Edit("a", "echo one >") |> prints [ "revision 1" ]
+                do! shell.Edit("a", "echo >>") |> ends ExitCode.Ok "no changes"
+                do! shell.Edit("a", "false") |> ends ExitCode.Failed "exited with code 1"
+                do! shell.Do [ "kv put leased 1 --ttl 1h"; @"kv put binary \xff --escaped" ]
+                do! shell.Edit("leased", "echo 2 >") |> ends ExitCode.Failed "has a lease"
+                do! shell.Edit("binary", "echo 2 >") |> ends ExitCode.Failed "is not text"
+
+                // This editor reads its text from a pipe, so it runs until the test closes the pipe.
+                let pipe = Path.Combine(directory, "pipe")
+                use mkfifo = Diagnostics.Process.Start("mkfifo", [ pipe ])
+                do! mkfifo.WaitForExitAsync()
+                let editor = shell.Edit("a", $"cat {pipe} >")
+                let! typed = Task.Run(fun () -> File.OpenWrite pipe).WaitAsync patience
+                do! shell.Do [ "kv put a theirs" ]
+                typed.Write("mine"B, 0, 4)
+                typed.Dispose()
+                do! editor |> ends ExitCode.Failed "nothing was written"
+                let! lost = editor
+                let kept = Regex.Match(lost.Errors, "kept in (.*)").Groups[1].Value
+                Expect.equal (File.ReadAllText kept) "mine" "the text"
+                Directory.Delete(nonNull (Path.GetDirectoryName kept), true)
+                do! shell.Run "kv get a" |> prints [ "theirs" ]
+            }))
+
+let private reverting =
+    withShell "revert restores one key, and refuses points that its history does not cover" (fun shell ->
+        task {
+            do! shell.Do [ "kv put b 1"; "kv put a 1"; "kv put b 2"; "kv put a 2"; "kv rm a" ]
+            do! shell.Run "kv revert a" |> prints [ "revision 6"; "changed 1"; "as_of_revision 4" ]
+            do! shell.Run "kv revert a --to 3" |> prints [ "revision 7"; "changed 1"; "as_of_revision 2" ]
+            do! shell.Run "kv range --all" |> prints [ "a\t1"; "b\t2" ]
+            let! history = rows (shell.Run "kv history a -o simple")
+            do! shell.Run $"kv revert a --to {(List.last history)[1]}" |> prints [ "revision 7"; "changed 0"; "as_of_revision 7" ]
+            do! shell.Do [ "kv revert a --to 5" ]
+            do! shell.Run "kv ls" |> prints [ "b" ]
+            do! shell.Run "kv revert a --to 1" |> ends ExitCode.Failed "no value before revision 2"
+            do! shell.Run "kv revert a --to 5h" |> ends ExitCode.Failed "no value before revision 2"
+            do! shell.Run "kv revert a --to 99" |> ends ExitCode.Failed "in the future"
+            do! shell.Run "kv revert c" |> ends ExitCode.NotFound "no history"
+            do! shell.Do [ "kv put lock 1 --ttl 1h"; "kv rm lock" ]
+            do! shell.Run "kv revert lock" |> ends ExitCode.Failed "had a lease"
+        })
+
+let private listing =
+    withShell "ls and completion show one level of folders, across pages" (fun shell ->
+        inDirectory (fun directory ->
+            task {
+                let many = [ for i in 1000..2100 -> $"a/big/{i}" ]
+                let file = Path.Combine(directory, "txn")
+                File.WriteAllLines(file, "success:" :: [ for key in "a" :: "a/big0" :: "a/c/d" :: "b" :: many -> $"put {key} 1" ])
+                do! shell.Do [ $"kv txn {file}"; "table create docks"; "kv put -t docks north 1"; @"kv put -t docks n\x1b 1 --escaped" ]
+                do! shell.Run "kv ls" |> prints [ "a"; "a/"; "b" ]
+                do! shell.Run "kv ls a" |> prints [ "a/big/"; "a/big0"; "a/c/" ]
+                do! shell.Run "kv ls a/big/" |> prints many
+                do! shell.Run "kv ls c" |> ends ExitCode.NotFound "no folder c/"
+                do! shell.Complete "regatta kv get a/b" |> prints [ "a/big/"; "a/big0" ]
+                do! shell.Complete "regatta kv edit -t docks " |> prints [ "north" ]
+                do! shell.Complete "regatta kv get -t " |> prints [ "default"; "docks" ]
+                do! shell.Complete "regatta table rm do" |> prints [ "docks" ]
+            }))
+
+let all = testList "editing keys" [ conditions; editing; reverting; listing ]
