@@ -62,6 +62,10 @@ public sealed class SiteCalls
     public IAsyncEnumerable<SurplusResponse> SurplusAsync(string table, CancellationToken token) =>
         _runner.StreamAsync((invoker, options) => new Site.SiteClient(invoker).Surplus(new() { Table = table }, options), token);
 
+    /// <summary>Whether all sites are healthy, and what is wrong if they are not.</summary>
+    public Task<HealthResponse> HealthAsync(CancellationToken token) =>
+        _runner.ReadAsync(static (invoker, options) => new Site.SiteClient(invoker).HealthAsync(new(), options), token);
+
     /// <summary>The keys that have the most calls at this site.</summary>
     public Task<HotKeysResponse> HotKeysAsync(CancellationToken token) =>
         _runner.ReadAsync(static (invoker, options) => new Site.SiteClient(invoker).HotKeysAsync(new(), options), token);

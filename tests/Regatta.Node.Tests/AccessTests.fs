@@ -81,6 +81,7 @@ let private least =
           "Site.Nodes", ""
           "Site.Surplus", "read"
           "Site.Sites", ""
+          "Site.Health", ""
           "Site.HotKeys", "read everything"
           "Backup.Copy", "read"
           "Backup.Restore", "admin"

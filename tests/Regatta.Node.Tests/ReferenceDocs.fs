@@ -118,7 +118,7 @@ module ReferenceDocs =
         add "  UNKNOWN or DEADLINE_EXCEEDED on an etcd port, always revoke it, because the failed call may still delete its key."
         add "* A put with `ttl_seconds` may leave behind a lease with no keys, which expires on its own."
         add "* A restore may leave the table's name reserved. Retry on the same node, or restart that node."
-        add "* A promotion or an adoption may have begun. `regatta site status` shows it."
+        add "* A promotion or an adoption may have begun. `regatta status` shows it."
         add ""
 
         add "A write with an unknown outcome returns UNKNOWN, never UNAVAILABLE, because client libraries retry on UNAVAILABLE."

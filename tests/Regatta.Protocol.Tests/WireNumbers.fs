@@ -295,7 +295,8 @@ let private messages =
       "regatta.v1ext.HotKeysResponse", [ "1 keys repeated regatta.v1ext.HotKey"; "2 tables repeated regatta.v1ext.HotKey" ]
       "regatta.v1ext.HotKey", [ "1 table string"; "2 key bytes"; "3 reads_per_second double"; "4 writes_per_second double" ]
       "regatta.v1ext.SitesRequest", []
-      "regatta.v1ext.SitesResponse", [ "1 sites repeated regatta.v1ext.SiteReport"; "2 problems repeated string" ]
+      "regatta.v1ext.SitesResponse",
+      [ "1 sites repeated regatta.v1ext.SiteReport"; "2 problems repeated string"; "20 answered regatta.v1ext.ClockReading" ]
       "regatta.v1ext.SiteReport",
       [ "1 id bytes"
         "2 name string"
@@ -308,7 +309,34 @@ let private messages =
         "9 behind_bytes uint64"
         "10 late_tables uint32"
         "11 stalest repeated regatta.v1ext.FollowedTable"
-        "12 problems repeated string" ]
+        "12 problems repeated string"
+        "20 findings repeated regatta.v1ext.HealthFinding"
+        "21 endpoint string"
+        "22 schedules_backups bool"
+        "23 backup_age_ms optional uint64"
+        "24 certificate_expiry_ms optional int64"
+        "25 not_before regatta.v1ext.ClockReading" ]
+      "regatta.v1ext.ClockReading", [ "1 clock bytes"; "2 ms int64" ]
+      "regatta.v1ext.HealthFinding",
+      [ "1 kind regatta.v1ext.HealthFinding.Kind"
+        "2 message string"
+        "3 endpoint string"
+        "4 table string"
+        "5 detail string" ]
+      "regatta.v1ext.HealthRequest", []
+      "regatta.v1ext.HealthResponse",
+      [ "1 verdict regatta.v1ext.HealthResponse.Verdict"
+        "2 sites repeated regatta.v1ext.SiteReport"
+        "3 nodes repeated regatta.v1ext.SiteNode"
+        "4 checked_nodes repeated uint64"
+        "5 tables repeated regatta.v1ext.TableHealth" ]
+      "regatta.v1ext.TableHealth",
+      [ "1 name string"
+        "2 leader uint64"
+        "3 fault string"
+        "4 revision optional uint64"
+        "5 db_bytes optional uint64"
+        "6 following regatta.v1.Following" ]
 
       "replication.v1.Meeting",
       [ "1 history_id bytes"
@@ -565,6 +593,25 @@ let private enums =
         "6 LEADER_UNREACHABLE"
         "7 REFUSED" ]
       "regatta.v1ext.SiteNode.State", [ "0 UNKNOWN"; "1 MEMBER"; "2 JOINING"; "3 LEAVING" ]
+      "regatta.v1ext.HealthResponse.Verdict", [ "0 UNKNOWN"; "1 HEALTHY"; "2 UNHEALTHY" ]
+      "regatta.v1ext.HealthFinding.Kind",
+      [ "0 OTHER"
+        "1 NO_MAJORITY"
+        "2 SITE_SILENT"
+        "3 LEADER_SITE_UNREACHABLE"
+        "4 NODE_UNREACHABLE"
+        "5 NOT_READY"
+        "6 DISK_LOW"
+        "7 DIVERGED"
+        "8 LAGGING"
+        "9 ACCESS"
+        "10 CERTIFICATE"
+        "11 BACKUP"
+        "12 SURPLUS_WRITES"
+        "13 LOST_WRITES"
+        "100 UNCHECKED"
+        "101 NO_REPORT"
+        "102 NOT_PERMITTED" ]
       "mvcc.v1.Compare.CompareResult", [ "0 EQUAL"; "1 GREATER"; "2 LESS"; "3 NOT_EQUAL" ]
       "mvcc.v1.Compare.CompareTarget", [ "0 VALUE"; "100 VERSION"; "101 CREATE"; "102 MOD" ]
       "mvcc.v1.Command.CommandType", [ "0 PUT"; "1 DELETE"; "2 DUMMY"; "3 PUT_BATCH"; "4 DELETE_BATCH"; "5 TXN"; "6 SEQUENCE" ]
@@ -606,6 +653,7 @@ let private services =
         "Nodes(regatta.v1ext.NodesRequest) -> regatta.v1ext.NodesResponse"
         "Surplus(regatta.v1ext.SurplusRequest) -> stream regatta.v1ext.SurplusResponse"
         "Sites(regatta.v1ext.SitesRequest) -> regatta.v1ext.SitesResponse"
+        "Health(regatta.v1ext.HealthRequest) -> regatta.v1ext.HealthResponse"
         "HotKeys(regatta.v1ext.HotKeysRequest) -> regatta.v1ext.HotKeysResponse" ]
       "regatta.v1ext.Backup",
       [ "Copy(stream regatta.v1ext.CopyRequest) -> stream regatta.v1ext.CopyResponse"

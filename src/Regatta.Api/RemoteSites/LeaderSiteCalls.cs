@@ -148,7 +148,7 @@ internal sealed class LeaderSiteCalls(ChannelSet leader)
     private static ServerException DoneElsewhere(ChannelRoute route) => new(
         ErrorKind.Unknown,
         $"the write was applied at a leader site that this site does not follow, at {route.Address.Authority}, and will not be read here; "
-        + "`regatta site status` shows what this site is waiting for",
+        + "`regatta status` shows what this site is waiting for",
         WriteOutcome.Applied);
 
     private static ServerException ReadFailed(RpcException e, ChannelRoute route, ForwardedCall call) =>
@@ -170,7 +170,7 @@ internal sealed class LeaderSiteCalls(ChannelSet leader)
                 return ServerError.Precondition(
                     $"the leader site at {route.Address.Authority} has the history {other:N}, and this site follows {call.History:N}: "
                     + "another leader site, or one that was recreated; nothing was written there; "
-                    + "`regatta site status` shows what this site is waiting for").ToException();
+                    + "`regatta status` shows what this site is waiting for").ToException();
             }
 
             // The table was recreated, or has given up what the session has seen. This node may not know that yet.

@@ -6,6 +6,7 @@ using Regatta.Replication.Watch;
 using Regatta.Server;
 using Regatta.Server.Admin;
 using Regatta.Server.Calls;
+using Regatta.Server.Health;
 using Regatta.Server.Members;
 using Regatta.Server.Monitoring;
 
@@ -16,7 +17,7 @@ namespace Regatta.Api.V1;
 /// promotion to leader site and diagnostics.
 /// </summary>
 internal sealed class SiteService(
-    TableMaintenance maintenance, Promotion promotion, NodeChanges changes, SiteReports reports, NodeStatus status)
+    TableMaintenance maintenance, Promotion promotion, NodeChanges changes, SiteReports reports, HealthCheck health, NodeStatus status)
     : Site.SiteBase
 {
     public override async Task<MoveLeaderResponse> MoveLeader(MoveLeaderRequest request, ServerCallContext context) => new()
@@ -54,6 +55,8 @@ internal sealed class SiteService(
 
     public override Task<SitesResponse> Sites(SitesRequest request, ServerCallContext context) =>
         reports.AllAsync(context.CancellationToken);
+
+    public override Task<HealthResponse> Health(HealthRequest request, ServerCallContext context) => health.RunAsync(GrpcCall.Of(context));
 
     public override Task<HotKeysResponse> HotKeys(HotKeysRequest request, ServerCallContext context) =>
         status.HotKeysAsync(GrpcCall.Of(context));

@@ -8,6 +8,7 @@ using Regatta.Server.Backups;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.FollowerSite;
+using Regatta.Server.Health;
 using Regatta.Server.History;
 using Regatta.Server.Imports;
 using Regatta.Server.LeaderSite;
@@ -118,6 +119,8 @@ internal static class ServerServices
             .AddAll(typeof(SiteInventory), typeof(PromotionCatchUp), typeof(GoHandover), typeof(GoComparison))
             .AddAll(
                 typeof(Readiness), typeof(NodeStatus), typeof(SiteReports), typeof(NodeTables), typeof(TableCopies), typeof(TableRestores))
+            .AddAll(typeof(SiteCheck), typeof(HealthCheck), typeof(LatestReports))
+            .AddSingleton(static parts => parts.Create<NodeCheck>(() => parts.Get<NodeCertificates>().Expiry))
             .AddSingleton(parts => parts.Create<LeaderPresence>(options.Groups.ElectionTimeout))
             .AddStartStep<IServiceProvider>(static (parts, _) =>
             {

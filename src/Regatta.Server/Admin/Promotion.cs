@@ -103,7 +103,7 @@ internal sealed partial class Promotion(
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {
-            throw deadline.Expired("this site may still become the leader site; `regatta site status` shows it");
+            throw deadline.Expired("this site may still become the leader site; `regatta status` shows it");
         }
         finally
         {
@@ -247,7 +247,7 @@ internal sealed partial class Promotion(
         if (outcome.Result is not ReplicatedResult begun)
             throw Failures.Proposal(outcome, deadline);
         if (!begun.IsApplied)
-            throw new ServerError(ErrorKind.Aborted, "the leader site has changed meanwhile; see `regatta site status`").ToException();
+            throw new ServerError(ErrorKind.Aborted, "the leader site has changed meanwhile; see `regatta status`").ToException();
         LogBegun(epoch.Number, epoch.Site, begun.Revision);
     }
 
@@ -276,7 +276,7 @@ internal sealed partial class Promotion(
         {
             throw ServerError.Precondition(
                 $"{lagging.Name} does not follow the leader site ({lagging.Following.State}): {lagging.Following.Reason}. "
-                    + "Wait until `regatta site status` shows no reason. If the leader site is lost, use --force: "
+                    + "Wait until `regatta status` shows no lag. If the leader site is lost, use --force: "
                     + "writes that only it has are given up").ToException();
         }
     }

@@ -27,6 +27,12 @@ internal sealed partial class BackupSchedule(
     /// <summary>Age of the data of the newest complete backup; time since this node's start if there is none. Thread-safe.</summary>
     public TimeSpan Age => time.GetUtcNow() - new DateTimeOffset(Volatile.Read(ref _newest), TimeSpan.Zero);
 
+    /// <summary>Whether <see cref="Age"/> is that of a backup. Thread-safe.</summary>
+    public bool HasBackup { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
+
+    /// <summary>Why the last attempt failed; null if it did not. Thread-safe.</summary>
+    public string? Failure { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
+
     /// <summary>Runs until it is cancelled. A storage that cannot be opened fails at once.</summary>
     public Task RunAsync(CancellationToken cancellationToken) =>
         RunAsync(BackupStorage.Open(_options.Storage, _options.EncryptionKeyFile, time), cancellationToken);
@@ -52,16 +58,22 @@ internal sealed partial class BackupSchedule(
         {
             TimeSpan left = await LeftAsync(backups, token);
             if (left > TimeSpan.Zero)
+            {
+                Failure = null;
                 return left < LongestPause ? left : LongestPause;
+            }
+
             CreatedBackup created = await backups.CreateAsync(tables, [], new Progress<BackupProgress>(), token);
             _lastOwn = created.Backup.Manifest.Created;
             LogCreated(created.Backup.Id, _options.Storage, created.Sent);
             if (_options.Keep > 0)
                 await backups.DeleteAsync((int)_options.Keep, onlyOfNodes: true, token);
+            Failure = null;
             return TimeSpan.Zero;
         }
         catch (Exception e) when (!token.IsCancellationRequested)
         {
+            Failure = e.Message;
             LogFailed(_options.Storage, e.Message);
             return RetryPause;
         }
@@ -76,6 +88,7 @@ internal sealed partial class BackupSchedule(
         if (last is null || await backups.NewestOfNodesAsync((ulong)catalogue.Group.Reader.Epoch.Number, token) is not { } newest)
             return (_lastOwn > _start ? _lastOwn + _options.Interval : _start + rank * turn) - time.GetUtcNow();
         Volatile.Write(ref _newest, newest.Manifest.AsOf.UtcTicks);
+        HasBackup = true;
         // A stale node would otherwise repeat its backup without a pause.
         bool isFresh = tables.IsFresherThan(_options.Interval);
         BackupManifest counted = (isFresh ? newest : last).Manifest;

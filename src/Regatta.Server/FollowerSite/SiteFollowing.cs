@@ -45,18 +45,21 @@ internal sealed class SiteFollowing(
     /// <summary>As the site's nodes see them.</summary>
     public async Task<FollowingResponse> AllAsync(CancellationToken deadline)
     {
+        long began = time.GetTimestamp();
         FollowingResponse reply = Local();
         if (!reply.IsFollower)
             return reply;
         var others = await rpc.AskOthersAsync(new NodeRequest { Following = new FollowingRequest() }, AskTimeout, deadline);
-        foreach (FollowedTable table in reply.Tables.Where(static table => table.Following.State == Following.Types.State.Elsewhere))
+        ILookup<string, FollowedTable> pulled = others.SelectMany(static other => other.Answer.Following?.Tables ?? [])
+            .Where(static table => table.Following.State != Following.Types.State.Elsewhere).ToLookup(static table => table.Name);
+        // The values have aged while this node waited for the slowest answer.
+        ulong waited = (ulong)Freshness.Milliseconds(time.GetElapsedTime(began));
+        foreach (FollowedTable table in reply.Tables)
         {
-            FollowedTable? puller = others.SelectMany(static other => other.Answer.Following?.Tables ?? [])
-                .FirstOrDefault(other => other.Name == table.Name && other.Following.State != Following.Types.State.Elsewhere);
-            if (puller is null)
-                continue;
-            table.Revision = puller.Revision;
-            table.Following = puller.Following;
+            if (table.Following.State == Following.Types.State.Elsewhere && pulled[table.Name].FirstOrDefault() is { } puller)
+                (table.Revision, table.Following) = (puller.Revision, puller.Following);
+            if (table.Following.HasStalenessMs)
+                table.Following.StalenessMs += waited;
         }
 
         return reply;

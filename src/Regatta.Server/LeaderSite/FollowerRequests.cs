@@ -7,7 +7,7 @@ using Regatta.Server.Access;
 using Regatta.Server.Admin;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Monitoring;
+using Regatta.Server.Health;
 using Regatta.Server.Routing;
 using Regatta.Server.Sites;
 using Regatta.Server.Staleness;

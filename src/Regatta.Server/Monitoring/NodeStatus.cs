@@ -67,13 +67,16 @@ internal sealed class NodeStatus(
         reply.Errors.AddRange(tables.Faults.Values.Select(static fault => fault.Message));
         reply.Errors.AddRange(readiness.Warnings());
         reply.Errors.AddRange(gossip.Warnings());
-        reply.Errors.AddRange(control.Policy.PendingRevocations.Select(static what =>
-            $"{what} was revoked at a former leader site, and is still valid, because no administrator would remain or because the site "
-            + "that knows it lacks the right 'promote': revoke it again, or grant it again"));
+        reply.Errors.AddRange(PendingRevocations());
         reply.Errors.AddRange(
             groups.Replaced.Where(static one => one.History.HasLostRevisions).Select(static one => Lost(one.Directory, one.History)));
         return reply;
     }
+
+    /// <summary>A warning for each token or rule that should no longer be valid. Not for callers with few rights.</summary>
+    public IEnumerable<string> PendingRevocations() => control.Policy.PendingRevocations.Select(static what =>
+        $"{what} was revoked at a former leader site, and is still valid, because no administrator would remain or because the site "
+        + "that knows it lacks the right 'promote': revoke it again, or grant it again");
 
     private static string GivenUp(string directory, ReplacedHistory history) => string.Create(
         CultureInfo.InvariantCulture,

@@ -45,11 +45,17 @@ internal sealed class Readiness(
     public int UnreachableNodes => groups.Site.Unreachable.Length;
 
     /// <summary>Warnings for the operator; writes are still accepted.</summary>
-    public IEnumerable<string> Warnings() => Disks
+    public IEnumerable<string> Warnings() => LowDisks().Concat(MissingTables());
+
+    /// <summary>A warning for each node of the site that is low on disk space.</summary>
+    public IEnumerable<string> LowDisks() => Disks
         .Where(static disk => disk.Level != DiskLevel.Normal)
-        .Select(static disk => $"node {disk.NodeId} is low on disk space: {disk.FreeBytes >> 20} MiB free, less than disk.low-water-bytes")
-        .Concat(arrivals.Missing.Where(table => arrivals.GraceLeft(table) <= TimeSpan.Zero).Take(MostNames).Select(static table =>
-            table.NotArrived + (table.Replaced is null ? "" : "; stale reads get the table from before the restore")));
+        .Select(static disk => $"node {disk.NodeId} is low on disk space: {disk.FreeBytes >> 20} MiB free, less than disk.low-water-bytes");
+
+    /// <summary>A warning for each table that has not arrived, and no longer keeps the node from being ready.</summary>
+    public IEnumerable<string> MissingTables() => arrivals.Missing
+        .Where(table => arrivals.GraceLeft(table) <= TimeSpan.Zero).Take(MostNames)
+        .Select(static table => table.NotArrived + (table.Replaced is null ? "" : "; stale reads get the table from before the restore"));
 
     /// <summary>Null: no such table.</summary>
     public bool? IsReady(string table)

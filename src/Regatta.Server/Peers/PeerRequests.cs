@@ -3,6 +3,7 @@ using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Catalogue;
 using Regatta.Server.FollowerSite;
+using Regatta.Server.Health;
 using Regatta.Server.Leases;
 using Regatta.Server.Members;
 using Regatta.Server.Monitoring;
@@ -16,7 +17,7 @@ namespace Regatta.Server.Peers;
 internal sealed class PeerRequests(
     SiteNodes nodes, NodeAddresses addresses, ServedTables tables, TableHashing hashing, SiteFollower follower, SiteFollowing following,
     FreshnessProbes probes, Lessor lessor, SiteReports reports, HotKeys hotKeys, TableArrivals arrivals, GoWrites goWrites,
-    ServerOptions options)
+    NodeCheck check, ServerOptions options)
 {
     private readonly PendingRequests _pending = new();
 
@@ -48,6 +49,7 @@ internal sealed class PeerRequests(
         { EtcdUrl: { } url } => new() { EtcdUrl = new() { Url = addresses.EtcdUrlOf(url.Table.ToStringUtf8()) } },
         { LeaseTime: { } leases } => new() { LeaseTime = await LeaseTimeAsync(leases, token) },
         { Sites: not null } => new() { Sites = reports.Local() },
+        { Health: not null } => new() { Health = check.Run() },
         { HotKeys: not null } => new() { HotKeys = hotKeys.Latest() },
         { Arrivals: { } groups } => new() { Arrivals = arrivals.Answer(groups) },
         { HoldWrites: { } hold } => Hold(hold.Holds),

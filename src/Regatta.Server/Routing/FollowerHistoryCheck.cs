@@ -16,7 +16,7 @@ internal sealed class FollowerHistoryCheck(
 {
     private const string RolledBack = "the leader site was restored from an older backup";
 
-    private const string NothingWritten = "nothing was written; `regatta site status` at this site shows what the table is waiting for";
+    private const string NothingWritten = "nothing was written; `regatta status` at this site shows what the table is waiting for";
 
     /// <summary>Refuses the write if the table never had that state.</summary>
     /// <exception cref="ServerException">The histories differ, or the check did not finish in time.</exception>

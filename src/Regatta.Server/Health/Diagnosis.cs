@@ -1,0 +1,58 @@
+using Regatta.Protocol.V1Ext;
+using static Regatta.Protocol.V1Ext.HealthFinding.Types;
+using static Regatta.Protocol.V1Ext.HealthResponse.Types;
+
+namespace Regatta.Server.Health;
+
+/// <summary>Draws one verdict from the reports of all sites. Pure functions.</summary>
+internal static class Diagnosis
+{
+    // Five reports are missing.
+    private const ulong SilentMilliseconds = 10_000;
+
+    public static bool IsSilent(SiteReport site) => !site.HasAgeMs || site.AgeMs > SilentMilliseconds;
+
+    /// <summary>The verdict, and the sites with the findings that hold now.</summary>
+    /// <param name="own">This site, checked just now.</param>
+    /// <param name="uptime">Of this node; reports take a few seconds to reach it.</param>
+    public static HealthResponse Of(SiteReport own, IReadOnlyList<SiteReport> others, TimeSpan uptime)
+    {
+        HealthResponse health = new() { Sites = { own.Clone() } };
+        bool lacksMajority = own.Findings.Any(static one => one.Kind == Kind.NoMajority);
+        // Reports of other follower sites come by way of the leader site.
+        bool lacksLeaderSite = !own.Leads && (!others.Any(static site => site.Leads && !IsSilent(site))
+            || own.Findings.Any(static one => one.Kind == Kind.LeaderSiteUnreachable));
+        if (!own.Leads && !others.Any(static site => site.Leads || !site.HasAgeMs))
+            health.Sites[0].Findings.Add(Findings.Of(Kind.Unchecked, "no report of the leader site has arrived"));
+
+        foreach (SiteReport site in others)
+        {
+            SiteReport judged = site.Clone();
+            judged.Findings.Clear();
+            bool isCutOff = lacksMajority || (lacksLeaderSite && !site.Leads);
+            judged.Findings.AddRange(IsSilent(site) ? [Silence(site, isCutOff, uptime)] : Reported(site));
+            health.Sites.Add(judged);
+        }
+
+        health.Verdict = health.Sites.SelectMany(static site => site.Findings).Min(static one => (Kind?)one.Kind) switch
+        {
+            null => Verdict.Healthy,
+            < Kind.Unchecked => Verdict.Unhealthy,
+            _ => Verdict.Unknown,
+        };
+        return health;
+    }
+
+    private static HealthFinding Silence(SiteReport site, bool isCutOff, TimeSpan uptime)
+    {
+        if (!site.HasAgeMs && uptime.TotalMilliseconds <= SilentMilliseconds)
+            return Findings.Of(Kind.NoReport, "its first report has not arrived yet");
+        return isCutOff
+            ? Findings.Of(Kind.NoReport, "its reports cannot reach this node")
+            : Findings.Of(Kind.SiteSilent, $"the {(site.Leads ? "leader site" : "site")} is down, cut off, or has lost its majority");
+    }
+
+    private static IEnumerable<HealthFinding> Reported(SiteReport site) => site.Endpoint.Length > 0
+        ? site.Findings
+        : Findings.Of(Kind.Other, site.Problems).Append(Findings.Of(Kind.Unchecked, "it runs an older version, which reports less"));
+}
