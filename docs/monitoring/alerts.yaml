@@ -35,7 +35,7 @@ groups:
           summary: "Site {{ $labels.site }} is serving stale data"
           description: >-
             The follower site is not keeping up with the leader site. Its clients are reading stale data, and their writes fail if
-            the leader site is unreachable. Run `regatta site status` to see which tables are affected and why.
+            the leader site is unreachable. Run `regatta status` to see which tables are affected and why.
           runbook: docs/how-to/operations.md#a-follower-site-lags
 
       - alert: RegattaTableIsMissing
@@ -48,7 +48,7 @@ groups:
           summary: "Table {{ $labels.table }} has not arrived at site {{ $labels.site }}"
           description: >-
             Reads from the table at this site fail or return data from before a restore, and the site can't back it up. A large
-            table may just need more time. Run `regatta site status` to check progress or see why it has stalled.
+            table may just need more time. Run `regatta table status` to check progress or see why it has stalled.
           runbook: docs/how-to/operations.md#a-follower-site-lags
 
       - alert: RegattaNodeNotReady
@@ -136,7 +136,7 @@ groups:
           summary: "Site {{ $labels.site }} still accepts tokens or rules that a former leader site revoked"
           description: >-
             The revocations could not be reapplied automatically, for example because that would remove the last administrator.
-            Run `regatta cluster status` to list them.
+            Run `regatta status` to list them.
           runbook: docs/how-to/security.md#after-a-forced-promotion
 
       - alert: RegattaCertificateExpires

@@ -5,6 +5,7 @@ using Regatta.Cli.Commands;
 using Regatta.Cli.Commands.Kv;
 using Regatta.Cli.Completion;
 using Regatta.Cli.Docs;
+using Regatta.Cli.Health;
 using Regatta.Cli.Input;
 using Regatta.Cli.Nodes;
 using Regatta.Cli.Running;
@@ -63,11 +64,11 @@ internal static class CommandLine
             DevCommand.Create(context),
             withNodeOptions ? NodeCommand.Create(NodeCommand.Leader, context) : NodeCommand.Bare(NodeCommand.Leader),
             withNodeOptions ? NodeCommand.Create(NodeCommand.Follower, context) : NodeCommand.Bare(NodeCommand.Follower),
+            StatusCommand.Create(common),
             KvCommands.Create(common),
             LeaseCommands.Create(common),
             LockCommand.Create(common),
             TableCommands.Create(common),
-            ClusterCommands.Create(common),
             SiteCommands.Create(common),
             SiteNodeCommands.Create(common),
             TopCommand.Create(common),

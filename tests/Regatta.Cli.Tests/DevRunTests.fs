@@ -104,7 +104,7 @@ let private twoSites =
                 Expect.equal wrong.Code ExitCode.Usage "no session"
                 Expect.stringContains wrong.Errors "is not a session: this is not a session token" "why"
                 Expect.stringContains wrong.Errors "use another file, or delete this one" "what to do"
-                let! status = Run.regatta [ "site"; "status"; "--endpoints"; follower; "-o"; "json" ]
+                let! status = Run.regatta [ "table"; "status"; "--endpoints"; follower; "-o"; "json" ]
                 Expect.equal (status.Code, status.Errors) (ExitCode.Ok, "") "it follows"
                 use rows = JsonDocument.Parse status.Output
 
@@ -112,12 +112,9 @@ let private twoSites =
                     [ for row in rows.RootElement.EnumerateArray() do
                           let text (name: string) = (row.GetProperty name).ToString()
 
-                          if text "table" = "default" then [ text "state"; text "revision"; text "leader_revision"; text "node" ] ]
+                          if text "table" = "default" then [ text "state"; text "revision"; text "leader_revision"; text "leader" ] ]
 
                 Expect.equal shown [ [ "following"; "6"; "6"; "1" ] ] "the table"
-                let! leads = Run.regatta [ "site"; "status"; "--endpoints"; leader ]
-                Expect.equal leads.Code ExitCode.Failed "a leader site follows nobody"
-                Expect.stringContains leads.Errors "use --endpoints with a node of a follower site" "what to do"
                 let nowhere = [ "--session"; Path.Combine(directory, "none", "session") ]
                 let! put = Run.regatta ([ "kv"; "put"; "--endpoints"; leader; "count"; "more" ] @ nowhere)
                 Expect.equal (put.Code, put.Output) (ExitCode.Ok, CommandOutput.lines [ "revision 7" ]) "the write is done"

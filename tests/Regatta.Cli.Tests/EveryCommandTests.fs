@@ -67,10 +67,9 @@ let private steps =
       "import finish", LeaderSite, "--from {etcd} --table import-{format}"
       "import verify", LeaderSite, "--from {etcd} --table import-{format}"
       "top", LeaderSite, "--once"
-      "cluster members", LeaderSite, ""
-      "cluster status", LeaderSite, ""
-      "cluster status", LeaderSite, "--config"
-      "cluster move-leader", LeaderSite, "--to 1"
+      "table status", LeaderSite, "--raft"
+      "table move-leader", LeaderSite, "--to 1"
+      "node config", LeaderSite, ""
       "node list", LeaderSite, ""
       "node add", Fake, "2=host-2:8445"
       "node remove", Fake, "2 --yes"
@@ -88,8 +87,8 @@ let private steps =
       "access token create", LeaderSite, "user-{format}"
       "access token delete", LeaderSite, "user-{format}"
       "access revoke", LeaderSite, "user-{format} default"
-      "site list", LeaderSite, ""
-      "site status", FollowerSite, ""
+      "status", LeaderSite, "--wait 50s"
+      "table status", FollowerSite, ""
       "site surplus", FollowerSite, ""
       "site promote", FollowerSite, ""
       "backup create", Stopped, "{dir}/from-disk --data-dir {node}"
@@ -98,9 +97,6 @@ let private steps =
 
 /// They run until Ctrl-C.
 let private endless = [ "kv watch"; "lock" ]
-
-/// They have exit code 1 while the follower site catches up with the steps before them.
-let private reportLag = [ "site list"; "site status" ]
 
 /// They may have nothing to print.
 let private mayBeSilent = [ "kv dump"; "top"; "site surplus"; "context set"; "context use"; "context delete" ]
@@ -146,10 +142,7 @@ let private isJson (text: string) =
 let private problem command format (result: Run.Result) =
     let lines = result.Output.Split('\n', StringSplitOptions.RemoveEmptyEntries)
 
-    let codes =
-        if command = "kv watch" && (format = "table" || format = "json") then [ ExitCode.Usage ]
-        elif List.contains command reportLag then [ ExitCode.Ok; ExitCode.Failed ]
-        else [ ExitCode.Ok ]
+    let codes = if command = "kv watch" && (format = "table" || format = "json") then [ ExitCode.Usage ] else [ ExitCode.Ok ]
 
     if not (List.contains result.Code codes) || result.Errors.Contains "this is a bug" then
         Some $"exit code {result.Code}: {result.Errors}"

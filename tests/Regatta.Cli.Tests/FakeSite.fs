@@ -55,8 +55,8 @@ type State() =
     member val Ends: WatchEnd | null = null with get, set
     /// The nodes' answers to TableHash.
     member val Hashes: NodeHash list = [] with get, set
-    /// The site's replication status; null: it is the leader site.
-    member val Following: FollowingResponse | null = null with get, set
+    /// The answer to a health check.
+    member val Health = HealthResponse()
 
     /// What each call of Nodes and ChangeNode sees; the last one stays.
     member val Nodes: SiteNode list list = [ [] ] with get, set
@@ -314,8 +314,6 @@ type ClusterService() =
         if request.Config then
             reply.Config <- WellKnownTypes.Struct()
             reply.Config.Fields["raft.node-id"] <- WellKnownTypes.Value.ForString "1"
-        else
-            reply.Errors.Add "table broken: its log has a hole"
 
         Task.FromResult reply
 
@@ -369,11 +367,13 @@ type SiteService(state: State) =
     override _.Following(_, _) =
         task {
             do! state.Enter("Following", ByteString.Empty)
+            return FollowingResponse()
+        }
 
-            return
-                match state.Following with
-                | null -> FollowingResponse()
-                | following -> following
+    override _.Health(_, _) =
+        task {
+            do! state.Enter("Health", ByteString.Empty)
+            return state.Health
         }
 
 [<NoEquality; NoComparison>]

@@ -79,9 +79,9 @@ let private leader =
                 let! tables = Run.at node.Site [ "table"; "list"; "-o"; "jsonl" ]
                 Expect.equal tables.Code ExitCode.Ok tables.Errors
                 Expect.equal (Regex.Matches(tables.Output, "\"name\":\"(flags|policies)\"").Count) 2 "the file's tables"
-                let! members = Run.at node.Site [ "cluster"; "members"; "-o"; "simple" ]
-                Expect.stringStarts members.Output "from-file\t1\t" "the file's name"
-                let! level = Run.at node.Site [ "cluster"; "status"; "--config"; "-o"; "simple" ]
+                let! members = Run.at node.Site [ "node"; "list"; "-o"; "simple" ]
+                Expect.stringContains members.Output "\tfrom-file\t" "the file's name"
+                let! level = Run.at node.Site [ "node"; "config"; "-o"; "simple" ]
                 Expect.stringContains level.Output "log-level\tERROR\n" "the environment's level"
                 // The data directory is one node's alone.
                 let! second =
@@ -183,14 +183,14 @@ let private site =
         withNode (fun site ->
             task {
                 let! _ = Run.at site [ "kv"; "put"; "a"; "1" ]
-                let! moved = Run.at site [ "cluster"; "move-leader"; "--to"; "1" ]
+                let! moved = Run.at site [ "table"; "move-leader"; "--to"; "1" ]
                 expectOutput [ "table default"; "leader 1" ] moved
                 let! newest = Run.at site [ "table"; "hash"; "-o"; "simple" ]
                 Expect.equal (newest.Code, newest.Errors) (ExitCode.Ok, "") "of the newest revision"
                 Expect.isTrue (Regex.IsMatch(newest.Output, "^1\t1\t[0-9a-f]{32}\t[0-9a-f]{32}\n$")) newest.Output
                 let! future = Run.at site [ "table"; "hash"; "--revision"; "2"; "--timeout"; "200ms" ]
                 Expect.equal future.Code ExitCode.Unreachable "a revision that does not come in time"
-                let! stranger = Run.at site [ "cluster"; "move-leader"; "--to"; "2" ]
+                let! stranger = Run.at site [ "table"; "move-leader"; "--to"; "2" ]
                 Expect.equal stranger.Code ExitCode.Failed "no such node"
                 Expect.equal stranger.Errors "regatta: node_id 2 is not a node of this site; its nodes are 1\n" "why"
             }))

@@ -25,7 +25,7 @@ let main argv =
               TableAndClusterTests.all
               ExitCodeTests.all
               Tier.medium BulkTests.all
-              SiteStatusTests.all
+              StatusTests.all
               SiteNodeTests.all
               Tier.medium DevTests.all
               DevRunTests.tests

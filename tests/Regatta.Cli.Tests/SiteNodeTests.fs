@@ -35,10 +35,10 @@ let all =
 
                   expectOutput
                       (lines
-                          [ "NODE   ADDRESS       STATE     VOTES   TABLES   CONNECTED"
-                            "1      host-1:8445   member    3       3        yes"
-                            "2      host-2:8445   member    3       3        yes"
-                            "4      host-4:8445   joining   0       3        no" ])
+                          [ "NODE   ADDRESS       STATE     VOTES   TABLES   CONNECTED   NAME     CLIENT URL"
+                            "1      host-1:8445   member    3       3        yes         node-1   http://127.0.0.1:8443"
+                            "2      host-2:8445   member    3       3        yes         -        -"
+                            "4      host-4:8445   joining   0       3        no          -        -" ])
                       shown
               })
 

@@ -85,51 +85,36 @@ let private tables =
                   Expect.equal unknown.Code ExitCode.Failed "no such table"
               })
 
-          testCaseTask "show the members and the status of the tables" (fun () ->
+          testCaseTask "show the Raft status of the tables, and the settings of the node" (fun () ->
               task {
                   use! site = start ()
-                  let! members = Run.at site [ "cluster"; "members" ]
+                  let! status = Run.at site [ "table"; "status"; "--raft" ]
 
                   expectOutput
-                      (lines [ "NAME     ID   CLIENT URLS             PEER URLS"; "node-1   1    http://127.0.0.1:8443   127.0.0.1:8445" ])
-                      members
-
-                  let! json = Run.at site [ "cluster"; "members"; "-o"; "json" ]
-
-                  expectOutput
-                      "[{\"name\":\"node-1\",\"id\":\"1\",\"client_urls\":[\"http://127.0.0.1:8443\"],\"peer_urls\":[\"127.0.0.1:8445\"]}]\n"
-                      json
-
-                  let! status = Run.at site [ "cluster"; "status" ]
-                  Expect.equal status.Code ExitCode.Failed "a table has a fault"
-                  Expect.equal status.Errors "regatta: table broken: its log has a hole\n" "the fault"
-
-                  Expect.equal
-                      status.Output
                       (lines
-                          [ "TABLE     LEADER   TERM   REVISION   FIRST INDEX   LAST INDEX   COMMITTED INDEX   APPLIED INDEX   DURABLE INDEX   LOG BYTES   DB BYTES"
-                            "default   1        3      7          4             13           12                11              9               4096        1234567" ])
-                      "the table"
+                          [ "TABLE     LEADER   TERM   FIRST INDEX   LAST INDEX   COMMITTED INDEX   APPLIED INDEX   DURABLE INDEX   LOG BYTES"
+                            "default   1        3      4             13           12                11              9               4096" ])
+                      status
 
-                  let! config = Run.at site [ "cluster"; "status"; "--config"; "-o"; "simple" ]
+                  let! config = Run.at site [ "node"; "config"; "-o"; "simple" ]
                   expectOutput "raft.node-id\t1\n" config
               })
 
           testCaseTask "move-leader prints the table and its new leader" (fun () ->
               task {
                   use! site = start ()
-                  let! moved = Run.at site [ "cluster"; "move-leader"; "--to"; "2" ]
+                  let! moved = Run.at site [ "table"; "move-leader"; "--to"; "2" ]
                   expectOutput (lines [ "table default"; "leader 2" ]) moved
-                  let! json = Run.at site [ "cluster"; "move-leader"; "-t"; "default"; "--to"; "3"; "-o"; "json" ]
+                  let! json = Run.at site [ "table"; "move-leader"; "-t"; "default"; "--to"; "3"; "-o"; "json" ]
                   expectOutput "{\"table\":\"default\",\"leader\":3}\n" json
                   Expect.sequenceEqual site.State.Calls [ "MoveLeader 2"; "MoveLeader 3" ] "what arrived"
-                  let! unknown = Run.at site [ "cluster"; "move-leader"; "-t"; "nope"; "--to"; "2" ]
+                  let! unknown = Run.at site [ "table"; "move-leader"; "-t"; "nope"; "--to"; "2" ]
                   Expect.equal unknown.Code ExitCode.Failed "no such table"
 
                   site.State.Fault <-
                       fun _ _ -> refuseWith StatusCode.InvalidArgument "node_id 7 is not a node of this site; its nodes are 1, 2, 3"
 
-                  let! stranger = Run.at site [ "cluster"; "move-leader"; "--to"; "7" ]
+                  let! stranger = Run.at site [ "table"; "move-leader"; "--to"; "7" ]
                   Expect.equal stranger.Code ExitCode.Failed "no such node"
                   Expect.equal stranger.Errors "regatta: node_id 7 is not a node of this site; its nodes are 1, 2, 3\n" "the node's words"
               }) ]

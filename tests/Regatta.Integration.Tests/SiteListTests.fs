@@ -1,4 +1,4 @@
-/// What the console and `regatta site list` get to know.
+/// What the console and `regatta status` get to know.
 module Regatta.Integration.Tests.SiteListTests
 
 open System

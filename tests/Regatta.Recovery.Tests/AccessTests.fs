@@ -231,7 +231,7 @@ let private revocations =
                 // The former leader site hears of the new one, but is stopped before it can give up its catalogue.
                 next.Link.Close()
                 leader.Launch()
-                do! untilPrints "no node of the leader site answers" (fun () -> tokens.Run(leader, "rotated", "site status"))
+                do! untilPrints "no node of the leader site answers" (fun () -> tokens.Run(leader, "rotated", "status --all"))
                 do! leader.Stop()
                 next.Link.LeadTo(Some next.Ports.Replication)
                 leader.Launch()
@@ -267,7 +267,7 @@ let private revocations =
                       "the table deleted +delete" ] do
                     Expect.isMatch surplus row "the surplus"
 
-                let! status = root next "cluster status"
+                let! status = root next "status --all"
                 Expect.isMatch (status.Output + status.Errors) "the token of root from .* is still valid" "the last administrator"
                 let! pending = pendingRevocations next
                 Expect.equal pending 1 "the metric of the alert"
@@ -294,7 +294,7 @@ let private firstRules =
             do! next.Start()
             do! next.Run "site promote --force --yes" |> succeeds
             leader.Launch()
-            do! untilPrints "this site keeps its own" (fun () -> tokens.Run(leader, "root", "site status"))
+            do! untilPrints "this site keeps its own" (fun () -> tokens.Run(leader, "root", "status --all"))
             let read = V1.KV.KVClient(leader.V1).RangeAsync(V1.RangeRequest(Table = table, Key = bytes "a"), patiently ())
             do! read.ResponseAsync |> expectStatus StatusCode.Unauthenticated "a stranger"
 

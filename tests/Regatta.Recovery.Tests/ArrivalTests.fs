@@ -97,7 +97,7 @@ let private firstFetch =
             site |> List.iter _.Launch()
 
             for node in site do
-                do! says node "cluster status" $"'default' {notArrived}: it has revision {early} of {last}"
+                do! says node "status --all" $"'default' {notArrived}: it has revision {early} of {last}"
                 do! isUnavailable "a read of etcd's API" (etcdRead node "always")
                 let request = V1.RangeRequest(Table = bytes "default", Key = bytes "always")
                 do! isUnavailable "a read" (V1.KV.KVClient(node.V1).RangeAsync(request, patiently ()).ResponseAsync)

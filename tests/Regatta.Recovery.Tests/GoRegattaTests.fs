@@ -282,7 +282,7 @@ let private move =
                 // Follow, and compare.
                 do! writers.GoOn("edge" :: clients)
                 do! Task.WhenAll [| for node in site -> node.Start() :> Task |]
-                let! _ = documented site.Head "site status"
+                let! _ = documented site.Head "table status"
                 let! compared = documented site.Head "site promote --from-go-regatta --dry-run"
                 Expect.stringContains compared "keys and values are equal at both sites" "the plan"
 

@@ -59,7 +59,7 @@ let private load =
             let count () = output (run "kv range --all --count-only --linearizable")
             let file = fleet.Path "records"
             File.WriteAllLines(file, [ for i in 1..10_000 -> $"{{\"key\": \"k{i}\", \"value\": \"v\"}}" ])
-            do! succeeds (run "cluster move-leader --to 1")
+            do! succeeds (run "table move-leader --to 1")
             let loading = run $"kv load {file}"
 
             do!

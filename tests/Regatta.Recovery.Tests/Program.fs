@@ -14,7 +14,9 @@ let private access = [ AccessTests.tests; SiteRightsTests.tests ]
 
 let private lastDisk = [ LastDiskTests.tests ]
 
+let private health = [ DiagnosisTests.tests; StatusTests.tests ]
+
 let private goRegatta = [ Tier.long GoRegattaTests.tests ]
 
 [<EntryPoint>]
-let main argv = TestEntry.run (testList "recovery" (revisions @ missingData @ commands @ access @ lastDisk @ goRegatta)) argv
+let main argv = TestEntry.run (testList "recovery" (revisions @ missingData @ commands @ access @ lastDisk @ health @ goRegatta)) argv

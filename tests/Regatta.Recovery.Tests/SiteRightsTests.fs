@@ -17,9 +17,9 @@ open Regatta.Server.Sites
 open Regatta.Testing
 open Regatta.Testing.Nodes
 
-let private tls (files: CertificateFiles) = [ "--tls.cert"; files.Certificate; "--tls.key"; files.Key; "--tls.ca"; files.Authorities ]
+let tls (files: CertificateFiles) = [ "--tls.cert"; files.Certificate; "--tls.key"; files.Key; "--tls.ca"; files.Authorities ]
 
-let private runAs (files: CertificateFiles) (node: Node) (line: string) =
+let runAs (files: CertificateFiles) (node: Node) (line: string) =
     node.Run $"{line} --cacert {files.Authorities} --cert {files.Certificate} --key {files.Key}"
 
 /// The status of every method of the replication port for an empty request.
@@ -67,7 +67,7 @@ let private rights =
             do! root standby "kv put a 1" |> succeeds
             let! forwarded = root edge "kv put a 2"
             Expect.stringContains forwarded.Errors "lacks the right 'forward'" "a write at a site that may only follow"
-            do! untilPrints "no follower site may be promoted" (fun () -> root home "cluster status")
+            do! untilPrints "no follower site may be promoted" (fun () -> root home "status --all")
 
             for line in [ "site promote"; "site promote --force --yes" ] do
                 let! refused = root standby line
@@ -112,7 +112,7 @@ let private rights =
                 Expect.equal reply.Epoch.Number 0UL $"the epoch after an announcement that is {why}"
 
             do! root home "kv put a 3" |> succeeds
-            let! status = root home "cluster status"
+            let! status = root home "status --all"
             Expect.stringContains (status.Output + status.Errors) "announces epoch 7" "the status"
             Expect.isFalse ((status.Output + status.Errors).Contains "no follower site may") "one may be promoted now"
 
@@ -141,7 +141,7 @@ let private rights =
             standby.Link.Close()
             home.Launch()
             home.Link.Close()
-            do! untilPrints "no node of the leader site answers" (fun () -> root home "site status")
+            do! untilPrints "no node of the leader site answers" (fun () -> root home "status --all")
         })
 
 let private authorities =
@@ -189,7 +189,7 @@ let private authorities =
             let! _ = changes.ResponseStream.MoveNext CancellationToken.None
 
             issued.Trust("follower", [ "next" ])
-            do! untilPrints "not signed by a trusted CA" (fun () -> run follower "site status")
+            do! untilPrints "not signed by a trusted CA" (fun () -> run follower "status --all")
 
             issued.Trust("site", [ "next" ])
 

@@ -49,7 +49,7 @@ internal static class BackupCommands
             if (node is null && created.Backup.Manifest.Created - created.Backup.Manifest.AsOf > StaleAfter)
                 run.Warn(
                     "the site is lagging or disconnected, so this backup may be missing recent "
-                        + "writes", "see data_time, and `regatta site status`");
+                        + "writes", "see data_time, and `regatta status`");
         });
     }
 

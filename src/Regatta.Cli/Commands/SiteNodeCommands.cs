@@ -1,7 +1,9 @@
 using System.CommandLine;
 using System.Globalization;
 using Regatta.Cli.Input;
+using Regatta.Cli.Output;
 using Regatta.Cli.Running;
+using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
@@ -16,14 +18,23 @@ internal static class SiteNodeCommands
     public static Command Create(CommonOptions common) =>
         common.Connected(new Command("node", "Add, remove and replace nodes in a running site.")
         {
-            MakeList(common), MakeAdd(common), MakeRemove(common), MakeReplace(common),
+            MakeList(common), NodeConfigCommand.Create(common), MakeAdd(common), MakeRemove(common), MakeReplace(common),
         });
 
     private static Command MakeList(CommonOptions common)
     {
         Command command = new(
             "list", "List the nodes of the site, and in how many of its tables each one votes. The catalogue counts as a table.");
-        return common.Runs(command, async (run, token) => await PrintAsync(run, await NodesAsync(run, token)));
+        return common.Runs(command, async (run, token) =>
+        {
+            SiteNode[] nodes = await NodesAsync(run, token);
+            Dictionary<string, Member> members = (await run.Client.Cluster.MembersAsync(token)).Members.ToDictionary(static one => one.Id);
+            await run.PrintRowsAsync([.. Columns, "name", "client_url"], nodes.Select(object?[] (node) =>
+            {
+                Member? member = members.GetValueOrDefault($"{node.NodeId}");
+                return [.. Row(node), member?.Name, member?.ClientURLs.FirstOrDefault()];
+            }));
+        });
     }
 
     private static Command MakeAdd(CommonOptions common)
@@ -150,15 +161,10 @@ internal static class SiteNodeCommands
             await Task.Delay(PollInterval, run.Context.Clock, token);
     }
 
-    private static Task PrintAsync(Invocation run, IEnumerable<SiteNode> nodes) => run.PrintRowsAsync(Columns, nodes.Select(
-        static object[] (node) => [node.NodeId, node.Address, Word(node.State), node.Votes, node.Tables, node.IsConnected ? "yes" : "no"]));
+    private static Task PrintAsync(Invocation run, IEnumerable<SiteNode> nodes) => run.PrintRowsAsync(Columns, nodes.Select(Row));
 
-    private static string Word(SiteNode.Types.State state) => state switch
-    {
-        SiteNode.Types.State.Joining => "joining",
-        SiteNode.Types.State.Leaving => "leaving",
-        _ => "member",
-    };
+    private static object[] Row(SiteNode node) =>
+        [node.NodeId, node.Address, StateWords.Of(node.State), node.Votes, node.Tables, node.IsConnected ? "yes" : "no"];
 
     /// <summary>What the operator has to do now.</summary>
     private static void Explain(NodeAddress node, IEnumerable<SiteNode> nodes, CommandContext context)

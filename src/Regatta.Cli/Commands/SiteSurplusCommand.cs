@@ -22,7 +22,7 @@ internal static class SiteSurplusCommand
             "Show writes that this site accepted or replicated, but later discarded because the current leader site did not have them, so "
                 + "that you can decide which to reapply. Changes to tables, access rules and tokens are listed under $catalogue. "
                 + "Revocations are reapplied automatically. The node keeps these writes until you delete the directory shown by `regatta "
-                + "cluster status`.")
+                + "status`.")
         {
             table,
         };

@@ -12,8 +12,8 @@ internal static class TableCommands
     public static Command Create(CommonOptions common) =>
         common.Connected(new Command("table", "Create, delete, list and revert tables, and compare them across nodes.")
         {
-            MakeCreate(common), MakeDelete(common), MakeList(common),
-            TableHashCommand.Create(common), TableRevertCommand.Create(common), MakeAdopt(common),
+            MakeCreate(common), MakeDelete(common), MakeList(common), TableStatusCommand.Create(common),
+            TableHashCommand.Create(common), TableRevertCommand.Create(common), MakeAdopt(common), MakeMoveLeader(common),
         });
 
     private static Command MakeCreate(CommonOptions common)
@@ -56,6 +56,18 @@ internal static class TableCommands
         {
             ListTablesResponse reply = await run.Client.Tables.ListAsync(token);
             await run.PrintRowsAsync(["name", "id"], reply.Tables.Select(table => (object[])[table.Name, table.Id]));
+        });
+    }
+
+    private static Command MakeMoveLeader(CommonOptions common)
+    {
+        ValueOption<ulong> to = new("--to", "NODE", "Id of the new leader; `regatta node list` shows the ids.") { Required = true };
+        Command command = new(
+            "move-leader", "Move the leadership of a table to another node, and wait until it leads.") { common.Table, to };
+        return common.Runs(command, async (run, token) =>
+        {
+            MoveLeaderResponse reply = await run.Client.Site.MoveLeaderAsync(run.Table, run.Get(to), token);
+            await run.PrintFieldsAsync(("table", run.Table), ("leader", reply.Leader));
         });
     }
 

@@ -4,9 +4,7 @@ using Regatta.Cli.Running;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary>
-/// <c>regatta version</c>: prints the version of this program. <c>regatta cluster status -o json</c> shows a node's version.
-/// </summary>
+/// <summary><c>regatta version</c>: prints the version of this program.</summary>
 internal static class VersionCommand
 {
     public static string Version { get; } =

@@ -30,7 +30,7 @@ internal static class ReferenceSections
         ## Output formats
 
         `-o` selects the format. The default is `simple` for the `kv` commands, and `table` for `table
-        list`, `cluster members` and `cluster status`.
+        list`, `node list` and `status`.
 
         | Format | |
         |---|---|

@@ -9,7 +9,7 @@ namespace Regatta.Cli.Output;
 
 /// <summary>
 /// Prints a command's result rows in the output format chosen with <c>-o</c>. A cell is text, an integer, a list of texts, or null
-/// (unknown). A column's name is its JSON field name and, in upper case, its heading.
+/// (unknown). A column's name is its JSON field name and, in upper case, its heading. In JSON, records may be nested.
 /// </summary>
 internal static class Records
 {
@@ -101,10 +101,16 @@ internal static class Records
             case ByteString bytes:
                 writer.WriteStringValue(Utf8.IsValid(bytes.Span) ? bytes.ToStringUtf8() : EscapedText.Of(bytes.Span));
                 break;
-            case IEnumerable<string> list:
+            case bool flag:
+                writer.WriteBooleanValue(flag);
+                break;
+            case IEnumerable<(string, object?)> fields:
+                WriteObject(writer, fields);
+                break;
+            case IEnumerable<object> list:
                 writer.WriteStartArray();
-                foreach (string item in list)
-                    writer.WriteStringValue(item);
+                foreach (object item in list)
+                    WriteValue(writer, item);
                 writer.WriteEndArray();
                 break;
             default:

@@ -10,6 +10,7 @@ internal static class ExitCode
     public const int Unreachable = 4;
     public const int OutcomeUnknown = 5;
     public const int Applied = 6;
+    public const int Unchecked = 7;
     public const int Interrupted = 130;
     public const int ClosedPipe = 141;
 
@@ -22,6 +23,7 @@ internal static class ExitCode
         (Unreachable, "No node was reachable or responded in time. Nothing was changed."),
         (OutcomeUnknown, "A write was sent, but the response was lost. The write may have been applied."),
         (Applied, "A write was applied, but a later step failed, as described in the message. Do not retry the write."),
+        (Unchecked, "`status` found no problem, but could not check everything. If it finds a problem, it exits with 1."),
         (Interrupted, "The command was interrupted by Ctrl-C or SIGTERM."),
         (ClosedPipe, "The output pipe was closed."),
     ];

@@ -1,0 +1,18 @@
+using System.CommandLine;
+using Regatta.Protocol.V1;
+
+namespace Regatta.Cli.Commands;
+
+/// <summary><c>regatta node config</c>: prints the settings of a running node.</summary>
+internal static class NodeConfigCommand
+{
+    public static Command Create(CommonOptions common) =>
+        common.Runs(new Command("config", "Print the settings of the node that answers, with secrets masked."), async (run, token) =>
+        {
+            StatusResponse reply = await run.Client.Cluster.StatusAsync(config: true, token);
+            await run.PrintRowsAsync(["option", "value"], (reply.Config?.Fields ?? [])
+                .OrderBy(static option => option.Key, StringComparer.Ordinal)
+                .Select(static object[] (option) =>
+                    [option.Key, option.Value.HasStringValue ? option.Value.StringValue : option.Value.ToString()]));
+        });
+}

@@ -1,0 +1,30 @@
+using System.Globalization;
+
+namespace Regatta.Cli.Health;
+
+/// <summary>Formats counts, ages and sizes for people.</summary>
+internal static class Amounts
+{
+    public static string Count(long count, string noun) => $"{count} {noun}{(count == 1 ? "" : "s")}";
+
+    /// <summary>Rounded up, so that an upper bound remains one.</summary>
+    public static string Age(ulong milliseconds) => (milliseconds / 1000.0) switch
+    {
+        < 1 => $"{milliseconds}ms",
+        < 120 and var seconds => RoundedUp(seconds, "s"),
+        < 2 * 3600 and var seconds => RoundedUp(seconds / 60, "m"),
+        < 48 * 3600 and var seconds => RoundedUp(seconds / 3600, "h"),
+        var seconds => RoundedUp(seconds / (24 * 3600), "d"),
+    };
+
+    public static string Bytes(ulong bytes) => bytes switch
+    {
+        < 1 << 10 => $"{bytes} B",
+        < 1 << 20 => RoundedUp((double)bytes / (1 << 10), " KiB"),
+        < 1 << 30 => RoundedUp((double)bytes / (1 << 20), " MiB"),
+        _ => RoundedUp((double)bytes / (1 << 30), " GiB"),
+    };
+
+    private static string RoundedUp(double value, string unit) =>
+        Math.Round(value, value < 10 ? 1 : 0, MidpointRounding.ToPositiveInfinity).ToString(CultureInfo.InvariantCulture) + unit;
+}

@@ -1,0 +1,116 @@
+using System.CommandLine;
+using Regatta.Cli.Commands;
+using Regatta.Cli.Input;
+using Regatta.Cli.Output;
+using Regatta.Cli.Running;
+using Regatta.Client;
+using Regatta.Protocol.V1Ext;
+using static Regatta.Protocol.V1Ext.HealthResponse.Types;
+
+namespace Regatta.Cli.Health;
+
+/// <summary><c>regatta status</c>: says whether all sites are healthy, and what to do if they are not.</summary>
+internal sealed class StatusCommand(Invocation run, NextSteps steps, bool showsAll)
+{
+    private const string ClearScreen = "\e[H\e[2J";
+
+    private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(250);
+
+    public static Command Create(CommonOptions common)
+    {
+        Flag all = new("--all", "List every problem, site and table, even if they do not fit on one screen.");
+        ValueOption<string?> wait = new("--wait", "DURATION", "Wait up to this long for everything to be healthy, then print the status.");
+        Flag watch = new("--watch", "Repeat every second, until Ctrl-C.", "-w");
+        Command command = new(
+            "status",
+            "Check sites, nodes, tables, replication, backups and certificates. Exits with 0 if all are healthy, "
+                + "1 if there is a problem, 4 if no node answers, and 7 if something could not be checked.") { all, wait, watch };
+        return common.Runs(common.Connected(command), (run, token) =>
+        {
+            StatusCommand status = new(run, new NextSteps(run.Parsed, common), run.Get(all));
+            return (run.Get(watch), run.Get(wait)) switch
+            {
+                (true, null) => status.WatchAsync(token),
+                (true, _) => throw CommandException.Usage("--wait and --watch cannot be combined", "use one of them"),
+                (false, var limit) => status.CheckAsync(limit is null ? TimeSpan.Zero : Duration.Parse(limit, "--wait"), token),
+            };
+        });
+    }
+
+    private static bool IsUnanswered(RegattaException e) => e.Kind is FailureKind.Unreachable or FailureKind.TimedOut;
+
+    /// <summary>Waiting does not give the caller more rights.</summary>
+    private static bool CanImprove(HealthResponse health) =>
+        health.Sites.SelectMany(static site => site.Findings).Any(static one => one.Kind != HealthFinding.Types.Kind.NotPermitted);
+
+    private async Task<int> CheckAsync(TimeSpan patience, CancellationToken token)
+    {
+        HealthResponse health = await WaitAsync(patience, token);
+        await PrintAsync(health);
+        return health.Verdict switch
+        {
+            Verdict.Healthy => ExitCode.Ok,
+            Verdict.Unhealthy => ExitCode.Failed,
+            _ => ExitCode.Unchecked,
+        };
+    }
+
+    private async Task<HealthResponse> WaitAsync(TimeSpan patience, CancellationToken token)
+    {
+        TimeProvider clock = run.Context.Clock;
+        long began = clock.GetTimestamp();
+        while (true)
+        {
+            try
+            {
+                HealthResponse health = await run.Client.Site.HealthAsync(token);
+                if (!CanImprove(health) || clock.GetElapsedTime(began) >= patience)
+                    return health;
+            }
+            catch (RegattaException e) when (IsUnanswered(e) && clock.GetElapsedTime(began) < patience)
+            {
+                // The nodes may still be starting.
+            }
+
+            await Task.Delay(PollInterval, clock, token);
+        }
+    }
+
+    private async Task<int> WatchAsync(CancellationToken token)
+    {
+        await run.RepeatAsync(ShowAsync, token);
+        return ExitCode.Ok;
+
+        async Task ShowAsync()
+        {
+            try
+            {
+                HealthResponse health = await run.Client.Site.HealthAsync(token);
+                await ClearAsync();
+                await PrintAsync(health);
+            }
+            catch (RegattaException e) when (IsUnanswered(e))
+            {
+                // The last verdict no longer holds.
+                await ClearAsync();
+                run.Warn(e.Message);
+            }
+        }
+    }
+
+    private Task ClearAsync() => run.Format(OutputFormat.Table) == OutputFormat.Table
+        ? run.Context.PrintLineAsync(run.Context.OutputIsTerminal ? ClearScreen : "")
+        : Task.CompletedTask;
+
+    private Task PrintAsync(HealthResponse health)
+    {
+        StatusView view = new(health, steps);
+        return run.Format(OutputFormat.Table) switch
+        {
+            OutputFormat.Table => run.Context.PrintAsync(
+                output => new StatusScreen(view, output, showsAll, run.Context.Clock.GetUtcNow()).Write()),
+            OutputFormat.Simple => run.Context.PrintAsync(output => StatusRecords.WriteLines(view, output)),
+            _ => run.PrintFieldsAsync(StatusRecords.Document(view)),
+        };
+    }
+}

@@ -1,0 +1,103 @@
+using System.Text;
+using Regatta.Cli.Output;
+using Regatta.Protocol.V1;
+using Regatta.Protocol.V1Ext;
+using static Regatta.Protocol.V1Ext.HealthResponse.Types;
+
+namespace Regatta.Cli.Health;
+
+/// <summary>The output of <c>regatta status</c> for people. Long lists are cut after their worst entries, to fit on one screen.</summary>
+internal sealed class StatusScreen(StatusView view, OutputSink output, bool showsAll, DateTimeOffset now)
+{
+    private const int MostProblems = 5;
+    private const int MostUnchecked = 2;
+    private const int MostSites = 8;
+    private const int MostTables = 5;
+    private const string Unknown = "?";
+
+    public void Write()
+    {
+        FindingView[] problems = [.. view.Findings.Where(static one => one.IsProblem)];
+        HealthResponse health = view.Health;
+        output.WriteLine(health.Verdict switch
+        {
+            Verdict.Healthy => $"Healthy: {Amounts.Count(health.Sites.Count, "site")}, "
+                + $"{Amounts.Count(health.Sites.Sum(static site => site.Nodes), "node")}, {Amounts.Count(health.Tables.Count, "table")}.",
+            Verdict.Unhealthy => $"Unhealthy: {Amounts.Count(problems.Length, "problem")}.",
+            _ => "Unknown: no problem was found, but not everything could be checked.",
+        });
+        WriteFindings("PROBLEMS", problems, MostProblems);
+        WriteFindings("NOT CHECKED", [.. view.Findings.Where(static one => !one.IsProblem)], MostUnchecked);
+        WriteTable(["site", "role", "state", "nodes", "staleness", "lag", "backup", "certificates"], view.Sites.Select(Row), MostSites);
+        WriteTable(["node", "address", "state", "leads"], health.Nodes.Select(Row), health.Nodes.Count);
+        WriteTable(["table", "state", "revision", "size", "leader", "staleness"], WorstFirst(health.Tables).Select(Row), MostTables);
+    }
+
+    /// <summary>Among tables that are equally well, to the second, the largest come first.</summary>
+    private static IEnumerable<TableHealth> WorstFirst(IEnumerable<TableHealth> tables) => tables.OrderByDescending(static table =>
+        (table.Fault.Length > 0, table.Leader == 0, table.Following is { State: not Following.Types.State.Following },
+            table.Following?.StalenessMs / 1000, table.DbBytes));
+
+    private static object?[] Row(TableHealth table) =>
+    [
+        table.Name, StateWords.Of(table), table.HasRevision ? table.Revision : Unknown,
+        table.HasDbBytes ? Amounts.Bytes(table.DbBytes) : Unknown, table.Leader > 0 ? table.Leader : null,
+        table.Following is not { } following ? null : following.HasStalenessMs ? Amounts.Age(following.StalenessMs) : Unknown,
+    ];
+
+    private static string Backup(SiteView site) => site.Report switch
+    {
+        { HasBackupAgeMs: true } => $"{Amounts.Age(site.Report.BackupAgeMs)} old",
+        { SchedulesBackups: true } => "none found",
+        _ => site.HasReported ? "not scheduled" : Unknown,
+    };
+
+    private string Certificates(SiteView site) => (site.CertificateExpiry - now) switch
+    {
+        null => site.HasReported ? "none" : Unknown,
+        { Ticks: <= 0 } => "expired",
+        { Days: 0 } left => $"{left.Hours}h left",
+        { } left => $"{left.Days}d left",
+    };
+
+    private object?[] Row(SiteNode node) =>
+        [node.NodeId, node.Address.Length > 0 ? node.Address : null, view.StateOf(node), view.TablesLedBy(node)];
+
+    private object?[] Row(SiteView site) =>
+    [
+        site.Report.Name + (site.IsHere ? " (here)" : ""), site.Role ?? Unknown, site.State,
+        site.NodesConnected is { } connected ? $"{connected}/{site.Report.Nodes}" : Unknown,
+        site.Report.Leads ? null : site.StalenessMs is { } staleness ? Amounts.Age(staleness) : Unknown,
+        site.Report.Leads ? null : site.BehindBytes is { } lag ? Amounts.Bytes(lag) : Unknown,
+        Backup(site), Certificates(site),
+    ];
+
+    private void WriteFindings(string heading, FindingView[] findings, int most) => WriteSection(findings, most, shown =>
+    {
+        output.WriteLine(heading);
+        foreach (FindingView one in shown)
+        {
+            string since = one is { Finding.Kind: HealthFinding.Types.Kind.SiteSilent, Site.HasAgeMs: true }
+                ? $" (last report {Amounts.Age(one.Site.AgeMs)} ago)"
+                : "";
+            WriteEscaped($"* {one.Site.Name}: {one.Message}{since}");
+            WriteEscaped($"  {one.Next.Advice}: {one.Next.Command}");
+        }
+    });
+
+    private void WriteTable(string[] columns, IEnumerable<object?[]> rows, int most) =>
+        WriteSection(rows.ToArray(), most, shown => Records.Write(output, OutputFormat.Table, columns, shown));
+
+    private void WriteSection<T>(T[] entries, int most, Action<T[]> write)
+    {
+        if (entries.Length == 0)
+            return;
+        int count = showsAll ? entries.Length : Math.Min(most, entries.Length);
+        output.WriteLine("");
+        write(entries[..count]);
+        if (count < entries.Length)
+            output.WriteLine($"... and {entries.Length - count} more (--all lists them)");
+    }
+
+    private void WriteEscaped(string line) => output.WriteLine(EscapedText.Of(Encoding.UTF8.GetBytes(line)));
+}

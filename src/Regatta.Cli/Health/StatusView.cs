@@ -1,0 +1,83 @@
+using Regatta.Cli.Output;
+using Regatta.Protocol.V1Ext;
+using static Regatta.Protocol.V1Ext.HealthFinding.Types;
+
+namespace Regatta.Cli.Health;
+
+/// <summary>A finding of one site, with what to do about it.</summary>
+internal sealed record FindingView(SiteReport Site, HealthFinding Finding, (string Advice, string Command) Next)
+{
+    public bool IsProblem => Finding.Kind < Kind.Unchecked;
+
+    public string Message => Finding.Detail.Length > 0 ? $"{Finding.Message} ({Finding.Detail})" : Finding.Message;
+}
+
+/// <summary>What is known of a site now. A figure is null if it is unknown, or if the last report is too old to vouch for it.</summary>
+internal sealed record SiteView(SiteReport Report, bool IsHere)
+{
+    /// <summary>The most urgent finding; null: there is none.</summary>
+    public Kind? Worst { get; } = Report.Findings.Min(static one => (Kind?)one.Kind);
+
+    public bool IsCurrent => Worst is not (Kind.SiteSilent or Kind.NoReport);
+
+    /// <summary>Whether the site has ever said which backups and certificates it has.</summary>
+    public bool HasReported => Report.Endpoint.Length > 0;
+
+    public string? Role => Report.Leads ? "leader" : Report.HasAgeMs ? "follower" : null;
+
+    public string State => Worst switch
+    {
+        null => StateWords.Ok,
+        Kind.SiteSilent => "silent",
+        < Kind.Unchecked => "unhealthy",
+        _ => "unknown",
+    };
+
+    public uint? NodesConnected => IsCurrent ? Report.NodesConnected : null;
+
+    public ulong? StalenessMs => Report is { Leads: false, HasStalenessMs: true } ? Report.StalenessMs : null;
+
+    /// <summary>A site knows what it lacks only while it hears from the leader site.</summary>
+    public ulong? BehindBytes =>
+        IsCurrent && !Report.Leads && Report.Stalest.All(static table => table.Following is { BehindBytes: > 0, Reason: "" })
+            ? Report.BehindBytes
+            : null;
+
+    public DateTimeOffset? CertificateExpiry => Report.HasCertificateExpiryMs
+        ? DateTimeOffset.FromUnixTimeMilliseconds(
+            Math.Clamp(Report.CertificateExpiryMs, 0, DateTimeOffset.MaxValue.ToUnixTimeMilliseconds()))
+        : null;
+}
+
+/// <summary>Prepares a health check for all output formats.</summary>
+internal sealed class StatusView
+{
+    public StatusView(HealthResponse health, NextSteps steps)
+    {
+        Health = health;
+        Sites = [.. health.Sites.Select(static (site, index) => new SiteView(site, IsHere: index == 0))
+            .OrderBy(static site => (!site.IsHere, !site.Report.Leads, site.Worst is null, site.Worst))];
+        Findings = [.. Sites
+            .SelectMany(
+                static site => site.Report.Findings,
+                (site, finding) => new FindingView(site.Report, finding, steps.For(finding, site.Report, site.IsHere)))
+            .OrderBy(static one => one.Finding.Kind)];
+    }
+
+    public HealthResponse Health { get; }
+
+    /// <summary>The site that answered, the leader site, then the worst first.</summary>
+    public IReadOnlyList<SiteView> Sites { get; }
+
+    /// <summary>Of all sites, the most urgent first.</summary>
+    public IReadOnlyList<FindingView> Findings { get; }
+
+    public string StateOf(SiteNode node) => node switch
+    {
+        { IsConnected: false } => "unreachable",
+        { State: not SiteNode.Types.State.Member } => StateWords.Of(node.State),
+        _ => Health.CheckedNodes.Contains(node.NodeId) ? "up" : "unknown",
+    };
+
+    public int TablesLedBy(SiteNode node) => Health.Tables.Count(table => table.Leader == node.NodeId);
+}

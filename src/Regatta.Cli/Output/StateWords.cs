@@ -1,0 +1,23 @@
+using System.Text.Json;
+using Regatta.Protocol.V1;
+using Regatta.Protocol.V1Ext;
+
+namespace Regatta.Cli.Output;
+
+/// <summary>Names the states of the API. Each name is one word, so that awk finds the columns after it.</summary>
+internal static class StateWords
+{
+    public const string Ok = "ok";
+
+    /// <summary>For example, <c>catching_up</c>.</summary>
+    public static string Of(Enum state) => JsonNamingPolicy.SnakeCaseLower.ConvertName(state.ToString());
+
+    public static string Of(TableHealth table) => table switch
+    {
+        { Fault.Length: > 0 } => "unavailable",
+        { Leader: 0 } => "no_leader",
+        { Following: null } => Ok,
+        { Following.State: Following.Types.State.Elsewhere } => "no_puller",
+        _ => Of(table.Following.State),
+    };
+}
