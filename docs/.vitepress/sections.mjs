@@ -13,6 +13,7 @@ export const sections = {
   },
   'How-to guides': {
     'docs/how-to/dotnet.md': '.NET',
+    'docs/how-to/http.md': 'HTTP and curl',
     'docs/how-to/etcd.md': 'etcd clients',
     'docs/how-to/etcd-programs.md': "Patroni, Vault and others",
     'docs/how-to/import-etcd.md': 'Migrate from etcd',

@@ -32,6 +32,17 @@ public readonly struct KeyRange
 
     public static KeyRange Interval(ReadOnlyMemory<byte> start, ReadOnlyMemory<byte> end) => new(start, end, KeyRangeKind.Interval);
 
+    /// <summary>All keys that start with the prefix. No key is empty, so the empty prefix starts at a zero byte.</summary>
+    public static KeyRange WithPrefix(ReadOnlyMemory<byte> prefix)
+    {
+        int last = prefix.Span.LastIndexOfAnyExcept((byte)0xFF);
+        if (last < 0)
+            return From(prefix.IsEmpty ? new byte[1] : prefix);
+        byte[] end = prefix[..(last + 1)].ToArray();
+        end[last]++;
+        return Interval(prefix, end);
+    }
+
     /// <summary>
     /// The encoding in requests: without a range end one key; a range end of a single zero byte means "all keys from here on".
     /// </summary>
@@ -59,7 +70,7 @@ public readonly struct KeyRange
     }
 
     /// <summary>The part of the range from a key on.</summary>
-    internal KeyRange StartingAt(ReadOnlyMemory<byte> start) => Kind == KeyRangeKind.From ? From(start) : Interval(start, End);
+    public KeyRange StartingAt(ReadOnlyMemory<byte> start) => Kind == KeyRangeKind.From ? From(start) : Interval(start, End);
 }
 
 /// <summary>The form of a key range: one key, all keys from a start key on, or a half-open interval.</summary>

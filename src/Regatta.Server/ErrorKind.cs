@@ -61,4 +61,7 @@ internal enum ErrorKind
     /// <summary>No rule gives the client a right that the call needs.</summary>
     RightMissing = 119,
     WrongPassword = 120,
+
+    /// <summary>The key is not in the state that a conditional request expects.</summary>
+    ConditionFailed = 121,
 }

@@ -5,6 +5,7 @@ open System.Collections.Generic
 open Expecto
 open FsCheck.FSharp
 open Regatta.Node.Options
+open Regatta.Server.Options
 open Regatta.Testing
 
 let private apply (settings: (string * string) list) = Nodes.outcome (("data-dir", "/tmp/x") :: settings)

@@ -183,6 +183,8 @@ let private json =
 
                 let! stranger = read None
                 Expect.equal stranger 401 "without"
+                use! plain = http.GetAsync($"{node.Node.RestAddress}/v1/kv/t/a")
+                Expect.equal (int plain.StatusCode) 401 "without, at /v1/kv"
                 let! guess = read (Some "guessed")
                 Expect.equal guess 401 "with one that nobody has"
                 use channels = channels node.Node.ApiAddress (certificates.Store(Some "client", "ca"))

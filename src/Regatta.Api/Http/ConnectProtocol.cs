@@ -1,5 +1,4 @@
 using System.Buffers.Binary;
-using System.Net;
 using System.Text;
 using System.Text.Json;
 using Google.Protobuf;
@@ -7,7 +6,6 @@ using Grpc.Core;
 using Microsoft.AspNetCore.Http;
 using Regatta.Api.Messages;
 using Regatta.Server;
-using Regatta.Server.Options;
 
 namespace Regatta.Api.Http;
 
@@ -20,9 +18,6 @@ internal sealed class ConnectProtocol : IJsonProtocol
     private const string StreamType = "application/connect+json";
     private const int FrameHeader = 5;
     private const byte LastFrame = 2;
-
-    private static readonly ServerError Rebound = new(ErrorKind.PermissionDenied,
-        "call this port as localhost, or by an IP address: a web page may have given its own name to this machine");
 
     private static readonly ServerError BadFrame =
         ServerError.Invalid("a message must come after a zero byte and its length in four bytes, big endian");
@@ -37,8 +32,8 @@ internal sealed class ConnectProtocol : IJsonProtocol
 
     public ServerError? Objection(HttpContext http, bool isStream)
     {
-        if (IsRebound(http))
-            return Rebound;
+        if (HttpAdmission.CheckHost(http) is { } rebound)
+            return rebound;
         // Browsers ask before they send this type to another site, and are refused.
         string type = isStream ? StreamType : HttpBodies.Json;
         return http.Request.ContentType?.Split(';')[0].Trim() == type ? null : ServerError.Invalid($"content-type must be {type}");
@@ -80,11 +75,6 @@ internal sealed class ConnectProtocol : IJsonProtocol
                 .ToDictionary(static same => same.Key, static same => same.Select(Text).ToArray());
         return WriteFrameAsync(http, LastFrame, JsonSerializer.Serialize(end), http.RequestAborted);
     }
-
-    // A page of another site could have its own name resolved to this machine, and then call with the rights of a local user.
-    private static bool IsRebound(HttpContext http) =>
-        !http.Request.IsHttps && http.Connection.LocalIpAddress is { } local && IPAddress.IsLoopback(local)
-            && !HostPort.IsLoopback(http.Request.Host.Host) && !IPAddress.TryParse(http.Request.Host.Host, out _);
 
     private static Dictionary<string, string> Fields(RpcException error) => new()
     {

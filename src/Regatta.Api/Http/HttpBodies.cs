@@ -3,8 +3,6 @@ using System.IO.Pipelines;
 using System.Text;
 using Grpc.Core;
 using Microsoft.AspNetCore.Http;
-using Regatta.Api.Messages;
-using Regatta.Server;
 
 namespace Regatta.Api.Http;
 
@@ -34,7 +32,7 @@ internal static class HttpBodies
         }
         catch (BadHttpRequestException e)
         {
-            throw ServerError.Invalid(e.Message).ToRpcException();
+            throw new RpcException(new Status(StatusCode.InvalidArgument, e.Message, e));
         }
     }
 

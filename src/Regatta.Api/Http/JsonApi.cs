@@ -29,11 +29,6 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
     /// <summary>A double holds every integer of so many digits.</summary>
     private const int ExactDigits = 15;
 
-    private static readonly ServerError NoName = new(
-        ErrorKind.Unauthenticated,
-        "this port does not ask for your certificate: send a token, `authorization: Bearer TOKEN`; "
-            + "`regatta access token create NAME` makes one");
-
     private readonly Dictionary<string, RequestDelegate> _methods = new(StringComparer.Ordinal);
 
     /// <inheritdoc/>
@@ -149,7 +144,7 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
     private void Admit(JsonCall call)
     {
         if (needsName && !access.CallerOf(new GrpcCall(port, call)).IsKnown)
-            throw NoName.ToRpcException();
+            throw HttpAdmission.NoName.ToRpcException();
     }
 
     /// <exception cref="RpcException">INVALID_ARGUMENT: it is no such message.</exception>

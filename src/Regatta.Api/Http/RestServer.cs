@@ -1,6 +1,5 @@
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Http;
-using Microsoft.AspNetCore.Routing;
 using Microsoft.AspNetCore.Server.Kestrel.Core;
 using Microsoft.Extensions.Logging;
 using Regatta.Api.Messages;
@@ -19,14 +18,15 @@ namespace Regatta.Api.Http;
 /// not affect readiness.
 /// </param>
 /// <param name="Metrics">Answers /metrics.</param>
-internal sealed record RestHandlers(Readiness Readiness, Func<string> Stalest, RequestDelegate Metrics, JsonApi Json);
+/// <param name="Kv">Answers /v1/.</param>
+internal sealed record RestHandlers(Readiness Readiness, Func<string> Stalest, RequestDelegate Metrics, JsonApi Json, RequestDelegate Kv);
 
 /// <summary>
 /// Builds the HTTP/1.1 server for operators and their tools: health checks and metrics as plain text, the web console, and the JSON API.
 /// </summary>
 internal static class RestServer
 {
-    private static readonly ServerError Starting = new(ErrorKind.Unavailable, "the node is starting; /readyz says what it waits for");
+    public static readonly ServerError Starting = new(ErrorKind.Unavailable, "the node is starting; /readyz says what it waits for");
 
     /// <param name="tls">Null: none.</param>
     /// <param name="handlers">Returns null while the node is starting.</param>
@@ -34,7 +34,7 @@ internal static class RestServer
     /// <param name="mapMore">Adds further routes.</param>
     public static WebServer Build(
         ListenAddress address, TlsPort? tls, TimeSpan readTimeout, Func<RestHandlers?> handlers, Func<string> notStarted,
-        Action<IEndpointRouteBuilder> mapMore, ClientConnections connections, ILoggerFactory loggers)
+        Action<WebApplication> mapMore, ClientConnections connections, ILoggerFactory loggers)
     {
         WebApplication application = WebServer.NewBuilder(address, tls, HttpProtocols.Http1, connections, loggers, limits =>
         {

@@ -32,6 +32,7 @@ internal static class EtcdErrors
         [ErrorKind.IdentityRefused] = new(StatusCode.Unauthenticated, "etcdserver: invalid auth token"),
         [ErrorKind.RightMissing] = new(StatusCode.PermissionDenied, "etcdserver: permission denied"),
         [ErrorKind.WrongPassword] = new(StatusCode.InvalidArgument, "etcdserver: authentication failed, invalid user ID or password"),
+        [ErrorKind.ConditionFailed] = null,
     }.ToFrozenDictionary();
 
     /// <summary>Why a watch was cancelled. Clients compare the refusals of access with the text that Go gives a gRPC status.</summary>

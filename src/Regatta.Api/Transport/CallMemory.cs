@@ -68,8 +68,12 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
     public static CallMemory Of(ServerCallContext context) => (CallMemory)context.GetHttpContext().Features.Get<IRequestBodyPipeFeature>()!;
 
     /// <summary>The size of a message that is counted by itself; 0: it is small.</summary>
-    public static long LargeSize<T>(T message) => message is IMessage known
-        && known.CalculateSize() + ((known as IHasEncodedFields)?.EncodedFields.Length ?? 0) is > Least and var bytes ? bytes : 0;
+    public static long LargeSize<T>(T message) => message switch
+    {
+        IMessage known => known.CalculateSize() + ((known as IHasEncodedFields)?.EncodedFields.Length ?? 0),
+        IPlainReply plain => plain.Bytes,
+        _ => 0,
+    } is > Least and var bytes ? bytes : 0;
 
     /// <summary>
     /// Reserves memory for the reply, or a stream's next message, until the client has received it. False if there is not enough.
@@ -183,6 +187,9 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
     /// <summary>Size of the message that begins there. The library refuses a message above the limit at once.</summary>
     private long SizeOf(in ReadOnlySequence<byte> received)
     {
+        // gRPC needs HTTP/2. Other bodies have no frames, and are read as a whole.
+        if (!HttpProtocol.IsHttp2(context.Request.Protocol))
+            return context.Request.ContentLength ?? received.Length;
         Span<byte> header = stackalloc byte[FrameHeader];
         received.Slice(0, FrameHeader).CopyTo(header);
         long size = FrameHeader + (long)BinaryPrimitives.ReadUInt32BigEndian(header[1..]);
@@ -198,8 +205,18 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
         if (IsCounted(result))
             return result;
         long bytes = SizeOf(result.Buffer) - _request;
-        if (!connection.TryTake(connection.Requests, bytes))
-            await connection.TakeRequestAsync(this, bytes, result.Buffer.Length, context.RequestAborted);
+        try
+        {
+            if (!connection.TryTake(connection.Requests, bytes))
+                await connection.TakeRequestAsync(this, bytes, result.Buffer.Length, context.RequestAborted);
+        }
+        catch
+        {
+            // The web server can discard the rest of the body only after this read has ended.
+            body.AdvanceTo(result.Buffer.End);
+            throw;
+        }
+
         _request += bytes;
         Count(bytes);
         return result;

@@ -40,7 +40,8 @@ internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
 
     /// <summary>A read can be repeated.</summary>
     private static bool IsRead(object request) =>
-        request is RangeRequest or Protocol.Etcd.RangeRequest || (request is TxnRequest txn && V1Requests.IsReadOnly(txn));
+        request is RangeRequest or Protocol.Etcd.RangeRequest or IPlainRequest { IsRead: true }
+        || (request is TxnRequest txn && V1Requests.IsReadOnly(txn));
 
     private async Task<TResponse> TraceAsync<TRequest, TResponse>(
         UnaryServerMethod<TRequest, TResponse> handler, TRequest request, ServerCallContext context)

@@ -1,5 +1,6 @@
 using Microsoft.Extensions.DependencyInjection;
 using Regatta.Api.Etcd;
+using Regatta.Api.Http.Kv;
 using Regatta.Api.Messages;
 using Regatta.Api.RemoteSites;
 using Regatta.Api.Replication;
@@ -16,7 +17,7 @@ namespace Regatta.Node.Composition;
 internal static class ApiServices
 {
     public static IServiceCollection AddApi(this IServiceCollection services, NodeOptions options, bool followsGoRegatta) => services
-        .AddAll(typeof(CallGuard), typeof(OpenStreams), typeof(HealthService), typeof(StalenessTrailers))
+        .AddAll(typeof(CallGuard), typeof(OpenStreams), typeof(HealthService), typeof(StalenessTrailers), typeof(KvHandlers))
         .AddAll(typeof(V1Services), typeof(KvService), typeof(LeaseService), typeof(TablesService), typeof(SiteService))
         .AddAll(typeof(AccessService), typeof(BackupService), typeof(HistoryService), typeof(ImportService), typeof(MaintenanceService))
         .AddSingleton(parts => parts.Create<ClusterService>(() => OptionCatalog.Effective(options)

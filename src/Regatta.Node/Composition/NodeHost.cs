@@ -1,7 +1,9 @@
+using Microsoft.AspNetCore.Builder;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
 using Regatta.Api.Http;
+using Regatta.Api.Http.Kv;
 using Regatta.Api.Transport;
 using Regatta.Api.V1;
 using Regatta.Node.Metrics;
@@ -88,7 +90,7 @@ internal sealed partial class NodeHost(NodeOptions options, ILoggerFactory logge
         NodeCertificates certificates = new(options, time, loggers.CreateLogger<CertificateStore>());
         WebServer rest = RestServer.Build(
             options.RestAddress, _ports.Tls("rest.address", certificates.Rest), options.RestReadTimeout, () => _started,
-            () => "the node is starting: " + _progress.WaitsFor, ConsoleFiles.Map, _ports.ForTools(), loggers);
+            () => "the node is starting: " + _progress.WaitsFor, MapRoutes, _ports.ForTools(), loggers);
         _close.Push(_ => _ports.CloseAsync(rest));
         await _ports.StartAsync(rest, "rest.address", cancellationToken);
 
@@ -132,17 +134,23 @@ internal sealed partial class NodeHost(NodeOptions options, ILoggerFactory logge
         return builder.Build();
     }
 
+    private void MapRoutes(WebApplication application)
+    {
+        KvApi.Map(application, () => _started?.Kv);
+        ConsoleFiles.Map(application);
+    }
+
     private RestHandlers Handlers(IServiceProvider parts, NodeCertificates certificates)
     {
         GrpcPorts ports = parts.Get<GrpcPorts>();
-        JsonApi json = new(
-            ports.V1, ConnectProtocol.Instance, parts.Get<Authorizer>(),
-            needsName: certificates.Api is { NeedsClientCertificate: true }, time);
+        bool needsName = certificates.Api is { NeedsClientCertificate: true };
+        JsonApi json = new(ports.V1, ConnectProtocol.Instance, parts.Get<Authorizer>(), needsName, time);
         parts.Get<V1Services>().AddTo(json);
         StalenessGauge staleness = parts.Get<StalenessGauge>();
         SiteLeadership leadership = parts.Get<SiteLeadership>();
         return new RestHandlers(
-            parts.Get<Readiness>(), () => leadership.Leads ? "" : staleness.Stalest(), parts.Get<MetricsEndpoint>().ServeAsync, json);
+            parts.Get<Readiness>(), () => leadership.Leads ? "" : staleness.Stalest(), parts.Get<MetricsEndpoint>().ServeAsync, json,
+            parts.Create<KvApi>(ports.V1, needsName).Handler());
     }
 
     // The configuration counts at the first start only. An operator who changes it later expects something else.

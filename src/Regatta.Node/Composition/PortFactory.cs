@@ -30,7 +30,7 @@ internal sealed partial class PortFactory(NodeOptions options, TimeProvider time
     public ClientConnections ForSites() => Connections(_bytes / 2, eighths: 2, options.ApiMaxConcurrentConnections);
 
     /// <summary>For rest.address.</summary>
-    public ClientConnections ForTools() => Connections(_bytes / 8, eighths: 1, connections: 0);
+    public ClientConnections ForTools() => Connections(_bytes / 4, eighths: 1, connections: 0);
 
     public TlsPort? Tls(string option, PortSecurity? security) =>
         security is null ? null : new TlsPort(option, security, time, loggers.CreateLogger<TlsPort>());

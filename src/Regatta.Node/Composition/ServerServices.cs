@@ -7,6 +7,7 @@ using Regatta.Server.Admin;
 using Regatta.Server.Backups;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Conditional;
 using Regatta.Server.FollowerSite;
 using Regatta.Server.Health;
 using Regatta.Server.History;
@@ -108,6 +109,7 @@ internal static class ServerServices
         .AddAll(typeof(WritePipeline), typeof(LocalWrites), typeof(ForwardedWrites), typeof(GoWrites), typeof(WriteOrigins))
         .AddAll(typeof(ReadOnlyCheck), typeof(TableImports), typeof(ImportLoads))
         .AddAll(typeof(ReadPipeline), typeof(LocalReads), typeof(SortedReads), typeof(TxnCost), typeof(WatchHub))
+        .AddAll(typeof(Listings), typeof(BlockingReads), typeof(ConditionalWrites))
         .AddAll(typeof(LeaseOperations), typeof(Lessor), typeof(WaitQueue), typeof(TableHistory), typeof(PastComparison))
         .AddSingleton(static _ => ReadScheduler.ForThisMachine())
         .AddLoop<Lessor>(static lessor => lessor.RunAsync);

@@ -122,7 +122,7 @@ public static partial class OptionCatalog
             TimeSpan.FromMilliseconds(100), TimeSpan.FromDays(1),
             "Interval between progress notifications for watches that request them, in both regatta.v1 and the etcd API."),
         Option("rest.address", OptionKinds.Address, o => o.RestAddress, (o, v) => o with { RestAddress = v },
-            "Address to listen on for the web console, /healthz, /readyz, /metrics and the JSON API. Uses HTTPS if tls.cert is set, and "
+            "Address to listen on for the web console, /healthz, /readyz, /metrics and the HTTP API. Uses HTTPS if tls.cert is set, and "
                 + "HTTP otherwise."),
         Ranged("rest.read-timeout", OptionKinds.Duration, o => o.RestReadTimeout, (o, v) => o with { RestReadTimeout = v },
             Millisecond, TimeSpan.FromHours(1), "Timeout for receiving the headers of an HTTP request."),

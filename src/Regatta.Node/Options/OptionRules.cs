@@ -1,4 +1,5 @@
 using Regatta.Server;
+using Regatta.Server.Options;
 using Regatta.Storage.DataDirectory;
 
 namespace Regatta.Node.Options;

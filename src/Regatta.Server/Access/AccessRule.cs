@@ -78,25 +78,12 @@ internal sealed record AccessRule(string Who, string Tables, ByteString Prefix, 
         if (!keys.Start.Span.StartsWith(prefix))
             return false;
         // An interval may end where the prefix ends: "a" to "b" for the prefix "a". Behind 0xFF nothing comes.
-        ReadOnlySpan<byte> end = EndOf(prefix);
+        ReadOnlySpan<byte> end = KeyRange.WithPrefix(Prefix.Memory).End.Span;
         return keys.Kind switch
         {
             KeyRangeKind.Single => true,
             KeyRangeKind.From => end.IsEmpty,
             _ => end.IsEmpty || keys.End.Span.SequenceCompareTo(end) <= 0,
         };
-    }
-
-    /// <summary>
-    /// The first key after all that begin with the prefix; empty: there is none, because the prefix has no other byte than 0xFF.
-    /// </summary>
-    private static ReadOnlySpan<byte> EndOf(ReadOnlySpan<byte> prefix)
-    {
-        int last = prefix.LastIndexOfAnyExcept((byte)0xFF);
-        if (last < 0)
-            return [];
-        byte[] end = prefix[..(last + 1)].ToArray();
-        end[last]++;
-        return end;
     }
 }

@@ -9,6 +9,10 @@ internal static class Commands
     public static TableCommand Put(TxnOp.Put put) =>
         put is { Lease: 0, KeepsValue: false, KeepsLease: false } ? new PutCommand(put.Key, put.Value, put.WantPrevious) : Alone(put);
 
+    /// <summary>One operation that runs only if a condition holds.</summary>
+    public static TxnCommand If(Compare condition, TxnOp operation) =>
+        new([condition], [operation], []) { IsEtcd = operation is TxnOp.Put { Lease: not 0 } };
+
     /// <summary>One operation under etcd's rules: it takes a revision only if it changes something.</summary>
     public static TxnCommand Alone(TxnOp operation) => new([], [operation], []) { IsEtcd = true };
 

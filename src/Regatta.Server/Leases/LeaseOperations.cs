@@ -65,7 +65,8 @@ internal sealed class LeaseOperations(
     /// Puts a key with a new lease of its own. A put that this site must refuse gets no lease. A follower site does not know the leader
     /// site's limits: if the put exceeds them, its lease expires without a key.
     /// </summary>
-    public async ValueTask<WriteResult> PutWithTtlAsync(Call call, ByteString table, TxnOp.Put put, long ttl)
+    /// <param name="condition">Null: none. If it does not hold, the lease expires without a key.</param>
+    public async ValueTask<WriteResult> PutWithTtlAsync(Call call, ByteString table, TxnOp.Put put, long ttl, Compare? condition = null)
     {
         TableCommand withoutLease = Commands.Put(put);
         access.Authorize(call, table, withoutLease);
@@ -73,7 +74,8 @@ internal sealed class LeaseOperations(
         if (!router.Forwards(call))
             Validation.ThrowOnLimits(withoutLease, options.LimitsOf(table.ToStringUtf8()));
         (_, long lease, _) = await GrantAsync(call, table, id: 0, ttl);
-        return await writes.ExecuteAsync(call, table, Commands.Put(put with { Lease = lease }));
+        TxnOp.Put leased = put with { Lease = lease };
+        return await writes.ExecuteAsync(call, table, condition is { } compare ? Commands.If(compare, leased) : Commands.Put(leased));
     }
 
     /// <summary>Gives leases their full time again.</summary>

@@ -1,4 +1,5 @@
 using Google.Protobuf;
+using Regatta.Core;
 using Regatta.Protocol.Sessions;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
@@ -29,14 +30,18 @@ internal sealed class Sessions(ServedTables tables, TableReconciler reconciler, 
     /// <summary>Adds what a reply shows to the call's session, if it has one.</summary>
     public void Note(Call call, ByteString name, in ReplyHeader header)
     {
-        if (call.Session is not { } session)
-            return;
-        // Go Regatta's group numbers are not ours. If the table was deleted meanwhile, it is left out of the token.
+        if (call.Session is { } session && IncarnationOf(name, header) is { } incarnation)
+            call.Session = session.With(name.Span, new SeenTable(_history, incarnation.Number, header.Revision));
+    }
+
+    /// <summary>The incarnation of the table that a reply shows; null: the table was deleted meanwhile.</summary>
+    public Incarnation? IncarnationOf(ByteString name, in ReplyHeader header)
+    {
+        // Go Regatta's group numbers are not ours.
         ServedTable? table = tables.Find(name);
         bool isOfGo = catalogue.FollowsGoRegatta ? table?.Replaced?.Group.GroupId != header.GroupId : table?.GoShard == header.GroupId;
         long? number = isOfGo ? table?.Incarnation.Number : CatalogueKeys.NumberIn(header.GroupId);
-        if (number is { } incarnation)
-            call.Session = session.With(name.Span, new SeenTable(_history, incarnation, header.Revision));
+        return number is { } known ? new Incarnation(_history, known) : null;
     }
 
     /// <summary>Call this after a call has waited, for a revision or for a leader site: a history break may have come meanwhile.</summary>

@@ -1,7 +1,7 @@
 using System.Globalization;
 using System.Text;
 
-namespace Regatta.Node.Options;
+namespace Regatta.Server.Options;
 
 /// <summary>Parses and formats durations in Go's notation (100ms, 5s, 1m30s, 12h), extended by the unit d for days.</summary>
 internal static class DurationText

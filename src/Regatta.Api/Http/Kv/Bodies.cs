@@ -1,0 +1,88 @@
+using System.ComponentModel;
+using System.Text.Encodings.Web;
+using System.Text.Json;
+using System.Text.Json.Serialization;
+using Microsoft.AspNetCore.WebUtilities;
+using Regatta.Core;
+using Regatta.Server.Calls;
+using Regatta.Server.Reads;
+
+namespace Regatta.Api.Http.Kv;
+
+/// <summary>The result of a write.</summary>
+internal sealed record Written([property: Description("The table's revision after the write.")] long Revision);
+
+/// <summary>A key in a listing or an event.</summary>
+internal sealed record Item(
+    [property: Description("The key, if it is text.")] Utf8Text? Key,
+    [property: Description("The key, if it is not text.")] ReadOnlyMemory<byte>? KeyBase64,
+    [property: Description("The value, if it is text.")] Utf8Text? Value,
+    [property: Description("The value, if it is not text.")] ReadOnlyMemory<byte>? ValueBase64,
+    [property: Description("The revision of the key's last change.")] long ModRevision,
+    [property: Description("The key's ETag. Present if the value is.")] string? Etag)
+{
+    public static Item Of(KeyRecord record, bool withValue)
+    {
+        (Utf8Text? key, ReadOnlyMemory<byte>? binaryKey) = TextOrBinary(record.Key);
+        (Utf8Text? value, ReadOnlyMemory<byte>? binaryValue) = withValue ? TextOrBinary(record.Value) : default;
+        string? tag = withValue ? Preconditions.Quote(RecordTag.Of(record)) : null;
+        return new Item(key, binaryKey, value, binaryValue, record.Header.ModRevision, tag);
+    }
+
+    private static (Utf8Text?, ReadOnlyMemory<byte>?) TextOrBinary(ReadOnlyMemory<byte> bytes) =>
+        Utf8Text.Of(bytes) is { } text ? (text, null) : (null, bytes);
+}
+
+/// <summary>One page of a listing.</summary>
+internal sealed record Page(
+    [property: Description("The table's revision that this page shows.")] long Revision,
+    [property: Description("In key order.")] IEnumerable<Item> Items,
+    [property: Description("Watch after this id to get every change since the first page.")] string EventId,
+    [property: Description("Send this as cursor to get the next page. Absent on the last page.")] string? NextCursor)
+{
+    // The memory of a record, apart from its key and value.
+    private const int RecordOverhead = 128;
+
+    public static Page Of(ReadResult read, ResumePoint origin, bool keysOnly) => new(
+        read.Header.Revision,
+        read.Page!.Records.Select(record => Item.Of(record, withValue: !keysOnly)),
+        ResumeTokens.Format(origin),
+        read.Page.More ? ResumeTokens.Format(new ListCursor(origin, read.Page.Records[^1].Key)) : null);
+
+    public static long SizeOf(RangePage page) => page.Records.Sum(static one => (long)RecordOverhead + one.Key.Length + one.Value.Length);
+}
+
+/// <summary>The data of a server-sent event of the type put, delete or progress.</summary>
+internal sealed record KeyEvent(
+    [property: Description("The revision of the change. For progress: all changes up to this revision were sent.")] long Revision,
+    [property: Description("The key that was put or deleted. Absent for progress.")] Item? Item,
+    [property: Description("True if the events so far end in the middle of a revision.")] bool More);
+
+/// <summary>Problem details, as in RFC 9457.</summary>
+internal sealed record Problem(
+    [property: Description("Always about:blank; see code.")] string Type,
+    [property: Description("The name of the HTTP status.")] string Title,
+    [property: Description("The HTTP status.")] int Status,
+    [property: Description("The kind of error, for programs, such as key_not_found.")] string Code,
+    [property: Description("What is wrong and what to do, for people.")] string Detail)
+{
+    public static Problem Of(int status, string code, string detail) =>
+        new("about:blank", ReasonPhrases.GetReasonPhrase(status), status, code, detail);
+}
+
+/// <summary>The generated JSON serializer for the bodies of responses. The schemas in /openapi.json come from its metadata.</summary>
+[JsonSourceGenerationOptions(GenerationMode = JsonSourceGenerationMode.Metadata)]
+[JsonSerializable(typeof(Written))]
+[JsonSerializable(typeof(Page))]
+[JsonSerializable(typeof(KeyEvent))]
+[JsonSerializable(typeof(Problem))]
+internal sealed partial class KvJson : JsonSerializerContext
+{
+    /// <summary>Leaves non-ASCII letters and HTML's special characters unescaped. These bodies are never served as HTML.</summary>
+    public static KvJson Readable { get; } = new(new JsonSerializerOptions
+    {
+        PropertyNamingPolicy = JsonNamingPolicy.SnakeCaseLower,
+        DefaultIgnoreCondition = JsonIgnoreCondition.WhenWritingNull,
+        Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping,
+    });
+}

@@ -1,0 +1,110 @@
+using System.Buffers;
+using System.IO.Pipelines;
+using System.Net.Mime;
+using System.Text;
+using System.Text.Json;
+using Microsoft.AspNetCore.Http;
+using Regatta.Core;
+using Regatta.Replication.Watch;
+using Regatta.Server;
+using Regatta.Server.Reads;
+using Regatta.Server.Watches;
+
+namespace Regatta.Api.Http.Kv;
+
+/// <summary>Sends one watch as server-sent events. The id of each event is the point right after it.</summary>
+/// <remarks>
+/// The response starts with the first event, not when the watch is created: only then is it known that the changelog reaches back far
+/// enough. So a client that cannot resume gets 410, and an EventSource stops retrying. A request for progress ensures a first event.
+/// </remarks>
+internal sealed class EventStream(HttpContext http, WatchCommand.Create watch) : IWatchClient
+{
+    private const int FlushBytes = 64 << 10;
+
+    private readonly Queue<WatchCommand> _commands = new([watch, new WatchCommand.Progress(watch.Id)]);
+    private Incarnation _incarnation;
+    private WatchStart _next;
+
+    private PipeWriter Output => http.Response.BodyWriter;
+
+    /// <summary>Sends the last event of a stream that has started. It has no id, so the client resumes after the event before it.</summary>
+    public static async Task FailAsync(HttpContext http, Problem problem)
+    {
+        if (http.RequestAborted.IsCancellationRequested)
+            return;
+        Write(http.Response.BodyWriter, "event: error", problem);
+        await http.Response.BodyWriter.FlushAsync(http.RequestAborted);
+    }
+
+    public ValueTask<WatchCommand?> ReceiveAsync(CancellationToken cancellationToken) =>
+        new(_commands.TryDequeue(out WatchCommand? command) ? command : null);
+
+    public async Task SendAsync(WatchMessage message, CancellationToken cancellationToken)
+    {
+        switch (message)
+        {
+            case WatchMessage.Created created:
+                (_incarnation, _next) = (created.Incarnation, new WatchStart(created.Header.Revision + 1, watch.Start.Skip, created.Chain));
+                break;
+            case WatchMessage.Changes changes:
+                await StartAsync(cancellationToken);
+                await SendAsync(changes, cancellationToken);
+                break;
+            case WatchMessage.Ended { Error: var error }:
+                // The table has another history. The remedy is the same as after a compaction: list again.
+                throw (error.Kind == ErrorKind.FailedPrecondition ? error with { Kind = ErrorKind.Compacted } : error).ToException();
+        }
+    }
+
+    /// <summary>JSON escapes line breaks, so the data is one line, and no value can forge an event.</summary>
+    private static void Write(PipeWriter output, string fields, object data)
+    {
+        Encoding.UTF8.GetBytes($"{fields}\ndata: ", output);
+        using (Utf8JsonWriter json = new(output, new JsonWriterOptions { Encoder = KvJson.Readable.Options.Encoder }))
+            JsonSerializer.Serialize(json, data, data.GetType(), KvJson.Readable);
+        output.Write("\n\n"u8);
+    }
+
+    private Task StartAsync(CancellationToken cancellationToken)
+    {
+        if (http.Response.HasStarted)
+            return Task.CompletedTask;
+        http.Response.ContentType = MediaTypeNames.Text.EventStream;
+        // Tells nginx not to hold events back.
+        http.Response.Headers["X-Accel-Buffering"] = "no";
+        return http.Response.StartAsync(cancellationToken);
+    }
+
+    private async Task SendAsync(WatchMessage.Changes changes, CancellationToken cancellationToken)
+    {
+        for (int i = 0; i < changes.Events.Length; i++)
+        {
+            WatchEvent change = changes.Events[i];
+            bool more = i + 1 < changes.Events.Length
+                ? changes.Events[i + 1].Revision == change.Revision
+                : changes.More && changes.Header.Revision == change.Revision;
+            _next = more
+                ? new WatchStart(change.Revision, (_next.Revision == change.Revision ? _next.Skip : 0) + 1, change.In.Before)
+                : new WatchStart(change.Revision + 1, Skip: 0, change.In.Chain);
+            // The client may not be allowed to see chain hashes.
+            if (changes.Chain is null)
+                _next = _next with { Chain = null };
+            Write(change.IsDelete ? "delete" : "put", new KeyEvent(change.Revision, Item.Of(change.Record, !change.IsDelete), more));
+            if (Output.UnflushedBytes > FlushBytes)
+                await Output.FlushAsync(cancellationToken);
+        }
+
+        if (changes.Events.IsEmpty)
+        {
+            // A node that lags must not move the client back, for example to the start of a revision that it has in part.
+            if (changes.Header.Revision >= _next.Revision)
+                _next = new WatchStart(changes.Header.Revision + 1, Skip: 0, changes.Chain);
+            Write("progress", new KeyEvent(_next.Revision - 1, Item: null, More: _next.Skip > 0));
+        }
+
+        await Output.FlushAsync(cancellationToken);
+    }
+
+    private void Write(string type, KeyEvent data) =>
+        Write(Output, $"id: {ResumeTokens.Format(new ResumePoint(_incarnation, _next))}\nevent: {type}", data);
+}

@@ -1,0 +1,91 @@
+using Grpc.Core;
+using Microsoft.AspNetCore.Builder;
+using Microsoft.AspNetCore.Http;
+using Regatta.Api.Messages;
+using Regatta.Api.Transport;
+using Regatta.Server;
+using Regatta.Server.Access;
+
+namespace Regatta.Api.Http.Kv;
+
+/// <summary>
+/// Serves keys as plain HTTP resources under <c>/v1/</c> (decision 0046). It finds the request's <see cref="Route"/> and runs it under the
+/// same guards as a gRPC call. Thread-safe.
+/// </summary>
+/// <param name="needsName">Anonymous calls are refused; see <see cref="JsonApi"/>.</param>
+internal sealed class KvApi(Port port, bool needsName, KvHandlers handlers, Authorizer access, TimeProvider time)
+{
+    private readonly Port _port = port with
+    {
+        StatusOf = Problems.StatusOf,
+        Admit = call =>
+        {
+            port.Admit?.Invoke(call);
+            if (needsName && !access.CallerOf(call).IsKnown)
+                throw HttpAdmission.NoName.ToException();
+        },
+    };
+
+    /// <param name="started">Returns the <see cref="Handler"/>, or null while the node is starting.</param>
+    public static void Map(WebApplication application, Func<RequestDelegate?> started)
+    {
+        // Not an endpoint: routing sees the path after ".." was resolved, and that may be part of a key.
+        application.Use(next => http => Target.Raw(http).StartsWith("/v1/", StringComparison.Ordinal)
+            ? started()?.Invoke(http) ?? Problems.SendAsync(http, RestServer.Starting.ToRpcException())
+            : next(http));
+        application.MapGet("/openapi.json", (RequestDelegate)OpenApiDocument.SendAsync);
+    }
+
+    public RequestDelegate Handler() => CallMemory.Counting(ServeAsync, Problems.SendAsync);
+
+    private Task ServeAsync(HttpContext http)
+    {
+        // Values share their origin with the web console. A browser must not run them, or embed them in another site's page.
+        IHeaderDictionary headers = http.Response.Headers;
+        headers.XContentTypeOptions = "nosniff";
+        headers.ContentSecurityPolicy = "default-src 'none'; frame-ancestors 'none'; sandbox";
+        headers["Cross-Origin-Resource-Policy"] = "same-origin";
+        headers.CacheControl = "private, no-cache";
+        if (HttpAdmission.CheckHost(http) is { } rebound)
+            return Problems.SendAsync(http, rebound.ToRpcException());
+
+        Target target = Target.Of(http);
+        Route[] atPath = [.. Routes.All.Where(route => route.Path == target.Template)];
+        if (atPath.FirstOrDefault(route => route.Verbs.Contains(http.Request.Method)) is { } found)
+            return RunAsync(found, target, http);
+        if (atPath.Length == 0)
+        {
+            string paths = string.Join(", ", Routes.All.Select(static route => route.Path).Distinct());
+            return Problems.SendAsync(http, ServerError.NotFound($"unknown path; use one of {paths}").ToRpcException());
+        }
+
+        // This also stops cross-site writes: a form can only POST, and a script needs the approval of an OPTIONS request.
+        headers.Allow = string.Join(", ", atPath.SelectMany(static route => route.Verbs));
+        return Reply.Of(Problem.Of(StatusCodes.Status405MethodNotAllowed, "method_not_allowed", $"use one of {headers.Allow}"))
+            .SendAsync(http, []);
+    }
+
+    private async Task RunAsync(Route route, Target target, HttpContext http)
+    {
+        JsonCall call = new(http, route.FullName, time.GetUtcNow());
+        GuardedMethod guarded = _port.Method(route);
+        try
+        {
+            if (route.Stream is { } stream)
+            {
+                await guarded.RunAsync(() => stream(handlers, new KvRequest(route, target, call)), call);
+                return;
+            }
+
+            Reply reply = await guarded.RunAsync<Route, Reply>(
+                (_, _) => route.Answer!(handlers, new KvRequest(route, target, call)), route, call);
+            await reply.SendAsync(http, call.ResponseTrailers);
+        }
+        catch (RpcException e)
+        {
+            await (http.Response.HasStarted
+                ? EventStream.FailAsync(http, Problems.Of(e))
+                : Reply.Of(Problems.Of(e)).SendAsync(http, call.ResponseTrailers.Concat(e.Trailers)));
+        }
+    }
+}

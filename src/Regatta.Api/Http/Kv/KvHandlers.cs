@@ -1,0 +1,125 @@
+using Microsoft.AspNetCore.Http;
+using Regatta.Api.Messages;
+using Regatta.Api.Transport;
+using Regatta.Core;
+using Regatta.Protocol.Sessions;
+using Regatta.Replication.Watch;
+using Regatta.Server;
+using Regatta.Server.Calls;
+using Regatta.Server.Conditional;
+using Regatta.Server.Leases;
+using Regatta.Server.Options;
+using Regatta.Server.Reads;
+using Regatta.Server.Watches;
+using Regatta.Server.Writes;
+
+namespace Regatta.Api.Http.Kv;
+
+/// <summary>Translates the requests of the <see cref="Routes"/> to operations of the server, and the results to replies.</summary>
+internal sealed class KvHandlers(
+    ReadPipeline reads, BlockingReads blocking, Listings listings, WritePipeline writes, ConditionalWrites conditional,
+    LeaseOperations leases, WatchHub watches, StalenessTrailers staleness, OpenStreams streams, ServerOptions options)
+{
+    private static readonly TimeSpan MaxWait = TimeSpan.FromMinutes(10);
+    private static readonly TimeSpan MaxTtl = TimeSpan.FromDays(3650);
+
+    public async Task<Reply> GetAsync(KvRequest request)
+    {
+        RangeQuery query = new(KeyRange.Single(request.Key()), Limit: 0, KeysOnly: false, CountOnly: false);
+        ReadResult read = await ReadAsync(request, query, request.Recency(), TagOf);
+        if (TagOf(read.Page!) is not { } tag)
+            return Reply.Of(request.KeyNotFound()) with { Revision = read.Header.Revision };
+        if (!request.Preconditions.PassesIfMatch(tag))
+            throw new ServerException(ErrorKind.ConditionFailed, "the key has changed; read it without If-Match");
+        Reply reply = request.Preconditions.IsKnown(tag) ? Reply.NotModified : Reply.OfValue(read.Page!.Records[0].Value);
+        return reply with { ETag = Preconditions.Quote(tag), Revision = read.Header.Revision };
+
+        static string? TagOf(RangePage page) => page.Records is [var record] ? RecordTag.Of(record) : null;
+    }
+
+    public async Task<Reply> ListAsync(KvRequest request)
+    {
+        ListCursor? cursor = request.Text(Parameter.Cursor) is { Length: > 0 } text ? ResumeTokens.ParseCursor(text) : null;
+        (KeyRange keys, Recency recency) = listings.Next(request.Table, request.Bytes(Parameter.Prefix), request.Recency(), cursor);
+        long limit = request.Number(Parameter.Limit, 1, Parameter.MaxLimit) ?? Parameter.DefaultLimit;
+        RangeQuery query = new(keys, limit, request.Flag(Parameter.KeysOnly), CountOnly: false);
+        ReadResult read = await ReadAsync(request, query, recency, RecordTag.Of);
+        ResumePoint origin = listings.OriginOf(request.Table, read.Header, cursor);
+        string tag = RecordTag.Of(read.Page!);
+        Reply reply = request.Preconditions.IsKnown(tag)
+            ? Reply.NotModified
+            : new Reply(StatusCodes.Status200OK, Page.Of(read, origin, query.KeysOnly), Page.SizeOf(read.Page!));
+        // Weak, because the body also has the table's revision, which changes with other keys.
+        return reply with { ETag = "W/" + Preconditions.Quote(tag), Revision = read.Header.Revision };
+    }
+
+    public async Task<Reply> PutAsync(KvRequest request)
+    {
+        Call call = InSession(request);
+        long ttl = (long)Math.Ceiling(request.Duration(Parameter.Ttl, MaxTtl).TotalSeconds);
+        KeyCondition? condition = request.Preconditions.OfWrite();
+        TxnOp.Put put = new(request.Key(), await request.ReadBodyAsync(options.MaxRequestBytes), WantPrevious: false);
+        WriteResult written = await (condition is not null ? conditional.ExecuteAsync(call, request.Table, put, condition, ttl)
+            : ttl > 0 ? leases.PutWithTtlAsync(call, request.Table, put, ttl)
+            : writes.ExecuteAsync(call, request.Table, Commands.Put(put)));
+        return Reply.Of(written) with { ETag = Preconditions.Quote(RecordTag.Of(written.Header.Revision, put.Value.Span)) };
+    }
+
+    public Task<Reply> DeleteAsync(KvRequest request) => DeleteAsync(request, KeyRange.Single(request.Key()));
+
+    /// <summary>An empty prefix is refused: it is usually a shell variable that was not set.</summary>
+    public Task<Reply> DeletePrefixAsync(KvRequest request) => request.Bytes(Parameter.DeletedPrefix) is { Length: > 0 } prefix
+        ? DeleteAsync(request, KeyRange.WithPrefix(prefix))
+        : throw KvRequest.Invalid("name a key in the path, or add ?prefix=PREFIX; the prefix must not be empty");
+
+    public Task WatchAsync(KvRequest request)
+    {
+        KeyRange keys = (request.Bytes(Parameter.WatchedKey), request.Bytes(Parameter.Prefix)) switch
+        {
+            (null, var prefix) => KeyRange.WithPrefix(prefix),
+            (var key, null) => KeyRange.Single(key),
+            _ => throw KvRequest.Invalid("use either key or prefix, not both"),
+        };
+        string? id = request.Text(Parameter.LastEventId) is { Length: > 0 } last ? last : request.Text(Parameter.After);
+        ResumePoint? from = id is null ? null : ResumeTokens.ParseEventId(id);
+        WatchCommand.Create watch = new(
+            Id: 1, request.Table, new WatchedKeys(keys, WithPrevious: false), from?.Start ?? default, WantsProgress: true,
+            from?.Incarnation);
+        return streams.RunAsync(request.Context, token => watches.RunAsync(request.Call, new EventStream(request.Http, watch), token));
+    }
+
+    /// <summary>Every write returns a session token, so that a client needs no special request to start a session.</summary>
+    private static Call InSession(KvRequest request)
+    {
+        request.Call.Session ??= SessionToken.Empty;
+        return request.Call;
+    }
+
+    private async Task<Reply> DeleteAsync(KvRequest request, KeyRange keys)
+    {
+        Call call = InSession(request);
+        TxnOp.DeleteRange delete = new(keys, WantPrevious: false, WantCount: false);
+        return Reply.Of(await (request.Preconditions.OfWrite() is { } condition
+            ? conditional.ExecuteAsync(call, request.Table, delete, condition, ttl: 0)
+            : writes.ExecuteAsync(call, request.Table, new DeleteRangeCommand(keys, WantPrevious: false, WantCount: false))));
+    }
+
+    private async Task<ReadResult> ReadAsync(KvRequest request, RangeQuery range, Recency recency, Func<RangePage, string?> tagOf)
+    {
+        Query.Paged query = new(range, At: 0);
+        TimeSpan wait = request.Duration(Parameter.Wait, MaxWait);
+        ReadResult read = default;
+        if (wait == TimeSpan.Zero)
+        {
+            read = await reads.ExecuteAsync(request.Call, request.Table, query, recency);
+        }
+        else
+        {
+            await streams.RunAsync(request.Context, async token => read = await blocking.ReadAsync(
+                request.Call, request.Table, query, recency, page => request.Preconditions.IsKnown(tagOf(page)), wait, token));
+        }
+
+        staleness.Add(request.Context, read.Origin);
+        return read;
+    }
+}

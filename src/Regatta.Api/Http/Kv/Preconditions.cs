@@ -1,0 +1,49 @@
+using Microsoft.AspNetCore.Http;
+using Microsoft.Extensions.Primitives;
+using Microsoft.Net.Http.Headers;
+using Regatta.Server.Conditional;
+
+namespace Regatta.Api.Http.Kv;
+
+/// <summary>
+/// The headers If-Match and If-None-Match of a request (RFC 9110, section 13). A condition that is malformed or does not apply is an error,
+/// because ignoring it could overwrite a key.
+/// </summary>
+internal sealed class Preconditions(Route route, IHeaderDictionary headers)
+{
+    private readonly IList<EntityTagHeaderValue>? _match = Parse(route, headers, HeaderNames.IfMatch);
+    private readonly IList<EntityTagHeaderValue>? _noneMatch = Parse(route, headers, HeaderNames.IfNoneMatch);
+
+    public static string Quote(string tag) => $"\"{tag}\"";
+
+    public bool PassesIfMatch(string tag) => _match is null || Contains(_match, tag, isStrong: true);
+
+    /// <summary>Whether the client already has this state.</summary>
+    /// <param name="tag">Null: the key is missing, which is what a client without an ETag knows.</param>
+    public bool IsKnown(string? tag) => _noneMatch is null ? tag is null : tag is not null && Contains(_noneMatch, tag, isStrong: false);
+
+    /// <returns>Null: the write is unconditional.</returns>
+    public KeyCondition? OfWrite() => (_match, _noneMatch) switch
+    {
+        (null, null) => null,
+        (null, [{ Tag.Value: "*" }]) => new KeyCondition(Exists: false),
+        ([{ Tag.Value: "*" }], null) => new KeyCondition(Exists: true),
+        ({ } tags, null) => new KeyCondition(Exists: true, [.. from tag in tags where !tag.IsWeak select tag.Tag.Value!.Trim('"')]),
+        _ => throw KvRequest.Invalid("a write accepts either If-Match or `If-None-Match: *`"),
+    };
+
+    private static bool Contains(IList<EntityTagHeaderValue> tags, string tag, bool isStrong) =>
+        tags.Any(one => one.Tag == "*" || one.Compare(new EntityTagHeaderValue(Quote(tag)), isStrong));
+
+    private static IList<EntityTagHeaderValue>? Parse(Route route, IHeaderDictionary headers, string name)
+    {
+        // A polling loop starts with an empty variable.
+        if (!headers.TryGetValue(name, out StringValues values) || (route.IsRead && name == HeaderNames.IfNoneMatch && values == ""))
+            return null;
+        if (!route.Parameters.Any(parameter => parameter.Name == name))
+            throw KvRequest.Invalid($"{route.Verb} {route.Path} does not support {name}");
+        return EntityTagHeaderValue.TryParseStrictList(values, out IList<EntityTagHeaderValue>? tags)
+            ? tags
+            : throw KvRequest.Invalid($"{name} must be * or an ETag from an earlier response, including its double quotes");
+    }
+}

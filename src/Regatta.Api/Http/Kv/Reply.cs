@@ -1,0 +1,67 @@
+using System.Buffers;
+using System.Net.Mime;
+using System.Text.Json;
+using Grpc.Core;
+using Microsoft.AspNetCore.Http;
+using Regatta.Api.Transport;
+using Regatta.Server.Calls;
+
+namespace Regatta.Api.Http.Kv;
+
+/// <summary>A response that is not encoded yet, so that its memory can be reserved first. Immutable.</summary>
+/// <param name="Body">A raw value, a type of <see cref="KvJson"/>, or null.</param>
+internal sealed record Reply(int Status, object? Body, long Bytes = 0) : IPlainReply
+{
+    public static readonly Reply NotModified = new(StatusCodes.Status304NotModified, Body: null);
+
+    public string? ETag { get; init; }
+
+    public long? Revision { get; init; }
+
+    public static Reply OfValue(ReadOnlyMemory<byte> value) => new(StatusCodes.Status200OK, value, value.Length);
+
+    public static Reply Of(Problem problem) => new(problem.Status, problem);
+
+    public static Reply Of(WriteResult write) =>
+        new(StatusCodes.Status200OK, new Written(write.Header.Revision)) { Revision = write.Header.Revision };
+
+    /// <param name="metadata">What a gRPC call would get as trailers. They become headers of the same names.</param>
+    public async Task SendAsync(HttpContext http, IEnumerable<Metadata.Entry> metadata)
+    {
+        if (http.RequestAborted.IsCancellationRequested)
+            return;
+        HttpResponse response = http.Response;
+        response.StatusCode = Status;
+        response.Headers.ETag = ETag;
+        response.Headers[Parameter.Revision.Name] = Revision?.ToString();
+        foreach (Metadata.Entry entry in metadata)
+            response.Headers[entry.Key] = entry.Value;
+        if (Status == StatusCodes.Status401Unauthorized)
+            response.Headers.WWWAuthenticate = "Bearer";
+        if (Status is StatusCodes.Status429TooManyRequests or StatusCodes.Status503ServiceUnavailable)
+            response.Headers.RetryAfter = "1";
+
+        bool sendsBody = !HttpMethods.IsHead(http.Request.Method);
+        if (Body is ReadOnlyMemory<byte> value)
+        {
+            response.ContentType = Utf8Text.Of(value) is null ? MediaTypeNames.Application.Octet : HttpBodies.Text;
+            response.ContentLength = value.Length;
+            if (sendsBody)
+                await response.BodyWriter.WriteAsync(value, http.RequestAborted);
+        }
+        else if (Body is not null)
+        {
+            response.ContentType = Body is Problem ? MediaTypeNames.Application.ProblemJson : HttpBodies.Json;
+            if (sendsBody)
+                await WriteJsonAsync(response, Body, http.RequestAborted);
+        }
+    }
+
+    private static async Task WriteJsonAsync(HttpResponse response, object body, CancellationToken cancellationToken)
+    {
+        // Until the response has started, the web server keeps a second copy of what is written.
+        await response.StartAsync(cancellationToken);
+        await JsonSerializer.SerializeAsync(response.BodyWriter, body, body.GetType(), KvJson.Readable, cancellationToken);
+        response.BodyWriter.Write("\n"u8);
+    }
+}

@@ -1,0 +1,39 @@
+using System.Buffers.Text;
+using System.Globalization;
+using Regatta.Core;
+using Regatta.Replication.Watch;
+using Regatta.Server.Reads;
+
+namespace Regatta.Api.Http.Kv;
+
+/// <summary>
+/// The text of event ids and cursors, which is opaque to clients and safe in a URL. An event id is
+/// <c>HISTORY-INCARNATION-CHAIN-REVISION-SKIP</c>, where the chain hash may be empty. A cursor is <c>ID.KEY</c>.
+/// </summary>
+internal static class ResumeTokens
+{
+    public static string Format(ResumePoint point) =>
+        $"{point.Incarnation.History:N}-{point.Incarnation.Number}-{point.Start.Chain}-{point.Start.Revision}-{point.Start.Skip}";
+
+    public static string Format(ListCursor cursor) => $"{Format(cursor.Origin)}.{Base64Url.EncodeToString(cursor.LastKey.Span)}";
+
+    public static ResumePoint ParseEventId(string text) =>
+        Point(text) ?? throw KvRequest.Invalid("malformed event id; send the id of an event, or the event_id of a listing, unchanged");
+
+    public static ListCursor ParseCursor(string text) =>
+        text.Split('.') is [var id, var key] && Point(id) is { } origin && Base64Url.IsValid(key)
+            ? new ListCursor(origin, Base64Url.DecodeFromChars(key))
+            : throw KvRequest.Invalid("malformed cursor; send the next_cursor of the previous page unchanged");
+
+    private static ResumePoint? Point(string text)
+    {
+        UInt128 hash = 0;
+        return text.Split('-') is [var history, var incarnation, var chain, var revision, var skip]
+            && Guid.TryParseExact(history, "N", out Guid id)
+            && (chain == "" || UInt128.TryParse(chain, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out hash))
+            && long.TryParse(incarnation, out long number) && long.TryParse(revision, out long next) && next > 0
+            && int.TryParse(skip, out int sent)
+            ? new ResumePoint(new Incarnation(id, number), new WatchStart(next, sent, chain == "" ? null : new ChainHash(hash)))
+            : null;
+    }
+}

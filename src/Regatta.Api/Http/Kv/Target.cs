@@ -1,0 +1,51 @@
+using System.Net;
+using System.Text;
+using Microsoft.AspNetCore.Http;
+using Microsoft.AspNetCore.Http.Features;
+using Regatta.Server;
+
+namespace Regatta.Api.Http.Kv;
+
+/// <summary>
+/// The parts of a request's URL, still percent-encoded. Keys are bytes, so they cannot come from the web server's decoded path: it resolves
+/// "..", and cannot tell "%2F" from "%252F".
+/// </summary>
+/// <param name="Template">The path with placeholders, as in <see cref="Route.Path"/>; empty: it has no table.</param>
+internal sealed record Target(string Template, string Table, string Key, string Query)
+{
+    /// <summary>The path and query as the client sent them.</summary>
+    public static string Raw(HttpContext http)
+    {
+        string raw = http.Features.GetRequiredFeature<IHttpRequestFeature>().RawTarget;
+        // A proxy may send the whole URL.
+        return !raw.StartsWith('/') && raw.Split('/', 4) is [_, "", _, var rest] ? "/" + rest : raw;
+    }
+
+    public static Target Of(HttpContext http)
+    {
+        string[] parts = Raw(http).Split('?', 2);
+        string query = parts.ElementAtOrDefault(1) ?? "";
+        return parts[0].Split('/', 5) switch
+        {
+            [_, var version, var kind, var table] => new($"/{version}/{kind}/{{table}}", table, "", query),
+            [_, var version, var kind, var table, var key] => new($"/{version}/{kind}/{{table}}/{{key}}", table, key, query),
+            _ => new("", "", "", query),
+        };
+    }
+
+    /// <summary>In a path, "+" stands for itself.</summary>
+    public static byte[] DecodePath(string text) => DecodeQuery(text.Replace("+", "%2B", StringComparison.Ordinal));
+
+    /// <exception cref="ServerException">An escape is malformed.</exception>
+    public static byte[] DecodeQuery(string text)
+    {
+        for (int at = text.IndexOf('%'); at >= 0; at = text.IndexOf('%', at + 1))
+        {
+            if (!Uri.IsHexEncoding(text, at))
+                throw ServerError.Invalid("the URL has a % without two hex digits after it; write a percent sign as %25").ToException();
+        }
+
+        byte[] encoded = Encoding.UTF8.GetBytes(text);
+        return WebUtility.UrlDecodeToBytes(encoded, 0, encoded.Length);
+    }
+}

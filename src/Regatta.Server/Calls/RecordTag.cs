@@ -1,0 +1,34 @@
+using System.Buffers.Binary;
+using System.IO.Hashing;
+using Regatta.Core;
+
+namespace Regatta.Server.Calls;
+
+/// <summary>
+/// Short texts that identify the state of keys, and are the same at every site. A revision alone would not do: a table that was rebuilt, or
+/// restored from another table's backup, can have a different value at the same revision.
+/// </summary>
+internal static class RecordTag
+{
+    public static string Of(long modRevision, ReadOnlySpan<byte> value) => $"{modRevision}-{XxHash3.HashToUInt64(value):x16}";
+
+    public static string Of(KeyRecord record) => Of(record.Header.ModRevision, record.Value.Span);
+
+    /// <summary>Changes when a key of the page is written, added or deleted, but not with the table's revision.</summary>
+    public static string Of(RangePage page)
+    {
+        XxHash3 hash = new(seed: page.More ? 1 : 0);
+        Span<byte> head = stackalloc byte[16];
+        foreach (KeyRecord record in page.Records)
+        {
+            BinaryPrimitives.WriteInt64LittleEndian(head, record.Header.ModRevision);
+            BinaryPrimitives.WriteInt32LittleEndian(head[8..], record.Key.Length);
+            BinaryPrimitives.WriteInt32LittleEndian(head[12..], record.Value.Length);
+            hash.Append(head);
+            hash.Append(record.Key.Span);
+            hash.Append(record.Value.Span);
+        }
+
+        return $"{hash.GetCurrentHashAsUInt64():x16}";
+    }
+}
