@@ -137,6 +137,9 @@ let private leaderSiteLost =
 
 let private etcd = withExampleNodes "the commands of docs/how-to/etcd.md use etcdctl at two sites" "docs/how-to/etcd.md"
 
+let private http =
+    withExampleNodes "the commands of docs/how-to/http.md read, write and watch keys with curl" "docs/how-to/http.md"
+
 let private import =
     withExampleNodes "the commands of docs/how-to/import-etcd.md move a running etcd into a table" "docs/how-to/import-etcd.md"
 
@@ -244,6 +247,7 @@ let tests =
     testList
         "documents"
         [ links
+          Tier.medium http
           Tier.medium leaderSiteLost
           yield! List.map Tier.medium [ readme; quickstart; security; operations; undo; etcd; import; backups; restore; leakedKey ]
           yield! List.map Tier.medium nodeEmergencies

@@ -11,7 +11,8 @@ open Regatta.Protocol.V1
 open Regatta.Testing
 
 /// Attacks of a client on a node. Each ends by itself or when it is cancelled, without closing its connection properly.
-type HostileClient(port: int, table: string, largeKeys: string array) =
+type HostileClient(port: int, restPort: int, table: string, largeKeys: string array) =
+    let overHttp = HostileHttp.attacks restPort table largeKeys
     let table = ByteString.CopyFromUtf8 table
     let text (value: string) = ByteString.CopyFromUtf8 value
     let bytes (message: IMessage) = message.ToByteArray()
@@ -232,7 +233,8 @@ type HostileClient(port: int, table: string, largeKeys: string array) =
           "large transactions", transact
           "resets", reset
           "unread watches", watchUnread
-          "unused streams", openOnly ]
+          "unused streams", openOnly
+          yield! overHttp ]
 
     /// Each attack once, and then at random until the time is over; how many there were.
     member client.Run(draw: Random, time: TimeSpan, stop: CancellationToken) =

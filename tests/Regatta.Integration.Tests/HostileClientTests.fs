@@ -142,7 +142,7 @@ let private survives =
             let! attacked =
                 serve site (fun _ ->
                     task {
-                        let hostile = HostileClient(site.Port 0, Launch.table, largeKeys)
+                        let hostile = HostileClient(site.Port 0, site.Rest 0, Launch.table, largeKeys)
                         let! count = hostile.Run(Random Seed.current, TimeSpan.FromSeconds(float (Scale.pick 1 540)), stop.Token)
                         attacks <- count
                     })
@@ -205,4 +205,29 @@ let private keepsFiles =
                     (client :> IDisposable).Dispose()
         })
 
-let tests = testList "hostile client" [ keepsFiles; testSequenced survives ]
+let private survivesHttp =
+    Case.ofTask "a node with a heap of 512 MB survives attacks on its HTTP API, and logs no error" (fun () ->
+        task {
+            use scratch = new Scratch()
+            use ports = Ports.Take()
+            let start = Launch.leader (scratch.Sub "data") ports Http.patient
+            use! node = Rounds.ready { start with Prefix = [ "env"; $"DOTNET_GCHeapHardLimit={heapBytes:x}" ] }
+            use client = Rounds.client ports
+            let http = Http.Table(ports, Launch.table)
+
+            for key in largeKeys do
+                http.Put(key, largeValue) |> Http.is 200
+
+            for name, attack in HostileHttp.attacks ports.Rest Launch.table largeKeys do
+                let attacking = attack (Random Seed.current) CancellationToken.None
+                let! _ = client.Put("attack", name)
+                do! attacking
+                Expect.isLessThan (resident node) mostResident $"bytes in memory after {name}"
+
+            // Large requests and replies succeed only if the attacks have released their memory.
+            http.Put("after", largeValue) |> Http.is 200
+            Expect.isTrue (http.Get("after").Text = largeValue) "a large value"
+            Expect.isNotMatch node.Output "fail:|crit:" "the log"
+        })
+
+let tests = testList "hostile client" [ keepsFiles; survivesHttp; testSequenced survives ]

@@ -6,6 +6,8 @@ open Regatta.Testing
 
 [<EntryPoint>]
 let main argv =
+    use _ = Http.Shared.lifetime
+
     TestEntry.run
         (testList
             "integration"
@@ -35,6 +37,7 @@ let main argv =
               RoamingClientTests.tests
               DocumentTests.tests
               Tier.medium WebsiteTests.tests
+              testList "http" [ HttpKeyTests.tests; HttpWatchTests.tests; HttpSiteTests.tests; Tier.medium HttpClientTests.tests ]
               Tier.medium HostileClientTests.tests
               Tier.medium CertificateTests.tests
               Tier.medium BackupTests.tests

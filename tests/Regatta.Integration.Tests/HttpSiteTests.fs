@@ -1,0 +1,94 @@
+/// The HTTP API with follower sites, access rules, restores and stopping nodes.
+module Regatta.Integration.Tests.HttpSiteTests
+
+open System.IO
+open Expecto
+open Regatta.Integration.Tests.Http
+open Regatta.Testing
+open Regatta.Testing.Nodes
+
+let private regatta (node: Node) (token: string) (command: string) =
+    let settings = [ $"REGATTA_ENDPOINTS=127.0.0.1:{node.Ports.Clients}"; $"REGATTA_TOKEN={token}"; "REGATTA_TIMEOUT=60s" ]
+    (Machine.must "env" [ yield! settings; "dotnet"; Build.regatta; yield! command.Split ' ' ]).Trim()
+
+let private follower =
+    testCase "a follower site accepts ETags, event ids and sessions of the leader site, and reads on after it has stopped" (fun () ->
+        use leaderSite = new Node(Launch.leader, [])
+        let follow data ports = Launch.followerNode [ $"http://127.0.0.1:{leaderSite.Ports.Replication}" ] 1 data [ ports ]
+        use followerSite = new Node(follow, [])
+        let leader, follower = leaderSite.Table, followerSite.Table
+        use stream = leader.Watch "key=k"
+        let put = leader.Put("k", "1")
+        let read = follower.With("regatta-session", put.Header "regatta-session").Get "k"
+        Expect.equal (read.Text, read.ETag) ("1", put.ETag) "the session's write"
+        Expect.isNotEmpty (read.Header "regatta-session") "the session continues"
+        Expect.isNotEmpty (follower.Get("k?consistency=global").Header "regatta-staleness-ms") "the staleness"
+        use resumed = follower.With("Last-Event-ID", stream.Change().Id).Watch "key=k"
+        follower.With("If-Match", put.ETag).Put("k?ttl=1h", "2") |> is 200
+        follower.With("If-Match", put.ETag).Put("k", "3") |> is 412
+        follower.With("If-None-Match", "*").Put("k", "3") |> is 412
+        follower.Put("k", Array.zeroCreate<byte>(3 <<< 20)) |> is 413
+        Expect.equal (resumed.Change().Id) (stream.Change().Id) "both sites send the same event"
+
+        let waiting = leader.Waiting "/missing?wait=10m"
+        leaderSite.Stop()
+        await waiting |> isProblem 503 "unavailable"
+        Expect.equal (string (stream.Change()).Data?code) "unavailable" "the stream ends with the reason"
+        Expect.equal (follower.Get "k").Text "2" "a local read"
+        let hasty = follower.With("connect-timeout-ms", "300")
+
+        for refused in
+            [ hasty.Get "k?consistency=global"; hasty.Get "k?max_staleness=1ms"; hasty.Get "k?min_revision=99"; hasty.Delete "k" ] do
+            Expect.contains [ 503; 504 ] refused.Status refused.Text)
+
+let private access =
+    testCase "access rules and the audit log apply, and a revocation ends streams and waiting reads" (fun () ->
+        use scratch = new Scratch()
+        use node = new Node(Launch.leader, [ "--audit.file"; scratch.Sub "audit"; "--audit.writes=true" ])
+        let asRoot = regatta node (regatta node "" "access token create root")
+        asRoot "access grant root * admin" |> ignore
+        asRoot "access grant alice default read,write --prefix a/" |> ignore
+        let alice = node.Table.With("Authorization", "Bearer " + asRoot "access token create alice")
+        let anonymous = node.Table.Get "a/k"
+        isProblem 401 "unauthenticated" anonymous
+        Expect.equal (anonymous.Header "www-authenticate") "Bearer" "the challenge"
+
+        [ alice.Get "b"
+          alice.Put("b", "v")
+          alice.With("If-Match", "\"x\"").Delete "b"
+          alice.List ""
+          alice.Watch "prefix=a" ]
+        |> List.iter (isProblem 403 "permission_denied")
+
+        use stream = alice.Watch "prefix=a/"
+        List.iter (is 200) [ alice.Put("a/k", "v"); alice.List "prefix=a/" ]
+        alice.With("If-Match", "\"x\"").Put("a/k", "w") |> is 412
+        Expect.stringContains (stream.Change().Id) "--" "the id has no chain hash, which would depend on forbidden keys"
+        let waiting = alice.Waiting "/a/missing?wait=10m"
+        asRoot "access revoke alice default --prefix a/" |> ignore
+        await waiting |> is 403
+        Expect.equal (string (stream.Change()).Data?code) "permission_denied" "the stream ends"
+        node.Stop()
+
+        for result in [ "OK"; "PermissionDenied"; "FailedPrecondition" ] do
+            Expect.isMatch (File.ReadAllText(scratch.Sub "audit")) $"alice.*HTTP.PutKey.*default.*{result}" "the audit log")
+
+let private history =
+    testCase "after a compaction or a restore an event id gets 410, and only ETags of restored values match" (fun () ->
+        use scratch = new Scratch()
+        use node = new Node(Launch.leader, [ "--changelog.max-count"; "1" ])
+        let table = node.Table
+        let first = table.List("").EventId
+        let kept = List.last [ for value in 1..4 -> table.Put("k", string value).ETag ]
+        regatta node "" $"backup create {scratch.Path}" |> ignore
+        use grpc = table.Grpc()
+        until "the changelog is compacted" (fun () -> (await (grpc.Status())).Tables[table.Name].OldestRevision > 1UL)
+        table.Watch $"after={first}" |> isProblem 410 "history_gone"
+        let lost = table.Put("k", "lost").ETag
+        let last = table.List("").EventId
+        regatta node "" $"backup restore {scratch.Path} --replace --yes" |> ignore
+        table.With("If-Match", kept).Put("k", "lost") |> is 200
+        table.With("If-Match", lost).Put("k", "x") |> is 412
+        table.Watch $"after={last}" |> isProblem 410 "history_gone")
+
+let tests = Tier.medium (testList "sites" [ follower; access; history ])
