@@ -17,7 +17,7 @@ let private history =
             let headers = Metadata()
             headers.Add("regatta-message", "through%20etcd")
             let put = Etcd.PutRequest(Key = bytes "a", Value = bytes "1")
-            let! _ = Etcd.KV.KVClient(follower.Etcd).PutAsync(put, patiently().WithHeaders headers)
+            let! _ = Etcd.KV.KVClient(follower.Etcd).PutAsync(put, headers, DateTime.UtcNow + patience)
             let! token = output (leader.Run "access token create alice")
             do! succeeds (leader.Run $"access grant * * admin --token {token}")
             do! succeeds (leader.Run $"kv put a 2 -m 100%%41,größer --token {token}")
