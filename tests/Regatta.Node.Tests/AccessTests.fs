@@ -83,6 +83,8 @@ let private least =
           "Site.Sites", ""
           "Site.Health", ""
           "Site.HotKeys", "read everything"
+          "Site.RevisionSites", "read"
+          "Site.RecentMetrics", ""
           "Backup.Copy", "read"
           "Backup.Restore", "admin"
           "Backup.CopyCatalogue", "read everything"

@@ -35,6 +35,8 @@ let main argv =
               Tier.medium TableHashTests.tests
               Tier.medium ReplicationTests.tests
               Tier.medium ReplicationHistoryTests.tests
+              RevisionSitesTests.tests
+              MetricSamplesTests.tests
               FollowerTests.tests
               Tier.medium PromotionTests.tests
               Tier.medium FollowerStateTests.tests

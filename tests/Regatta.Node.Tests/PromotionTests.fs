@@ -279,6 +279,11 @@ let private forced =
                       let! ahead = node.Get("t", "ahead")
                       Expect.equal (after, alone, ahead) (Some "v", None, None) "the new leader site's content"
 
+                  do! RevisionSitesTests.untilPresent 3 other.Node "t" both
+                  let givenUp = RevisionSitesRequest(Table = Bytes.text "t", Revision = ahead + 1UL)
+                  let! status = Status.ofCall (other.Node.Clients.Site.RevisionSitesAsync(givenUp).ResponseAsync)
+                  Expect.stringContains status.Detail "given up" "no site is said to have a lost revision"
+
                   // The former states are moved after they were replaced.
                   let! given =
                       until (fun () ->

@@ -291,6 +291,22 @@ let private messages =
       "regatta.v1ext.CreateTokenRequest", [ "1 who string" ]
       "regatta.v1ext.CreateTokenResponse", [ "1 token string" ]
       "regatta.v1ext.DeleteTokensRequest", [ "1 who string" ]
+      "regatta.v1ext.RevisionSitesRequest", [ "1 table bytes"; "2 revision uint64" ]
+      "regatta.v1ext.RevisionSitesResponse", [ "1 revision uint64"; "2 sites repeated regatta.v1ext.RevisionAtSite" ]
+      "regatta.v1ext.RevisionAtSite",
+      [ "1 id bytes"; "2 name string"; "3 presence regatta.v1ext.RevisionAtSite.Presence"; "4 reason string" ]
+      "regatta.v1ext.TablePosition", [ "1 table string"; "2 incarnation uint64"; "3 revision uint64"; "4 chain_hash bytes" ]
+      "regatta.v1ext.RecentMetricsRequest", []
+      "regatta.v1ext.RecentMetricsResponse", [ "1 samples repeated regatta.v1ext.MetricSample" ]
+      "regatta.v1ext.MetricSample",
+      [ "1 time_ms int64"
+        "2 reads_per_second double"
+        "3 writes_per_second double"
+        "4 write_latency_ms optional double"
+        "5 cpu_cores double"
+        "6 memory_bytes uint64"
+        "7 sites repeated regatta.v1ext.SiteStaleness" ]
+      "regatta.v1ext.SiteStaleness", [ "1 name string"; "2 staleness_ms uint64" ]
       "regatta.v1ext.HotKeysRequest", []
       "regatta.v1ext.HotKeysResponse", [ "1 keys repeated regatta.v1ext.HotKey"; "2 tables repeated regatta.v1ext.HotKey" ]
       "regatta.v1ext.HotKey", [ "1 table string"; "2 key bytes"; "3 reads_per_second double"; "4 writes_per_second double" ]
@@ -310,6 +326,8 @@ let private messages =
         "10 late_tables uint32"
         "11 stalest repeated regatta.v1ext.FollowedTable"
         "12 problems repeated string"
+        "13 wanted_tables repeated string"
+        "14 positions repeated regatta.v1ext.TablePosition"
         "20 findings repeated regatta.v1ext.HealthFinding"
         "21 endpoint string"
         "22 schedules_backups bool"
@@ -592,6 +610,7 @@ let private enums =
         "5 FENCED"
         "6 LEADER_UNREACHABLE"
         "7 REFUSED" ]
+      "regatta.v1ext.RevisionAtSite.Presence", [ "0 UNKNOWN"; "1 PRESENT"; "2 ABSENT" ]
       "regatta.v1ext.SiteNode.State", [ "0 UNKNOWN"; "1 MEMBER"; "2 JOINING"; "3 LEAVING" ]
       "regatta.v1ext.HealthResponse.Verdict", [ "0 UNKNOWN"; "1 HEALTHY"; "2 UNHEALTHY" ]
       "regatta.v1ext.HealthFinding.Kind",
@@ -654,7 +673,9 @@ let private services =
         "Surplus(regatta.v1ext.SurplusRequest) -> stream regatta.v1ext.SurplusResponse"
         "Sites(regatta.v1ext.SitesRequest) -> regatta.v1ext.SitesResponse"
         "Health(regatta.v1ext.HealthRequest) -> regatta.v1ext.HealthResponse"
-        "HotKeys(regatta.v1ext.HotKeysRequest) -> regatta.v1ext.HotKeysResponse" ]
+        "HotKeys(regatta.v1ext.HotKeysRequest) -> regatta.v1ext.HotKeysResponse"
+        "RevisionSites(regatta.v1ext.RevisionSitesRequest) -> regatta.v1ext.RevisionSitesResponse"
+        "RecentMetrics(regatta.v1ext.RecentMetricsRequest) -> regatta.v1ext.RecentMetricsResponse" ]
       "regatta.v1ext.Backup",
       [ "Copy(stream regatta.v1ext.CopyRequest) -> stream regatta.v1ext.CopyResponse"
         "Restore(stream regatta.v1ext.RestoreRequest) -> stream regatta.v1ext.RestoreResponse"

@@ -17,7 +17,8 @@ namespace Regatta.Api.V1;
 /// promotion to leader site and diagnostics.
 /// </summary>
 internal sealed class SiteService(
-    TableMaintenance maintenance, Promotion promotion, NodeChanges changes, SiteReports reports, HealthCheck health, NodeStatus status)
+    TableMaintenance maintenance, Promotion promotion, NodeChanges changes, SiteReports reports, HealthCheck health, NodeStatus status,
+    RevisionSites revisions, RecentMetrics metrics)
     : Site.SiteBase
 {
     public override async Task<MoveLeaderResponse> MoveLeader(MoveLeaderRequest request, ServerCallContext context) => new()
@@ -60,6 +61,12 @@ internal sealed class SiteService(
 
     public override Task<HotKeysResponse> HotKeys(HotKeysRequest request, ServerCallContext context) =>
         status.HotKeysAsync(GrpcCall.Of(context));
+
+    public override Task<RevisionSitesResponse> RevisionSites(RevisionSitesRequest request, ServerCallContext context) =>
+        revisions.FindAsync(GrpcCall.Of(context), request.Table, request.Revision);
+
+    public override Task<RecentMetricsResponse> RecentMetrics(RecentMetricsRequest request, ServerCallContext context) =>
+        Task.FromResult(metrics.Read());
 
     public override async Task Surplus(
         SurplusRequest request, IServerStreamWriter<SurplusResponse> responseStream, ServerCallContext context)

@@ -105,7 +105,7 @@ internal static class ServerServices
         });
 
     private static IServiceCollection AddData(this IServiceCollection services) => services
-        .AddAll(typeof(Router), typeof(Sessions), typeof(CatchUp), typeof(FollowerHistoryCheck), typeof(HotKeys))
+        .AddAll(typeof(Router), typeof(Sessions), typeof(CatchUp), typeof(FollowerHistoryCheck), typeof(HotKeys), typeof(Traffic))
         .AddAll(typeof(WritePipeline), typeof(LocalWrites), typeof(ForwardedWrites), typeof(GoWrites), typeof(WriteOrigins))
         .AddAll(typeof(ReadOnlyCheck), typeof(TableImports), typeof(ImportLoads))
         .AddAll(typeof(ReadPipeline), typeof(LocalReads), typeof(SortedReads), typeof(TxnCost), typeof(WatchHub))
@@ -121,6 +121,7 @@ internal static class ServerServices
             .AddAll(typeof(SiteInventory), typeof(PromotionCatchUp), typeof(GoHandover), typeof(GoComparison))
             .AddAll(
                 typeof(Readiness), typeof(NodeStatus), typeof(SiteReports), typeof(NodeTables), typeof(TableCopies), typeof(TableRestores))
+            .AddAll(typeof(TablePositions), typeof(RevisionSites), typeof(RecentMetrics))
             .AddAll(typeof(SiteCheck), typeof(HealthCheck), typeof(LatestReports))
             .AddSingleton(static parts => parts.Create<NodeCheck>(() => parts.Get<NodeCertificates>().Expiry))
             .AddSingleton(parts => parts.Create<LeaderPresence>(options.Groups.ElectionTimeout))
@@ -129,7 +130,8 @@ internal static class ServerServices
                 parts.Get<ISiteLink>().AnswerBy(parts.Get<PeerRequests>().AnswerAsync);
                 return Task.CompletedTask;
             })
-            .AddLoop<SiteReports>(static reports => reports.RunAsync);
+            .AddLoop<SiteReports>(static reports => reports.RunAsync)
+            .AddLoop<RecentMetrics>(static metrics => metrics.RunAsync);
         return options.Backup.Storage.Length == 0
             ? services
             : services.AddSingleton<BackupSchedule>().AddLoop<BackupSchedule>(static backups => backups.RunAsync);

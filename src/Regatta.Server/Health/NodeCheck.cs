@@ -16,7 +16,7 @@ namespace Regatta.Server.Health;
 /// <param name="backups">Null: the node schedules none.</param>
 internal sealed class NodeCheck(
     Func<IEnumerable<(string File, DateTimeOffset NotAfter)>> certificates, Readiness readiness, ServedTables served, Freshness freshness,
-    IGroupHost groups, EpochGossip gossip, NodeAddresses addresses, ServerOptions options, TimeProvider time,
+    IGroupHost groups, EpochGossip gossip, NodeAddresses addresses, TablePositions positions, ServerOptions options, TimeProvider time,
     BackupSchedule? backups = null)
 {
     // The same as in the alert RegattaCertificateExpires.
@@ -25,6 +25,7 @@ internal sealed class NodeCheck(
     public NodeHealth Run()
     {
         NodeHealth health = new() { Endpoint = addresses.Advertised, Findings = { Findings.Ranked(Problems()) } };
+        health.WantedTables.AddRange(positions.Wanted());
         TimeSpan?[] staleness = [.. served.Snapshot.Tables.Select(freshness.Staleness)];
         if (!staleness.Contains(null))
             health.StalenessMs = (ulong)Freshness.Milliseconds(staleness.Max() ?? TimeSpan.Zero);

@@ -15,7 +15,9 @@ namespace Regatta.Server.Health;
 /// <summary>The result of a <see cref="SiteCheck"/>.</summary>
 /// <param name="Report">As of the start of the check.</param>
 /// <param name="CheckedNodes">Ids of the nodes that answered.</param>
-internal sealed record CheckedSite(SiteReport Report, SiteNode[] Nodes, long[] CheckedNodes, FollowingResponse Following);
+/// <param name="WantedTables">See <see cref="TablePositions.Wanted"/>; of all these nodes.</param>
+internal sealed record CheckedSite(
+    SiteReport Report, SiteNode[] Nodes, long[] CheckedNodes, FollowingResponse Following, string[] WantedTables);
 
 /// <summary>Checks the health of this site by asking all its nodes. Waits at most a second, and needs no majority. Thread-safe.</summary>
 internal sealed class SiteCheck(
@@ -46,7 +48,7 @@ internal sealed class SiteCheck(
         }
 
         report.Findings.AddRange(Findings.Ranked(found).Select(one => withDetails ? one : new HealthFinding(one) { Detail = "" }));
-        return new CheckedSite(report, nodes, [.. answers.Keys], tables);
+        return new CheckedSite(report, nodes, [.. answers.Keys], tables, [.. answers.Values.SelectMany(static node => node.WantedTables)]);
     }
 
     private async Task<Dictionary<long, NodeHealth>> AskNodesAsync(CancellationToken cancellationToken)

@@ -18,7 +18,8 @@ namespace Regatta.Server.Health;
 /// </summary>
 internal sealed class SiteReports(
     ServerOptions options, SiteLeadership leadership, TableCatalogue catalogue, SiteCheck check, LatestReports latest,
-    Readiness readiness, EpochGossip gossip, SiteRpc rpc, IRemoteSites remote, TimeProvider time, ILogger<SiteReports> logger)
+    TablePositions positions, Readiness readiness, EpochGossip gossip, SiteRpc rpc, IRemoteSites remote, TimeProvider time,
+    ILogger<SiteReports> logger)
 {
     private const int MostProblems = 10;
 
@@ -35,7 +36,7 @@ internal sealed class SiteReports(
     public Task RunAsync(CancellationToken cancellationToken) => WorkLoop.RunAsync(ReportAsync, Interval, time, logger, cancellationToken);
 
     /// <summary>What this node knows: its own site first, then the leader site, then by name.</summary>
-    public SitesResponse Local()
+    public SitesResponse LocalWithPositions()
     {
         Dictionary<Guid, SiteReport> sites = latest.All();
         sites.TryAdd(leadership.Site, new SiteReport { Id = CommandMessages.Id(leadership.Site), Name = options.ClusterName });
@@ -56,6 +57,19 @@ internal sealed class SiteReports(
             .ThenBy(static site => site.Value.Name, StringComparer.Ordinal)
             .Select(static site => site.Value));
         return reply;
+    }
+
+    /// <summary>What this node knows, for clients. Positions are left out, because chain hashes would help to guess values.</summary>
+    public SitesResponse Local()
+    {
+        SitesResponse all = LocalWithPositions();
+        foreach (SiteReport site in all.Sites)
+        {
+            site.WantedTables.Clear();
+            site.Positions.Clear();
+        }
+
+        return all;
     }
 
     /// <summary>What the nodes of this site know together.</summary>
@@ -79,7 +93,8 @@ internal sealed class SiteReports(
     public async Task<SitesResponse> AnswerAsync(SiteReport theirs, CancellationToken cancellationToken)
     {
         latest.AddPushed(theirs, LeaderTimeout);
-        SitesResponse reply = await AllAsync(cancellationToken);
+        await RefreshAsync(cancellationToken);
+        SitesResponse reply = LocalWithPositions();
         reply.Answered = latest.ReadClock();
         return reply;
     }
@@ -96,7 +111,10 @@ internal sealed class SiteReports(
         if (catalogue.Group.LeaderNodeId != options.RaftNodeId)
             return;
         TimeSpan began = latest.Now;
-        SiteReport own = (await check.RunAsync(withDetails: false, cancellationToken)).Report;
+        CheckedSite site = await check.RunAsync(withDetails: false, cancellationToken);
+        SiteReport own = site.Report;
+        own.WantedTables.AddRange(site.WantedTables.Distinct().Take(TablePositions.MostTables));
+        own.Positions.AddRange(positions.Describe(latest.All().Values));
         latest.AddAnswer(own, began);
         if (!leadership.Leads && !remote.LeaderAddresses.IsEmpty)
             await SendAsync(own, began, cancellationToken);

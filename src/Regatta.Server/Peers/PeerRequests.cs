@@ -48,7 +48,7 @@ internal sealed class PeerRequests(
         { Probe: not null } => new() { Probe = await probes.KnownAsync() },
         { EtcdUrl: { } url } => new() { EtcdUrl = new() { Url = addresses.EtcdUrlOf(url.Table.ToStringUtf8()) } },
         { LeaseTime: { } leases } => new() { LeaseTime = await LeaseTimeAsync(leases, token) },
-        { Sites: not null } => new() { Sites = reports.Local() },
+        { Sites: not null } => new() { Sites = reports.LocalWithPositions() },
         { Health: not null } => new() { Health = check.Run() },
         { HotKeys: not null } => new() { HotKeys = hotKeys.Latest() },
         { Arrivals: { } groups } => new() { Arrivals = arrivals.Answer(groups) },

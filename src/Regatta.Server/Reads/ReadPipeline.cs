@@ -16,7 +16,7 @@ namespace Regatta.Server.Reads;
 /// </summary>
 internal sealed class ReadPipeline(
     Authorizer access, HotKeys hotKeys, Sessions sessions, Router router, LocalReads local, IForwarder leaderSite, ServedTables tables,
-    SiteLeadership leadership, Freshness freshness, CatchUp catchUp, TimeProvider time)
+    SiteLeadership leadership, Freshness freshness, CatchUp catchUp, Traffic traffic, TimeProvider time)
 {
     // Changes that are on their way arrive sooner than an answer of the leader site; waiting longer is not worth it.
     private static readonly TimeSpan ForwardAfter = TimeSpan.FromMilliseconds(100);
@@ -58,6 +58,7 @@ internal sealed class ReadPipeline(
     /// <returns>What the read requires, given its session and this site's role. Only a global read is forwarded.</returns>
     private async ValueTask<Recency> PrepareAsync(Call call, ByteString table, Query query, Recency recency)
     {
+        traffic.CountRead();
         hotKeys.Count(table, query);
         if (tables.FindReplaced(table) is { } replaced && IsRecentEnough(replaced, query, recency) && !call.IsFromSite
             && sessions.Allows(call, table, replaced))

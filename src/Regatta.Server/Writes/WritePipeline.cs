@@ -12,7 +12,7 @@ namespace Regatta.Server.Writes;
 /// (<see cref="LocalWrites"/>) or forward to the leader site (<see cref="ForwardedWrites"/>). Thread-safe.
 /// </summary>
 internal sealed class WritePipeline(
-    Authorizer access, HotKeys hotKeys, Sessions sessions, Router router, LocalWrites local, ForwardedWrites forwarded)
+    Authorizer access, HotKeys hotKeys, Traffic traffic, Sessions sessions, Router router, LocalWrites local, ForwardedWrites forwarded)
 {
     /// <summary>Completes when the write is durable at the leader site and applied on this node.</summary>
     /// <exception cref="ServerException">It failed; <see cref="ServerException.Outcome"/> says whether it was applied.</exception>
@@ -20,6 +20,7 @@ internal sealed class WritePipeline(
     {
         access.Authorize(call, table, command);
         hotKeys.Count(table, command);
+        long started = traffic.StartWrite();
         long seen = await sessions.BeginAsync(call, table);
         Validation.ThrowOnForm(table, command);
         WriteResult written = await router.RunAsync(
@@ -28,6 +29,7 @@ internal sealed class WritePipeline(
             here: deadline => local.ProposeAsync(call, table, command, seen, deadline),
             there: deadline => forwarded.ForwardAsync(call, table, command, deadline));
         sessions.Note(call, table, written.Header);
+        traffic.CountWrite(started);
         return written;
     }
 }

@@ -1,0 +1,20 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Monitoring;
+
+namespace Regatta.Server.Health;
+
+/// <summary>Samples a few metrics of this node, so that the web console can draw the last hour without Prometheus. Thread-safe.</summary>
+internal sealed class RecentMetrics(Traffic traffic, SiteReports reports, TimeProvider time, ILogger<RecentMetrics> logger)
+{
+    private readonly MetricSamples _samples = new(traffic, time);
+
+    /// <summary>Takes samples until it is cancelled.</summary>
+    public Task RunAsync(CancellationToken cancellationToken) =>
+        WorkLoop.RunAsync(SampleAsync, MetricSamples.Interval, time, logger, cancellationToken);
+
+    /// <summary>Open to all callers, like /metrics.</summary>
+    public RecentMetricsResponse Read() => new() { Samples = { _samples.All } };
+
+    private async Task SampleAsync(CancellationToken cancellationToken) => _samples.Add((await reports.AllAsync(cancellationToken)).Sites);
+}

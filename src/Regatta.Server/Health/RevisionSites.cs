@@ -1,0 +1,81 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Protocol.V1Ext;
+using Regatta.Replication;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Server.Sites;
+using Presence = Regatta.Protocol.V1Ext.RevisionAtSite.Types.Presence;
+
+namespace Regatta.Server.Health;
+
+/// <summary>
+/// Answers "which sites have this revision?" from the sites' reports. A site has revision R if it reports a position P &gt;= R whose chain
+/// hash equals this node's at P. The number alone proves nothing: after a recovery, a site may have reached it by other writes.
+/// Thread-safe.
+/// </summary>
+internal sealed class RevisionSites(
+    Authorizer access, ServedTables served, SiteReports reports, TablePositions positions, SiteLeadership leadership, ServerOptions options)
+{
+    /// <param name="requested">0: the latest revision of this node.</param>
+    /// <exception cref="ServerException">The revision is not part of the table's history on this node.</exception>
+    public async Task<RevisionSitesResponse> FindAsync(Call call, ByteString name, ulong requested)
+    {
+        access.Authorize(call, RequiredAccess.Any(AccessRights.Read, name.ToStringUtf8()));
+        await reports.RefreshAsync(call.Cancellation);
+        ServedTable table = served.Get(name);
+        positions.Want(table);
+        ITableReader reader = table.Group.Reader;
+        ulong revision = requested == 0 ? (ulong)reader.Revision : requested;
+        if (Objection(reader, revision) is { } objection)
+            throw new ServerException(ErrorKind.OutOfRange, objection);
+
+        ByteString own = CommandMessages.Id(leadership.Site);
+        RevisionSitesResponse reply = new() { Revision = revision };
+        reply.Sites.Add(new RevisionAtSite { Id = own, Name = options.ClusterName, Presence = Presence.Present });
+        reply.Sites.AddRange(reports.LocalWithPositions().Sites.Where(site => site.Id != own)
+            .Select(site => Judge(site, table.Name, table.Incarnation.Number, reader, revision)));
+        return reply;
+    }
+
+    /// <summary>Why a revision cannot be looked up; null: it is part of the table's history.</summary>
+    public static string? Objection(ITableReader table, ulong requested)
+    {
+        if (requested > (ulong)table.Revision)
+            return $"this node has the table only up to revision {table.Revision}; check the number, or ask at the leader site";
+        long revision = (long)requested;
+        // A skipped revision has the chain hash of its break, and so has the revision after it.
+        bool isKept = !table.Break.MaySkip(revision) || (!table.Break.Skips(revision)
+            && table.ReadChain(revision) is { Found: true } at && table.ReadChain(revision + 1) is { Found: true } next
+            && at.Chain != next.Chain);
+        return isKept ? null : $"revision {revision} may have been given up in a recovery; ask about {table.Break.Revision} or a later one";
+    }
+
+    /// <summary>Decides whether another site has a revision that this node has.</summary>
+    public static RevisionAtSite Judge(SiteReport site, string table, long incarnation, ITableReader ours, ulong revision)
+    {
+        (Presence presence, string reason) = site.Positions.FirstOrDefault(position => position.Table == table) switch
+        {
+            _ when Diagnosis.IsSilent(site) => (Presence.Unknown, "no recent report from the site"),
+            null => (Presence.Unknown, "waiting for the site to report on this table"),
+            { Incarnation: 0 } => (Presence.Absent, "the site does not have the table"),
+            var theirs when theirs.Incarnation != (ulong)incarnation => (Presence.Unknown, "the site has a different table of this name"),
+            var theirs when theirs.Revision < revision => (Presence.Absent, $"last reported revision {theirs.Revision}"),
+            var theirs => CompareHistories(theirs, ours),
+        };
+        return new RevisionAtSite { Id = site.Id, Name = site.Name, Presence = presence, Reason = reason };
+    }
+
+    private static (Presence, string) CompareHistories(TablePosition theirs, ITableReader ours)
+    {
+        if (theirs.Revision > (ulong)ours.Revision)
+            return (Presence.Unknown, "the site is ahead of this node; ask there");
+        if (ours.ReadChain((long)theirs.Revision) is not { Found: true } read)
+            return (Presence.Unknown, "the site is too far behind to compare histories");
+        return theirs.Revision == 0 || WireBytes.Hash(read.Chain.Value) == theirs.ChainHash
+            ? (Presence.Present, "")
+            : (Presence.Unknown, "the site's history differs from this node's");
+    }
+}
