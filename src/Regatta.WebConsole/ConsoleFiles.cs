@@ -43,6 +43,7 @@ public static class ConsoleFiles
                 ".html" => "text/html; charset=utf-8",
                 ".css" => "text/css; charset=utf-8",
                 ".js" => "text/javascript; charset=utf-8",
+                ".txt" => "text/plain; charset=utf-8",
                 _ => "image/svg+xml",
             };
             return new ConsoleFile(content, type, $"\"{Convert.ToHexStringLower(SHA256.HashData(content).AsSpan(0, 8))}\"");

@@ -1,0 +1,13 @@
+// The parts of CodeMirror and yaml that the console uses. After a change, run ./build.
+
+export { defaultKeymap, history, historyKeymap } from '@codemirror/commands'
+export { json, jsonParseLinter } from '@codemirror/lang-json'
+export { yaml } from '@codemirror/lang-yaml'
+export { bracketMatching, HighlightStyle, indentOnInput, syntaxHighlighting } from '@codemirror/language'
+export { linter } from '@codemirror/lint'
+export { unifiedMergeView } from '@codemirror/merge'
+export { searchKeymap } from '@codemirror/search'
+export { Compartment, EditorState, Text } from '@codemirror/state'
+export { EditorView, highlightSpecialChars, keymap, lineNumbers } from '@codemirror/view'
+export { tags } from '@lezer/highlight'
+export { parseAllDocuments } from 'yaml'
