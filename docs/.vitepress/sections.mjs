@@ -22,6 +22,7 @@ export const sections = {
     'docs/how-to/services.md': 'systemd services',
     'docs/how-to/security.md': 'Security',
     'docs/how-to/status.md': 'Check health',
+    'docs/how-to/console.md': 'The web console',
     'docs/how-to/monitoring.md': 'Monitoring',
     'docs/how-to/operations.md': 'Operations',
     'docs/how-to/emergencies/node-lost.md': 'Lost node',

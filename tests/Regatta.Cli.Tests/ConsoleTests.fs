@@ -11,7 +11,7 @@ open Launched
 let all =
     testList
         "console"
-        [ testCaseTask "shows sites, nodes, tables, keys and changes, is accessible, and says which site is behind and why" (fun () ->
+        [ testCaseTask "browses, edits and reverts keys under the access rules, shows sites and graphs, and is accessible" (fun () ->
               Machine.needsCommand "the console in a browser" "chromium"
               Machine.needsCommand "the console in a browser" "npm"
 
@@ -25,9 +25,9 @@ let all =
                       let script = Path.Combine(directory, "console.mjs")
                       File.Copy(Path.Combine(Build.repository, "tests", "Regatta.Cli.Tests", "console.mjs"), script)
 
-                      let uses step (site: Running) =
-                          let result = Machine.run (TimeSpan.FromMinutes 3.0) "node" [ script; step; site.Rest + "/" ]
-                          Expect.equal result.Out "done\n" $"%s{step}: %s{result.Error}"
+                      let uses steps (site: Running) =
+                          let result = Machine.run (TimeSpan.FromMinutes 5.0) "node" ([ script; site.Rest + "/" ] @ steps)
+                          Expect.equal result.Out "done\n" $"%A{steps}: %s{result.Error}"
 
                       let free = "http://127.0.0.1:0"
 
@@ -47,18 +47,28 @@ let all =
                                  "ERROR" ]
                                @ more)
 
-                      let! leader = start "leader" "north" [ "--replication.address"; free; "--tables.names"; "default" ]
+                      let leading = [ "--replication.address"; free; "--tables.names"; "default" ]
+                      let! leader = start "leader" "north" leading
                       let sites = leader.Announced.Split('\n') |> Array.find (fun line -> line.StartsWith "sites: ")
                       let! follower = start "follower" "south" [ "--replication.leader-address"; "http://" + sites.Substring(6).Trim() ]
 
-                      for key, value in
-                          [ "menu/cake", "5"; "menu/tea", "2"; "menu/tea", """{"price":9007199254740993,"to":[]}"""; "other", "" ] do
-                          let! put = Run.at leader.Site [ "kv"; "put"; key; value ]
-                          Expect.equal put.Errors "" "written"
-
-                      uses "together" leader
+                      uses [ "browse"; "edit"; "formats"; "overview" ] follower
                       let! _ = leader.Stop()
-                      uses "alone" follower
+
+                      // Meanwhile the leader site's last report grows old.
+                      let audit = Path.Combine(directory, "audit.log")
+                      let audited = [ "--audit.file"; audit; "--audit.writes"; "true" ]
+                      let! guarded = start "leader" "east" (leading @ audited)
+                      uses [ "rules" ] guarded
+                      let! _ = guarded.Stop()
+                      let saves = File.ReadAllLines audit |> Array.filter (fun line -> line.Contains "alice" && line.Contains "KV.Txn")
+                      Expect.equal [ for line in saves -> line.Contains "\"OK\"" ] [ true; false ] "one save and one refusal are audited"
+
+                      uses [ "alone" ] follower
                       let! _ = follower.Stop()
                       ()
-                  })) ]
+                  }))
+
+          testCase "the committed bundle of the editor is what its build script produces" (fun () ->
+              Machine.needsCommand "the bundle of the console's editor" "npm"
+              Machine.must (Path.Combine(Build.repository, "src/Regatta.WebConsole/editor/build")) [ "--check" ] |> ignore) ]

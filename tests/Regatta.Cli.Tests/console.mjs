@@ -1,87 +1,281 @@
-// What a user does in the console, in Debian's Chromium: node console.mjs STEP URL. Run by ConsoleTests.fs, with playwright-core and axe-core beside it.
+// What a user does in the console, in Debian's Chromium: node console.mjs URL STEP...
+// Run by ConsoleTests.fs, with playwright-core and axe-core next to it. A violation of the content security policy fails the test.
 import assert from 'node:assert/strict'
 import { readFile } from 'node:fs/promises'
 import { chromium } from 'playwright-core'
 
-const [step, url] = process.argv.slice(2)
+const [url, ...chosen] = process.argv.slice(2)
 const browser = await chromium.launch({ executablePath: '/usr/bin/chromium', args: ['--no-sandbox'] })
-const context = await browser.newContext({ bypassCSP: true })
-context.setDefaultTimeout(30_000)
-const page = await context.newPage()
+const page = await browser.newPage()
+page.setDefaultTimeout(60_000)
 const errors = []
-page.on('console', message => message.type() === 'error' && errors.push(message.text()))
-page.on('pageerror', error => errors.push(error.message))
+page.on('console', message => message.type() === 'error' && !/status of 40[013]/.test(message.text()) && errors.push(message.text()))
+page.on('pageerror', error => errors.push(error.stack))
 
-const headline = text => page.locator('h1', { hasText: text }).waitFor()
+const table = btoa('default')
+let rootToken
+
+async function api(method, request) {
+  const headers = { 'content-type': 'application/json', ...(rootToken && { authorization: `Bearer ${rootToken}` }) }
+  const reply = await fetch(`${url}regatta.${method}`, { method: 'POST', headers, body: JSON.stringify(request) })
+  const body = await reply.json()
+  assert.ok(reply.ok, body.message)
+  return body
+}
+
+// Keys and values have one character for each byte.
+const put = (key, value, more) => api('v1.KV/Put', { table, key: btoa(key), value: btoa(value), ...more })
+const record = async key => (await api('v1.KV/Range', { table, key: btoa(key), consistency: 'GLOBAL' })).kvs?.[0]
+const holds = async (key, value) => assert.equal((await record(key)).value, btoa(value), key)
+
+const see = text => page.getByText(text).filter({ visible: true }).first().waitFor()
+const link = name => page.getByRole('link', { name, exact: true })
+const click = name => page.getByRole('button', { name, exact: true }).click()
+const dialog = page.getByRole('dialog')
+const editor = page.getByRole('textbox', { name: 'Value' })
+const listed = () => page.getByRole('list', { name: 'Keys' }).getByRole('link').allInnerTexts()
+
+async function open(key) {
+  await page.goto(`${url}#/tables/default/key/${key}`)
+  await page.getByRole('heading', { name: key, exact: true }).waitFor()
+}
+
+async function append(text) {
+  await editor.press('Control+End')
+  await page.keyboard.type(text)
+}
+
+async function confirm(name) {
+  await dialog.getByRole('button', { name, exact: true }).click()
+  await page.locator('dialog').waitFor({ state: 'detached' })
+}
+
+async function save(verb = 'Save') {
+  await click('Review and save')
+  await confirm(verb)
+}
+
 const axe = await readFile(new URL('./node_modules/axe-core/axe.min.js', import.meta.url), 'utf8')
 
-/** No rule for accessibility is broken, in light and dark. */
+/** The page breaks no accessibility rule and needs no horizontal scrolling, neither dark on a phone nor light on a desktop. */
 async function accessible(where) {
-  for (const colorScheme of ['light', 'dark']) {
+  if (await page.evaluate(() => !globalThis.axe)) await page.evaluate(axe)
+  for (const [colorScheme, width] of [['dark', 360], ['light', 1280]]) {
     await page.emulateMedia({ colorScheme })
-    await page.evaluate(axe)
-    const { violations } = await page.evaluate(() => globalThis.axe.run())
+    await page.setViewportSize({ width, height: 800 })
+    const { violations } = await page.evaluate(() => globalThis.axe.run({ preload: false, resultTypes: ['violations'] }))
     assert.deepEqual(violations.map(one => `${one.id}: ${one.nodes[0].html}`), [], `${where}, ${colorScheme}`)
+    assert.ok(await page.evaluate(() => document.documentElement.scrollWidth) <= width, `${where} fits into ${width} pixels`)
   }
 }
 
 const steps = {
-  async together() {
+  async browse() {
+    // More than a page of keys in one folder; the last one of the first page has the maximum length.
+    const many = Array.from({ length: 250 }, (_, index) => `${1000 + index}`.padEnd(index === 199 ? 1019 : 0, 'x'))
+    const keys = [...many.map(name => `many/${name}`), 'many0', 'menu/', 'menu/cake', 'menu/hot/Tea', 'menu/hot/teapot', 'odd/../<b>%41 #?\xff']
+    await api('v1.KV/Txn', { table, success: keys.map(key => ({ requestPut: { key: btoa(key), value: btoa(`${key.length} bytes`) } })) })
+    await page.goto(`${url}#/tables`)
+    await link('default').waitFor()
+    await accessible('tables')
+    await link('default').click()
+    await see('4 items')
+    assert.deepEqual(await listed(), ['many/', 'many0', 'menu/', 'odd/'])
+    await link('many/').click()
+    await click('Load more')
+    await see('250 items')
+    assert.deepEqual(await listed(), many)
+    await link('default').click()
+
+    await page.getByLabel('Watch this table').check()
+    await see('Watching')
+    await put('live', '1')
+    await see('live = 1')
+    await see('5 items')
+    await page.getByLabel('Revision').fill('999')
+    await see('this node has the table only up to revision')
+    await accessible('a folder')
+    assert.ok(await page.evaluate(() => !performance.getEntries().some(one => one.name.includes('vendor'))), 'the editor loads lazily')
+
+    // By keyboard alone: search, and open the second match.
+    await page.keyboard.press('Control+k')
+    await page.keyboard.type('tea')
+    await see('2 matches')
+    for (const key of ['ArrowDown', 'ArrowDown', 'Enter']) await page.keyboard.press(key)
+    await see('15 bytes')
+
+    await page.getByRole('searchbox').fill('<b>')
+    await link('odd/../<b>%41 #?\\xff').click()
+    await see('17 bytes')
+    await page.reload()
+    await see('17 bytes')
+  },
+
+  async edit() {
+    await page.goto(`${url}#/tables/default/folder/shop/`)
+    await link('New key').click()
+    await page.getByLabel('Name').pressSequentially('tea.json')
+    await append('{"price":9007199254740993')
+    await see('Invalid JSON in line 1')
+    await append('}')
+    await click('Format')
+    await save('Create')
+    const first = '{\n  "price": 9007199254740993\n}'
+    await holds('shop/tea.json', first)
+    const { modRevision } = await record('shop/tea.json')
+    await see(`Revision ${modRevision} is confirmed at 2 of 2 sites`)
+    await accessible('a key')
+
+    await editor.fill('{"price": 3}')
+    await Promise.all([page.waitForEvent('dialog').then(question => question.dismiss()), link('Nodes').click()])
+    await put('shop/tea.json', '"theirs"')
+    await see('was changed while you were editing')
+    await page.keyboard.press('Control+s')
+    await dialog.getByText('9007199254740993').waitFor()
+    await page.keyboard.type('Tea for 3 €\n')
+    await see('Nothing was saved')
+    await dialog.getByText('theirs').waitFor()
+    await holds('shop/tea.json', '"theirs"')
+    await accessible('a conflict')
+    await confirm('Overwrite')
+    await holds('shop/tea.json', '{"price": 3}')
+
+    await click('Delete')
+    await confirm('Delete')
+    assert.equal(await record('shop/tea.json'), undefined)
+    await see('Changed: Tea for 3 €')
+    await page.locator('summary', { hasText: 'Created' }).click()
+    await see('9007199254740993')
+    await accessible('the history')
+    await click('Revert to this revision')
+    await confirm('Revert')
+    await holds('shop/tea.json', first)
+
+    await link('New key').click()
+    await page.getByLabel('Name').fill('shop/tea.json')
+    await click('Review and save')
+    await click('Create anyway')
+    await see('the key already exists')
+    await confirm('Cancel')
+    await holds('shop/tea.json', first)
+  },
+
+  async formats() {
+    for (const [key, before, added] of [['bom', '\xef\xbb\xbf\xc3\xa9\r\nb', 'x\r\ny'], ['mixed', 'a\r\nb\nc\rd', 'x\ny']]) {
+      await put(key, before)
+      await open(key)
+      await append('x\ny')
+      await save()
+      await holds(key, before + added)
+    }
+
+    await put('a.yaml', 'a: 1')
+    await open('a.yaml')
+    await append('\na: 2')
+    await see('Invalid YAML in line 2')
+    await save('Save anyway')
+    await holds('a.yaml', 'a: 1\na: 2')
+
+    // The key gets a lease during an edit. Overwriting it would drop the lease.
+    await append('3')
+    await put('a.yaml', 'leased', { ttlSeconds: 3600 })
+    await click('Review and save')
+    await click('Save anyway')
+    await dialog.getByRole('button', { name: 'Overwrite', disabled: true }).waitFor()
+    await confirm('Cancel')
+    await click('Discard changes')
+    await see('This key has a lease')
+    await append('x')
+    assert.equal(await editor.innerText(), 'leased')
+
+    const buffer = Buffer.from(Array.from({ length: 256 }, (_, byte) => byte))
+    await put('binary', 'caf\xe9')
+    await open('binary')
+    await see('63 61 66 e9')
+    await page.locator('[type=file]').setInputFiles({ name: 'bytes', mimeType: 'application/octet-stream', buffer })
+    await save()
+    await holds('binary', buffer.toString('latin1'))
+    const [download] = await Promise.all([page.waitForEvent('download'), click('Download')])
+    assert.deepEqual(await readFile(await download.path()), buffer)
+  },
+
+  async overview() {
     await page.goto(url)
-    await headline('All 2 sites are up to date')
-    assert.deepEqual(await page.getByText('leader site', { exact: true }).evaluateAll(all => all.map(one => one.checkVisibility())), [true, false], 'the first one leads')
+    await see('All 2 sites are up to date')
+    await page.getByRole('list', { name: 'Leader site' }).getByText('north').waitFor()
+    await page.getByRole('list', { name: 'Other sites' }).getByText(/lag ≤ \d/).waitFor()
+    for (const title of ['Staleness', 'Reads per second', 'Writes per second', 'Write latency', 'CPU', 'Memory']) {
+      await page.getByRole('img', { name: new RegExp(`${title}: peak [0.]*[1-9]`) }).waitFor()
+    }
     await accessible('sites')
-    await page.getByRole('link', { name: 'Nodes' }).click()
+    await link('Nodes').click()
     await page.getByRole('rowheader', { name: '1 (' }).waitFor()
     await accessible('nodes')
-    await page.getByRole('link', { name: 'Tables' }).click()
-    await page.getByRole('link', { name: 'default' }).waitFor()
-    await accessible('tables')
-    await page.getByRole('link', { name: 'default' }).click()
+  },
 
-    // By keyboard alone: to the filter, to the second key, and open it.
-    await page.getByRole('button', { name: 'menu/tea' }).waitFor()
-    await page.keyboard.press('Control+k')
-    await page.keyboard.type('menu/')
-    await page.getByRole('button', { name: 'other' }).waitFor({ state: 'detached' })
-    await page.keyboard.press('Tab')
-    await page.keyboard.press('ArrowDown')
-    await page.keyboard.press('Enter')
-    await page.getByRole('heading', { name: 'History' }).waitFor()
-    assert.equal(await page.locator('pre').innerText(), '{\n  "price": 9007199254740993,\n  "to": []\n}')
-    assert.equal(await page.getByRole('region', { name: 'Chosen key' }).getByRole('listitem').count(), 2, 'its history')
-    await accessible('keys')
-
-    await page.getByLabel('Show them as they come').check()
-    const changes = page.getByRole('list', { name: 'Changes' })
-    // The watch may begin after the first write.
-    for (let number = 0; await changes.getByRole('listitem').count() === 0; number++) {
-      await page.evaluate(async value => (await import('/console/api.js')).call('regatta.v1.KV/Put', { table: btoa('default'), key: btoa('live'), value: btoa(value) }), `${number}`)
+  async rules() {
+    rootToken = (await api('v1ext.Access/CreateToken', { who: 'root' })).token
+    await api('v1ext.Access/Grant', { who: 'root', tables: '*', admin: true })
+    for (const [prefix, write] of [['ours/', true], ['theirs/', false]]) {
+      await api('v1ext.Access/Grant', { who: 'alice', tables: 'default', prefix: btoa(prefix), read: true, write })
+      await put(`${prefix}key`, '1')
     }
-    await changes.getByText(/live = \d/).first().waitFor()
+    await page.goto(`${url}#/tables/default`)
+    await page.getByLabel('Token').fill((await api('v1ext.Access/CreateToken', { who: 'alice' })).token)
+    await confirm('Continue')
+    await see('You may not list this folder')
+    await page.getByRole('searchbox').pressSequentially('ours/\n')
+    await link('key').click()
+    await append('2')
+    await click('Review and save')
+    await page.getByLabel('Message').fill('100% für uns')
+    await confirm('Save')
+    await see('is confirmed at 1 of 1 site')
+    await click('History')
+    await page.locator('summary', { hasText: /100% für uns.*alice/ }).waitFor()
+
+    await open('theirs/key')
+    await append('2')
+    await click('Review and save')
+    await click('Save')
+    await dialog.getByText('write these keys').waitFor()
+    await holds('theirs/key', '1')
+    await confirm('Cancel')
+    await click('Discard changes')
+    await click('Sign out')
+    await page.getByLabel('Token').waitFor()
   },
 
   async alone() {
-    await page.goto(url)
-    await page.getByRole('listitem').filter({ hasText: 'south' }).getByText('Behind.').waitFor()
-    await page.getByText('waiting for the leader site, which does not answer').waitFor()
+    await open('menu/cake')
+    await see('north: unknown (no recent report')
+    await see('is confirmed at 1 of 2 sites')
+    await link('Sites').click()
+    const site = (name, word) => page.getByRole('listitem').filter({ hasText: name }).getByText(word, { exact: true }).waitFor()
+    await site('south', 'Behind')
+    await see('waiting for the leader site, which is not responding')
     await accessible('a site that is behind')
 
     // The node has lost contact with its own site. Then it hangs.
     const sites = '**/regatta.v1ext.Site/Sites'
     await page.route(sites, async route => {
       const json = await (await route.fetch()).json()
-      await route.fulfill({ json: { sites: json.sites.map(site => ({ ...site, ageMs: '60000' })) } })
+      await route.fulfill({ json: { sites: json.sites.map(one => ({ ...one, ageMs: '60000' })) } })
     })
-    await page.getByRole('listitem').filter({ hasText: 'south' }).getByText('No majority.').waitFor()
-    await page.getByRole('listitem').filter({ hasText: 'north' }).getByText('Not known.').waitFor()
+    await site('south', 'No majority')
+    await site('north', 'Unknown')
     await page.route(sites, () => {})
-    await page.getByText('This node does not answer.').waitFor()
+    await see('This node is not responding.')
     assert.equal(await page.locator('h1').isVisible(), false, 'nothing of the last answer is shown')
   },
 }
 
-await steps[step]()
+try {
+  for (const step of chosen) await steps[step]()
+} catch (error) {
+  console.error(await page.locator('body').innerText(), errors)
+  throw error
+}
 assert.deepEqual(errors, [])
 await browser.close()
 console.log('done')

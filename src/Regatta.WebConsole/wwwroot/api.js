@@ -12,8 +12,10 @@ export class ApiError extends Error {
 /** Identifies the user from now on, in this browser tab only. */
 export const useToken = token => sessionStorage.setItem(tokenKey, token)
 
-export async function call(method, request = {}, signal) {
-  const reply = await post(method, 'application/json', JSON.stringify(request), signal)
+export const hasToken = () => !!sessionStorage.getItem(tokenKey)
+
+export async function call(method, request = {}, signal, headers) {
+  const reply = await post(method, 'application/json', JSON.stringify(request), signal, headers)
   const body = await reply.json()
   if (!reply.ok) throw new ApiError(body)
   return body
@@ -41,13 +43,14 @@ export async function* stream(method, request, signal) {
   }
 }
 
-async function post(method, type, body, signal) {
+async function post(method, type, body, signal, more) {
   const token = sessionStorage.getItem(tokenKey)
+  const headers = { 'content-type': type, ...(token && { authorization: `Bearer ${token}` }), ...more }
   try {
-    return await fetch(`/${method}`, { method: 'POST', body, signal, headers: { 'content-type': type, ...(token && { authorization: `Bearer ${token}` }) } })
+    return await fetch(`/${method}`, { method: 'POST', body, signal, headers })
   } catch (error) {
     if (error.name === 'AbortError') throw error
-    throw new ApiError({ code: 'unavailable', message: 'This node does not answer. The console of another node may.' })
+    throw new ApiError({ code: 'unavailable', message: 'This node is not responding. Try again, or open the console of another node.' })
   }
 }
 

@@ -1,78 +1,92 @@
 // Chooses the page by the address, and keeps it fresh.
+// A page has `content`, `refresh(signal)` and `interval`, and may have `navigate(route)`, `isDirty()` and `close()`.
 
-import { ApiError, useToken } from './api.js'
+import { hasToken, useToken } from './api.js'
+import { shown } from './bytes.js'
 import { keys } from './keys.js'
 import { nodes } from './nodes.js'
-import { element } from './page.js'
+import { button, element, modal, notice, write } from './page.js'
+import { currentRoute } from './routes.js'
 import { sites } from './sites.js'
 import { tables } from './tables.js'
 
 const main = document.querySelector('main')
-const problem = element('p', { class: 'bad', role: 'alert', hidden: true })
+const account = document.getElementById('account')
+const problem = notice('bad')
 const patience = 10_000
-let open
-
-function pageOf([name, table]) {
-  if (name === 'nodes') return nodes()
-  if (name !== 'tables') return sites()
-  return table ? keys(decodeURIComponent(table)) : tables()
-}
+let page, pageName, polling
 
 function show() {
-  open?.ending.abort()
-  open?.page.close?.()
-  const path = location.hash.slice(2).split('/')
-  const page = pageOf(path)
-  const here = open = { page, ending: new AbortController() }
-  main.replaceChildren(problem, ...page.content)
-  document.title = `${{ nodes: 'Nodes', tables: path[1] ? decodeURIComponent(path[1]) : 'Tables' }[path[0]] ?? 'Sites'} – Regatta`
-  for (const link of document.querySelectorAll('nav a')) {
-    if (link.hash === `#/${path[0]}`) link.setAttribute('aria-current', 'page')
-    else link.removeAttribute('aria-current')
+  const route = currentRoute()
+  const [title, create] = route.section === 'nodes' ? ['Nodes', nodes]
+    : route.section !== 'tables' ? ['Sites', sites]
+    : route.table ? [route.table, keys] : ['Tables', tables]
+  if (pageName !== `${route.section}/${route.table}`) {
+    pageName = `${route.section}/${route.table}`
+    if (page) main.focus({ preventScroll: true })
+    page?.close?.()
+    page = create(route.table)
+    main.replaceChildren(problem.node, ...page.content)
   }
-  refresh(here)
+  page.navigate?.(route)
+  document.title = [shown(route.path), title, 'Regatta'].filter(Boolean).join(' – ')
+  for (const link of document.querySelectorAll('nav a')) link.setAttribute('aria-current', link.hash === `#/${route.section}` && 'page')
+  poll()
 }
 
-async function refresh(here) {
-  const { page, ending: { signal } } = here
-  try {
-    // Nobody looks at a hidden tab.
-    if (!document.hidden) await page.refresh(AbortSignal.any([signal, AbortSignal.timeout(patience)]))
-    problem.hidden = true
-    main.className = ''
-  } catch (error) {
+async function poll() {
+  polling?.abort()
+  const { signal } = polling = new AbortController()
+  write(account, hasToken() ? 'Sign out' : 'Sign in')
+  while (!signal.aborted && !document.hidden) {
+    const error = await page.refresh(AbortSignal.any([signal, AbortSignal.timeout(patience)])).then(() => null, failure => failure)
     if (signal.aborted) return
-    problem.hidden = false
-    problem.replaceChildren(error.message)
-    if (error instanceof ApiError && error.code === 'unauthenticated') return askForToken()
-    // What the page shows may no longer be true.
-    main.className = 'failed'
+    problem.show(error?.message)
+    // What the page shows may no longer be true. Unsaved edits must stay within reach, though.
+    main.classList.toggle('failed', !!error && !page.isDirty?.())
+    if (error?.code === 'unauthenticated') return signIn(hasToken() && 'The token was not accepted.')
+    // Each refused call is a line in the audit log.
+    if (error?.code === 'permission_denied') return
+    await new Promise(resolve => setTimeout(resolve, page.interval))
   }
-  if (page.interval && !signal.aborted) setTimeout(() => here === open && refresh(here), page.interval)
 }
 
-function askForToken() {
-  const token = element('input', { type: 'password', autocomplete: 'current-password', required: true })
-  const use = event => {
-    event.preventDefault()
-    useToken(token.value)
-    show()
+function signIn(reason) {
+  if (document.getElementById('token')) return
+  const token = element('input', { id: 'token', type: 'password', autocomplete: 'current-password', required: true, pattern: '[ -~]+' })
+  const refusal = notice('bad')
+  const submit = () => {
+    useToken(token.value.trim())
+    dialog.close()
+    dialog.remove()
+    poll()
   }
-  main.className = ''
-  main.replaceChildren(element('h1', {}, 'Who are you?'), problem, element('form', { onsubmit: use }, element('label', {}, 'Token', token), element('button', {}, 'Continue')))
-  token.focus()
+  refusal.show(reason)
+  const dialog = modal('Sign in', submit, refusal.node,
+    element('p', { class: 'soft' }, 'An administrator can create a token with ', element('code', {}, 'regatta access token create NAME'), '.'),
+    element('label', {}, 'Token', token),
+    element('div', { class: 'bar end' }, button('Cancel', () => dialog.close()), element('button', { class: 'primary' }, 'Continue')))
 }
 
-addEventListener('hashchange', () => {
-  show()
-  main.focus()
+account.addEventListener('click', () => {
+  if (!hasToken()) return signIn()
+  useToken('')
+  location.reload()
 })
+addEventListener('hashchange', event => {
+  if (page.isDirty?.() && !confirm('Discard your unsaved changes?')) return history.pushState(null, '', event.oldURL)
+  document.querySelector('dialog')?.close()
+  show()
+})
+addEventListener('beforeunload', event => page.isDirty?.() && event.preventDefault())
+document.addEventListener('visibilitychange', poll)
 addEventListener('keydown', event => {
-  const filter = document.getElementById('filter')
-  if (event.key === 'k' && (event.ctrlKey || event.metaKey) && filter) {
-    event.preventDefault()
-    filter.focus()
-  }
+  const target = (event.ctrlKey || event.metaKey) && document.getElementById({ k: 'filter', s: 'save' }[event.key])
+  if (!target || event.defaultPrevented) return
+  event.preventDefault()
+  if (document.querySelector('dialog')) return
+  if (event.key === 'k') target.select()
+  else target.click()
 })
 document.querySelector('.skip').addEventListener('click', event => {
   event.preventDefault()

@@ -4,12 +4,12 @@ import { ApiError, call } from './api.js'
 import { element, table, write } from './page.js'
 import { count } from './text.js'
 
-const states = { MEMBER: 'member', JOINING: 'joins', LEAVING: 'leaves' }
+const states = { MEMBER: 'member', JOINING: 'joining', LEAVING: 'leaving' }
 
 export function nodes() {
   const headline = element('h1', {}, 'Nodes')
   const more = element('p', { class: 'soft' })
-  const rows = table('Nodes', [['Node'], ['Connected'], ['Leads', 'number'], ['State', 'wide'], ['For clients', 'wide'], ['For other nodes', 'wide']])
+  const rows = table('Nodes', [['Node'], ['Connected'], ['Leads', 'number'], ['State', 'wide'], ['Client address', 'wide'], ['Peer address', 'wide']])
   const refresh = async signal => {
     const [{ nodes: all = [] }, { members = [], cluster }, status] = await Promise.all([
       call('regatta.v1ext.Site/Nodes', {}, signal), call('regatta.v1.Cluster/MemberList', {}, signal), call('regatta.v1.Cluster/Status', {}, signal).catch(forbidden)])
@@ -18,10 +18,10 @@ export function nodes() {
     const tables = Object.values(status?.tables ?? {})
     const gone = listed.filter(node => !node.isConnected).length
     write(headline, gone ? `${count(gone, 'node')} of site ${cluster} cannot be reached` : `All nodes of site ${cluster} are connected`)
-    write(more, `As node ${status?.id ?? 'of this page'} sees it. ${(status?.errors ?? []).join('. ')}`)
+    write(more, `As seen by ${status ? `node ${status.id}` : 'this node'}. ${(status?.errors ?? []).join('. ')}`)
     rows.show(listed, node => node.nodeId, node => {
       const member = members.find(one => one.id === node.nodeId)
-      return [`${node.nodeId}${member?.name ? ` (${member.name})` : ''}`, node.isConnected ? 'yes' : 'no', status ? count(tables.filter(one => one.leader === node.nodeId).length, 'table') : '', states[node.state] ?? 'not known',
+      return [`${node.nodeId}${member?.name ? ` (${member.name})` : ''}`, node.isConnected ? 'yes' : 'no', status ? count(tables.filter(one => one.leader === node.nodeId).length, 'table') : '', states[node.state] ?? 'unknown',
         (member?.clientURLs ?? []).join(' '), node.address ?? '']
     })
   }

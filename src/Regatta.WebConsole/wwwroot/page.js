@@ -1,8 +1,11 @@
 // Elements, and lists of them that are changed in place, so that focus and selection stay while the data changes.
 
 /** An element with properties (also class, data-*, aria-*, on*) and children. */
-export function element(name, properties = {}, ...children) {
-  const made = document.createElement(name)
+export const element = (name, ...content) => fill(document.createElement(name), ...content)
+
+export const svg = (name, ...content) => fill(document.createElementNS('http://www.w3.org/2000/svg', name), ...content)
+
+function fill(made, properties = {}, ...children) {
   for (const [key, value] of Object.entries(properties)) {
     if (key.startsWith('on')) made.addEventListener(key.slice(2), value)
     else if (value === true) made.setAttribute(key, '')
@@ -10,6 +13,43 @@ export function element(name, properties = {}, ...children) {
   }
   made.append(...children)
   return made
+}
+
+export const button = (text, onclick, kind) => element('button', { type: 'button', class: kind, onclick }, text)
+
+const icons = { folder: 'M1.5 3h4.5l1.5 2h7v8h-13z', key: 'M3.5 1.5h6l3 3v10h-9zM6 8h4M6 11h4' }
+
+export const icon = name => svg('svg', { class: `icon ${name}`, viewBox: '0 0 16 16', 'aria-hidden': 'true' }, svg('path', { d: icons[name] }))
+
+/** A message that is hidden while it has no text. */
+export function notice(kind) {
+  const node = element('p', { class: `notice ${kind}`, role: 'alert' })
+  return { node, show: text => write(node, text || '') }
+}
+
+function form(properties, onSubmit, ...children) {
+  const onsubmit = event => {
+    event.preventDefault()
+    onSubmit?.()
+  }
+  return element('form', { ...properties, onsubmit }, ...children)
+}
+
+/** The field that Ctrl+K goes to. */
+export function searchBox(label, oninput, onSubmit) {
+  const input = element('input', {
+    type: 'search', id: 'filter', 'aria-label': label, placeholder: `${label} (Ctrl+K)`, autocomplete: 'off', spellcheck: 'false', oninput,
+  })
+  return { node: form({ role: 'search' }, onSubmit, input), input }
+}
+
+/** Opens a dialog with a form. */
+export function modal(title, onSubmit, ...children) {
+  const dialog = element('dialog', { 'aria-label': title, onclose: () => dialog.remove() },
+    form({}, onSubmit, element('h2', {}, title), ...children))
+  document.body.append(dialog)
+  dialog.showModal()
+  return dialog
 }
 
 /** Sets the text only if it differs: a change would end the user's selection, and be read out again. */
@@ -44,7 +84,7 @@ export function list(parent, items, keyOf, make) {
 export function table(caption, columns) {
   const body = element('tbody')
   const head = columns.map(([text, kind = '']) => element('th', { scope: 'col', class: kind }, text))
-  const whole = element('div', { class: 'scroll', tabindex: 0, role: 'region', 'aria-label': caption }, element('table', {}, element('thead', {}, element('tr', {}, ...head)), body))
+  const whole = element('div', { class: 'card scroll', tabindex: 0, role: 'region', 'aria-label': caption }, element('table', {}, element('thead', {}, element('tr', {}, ...head)), body))
   /** @param cells The cells of an item; the first one names it. */
   const show = (items, keyOf, cells) => list(body, items, keyOf, item => {
     const made = cells(item).map((_, index) => element(index === 0 ? 'th' : 'td', { class: columns[index][1] ?? '', ...(index === 0 && { scope: 'row' }) }))

@@ -1,6 +1,7 @@
 // Which site is behind, and why?
 
 import { call } from './api.js'
+import { graphs } from './graphs.js'
 import { element, list, write } from './page.js'
 import { count, duration, size } from './text.js'
 
@@ -9,13 +10,13 @@ const silentAfter = 10_000
 /** What replication does with a table, as the end of a sentence that begins with the number of tables. */
 const doing = {
   CATCHING_UP: 'catching up',
-  SNAPSHOT: 'being fetched as a whole, because the site was away for too long',
+  SNAPSHOT: 'catching up from a snapshot, because the site was offline for too long',
   LEADER_BEHIND: 'ahead of the leader site, which was restored from an older backup',
   FENCED: 'not replicated any more: the leader site has another history. `regatta table adopt` takes its state',
-  LEADER_UNREACHABLE: 'waiting for the leader site, which does not answer',
+  LEADER_UNREACHABLE: 'waiting for the leader site, which is not responding',
   REFUSED: 'refused by the leader site',
   ELSEWHERE: 'waiting for a node that replicates them',
-  FOLLOWING: 'late, though replication works: the leader site or the link is slow',
+  FOLLOWING: 'lagging, although replication works: the leader site or the link is slow',
 }
 
 const isSilent = site => !(site.ageMs <= silentAfter)
@@ -23,10 +24,11 @@ const isSilent = site => !(site.ageMs <= silentAfter)
 /** How bad it is (0: good, 1: late, 2: broken), in a word, and why. `all` begins with the site of this node. */
 function judge(site, all) {
   const [own] = all
+  if (site === own && site.ageMs === undefined) return { level: 1, word: 'Unknown', why: 'This site is starting, or has no majority.' }
   if (site === own && site.ageMs > silentAfter) return { level: 2, word: 'No majority', why: `This node has had no contact with a majority of its site for ${duration(site.ageMs)}.` }
   // Reports of other sites come through the leader site, and through the node that leads this one.
-  if (site !== own && isSilent(site) && (own.ageMs > silentAfter || !site.leads && !own.leads && !all.some(one => one.leads && !isSilent(one)))) {
-    return { level: 1, word: 'Not known', why: 'No reports reach this node. Open the console of another site.' }
+  if (site !== own && isSilent(site) && (isSilent(own) || !site.leads && !own.leads && !all.some(one => one.leads && !isSilent(one)))) {
+    return { level: 1, word: 'Unknown', why: 'No reports reach this node. Open the console of another site.' }
   }
   if (site.ageMs === undefined) return { level: 2, word: 'Silent', why: 'It has not reported since the site of this node started: it is down, or cut off.' }
   if (isSilent(site)) return { level: 2, word: 'Silent', why: `Its last report came ${duration(site.ageMs)} ago: it is down, or cut off.` }
@@ -41,66 +43,85 @@ function judge(site, all) {
     const reason = first.following.reason ? ` (${first.following.reason})` : ''
     return { level: state === 'CATCHING_UP' || state === 'FOLLOWING' ? 1 : 2, word: 'Behind', why: [`${count(tables, 'table is', 'tables are')} ${doing[state]}${reason}.`, ...problems].join(' ') }
   }
-  if (problems.length) return { level: site.problems?.length ? 2 : 1, word: site.problems?.length ? 'Has problems' : 'Lacks a node', why: problems.join(' ') }
+  if (problems.length) return { level: site.problems?.length ? 2 : 1, word: site.problems?.length ? 'Has problems' : 'Node down', why: problems.join(' ') }
   return { level: 0, word: site.leads ? 'Accepts writes' : 'Up to date', why: '' }
 }
 
-/** How old the site's data may be now. */
-const staleness = site => site.leads ? 0 : site.stalenessMs === undefined ? undefined : Number(site.stalenessMs) + (site.ageMs > silentAfter ? site.ageMs : 0)
+/** The staleness that the site has reported. The node adds the report's age, which matters only once the site is silent. */
+function lagOf(site) {
+  if (site.stalenessMs === undefined) return 'lag unknown'
+  return `lag ≤ ${duration(Math.max(0, site.stalenessMs - (isSilent(site) ? 0 : site.ageMs)))}`
+}
 
 const levels = ['good', 'late', 'bad']
 
-function fact(name) {
-  const value = element('dd')
-  return { value, whole: element('div', { class: 'fact' }, element('dt', {}, name), value) }
-}
-
+/** A site in the picture: its card, and its link to the leader site. */
 function card() {
-  const name = element('span')
-  const role = element('small', {}, 'leader site')
-  const word = element('strong')
-  const why = element('span')
-  const [age, behind, nodes] = ['Staleness', 'Behind by', 'Nodes'].map(fact)
+  const lag = element('span')
+  const name = element('h2')
+  const word = element('span')
+  const facts = element('p', { class: 'soft small' })
+  const why = element('p')
   const late = element('ul')
   const summary = element('summary')
   const details = element('details', {}, summary, late)
-  const node = element('li', {}, element('h2', {}, name, role), element('p', {}, word, ' ', why), element('dl', {}, age.whole, behind.whole, nodes.whole), details)
-  const update = ({ site, judgement }) => {
+  const node = element('li', {}, element('div', { class: 'wire' }, lag),
+    element('div', { class: 'card' }, element('div', { class: 'bar apart' }, name, word), facts, why, details))
+  const update = ({ site, judgement, isOwn }) => {
     node.className = `site ${levels[judgement.level]}-site`
+    word.className = `badge ${levels[judgement.level]}`
     write(name, site.name)
-    role.hidden = !site.leads
-    word.className = levels[judgement.level]
-    write(word, `${judgement.word}.`)
+    write(word, judgement.word)
     write(why, judgement.why)
-    write(age.value, site.leads ? 'none' : staleness(site) === undefined ? 'unknown' : duration(staleness(site)))
-    write(behind.value, isSilent(site) ? 'unknown' : size(site.behindBytes))
-    write(nodes.value, site.nodes && !isSilent(site) ? `${site.nodesConnected ?? 0} of ${site.nodes}` : 'unknown')
+    write(lag, lagOf(site))
+    write(facts, [
+      site.ageMs !== undefined && (site.leads ? 'Leader site' : 'Follower site'),
+      !isSilent(site) && site.nodes && `${site.nodesConnected ?? 0} of ${count(site.nodes, 'node')} up`,
+      !isSilent(site) && site.lateTables && site.behindBytes && `${size(site.behindBytes)} behind`,
+      isOwn && 'you are here',
+    ].filter(Boolean).join(' · '))
     details.hidden = !site.stalest?.length
-    write(summary, `${count(site.lateTables ?? 0, 'late table')}${site.lateTables > (site.stalest?.length ?? 0) ? ', the stalest of them' : ''}`)
-    list(late, site.stalest ?? [], table => table.name, () => {
-      const row = element('li')
-      return { node: row, update: table => write(row, `${table.name}: revision ${table.revision ?? 0} of ${table.following.leaderRevision ?? 'unknown'}, `
-        + (table.following.stalenessMs === undefined ? 'its age is not known' : `may be stale by ${duration(Number(table.following.stalenessMs))}`)) }
-    })
+    write(summary, `${count(site.lateTables ?? 0, 'lagging table')}${site.lateTables > site.stalest?.length ? ' (only the stalest are listed)' : ''}`)
+    list(late, site.stalest ?? [], table => table.name, lateTable)
   }
   return { node, update }
+}
+
+function lateTable() {
+  const node = element('li')
+  const update = ({ name, revision = 0, following: { leaderRevision = 'unknown', stalenessMs } }) => write(node,
+    `${name}: revision ${revision} of ${leaderRevision}, staleness ${stalenessMs === undefined ? 'unknown' : duration(Number(stalenessMs))}`)
+  return { node, update }
+}
+
+function verdict(all) {
+  const unwell = all.filter(one => one.judgement.level > 0)
+  if (all.length === 0) return 'No site has reported yet'
+  if (unwell.length === 0) return all.length === 1 ? 'The site is healthy' : `All ${all.length} sites are up to date`
+  if (unwell.length > 1) return `${unwell.length} of ${all.length} sites need attention`
+  return `${all.length > 1 ? `1 of ${all.length} sites` : 'The site'} needs attention: ${unwell[0].site.name}`
 }
 
 export function sites() {
   const headline = element('h1', { 'aria-live': 'polite' }, 'Sites')
   const more = element('p', { class: 'soft' })
-  const cards = element('ul', { class: 'sites' })
+  const leader = element('ul', { class: 'leader', 'aria-label': 'Leader site' })
+  const followers = element('ul', { class: 'followers', 'aria-label': 'Other sites' })
+  const lastHour = graphs()
   const refresh = async signal => {
-    const { sites: reports = [] } = await call('regatta.v1ext.Site/Sites', {}, signal)
+    const [{ sites: reports = [] }] = await Promise.all([call('regatta.v1ext.Site/Sites', {}, signal), lastHour.refresh(signal)])
     const known = reports.map(site => ({ ...site, ageMs: site.ageMs === undefined ? undefined : Number(site.ageMs) }))
-    const all = known.map(site => ({ site, judgement: judge(site, known) }))
-    const behind = all.filter(one => one.judgement.level > 0).sort((a, b) => b.judgement.level - a.judgement.level || (staleness(b.site) ?? Infinity) - (staleness(a.site) ?? Infinity))
-    const good = all.filter(one => one.judgement.level === 0)
-      .sort((a, b) => !a.site.leads - !b.site.leads || a.site.name.localeCompare(b.site.name, 'en', { numeric: true }))
-    write(headline, all.length === 0 ? 'No site has reported yet' : behind.length === 0 ? all.length === 1 ? 'The site is well' : `All ${all.length} sites are up to date`
-      : behind.length === 1 ? `${all.length > 1 ? `1 of ${all.length} sites` : 'The site'} needs attention: ${behind[0].site.name}` : `${behind.length} of ${all.length} sites need attention`)
-    write(more, `${count(all[0]?.site.tables ?? 0, 'table')}. Sites report every two seconds.`)
-    list(cards, [...behind, ...good], one => one.site.id, card)
+    const all = known.map((site, index) => ({ site, judgement: judge(site, known), isOwn: index === 0 }))
+      .sort((a, b) => b.judgement.level - a.judgement.level || a.site.name.localeCompare(b.site.name, 'en', { numeric: true }))
+    const leading = all.filter(one => one.site.leads).slice(0, 1)
+    write(headline, verdict(all))
+    write(more, `${count(known[0]?.tables ?? 0, 'table')}. Sites report every two seconds.`)
+    list(leader, leading, one => one.site.id, card)
+    list(followers, all.filter(one => one !== leading[0]), one => one.site.id, card)
   }
-  return { content: [headline, more, cards], refresh, interval: 2000 }
+  return {
+    content: [headline, more, element('div', { class: 'map' }, leader, followers), element('h2', {}, 'The last hour on this node'), lastHour.node],
+    refresh,
+    interval: 2000,
+  }
 }

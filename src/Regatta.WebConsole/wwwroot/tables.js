@@ -2,20 +2,21 @@
 
 import { call } from './api.js'
 import { forbidden } from './nodes.js'
-import { element, table, write } from './page.js'
+import { element, searchBox, table, write } from './page.js'
+import { linkTo } from './routes.js'
 import { count, duration, size } from './text.js'
 
 export function tables() {
   const headline = element('h1', {}, 'Tables')
   const more = element('p', { class: 'soft' })
-  const filter = element('input', { type: 'search', id: 'filter', autocomplete: 'off', oninput: () => show() })
+  const { node: find, input: filter } = searchBox('Search tables', () => show())
   const rows = table('Tables', [['Table'], ['Revision', 'number'], ['Size', 'number'], ['Leader', 'number wide'], ['Staleness', 'number wide']])
   let all = []
   const show = () => {
     const found = all.filter(one => one.name.includes(filter.value))
     write(more, filter.value ? `${count(found.length, 'table')} of ${all.length}.` : `${count(all.length, 'table')} at this site.`)
     rows.show(found, one => one.name, one => [
-      element('a', { href: `#/tables/${encodeURIComponent(one.name)}` }, one.name), one.revision ?? (one.isListed ? '' : 0), one.isListed ? '' : size(one.dbSize), one.leader === '0' ? 'none' : one.leader ?? '',
+      element('a', { href: linkTo(one.name) }, one.name), one.revision ?? (one.isListed ? '' : 0), one.isListed ? '' : size(one.dbSize), one.leader === '0' ? 'none' : one.leader ?? '',
       one.following?.stalenessMs === undefined ? '' : duration(Number(one.following.stalenessMs))])
   }
   const refresh = async signal => {
@@ -26,6 +27,5 @@ export function tables() {
     all.sort((a, b) => a.name < b.name ? -1 : 1)
     show()
   }
-  const find = element('form', { role: 'search', onsubmit: event => event.preventDefault() }, element('label', {}, 'Name contains (Ctrl+K)', filter))
-  return { content: [headline, more, find, rows.whole], refresh, interval: 3000 }
+  return { content: [element('div', { class: 'title' }, element('div', {}, headline, more), find), rows.whole], refresh, interval: 3000 }
 }

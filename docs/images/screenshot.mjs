@@ -1,0 +1,47 @@
+// The browser's part of docs/images/screenshot: node screenshot.mjs URL LOAD_SECONDS DIRECTORY
+import { setTimeout } from 'node:timers/promises'
+import { chromium } from 'playwright-core'
+
+const [url, seconds, directory] = process.argv.slice(2)
+
+async function kv(method, table, key, value, message) {
+  const headers = { 'content-type': 'application/json', ...(message && { 'regatta-message': encodeURIComponent(message) }) }
+  const body = JSON.stringify({ table: btoa(table), key: btoa(key), value: value && btoa(value) })
+  const reply = await fetch(`${url}regatta.v1.KV/${method}`, { method: 'POST', headers, body })
+  const text = await reply.text()
+  if (!reply.ok) throw new Error(text)
+}
+
+const payments = (timeoutMs, attempts) => JSON.stringify({
+  endpoint: 'https://pay.example.com/v2', timeoutMs, retry: { attempts, backoffMs: 200 }, currencies: ['EUR', 'USD', 'SGD'], strongAuth: true,
+}, null, 2)
+
+for (const [key, value, message] of [
+  ['checkout/limits.yaml', 'cart:\n  items: 100\nrequestsPerMinute: 600\n'],
+  ['checkout/log-level', 'info'],
+  ['checkout/shipping.json', '{"freeAbove": 50}'],
+  ['checkout/regions/eu.yaml', 'currency: EUR\n'],
+  ['checkout/templates/receipt.txt', 'Thank you for your order.\n'],
+  ['checkout/payments.json', payments(2000, 2), 'Move to the new payment API'],
+  ['checkout/payments.json', payments(2000, 3), 'Retry once more'],
+  ['checkout/payments.json', payments(3500, 3), 'Allow for slow banks'],
+]) await kv('Put', 'config', key, value, message)
+
+for (let second = 0; second < seconds; second++) {
+  const calls = (number, make) => Array.from({ length: number }, (_, index) => make(`backends/${index}`))
+  await Promise.all([
+    setTimeout(1000),
+    ...calls(30 + 12 * Math.sin(second / 35) + 6 * Math.sin(second / 8), key => kv('Range', 'routes', key)),
+    ...calls(4 + 2 * Math.cos(second / 20), key => kv('Put', 'routes', key, `${second}`)),
+  ])
+}
+
+const browser = await chromium.launch({ executablePath: process.env.CHROME_PATH })
+const page = await browser.newPage({ viewport: { width: 1200, height: 780 }, deviceScaleFactor: 1.5, locale: 'en-GB' })
+await page.goto(url)
+await page.getByText('All 3 sites are up to date').waitFor()
+await page.screenshot({ path: `${directory}/console.png`, fullPage: true })
+await page.goto(`${url}#/tables/config/key/checkout/payments.json`)
+await page.getByText('is confirmed at 3 of 3 sites').waitFor()
+await page.screenshot({ path: `${directory}/console-editor.png`, fullPage: true })
+await browser.close()

@@ -1,0 +1,97 @@
+// The editor and the diff view. This module pulls in CodeMirror, so others import it only when they need it.
+
+import { element } from './page.js'
+import * as cm from './vendor/codemirror.js'
+
+const languages = {
+  JSON: { support: cm.json, check: cm.jsonParseLinter() },
+  YAML: {
+    support: cm.yaml,
+    check: ({ state: { doc } }) => cm.parseAllDocuments(doc.toString(), { prettyErrors: false }).flatMap(parsed => parsed.errors)
+      .map(({ pos: [from, to], message }) => ({ from: Math.min(from, doc.length), to: Math.min(to, doc.length), message, severity: 'error' })),
+  },
+  Text: { support: () => [], check: () => [] },
+}
+
+const tint = (color, percent) => `color-mix(in srgb, var(--${color}) ${percent}%, transparent)`
+
+const common = [
+  cm.lineNumbers(),
+  cm.highlightSpecialChars(),
+  cm.EditorView.lineWrapping,
+  cm.syntaxHighlighting(cm.HighlightStyle.define([
+    { tag: cm.tags.propertyName, color: 'var(--link)' },
+    { tag: cm.tags.string, color: 'var(--good)' },
+    { tag: [cm.tags.number, cm.tags.bool, cm.tags.null], color: 'var(--late)' },
+    { tag: cm.tags.comment, color: 'var(--soft)', fontStyle: 'italic' },
+  ])),
+  cm.EditorView.theme({
+    '&': { height: 'var(--editor-height, auto)', maxHeight: '50vh', fontSize: '.8125rem' },
+    '&.cm-focused': { outline: 'none' },
+    '.cm-scroller': { fontFamily: 'var(--mono)', lineHeight: 1.65 },
+    '.cm-content': { padding: '.5rem 0', caretColor: 'var(--text)' },
+    '.cm-gutters': { background: 'var(--page)', color: 'var(--soft)', border: 'none' },
+    '.cm-lineNumbers .cm-gutterElement': { padding: '0 .625rem' },
+    '.cm-specialChar': { color: 'var(--bad)' },
+    '.cm-panels, .cm-tooltip, .cm-textfield, .cm-button, .cm-collapsedLines': { background: 'var(--page)', color: 'var(--text)' },
+    // The default is a data: image, which the content security policy forbids.
+    '.cm-lintRange-error': { backgroundImage: 'none', textDecoration: 'underline wavy var(--bad)' },
+    '&.cm-merge-b .cm-changedLine': { background: tint('good', 10) },
+    '&.cm-merge-b .cm-changedText': { background: tint('good', 25) },
+    '.cm-deletedChunk': { background: tint('bad', 10) },
+    '&.cm-merge-b .cm-deletedChunk .cm-deletedText': { background: tint('bad', 25), textDecoration: 'line-through' },
+  }),
+]
+
+const nothingDeleted = cm.EditorView.theme({ '.cm-deletedChunk': { display: 'none' } })
+
+// Without this, CodeMirror would turn each CR into a line break.
+const keepingCr = cm.EditorState.lineSeparator.of('\n')
+
+/** In a shadow root CodeMirror uses constructed style sheets, so the content security policy need not allow inline styles. */
+function mount(label, doc, extensions) {
+  const node = element('div', { class: 'code' })
+  const root = node.attachShadow({ mode: 'open' })
+  const attributes = cm.EditorView.contentAttributes.of({ 'aria-label': label, tabindex: 0 })
+  const view = new cm.EditorView({ root, parent: root, doc, extensions: [common, attributes, extensions] })
+  return { node, view, close: () => view.destroy() }
+}
+
+/** @param onCheck Gets the first syntax error, or undefined, shortly after each change. */
+export function editor(text, language, { readOnly, onChange, onCheck }) {
+  const syntax = new cm.Compartment()
+  const describe = ([first]) => first && `Invalid ${language} in line ${view.state.doc.lineAt(first.from).number}: ${first.message}`
+  const checked = () => [languages[language].support(), cm.linter(() => {
+    const problems = languages[language].check(view)
+    onCheck(describe(problems))
+    return problems
+  }, { delay: 250 })]
+  const { node, view, close } = mount('Value', text, [
+    text.includes('\r') ? keepingCr : [],
+    syntax.of(checked()),
+    cm.EditorState.readOnly.of(readOnly),
+    cm.history(),
+    cm.bracketMatching(),
+    cm.indentOnInput(),
+    cm.keymap.of([...cm.defaultKeymap, ...cm.historyKeymap, ...cm.searchKeymap]),
+    cm.EditorView.updateListener.of(update => update.docChanged && onChange()),
+  ])
+  return {
+    node,
+    close,
+    text: () => view.state.doc.toString(),
+    problem: () => describe(languages[language].check(view)),
+    replace: insert => view.dispatch({ changes: { from: 0, to: view.state.doc.length, insert } }),
+    setLanguage(name) {
+      language = name
+      view.dispatch({ effects: syntax.reconfigure(checked()) })
+    },
+  }
+}
+
+export const diff = (before, after) => mount('Difference', after, [
+  keepingCr,
+  cm.EditorState.readOnly.of(true),
+  before ? [] : nothingDeleted,
+  cm.unifiedMergeView({ original: cm.Text.of(before.split('\n')), mergeControls: false, collapseUnchanged: {} }),
+])

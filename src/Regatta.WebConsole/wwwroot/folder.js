@@ -1,0 +1,51 @@
+// The pane for a folder: which sites have a revision of the table, and changes as they happen.
+
+import { shown } from './bytes.js'
+import { element, notice, write } from './page.js'
+import { rollout } from './rollout.js'
+import { linkTo } from './routes.js'
+
+const mostChanges = 200
+
+export function folderPane(table, folder) {
+  const sites = rollout(table)
+  const revision = element('input', { inputmode: 'numeric', pattern: '\\d{1,18}', placeholder: 'latest', oninput: () => refresh() })
+  const live = element('input', { type: 'checkbox', onchange: () => live.checked ? follow() : watching.abort() })
+  const state = element('span', { class: 'badge good', role: 'status' })
+  const problem = notice('bad')
+  const changes = element('ol', { class: 'changes mono', 'aria-label': 'Changes' })
+  let watching
+
+  const refresh = signal => revision.validity.valid && sites.refresh(Number(revision.value) ? revision.value : 0, signal)
+
+  const row = ({ key, value, modRevision, isDeleted }) => element('li', {}, element('span', { class: 'soft' }, modRevision), ' ',
+    element('a', { href: linkTo(table.name, 'key', key) }, shown(key)), isDeleted ? ' was deleted' : ` = ${shown(value).slice(0, 200)}`)
+
+  // Only on request: a watch takes one of the six connections that all tabs of a browser share.
+  async function follow() {
+    const { signal } = watching = new AbortController()
+    changes.replaceChildren()
+    problem.show()
+    try {
+      for await (const events of table.watch(folder, signal)) {
+        write(state, 'Watching')
+        changes.prepend(...events.slice(-mostChanges).reverse().map(row))
+        while (changes.children.length > mostChanges) changes.lastChild.remove()
+      }
+    } catch (error) {
+      if (!signal.aborted) problem.show(error.message)
+    }
+    live.checked = false
+    write(state, '')
+  }
+
+  return {
+    content: [
+      element('h2', {}, 'Which sites have this revision?'), element('label', { class: 'inline' }, 'Revision', revision), sites.node,
+      element('h2', {}, 'Live changes'),
+      element('div', { class: 'bar' }, element('label', { class: 'inline' }, live, `Watch this ${folder ? 'folder' : 'table'}`), state),
+      problem.node, changes],
+    refresh,
+    close: () => watching?.abort(),
+  }
+}

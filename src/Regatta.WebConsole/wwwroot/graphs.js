@@ -1,0 +1,99 @@
+// Graphs of the last hour, from the samples that the node keeps.
+
+import { call } from './api.js'
+import { element, svg, write } from './page.js'
+import { duration, size } from './text.js'
+
+const sampleInterval = 10_000
+const colors = 8
+
+const number = new Intl.NumberFormat('en', { notation: 'compact', maximumSignificantDigits: 3 }).format
+const clock = (time, timeStyle) => new Date(time).toLocaleTimeString([], { timeStyle })
+
+/** `values` names the lines of a graph and gives their values in a sample. A missing value is a gap. */
+const kinds = [
+  { title: 'Staleness', format: duration, values: ({ sites = [] }) => sites.map(site => [site.name, site.stalenessMs ?? 0]) },
+  { title: 'Reads per second', format: number, values: sample => [['reads', sample.readsPerSecond ?? 0]] },
+  { title: 'Writes per second', format: number, values: sample => [['writes', sample.writesPerSecond ?? 0]] },
+  { title: 'Write latency', format: duration, values: ({ writeLatencyMs }) => writeLatencyMs ? [['mean', writeLatencyMs]] : [] },
+  { title: 'CPU', format: percent => `${number(percent)}%`, values: sample => [['of one core', 100 * (sample.cpuCores ?? 0)]] },
+  { title: 'Memory', format: mebibytes => size(mebibytes * 2 ** 20), values: sample => [['resident', sample.memoryBytes / 2 ** 20]] },
+]
+
+/** A round number that is at least `value`. */
+function ceiling(value) {
+  const power = 10 ** Math.floor(Math.log10(value))
+  return power * [1, 2, 4, 6, 8, 10].find(step => step * power >= value)
+}
+
+function graph({ title, format, values }) {
+  const [top, start, end, when] = [1, 2, 3, 4].map(() => element('span'))
+  const lines = svg('g')
+  const cursor = svg('path', { class: 'cursor' })
+  const legend = element('ul', { class: 'legend' })
+  const plot = svg('svg', {
+    viewBox: '0 0 100 100', preserveAspectRatio: 'none', role: 'img', tabindex: 0,
+    onpointermove: event => point(points.findLastIndex(({ x }) => x <= 100 * event.offsetX / plot.clientWidth + 1)),
+    onkeydown: ({ key }) => point((pointed ?? points.length - 1) + ({ ArrowLeft: -1, ArrowRight: 1 }[key] ?? 0)),
+    onpointerleave: () => point(),
+    onblur: () => point(),
+  }, svg('path', { class: 'grid', d: 'M0 0H100M0 50H100M0 100H100' }), lines, cursor)
+  let points = []
+  let names = []
+  let pointed
+
+  /** Shows the values of one sample; by default, of the latest. */
+  function point(index) {
+    const chosen = points[index]
+    const { byName } = chosen ?? points.at(-1) ?? {}
+    pointed = chosen && index
+    cursor.setAttribute('d', chosen ? `M${chosen.x} 0V100` : '')
+    write(when, chosen ? clock(chosen.time, 'medium') : '')
+    legend.replaceChildren(...names.map((name, at) => element('li', { class: `series-${at % colors}` },
+      element('strong', {}, byName.has(name) ? format(byName.get(name)) : '–'), ` ${name}`)))
+    if (!names.length) legend.append(element('li', {}, 'No data yet'))
+  }
+
+  function show(samples) {
+    const last = Number(samples.at(-1)?.timeMs ?? Date.now())
+    const first = Math.min(samples[0]?.timeMs ?? last, last - 6 * sampleInterval)
+    points = samples.map(sample => ({
+      time: Number(sample.timeMs),
+      x: 100 * (sample.timeMs - first) / (last - first),
+      byName: new Map(values(sample).map(([name, value]) => [name, Number(value)])),
+    }))
+    names = [...new Set(points.flatMap(({ byName }) => [...byName.keys()]))].sort()
+    const peak = Math.max(0, ...points.flatMap(({ byName }) => [...byName.values()]))
+    const most = ceiling(peak || 1)
+    const path = name => points.map(({ x, byName }, at) => {
+      if (!byName.has(name)) return ''
+      const y = 100 - 100 * byName.get(name) / most
+      // A line starts with a short dash, so that a single point is visible, too.
+      return points[at - 1]?.byName.has(name) ? `L${x} ${y}` : `M${x - 1} ${y}h1`
+    }).join('')
+    lines.replaceChildren(...names.map((name, at) => svg('path', { class: `line series-${at % colors}`, d: path(name) })))
+    plot.setAttribute('aria-label', `${title}: ${names.length ? `peak ${format(peak)}` : 'no data'}`)
+    write(top, names.length ? format(most) : '')
+    write(start, clock(first, 'short'))
+    write(end, clock(last, 'short'))
+    point(pointed)
+  }
+
+  show([])
+  const node = element('div', { class: 'card graph' }, element('div', { class: 'axis' }, element('h3', {}, title), when), legend,
+    element('div', { class: 'plot' }, element('div', { class: 'axis' }, top, element('span', {}, '0')), plot,
+      element('div', { class: 'axis' }, start, end)))
+  return { node, show }
+}
+
+export function graphs() {
+  const all = kinds.map(graph)
+  let due = 0
+  async function refresh(signal) {
+    if (performance.now() < due) return
+    const { samples = [] } = await call('regatta.v1ext.Site/RecentMetrics', {}, signal)
+    due = performance.now() + sampleInterval / 2
+    all.forEach(one => one.show(samples))
+  }
+  return { node: element('div', { class: 'graphs' }, ...all.map(one => one.node)), refresh }
+}

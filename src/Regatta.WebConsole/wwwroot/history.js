@@ -1,0 +1,55 @@
+// The changes of a key, each with its difference and a way back to it.
+
+import { button, element } from './page.js'
+import { difference } from './review.js'
+import { rollout } from './rollout.js'
+
+const mostChanges = 100
+
+export function keyHistory(table, key, onRevert) {
+  const node = element('div')
+  let entries = []
+  let loading
+
+  function entry(change, previous, isLatest) {
+    const { revision, record, message, author, timeMs } = change
+    const action = !record ? 'Deleted' : record.version === '1' ? 'Created' : 'Changed'
+    const facts = [author, timeMs && new Date(Number(timeMs)).toLocaleString([], { dateStyle: 'medium', timeStyle: 'short' })]
+    const sites = rollout(table)
+    const details = element('details', { open: isLatest }, element('summary', {},
+      element('strong', {}, `Revision ${revision}`), element('span', { class: 'grow' }, message ? `${action}: ${message}` : action),
+      element('span', { class: 'soft small' }, facts.filter(Boolean).join(' · '))))
+    let view
+    details.addEventListener('toggle', async () => {
+      view = await difference(previous?.record?.value, record?.value)
+      details.append(
+        element('p', { class: 'soft', hidden: !!previous || action === 'Created' }, 'The previous value is no longer in the history.'),
+        view.node,
+        element('div', { class: 'bar apart' }, sites.node, isLatest || !record ? '' : button('Revert to this revision', () => onRevert(change))))
+      sites.refresh(revision)
+    }, { once: true })
+    return { node: element('li', {}, details), refresh: signal => details.open && sites.refresh(revision, signal), close: () => view?.close() }
+  }
+
+  function close() {
+    loading?.abort()
+    entries.splice(0).forEach(one => one.close())
+  }
+
+  async function load() {
+    close()
+    const { signal } = loading = new AbortController()
+    node.replaceChildren(element('p', { class: 'empty' }, 'Loading…'))
+    try {
+      const changes = await table.history(key, mostChanges + 1, signal)
+      entries = changes.slice(0, mostChanges).map((change, index) => entry(change, changes[index + 1], index === 0))
+      node.replaceChildren(element('ol', { class: 'history', 'aria-label': 'History' }, ...entries.map(one => one.node)),
+        element('p', { class: 'empty', hidden: changes.length > 0 }, 'The history has no changes of this key.'),
+        element('p', { class: 'empty', hidden: changes.length <= mostChanges }, 'For older changes, run regatta kv history.'))
+    } catch (error) {
+      if (!signal.aborted) node.replaceChildren(element('p', { class: 'notice bad', role: 'alert' }, error.message))
+    }
+  }
+
+  return { node, load, close, refresh: signal => Promise.all(entries.map(one => one.refresh(signal))) }
+}

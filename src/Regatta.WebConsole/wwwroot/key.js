@@ -1,0 +1,120 @@
+// The panes for one key: an existing key with its value and history, and a new key.
+
+import { decode, encode, shown } from './bytes.js'
+import { keyHistory } from './history.js'
+import { button, element, notice, write } from './page.js'
+import { leasedKey, review } from './review.js'
+import { rollout } from './rollout.js'
+import { linkTo } from './routes.js'
+import { size } from './text.js'
+import { valueField } from './value.js'
+
+const saveButton = onclick => element('button', { id: 'save', class: 'primary', title: 'Ctrl+S', onclick }, 'Review and save')
+
+const describe = record => record
+  ? `Revision ${record.modRevision} · version ${record.version} · ${size(record.value.length)}`
+    + (record.lease ? ` · lease ${BigInt(record.lease).toString(16)}` : '')
+  : 'This key does not exist. Enter a value to create it, or restore it from its history.'
+
+export async function keyPane(table, key) {
+  const field = await valueField(() => key, () => setDirty(true))
+  const history = keyHistory(table, key, revert)
+  const sites = rollout(table)
+  const facts = element('p', { class: 'soft' })
+  const caution = notice('late')
+  const remove = button('Delete', () => change({ verb: 'Delete', base: latest, value: null }), 'bad')
+  const discard = button('Discard changes', () => edit(latest))
+  const save = saveButton(() => change({ verb: 'Save', base, value: field.bytes(), warning: field.problem() }))
+  const value = element('div', {}, sites.node, caution.node, field.node, element('div', { class: 'bar end' }, discard, save))
+  const tabs = [button('Value', () => select(0)), button('History', () => select(1))]
+  const body = element('div', { hidden: true }, element('div', { class: 'tabs' }, ...tabs), value, history.node)
+
+  // The record that the user's edits start from, and the newest one. They differ only while there are edits.
+  let base, latest
+  let isDirty = false
+
+  function setDirty(dirty) {
+    isDirty = dirty
+    save.disabled = discard.hidden = !dirty
+  }
+
+  function select(index) {
+    tabs.forEach((tab, at) => tab.setAttribute('aria-pressed', at === index))
+    value.hidden = index !== 0
+    history.node.hidden = index !== 1
+    if (index === 1) history.load()
+  }
+
+  function edit(record) {
+    base = latest = record
+    field.show(record?.value ?? '', !!record?.lease)
+    setDirty(false)
+    caution.show(record?.lease && leasedKey)
+    write(facts, describe(record))
+    remove.hidden = sites.node.hidden = !record
+    body.hidden = false
+  }
+
+  async function change(request) {
+    const record = await review(table, { key, ...request })
+    if (record === undefined) return
+    edit(record)
+    select(record ? 0 : 1)
+    tabs[record ? 0 : 1].focus()
+    if (record) sites.refresh(record.modRevision)
+  }
+
+  function revert({ revision, record }) {
+    const warning = [
+      isDirty && 'Your unsaved edits will be discarded.',
+      record.lease && !latest?.lease && 'This value had a lease. The restored key has none, and will not expire.',
+    ].filter(Boolean).join(' ')
+    change({ verb: 'Revert', base: latest, value: record.value, message: `Revert to revision ${revision}`, warning })
+  }
+
+  async function refresh(signal) {
+    const known = latest
+    const record = await table.get(key, known, signal)
+    // If a save has finished during the read, its record is the newer one.
+    if (record !== known && latest === known) {
+      latest = record
+      if (isDirty) caution.show(`This key was ${record ? 'changed' : 'deleted'} while you were editing it.`)
+      else edit(record)
+    }
+    if (value.hidden) await history.refresh(signal)
+    else if (base) await sites.refresh(base.modRevision, signal)
+  }
+
+  remove.hidden = true
+  select(0)
+  return {
+    content: [element('div', { class: 'title' }, element('div', {}, element('h2', { class: 'mono' }, shown(key)), facts), remove), body],
+    refresh,
+    isDirty: () => isDirty,
+    close: () => [field, history].forEach(part => part.close()),
+  }
+}
+
+export async function newKeyPane(table, folder) {
+  const name = element('input', { class: 'mono', required: true, autofocus: true, spellcheck: 'false', value: decode(folder) ?? '' })
+  let isDirty = false
+  const field = await valueField(() => encode(name.value), () => isDirty = true)
+  name.addEventListener('change', field.guessLanguage)
+  name.selectionStart = name.value.length
+  field.show('')
+
+  async function create() {
+    const key = encode(name.value)
+    if (!name.reportValidity()) return
+    if (!await review(table, { verb: 'Create', key, base: null, value: field.bytes(), warning: field.problem() })) return
+    isDirty = false
+    location.replace(linkTo(table.name, 'key', key))
+  }
+
+  return {
+    content: [element('h2', {}, 'New key'), element('label', {}, 'Name (use / for folders)', name), field.node,
+      element('div', { class: 'bar end' }, saveButton(create))],
+    isDirty: () => isDirty,
+    close: field.close,
+  }
+}

@@ -1,0 +1,77 @@
+// Every write goes through this dialog: it shows the difference, asks for a message, and saves by compare.
+
+import { decode, editable, shown } from './bytes.js'
+import { button, element, modal, notice } from './page.js'
+import { size } from './text.js'
+
+export const leasedKey = 'This key has a lease, so it cannot be edited here: saving it would stop it from expiring.'
+
+/** Shows how two values differ. A missing value means that the key does not exist. */
+export async function difference(before, after) {
+  const [old, next] = [before, after].map(value => editable(value ?? ''))
+  if (!old || !next) {
+    const describe = value => typeof value === 'string' ? size(value.length) : 'no key'
+    return { node: element('p', { class: 'code empty' }, `Binary data: ${describe(before)} → ${describe(after)}`), close() {} }
+  }
+  const { diff } = await import('./editor.js')
+  // A change of the line endings or the byte order mark must be visible.
+  return before && after && old.format !== next.format ? diff(decode(before), decode(after)) : diff(old.text, next.text)
+}
+
+/**
+ * @param base The record that the user has seen; null: no such key.
+ * @param value Null deletes the key.
+ * @returns The key's new record, null if it was deleted, or undefined if the user has cancelled.
+ */
+export async function review(table, { verb, key, base, value, warning, message = '' }) {
+  const caution = notice('late')
+  const problem = notice('bad')
+  const area = element('div')
+  const lease = element('p', { class: 'notice late' }, leasedKey)
+  // 340 characters are at most 1,020 bytes; the limit is 1,024.
+  const text = element('input', { value: message, maxlength: 340, autofocus: true, placeholder: 'Why are you making this change?' })
+  const cancel = button('Cancel', () => dialog.close())
+  const submit = element('button', { class: value === null ? 'danger' : 'primary' }, warning ? `${verb} anyway` : verb)
+  let view, saved
+
+  async function compare() {
+    view?.close()
+    view = await difference(base?.value, value)
+    area.replaceChildren(view.node)
+    lease.hidden = !base?.lease || value === null
+    submit.disabled = !lease.hidden
+  }
+
+  async function save() {
+    submit.disabled = cancel.disabled = true
+    try {
+      const { succeeded, record } = await table.swap(key, base, value, text.value.trim())
+      // The value may be there already, from an earlier attempt whose reply was lost.
+      if (succeeded || (record?.value ?? null) === value) {
+        saved = record
+        return dialog.close()
+      }
+      const conflict = !record ? 'was deleted in the meantime' : base ? `was changed in revision ${record.modRevision}` : 'already exists'
+      base = record
+      await compare()
+      problem.show(`Nothing was saved: the key ${conflict}. The difference now shows what you would overwrite.`)
+      submit.textContent = value === null ? 'Delete anyway' : 'Overwrite'
+      submit.className = 'danger'
+    } catch (error) {
+      problem.show(error.code === 'unauthenticated' ? 'Sign in to make this change. Your edits stay in the editor.' : error.message)
+    }
+    submit.disabled = !lease.hidden
+    cancel.disabled = false
+    // A second press of Enter must not overwrite somebody's change.
+    cancel.focus()
+  }
+
+  caution.show(warning)
+  await compare()
+  const dialog = modal(`${verb} ${shown(key)}`, save, caution.node, problem.node, area, lease,
+    element('label', {}, 'Message (optional)', text), element('div', { class: 'bar end' }, cancel, submit))
+  dialog.addEventListener('cancel', event => cancel.disabled && event.preventDefault())
+  await new Promise(resolve => dialog.addEventListener('close', resolve))
+  view.close()
+  return saved
+}

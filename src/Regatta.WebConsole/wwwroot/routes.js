@@ -1,0 +1,14 @@
+// The console's addresses: #/, #/nodes, #/tables, and #/tables/TABLE/VIEW/PATH, where VIEW is folder, key or new.
+
+import { encode, hex, shown } from './bytes.js'
+
+// Not encodeURIComponent: a key need not be UTF-8.
+const escaped = bytes => bytes.replace(/[^\w./~-]/g, byte => `%${hex(byte).toUpperCase()}`)
+const unescaped = text => encode(text).replace(/%([\da-f]{2})/gi, (_, digits) => String.fromCharCode(parseInt(digits, 16)))
+
+export const linkTo = (table, view, path) => `#/tables/${encodeURIComponent(table)}${view ? `/${view}/${escaped(path)}` : ''}`
+
+export function currentRoute() {
+  const [section, table = '', view, ...path] = location.hash.slice(2).split('/')
+  return { section, table: shown(unescaped(table)), view, path: unescaped(path.join('/')) }
+}

@@ -1,0 +1,61 @@
+// One table, as the pages use it. Keys and values are byte strings (see bytes.js).
+
+import { call, stream } from './api.js'
+import { encode, endOf } from './bytes.js'
+
+const recordOf = kv => kv ? { ...kv, key: atob(kv.key), value: atob(kv.value ?? '') } : null
+const range = (prefix, from = prefix) => ({ key: btoa(from || '\0'), rangeEnd: btoa(endOf(prefix)) })
+
+export function openTable(name) {
+  const table = btoa(encode(name))
+  const read = (request, signal) => call('regatta.v1.KV/Range', { table, ...request }, signal)
+  return {
+    name,
+
+    /** The key's record, or null. Transfers the value only if the key has changed since `known`. */
+    async get(key, known, signal) {
+      const one = async keysOnly => recordOf((await read({ key: btoa(key), keysOnly }, signal)).kvs?.[0])
+      return known && (await one(true))?.modRevision === known.modRevision ? known : one(false)
+    },
+
+    async keys(prefix, from, limit, signal) {
+      const { kvs = [], more, header } = await read({ ...range(prefix, from), keysOnly: true, limit }, signal)
+      return { keys: kvs.map(kv => atob(kv.key)), more, revision: header.revision }
+    },
+
+    /**
+     * Writes a value, or deletes the key if it is null, provided that the key is still as in `base`.
+     * @returns Whether it succeeded, and the key's record afterwards.
+     */
+    async swap(name, base, value, message) {
+      const key = btoa(name)
+      const change = value === null ? { requestDeleteRange: { key } } : { requestPut: { key, value: btoa(value) } }
+      const { succeeded, responses } = await call('regatta.v1.KV/Txn', {
+        table,
+        compare: [{ key, target: 'MOD', modRevision: base?.modRevision ?? 0 }],
+        success: [change, { requestRange: { key } }],
+        failure: [{ requestRange: { key } }],
+      }, AbortSignal.timeout(30_000), message ? { 'regatta-message': encodeURIComponent(message) } : {})
+      return { succeeded, record: recordOf(responses.at(-1).responseRange.kvs?.[0]) }
+    },
+
+    /** The last `most` changes of a key, newest first. */
+    async history(key, most, signal) {
+      let last = []
+      for await (const { changes = [] } of stream('regatta.v1ext.History/Key', { table, key: btoa(key) }, signal)) {
+        last = [...last, ...changes].slice(-most)
+      }
+      return last.reverse().map(({ kv, ...change }) => ({ ...change, record: recordOf(kv) }))
+    },
+
+    /** Batches of changes. The first one arrives when the watch has started. */
+    async* watch(prefix, signal) {
+      for await (const { events = [], end } of stream('regatta.v1.KV/Watch', { create: { watchId: 1, table, ...range(prefix) } }, signal)) {
+        if (end) throw new Error(end.reason)
+        yield events.map(({ type, kv }) => ({ ...recordOf(kv), isDeleted: type === 'DELETE' }))
+      }
+    },
+
+    sitesWith: (revision, signal) => call('regatta.v1ext.Site/RevisionSites', { table, revision }, signal),
+  }
+}
