@@ -12,6 +12,7 @@ export const sections = {
     'docs/examples/readme.md': 'Examples',
   },
   'How-to guides': {
+    'docs/how-to/files.md': 'Configuration as files',
     'docs/how-to/dotnet.md': '.NET',
     'docs/how-to/http.md': 'HTTP and curl',
     'docs/how-to/etcd.md': 'etcd clients',

@@ -2,6 +2,7 @@ using System.CommandLine;
 using System.CommandLine.Invocation;
 using System.CommandLine.Parsing;
 using Regatta.Cli.Commands;
+using Regatta.Cli.Commands.Files;
 using Regatta.Cli.Commands.Kv;
 using Regatta.Cli.Completion;
 using Regatta.Cli.Docs;
@@ -66,6 +67,10 @@ internal static class CommandLine
             withNodeOptions ? NodeCommand.Create(NodeCommand.Follower, context) : NodeCommand.Bare(NodeCommand.Follower),
             StatusCommand.Create(common),
             KvCommands.Create(common),
+            ApplyCommand.Create(common),
+            DiffCommand.Create(common),
+            ExportCommand.Create(common),
+            SyncCommand.Create(common),
             LeaseCommands.Create(common),
             LockCommand.Create(common),
             TableCommands.Create(common),

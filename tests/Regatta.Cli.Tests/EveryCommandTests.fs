@@ -54,6 +54,10 @@ let private steps =
       "kv del", LeaderSite, "key --prev-kv"
       "table revert", LeaderSite, "default --to 1 --dry-run"
       "table revert", LeaderSite, "default --to 1 --yes"
+      "export", LeaderSite, "{dir}/exported"
+      "apply", LeaderSite, "{dir}/exported --table table-{format} --yes"
+      "diff", LeaderSite, "{dir}/exported --prefix elsewhere"
+      "sync", LeaderSite, "{dir}/synced --once"
       "table hash", LeaderSite, ""
       "table adopt", Fake, "default --yes"
       "lease grant", LeaderSite, "1h"
@@ -142,7 +146,10 @@ let private isJson (text: string) =
 let private problem command format (result: Run.Result) =
     let lines = result.Output.Split('\n', StringSplitOptions.RemoveEmptyEntries)
 
-    let codes = if command = "kv watch" && (format = "table" || format = "json") then [ ExitCode.Usage ] else [ ExitCode.Ok ]
+    let codes =
+        if command = "kv watch" && (format = "table" || format = "json") then [ ExitCode.Usage ]
+        elif command = "diff" then [ ExitCode.Failed ]
+        else [ ExitCode.Ok ]
 
     if not (List.contains result.Code codes) || result.Errors.Contains "this is a bug" then
         Some $"exit code {result.Code}: {result.Errors}"

@@ -238,6 +238,12 @@ type KvService(state: State) =
                 lock state (fun () -> state.UnderWay <- state.UnderWay - 1)
         }
 
+    override _.Txn(_, _) =
+        task {
+            do! state.Enter("Txn", ByteString.Empty)
+            return raise (RpcException(Status(StatusCode.Unimplemented, "")))
+        }
+
     override _.DeleteRange(request, _) =
         task {
             checkTable request.Table

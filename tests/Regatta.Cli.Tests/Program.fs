@@ -34,6 +34,9 @@ let main argv =
               WriteOutcomeTests.all
               WatchTests.all
               SecurityCommandTests.all
+              ApplyTests.all
+              DiffAndExportTests.all
+              SyncTests.all
               BackupTests.all
               Tier.medium BackupSetTests.all
               HistoryTests.all

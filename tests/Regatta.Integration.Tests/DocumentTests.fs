@@ -130,6 +130,9 @@ let private nodeEmergencies =
 let private undo =
     withExampleNodes "the commands of docs/how-to/undo.md find a mistake and take it back" "docs/how-to/undo.md"
 
+let private files =
+    withExampleNodes "the commands of docs/how-to/files.md apply, compare, export and sync a directory" "docs/how-to/files.md"
+
 let private leaderSiteLost =
     withExampleNodes
         "the commands of docs/how-to/emergencies/leader-site-lost.md promote a follower site by force, and let the old site follow"
@@ -248,6 +251,7 @@ let tests =
         "documents"
         [ links
           Tier.medium http
+          Tier.medium files
           Tier.medium leaderSiteLost
           yield! List.map Tier.medium [ readme; quickstart; security; operations; undo; etcd; import; backups; restore; leakedKey ]
           yield! List.map Tier.medium nodeEmergencies

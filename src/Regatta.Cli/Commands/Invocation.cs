@@ -25,6 +25,9 @@ internal sealed class Invocation(ParseResult parsed, CommonOptions common, Comma
 
     public ByteString TableBytes => ByteString.CopyFromUtf8(Table);
 
+    /// <summary>Whether --output was given.</summary>
+    public bool HasFormat => Get(common.Output) is not null;
+
     public T Get<T>(Option<T> option) => parsed.GetValue(option)!;
 
     public T Get<T>(Argument<T> argument) => parsed.GetValue(argument)!;

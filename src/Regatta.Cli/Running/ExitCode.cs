@@ -17,9 +17,10 @@ internal static class ExitCode
     public static readonly (int Code, string Meaning)[] Meanings =
     [
         (Ok, "Success."),
-        (Failed, "The request was rejected or failed, and nothing was written. For a node: it stopped after a failure."),
-        (Usage, "The command line, configuration or input is invalid. Nothing was sent."),
-        (NotFound, "`kv get` found no matching keys."),
+        (Failed, "The request was rejected or failed, and nothing was written. For a node: it stopped after a failure. "
+            + "For `diff`: there are differences."),
+        (Usage, "The command line, configuration or input is invalid. Nothing was written. `diff` also uses it for a rejected request."),
+        (NotFound, "`kv get` or `export` found no matching keys."),
         (Unreachable, "No node was reachable or responded in time. Nothing was changed."),
         (OutcomeUnknown, "A write was sent, but the response was lost. The write may have been applied."),
         (Applied, "A write was applied, but a later step failed, as described in the message. Do not retry the write."),

@@ -1,3 +1,4 @@
+using System.Runtime.CompilerServices;
 using System.Text.Json;
 using YamlDotNet.Core;
 using YamlDotNet.RepresentationModel;
@@ -65,6 +66,8 @@ internal static class ConfigSyntax
         string place = $"{path}, line {node.Start.Line}";
         return node switch
         {
+            _ when !RuntimeHelpers.TryEnsureSufficientExecutionStack() =>
+                throw new FormatException($"{place}: an anchor contains itself, or the nesting is too deep"),
             YamlMappingNode map => new ConfigMap(
                 place, [.. map.Children.Select(entry => KeyValuePair.Create(KeyOf(path, entry.Key), OfYaml(path, entry.Value)))]),
             YamlSequenceNode list => new ConfigList(place, [.. list.Children.Select(item => OfYaml(path, item))]),

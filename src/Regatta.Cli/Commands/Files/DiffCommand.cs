@@ -1,0 +1,113 @@
+using System.CommandLine;
+using Google.Protobuf;
+using Regatta.Cli.Files;
+using Regatta.Cli.Input;
+using Regatta.Cli.Running;
+using Regatta.Client;
+using Regatta.Protocol.V1;
+
+namespace Regatta.Cli.Commands.Files;
+
+/// <summary><c>regatta diff</c>: compares keys with files, or with another revision, table or site.</summary>
+internal sealed class DiffCommand
+{
+    private readonly Positional<string?> _path =
+        new("PATH", "A directory, or a YAML or JSON file, as for `regatta apply`.") { Arity = ArgumentArity.ZeroOrOne };
+
+    private readonly Flag _prune = new("--prune", "Also report the keys under the prefix that PATH does not define.");
+    private readonly Flag _local = new("--local", "Use the node's own data, which may be stale. Works without the leader site.");
+    private readonly ValueOption<ulong?> _fromRevision = new("--from-revision", "REVISION", "Compare from this revision. Default: latest.");
+    private readonly ValueOption<ulong?> _toRevision = new("--to-revision", "REVISION", "Compare to this revision. Default: latest.");
+    private readonly ValueOption<string?> _toTable = new("--to-table", "NAME", "Compare to this table.");
+
+    private readonly ValueOption<string?> _toEndpoints = new(
+        "--to-endpoints", "HOST:PORT,...", "Compare to the site with these nodes, using the same credentials.");
+
+    public static Command Create(CommonOptions common) => new DiffCommand().Define(common);
+
+    private Command Define(CommonOptions common)
+    {
+        Command command = new("diff",
+            "Show what `regatta apply PATH` would change, or compare two revisions, tables or sites. Ignores keys with a lease. "
+                + "Exits with 0 if nothing differs, 1 if something does, and a higher code on errors. With --output, lists only the keys.")
+        {
+            _path, _prune, _fromRevision, _toRevision, _toTable, _toEndpoints, _local,
+        };
+        FolderOptions options = new(command, common);
+        Option[] states = [_fromRevision, _toRevision, _toTable, _toEndpoints];
+        command.Validators.Add(result =>
+        {
+            if (result.GetResult(_path) is { Tokens.Count: > 0 } == states.Any(option => result.GetResult(option) is not null))
+                result.AddError("specify either PATH, or any of " + string.Join(", ", states.Select(static option => option.Name)));
+        });
+        return common.Runs(command, async (run, token) =>
+        {
+            try
+            {
+                return await RunAsync(run, options.Folder(run), token);
+            }
+            // As with diff(1), a script must not mistake an error for a difference.
+            catch (Exception e) when (ErrorReport.Describe(e, token) is (ExitCode.Failed, string message, string hint))
+            {
+                throw CommandException.Usage(message, hint);
+            }
+        });
+    }
+
+    private async Task<int> RunAsync(Invocation run, KeyFolder folder, CancellationToken token)
+    {
+        (Change[] changes, string compared) = run.Get(_path) is { } path
+            ? await CompareFilesAsync(run, folder, path, token)
+            : await CompareStatesAsync(run, folder, token);
+        ChangeReport report = new(run, folder, changes);
+        await report.PrintAsync();
+        if (changes.Length == 0)
+            return ExitCode.Ok;
+        await run.Context.Error.WriteLineAsync($"{compared}: {report.Summary}");
+        return ExitCode.Failed;
+    }
+
+    private async Task<(Change[], string)> CompareFilesAsync(Invocation run, KeyFolder folder, string path, CancellationToken token)
+    {
+        Consistency consistency = run.Get(_local) ? Consistency.Local : Consistency.Global;
+        FilePlan plan = await FilePlan.CreateAsync(run.Client, path, folder, run.Get(_prune), consistency, token);
+        foreach (string note in plan.Notes)
+            run.Warn(note);
+        return (plan.Changes, $"from {plan.Seen} to {path}");
+    }
+
+    private async Task<(Change[], string)> CompareStatesAsync(Invocation run, KeyFolder folder, CancellationToken token)
+    {
+        // A second client has its own session, so a lagging site answers with what it has instead of waiting.
+        using RegattaClient other = new(OtherConnection(run));
+        KeyFolder otherFolder = folder with { Table = ByteString.CopyFromUtf8(run.Get(_toTable) ?? run.Table) };
+        FolderState from = await ReadAsync(run, run.Client, folder, run.Get(_fromRevision), token);
+        FolderState to = await ReadAsync(run, other, otherFolder, run.Get(_toRevision), token);
+        return (Change.Between(from.UnleasedValues(), to.UnleasedValues(), prune: true), $"from {from} to {to}");
+    }
+
+    private async Task<FolderState> ReadAsync(
+        Invocation run, RegattaClient client, KeyFolder folder, ulong? revision, CancellationToken token)
+    {
+        if (revision is null)
+            return await FolderState.ReadAsync(client, folder, run.Get(_local) ? Consistency.Local : Consistency.Site, token);
+        (FolderState state, ulong skipped) = await FolderState.ReadPastAsync(client, folder, revision.Value, token);
+        if (skipped > 0)
+            run.Warn($"ignoring the history of {KeyCount.Of((long)skipped)} with a lease, now or at revision {revision}");
+        return state;
+    }
+
+    private ClientOptions OtherConnection(Invocation run)
+    {
+        try
+        {
+            return run.Get(_toEndpoints) is { } text
+                ? run.Connection with { Endpoints = ClientOptions.Of(text).Endpoints }
+                : run.Connection;
+        }
+        catch (FormatException e)
+        {
+            throw CommandException.Usage("--to-endpoints: " + e.Message);
+        }
+    }
+}

@@ -1,0 +1,58 @@
+using System.CommandLine;
+using Google.Protobuf;
+using Regatta.Cli.Files;
+using Regatta.Cli.Input;
+using Regatta.Cli.Running;
+using Regatta.Protocol.V1;
+
+namespace Regatta.Cli.Commands.Files;
+
+/// <summary><c>regatta export</c>: makes files match keys, the inverse of <c>apply</c>.</summary>
+internal static class ExportCommand
+{
+    public static Command Create(CommonOptions common)
+    {
+        Positional<string> directory = new("DIR", "Directory to write to. Created if missing.");
+        Flag prune = new("--prune", "Also delete the files that have no key. Hidden files, such as .git, are kept.");
+        Flag local = new("--local", "Export the node's own data, which may be stale. Works without the leader site.");
+        Command command = new("export",
+            "Write the keys of one revision to files that `regatta apply` can read. Ignores keys with a lease. "
+                + "Asks for confirmation before it overwrites or deletes a file.") { directory, prune, local };
+        Confirmation confirmation = new(command);
+        FolderOptions options = new(command, common);
+        return common.Runs(command, async (run, token) =>
+        {
+            string root = run.Get(directory);
+            if (File.Exists(root))
+                throw CommandException.Usage($"{root} is not a directory", "to export to a single file, use `regatta kv dump`");
+            FileTree tree = FileTree.Read(root, token);
+            KeyFolder folder = options.Folder(run);
+            Consistency consistency = run.Get(local) ? Consistency.Local : Consistency.Global;
+            FolderState state = await FolderState.ReadAsync(run.Client, folder, consistency, token);
+            Dictionary<ByteString, ByteString> values = state.UnleasedValues();
+            Dictionary<ByteString, string> layout = Layout(folder, [.. values.Keys]);
+
+            Change[] changes = Change.Between(tree.Values, values, run.Get(prune));
+            ChangeReport report = new(run, folder, changes);
+            List<string> plan = [$"files in {root}, from {state}: {report.Summary}"];
+            if (state.Pairs.Count > values.Count)
+                plan.Add($"ignoring {KeyCount.Of(state.Pairs.Count - values.Count)} with a lease");
+            if (!run.Get(prune) && tree.Values.Keys.Any(key => !values.ContainsKey(key)))
+                plan.Add("keeping the files that have no key; --prune deletes them");
+            if (!await report.ConfirmAsync(confirmation, plan, ask: changes.Any(static change => change.Old is not null), token))
+                return;
+            tree.Write(changes, layout);
+            await report.PrintResultAsync(state.Revision);
+        });
+    }
+
+    private static Dictionary<ByteString, string> Layout(KeyFolder folder, ByteString[] keys)
+    {
+        if (keys.Length == 0)
+            throw new CommandException(ExitCode.NotFound, $"{folder} has no keys to export", "check --prefix and --table");
+        Dictionary<ByteString, string> layout = KeyPaths.Layout(keys);
+        return keys.FirstOrDefault(key => !layout.ContainsKey(key)) is not { } tooLong ? layout : throw new CommandException(
+            ExitCode.Failed, $"key {folder.Describe(tooLong)} is too long for a path; nothing was exported",
+            "export another prefix, or use `regatta kv dump`");
+    }
+}

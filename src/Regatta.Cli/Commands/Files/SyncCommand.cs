@@ -1,0 +1,46 @@
+using System.CommandLine;
+using Regatta.Cli.Files;
+using Regatta.Cli.Input;
+using Regatta.Cli.Output;
+using Regatta.Cli.Running;
+
+namespace Regatta.Cli.Commands.Files;
+
+/// <summary><c>regatta sync</c>: keeps a directory equal to a folder of keys, for programs that only read files.</summary>
+internal static class SyncCommand
+{
+    public static Command Create(CommonOptions common)
+    {
+        Positional<string> directory = new("DIR", "Directory to keep up to date. Must be new or empty the first time.");
+        ValueOption<string?> exec = new("--exec", "COMMAND",
+            "Shell command to run after the files have changed. Retried until it succeeds, even across restarts. "
+                + "REGATTA_SYNC_DIR and REGATTA_SYNC_REVISION are set for it.");
+        ValueOption<string> timeout = new("--exec-timeout", "DURATION", "Kill the command after this time.", defaultValue: "1m");
+        Flag once = new("--once", "Update the directory once and exit. Fail instead of retrying.");
+        Command command = new("sync",
+            "Keep a directory equal to the keys under a prefix, until Ctrl-C. All files switch in one step and never go back to an "
+                + "older revision. They stay as they are while no node answers.") { directory, exec, timeout, once };
+        FolderOptions options = new(command, common);
+        return common.Runs(command, async (run, token) =>
+        {
+            if (!OperatingSystem.IsLinux())
+                throw CommandException.Usage("sync requires Linux", "use `regatta export`");
+            if (!run.Get(once) && run.Format() is OutputFormat.Json or OutputFormat.Table)
+                throw CommandException.Usage("sync keeps running, so its output cannot be one document or table", "use -o jsonl");
+            SyncHook? hook = run.Get(exec) is { } line
+                ? new SyncHook(line, Duration.Parse(run.Get(timeout), timeout.Name), run.Context.Clock)
+                : null;
+            KeyFolder folder = options.Folder(run);
+            using SyncedDirectory target = new(run.Get(directory));
+            using SyncLoop loop = new(run, folder, target, hook);
+            try
+            {
+                await (run.Get(once) ? loop.RunOnceAsync(token) : loop.RunAsync(token));
+            }
+            catch (OperationCanceledException) when (token.IsCancellationRequested && !run.Get(once))
+            {
+                // Ctrl-C is the normal way to stop.
+            }
+        });
+    }
+}

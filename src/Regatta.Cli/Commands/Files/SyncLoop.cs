@@ -1,0 +1,167 @@
+using Google.Protobuf;
+using Grpc.Core;
+using Regatta.Cli.Files;
+using Regatta.Cli.Running;
+using Regatta.Client;
+using Regatta.Protocol.V1;
+using Regatta.Storage;
+
+namespace Regatta.Cli.Commands.Files;
+
+/// <summary>
+/// Reads the folder, publishes it, runs the hook, and waits for the next change. The watch only ends the wait, so a burst of changes,
+/// a compaction and a restore all take the same path: read again.
+/// </summary>
+internal sealed class SyncLoop : IDisposable
+{
+    private static readonly TimeSpan FirstPause = TimeSpan.FromMilliseconds(100);
+    private static readonly TimeSpan LongestPause = TimeSpan.FromSeconds(10);
+
+    /// <summary>A watch reconnects silently. After three missed progress messages, a read finds out what is wrong.</summary>
+    private static readonly TimeSpan WatchTimeout = TimeSpan.FromSeconds(30);
+
+    private readonly Invocation _run;
+    private readonly KeyFolder _folder;
+    private readonly SyncedDirectory _directory;
+    private readonly SyncHook? _hook;
+    private readonly Session _session;
+    private readonly RegattaClient _client;
+
+    /// <summary>The last problem that was reported for each step, so that retries do not flood the log.</summary>
+    private readonly Dictionary<string, string> _problems = [];
+    private bool _isAnnounced;
+    private bool _tableWasReplaced;
+    private ulong _revision;
+
+    public SyncLoop(Invocation run, KeyFolder folder, SyncedDirectory directory, SyncHook? hook)
+    {
+        (_run, _folder, _directory, _hook) = (run, folder, directory, hook);
+        SyncState? state = directory.LoadState();
+        KeyFolder owner = state is null ? folder : new(ByteString.CopyFromUtf8(state.Table), ByteString.CopyFromUtf8(state.Prefix));
+        if (owner != folder)
+        {
+            throw CommandException.Usage(
+                $"{directory.Root} is synced from {owner}, not from {folder}", "check --prefix and --table, or delete the directory");
+        }
+
+        _session = Session.Resume(state?.Session ?? "");
+        _client = new RegattaClient(run.Connection with { Session = _session });
+    }
+
+    public async Task RunOnceAsync(CancellationToken token)
+    {
+        await UpdateAsync(token);
+        await RunHookAsync(token);
+    }
+
+    public async Task RunAsync(CancellationToken token)
+    {
+        TimeSpan pause = FirstPause;
+        while (true)
+        {
+            bool isUpdated = await TryAsync("keeping the current files", UpdateAsync(token), token);
+            _isAnnounced &= isUpdated;
+            // A hook that is pending from before a crash does not need the site.
+            bool isHookDone = await TryAsync("will retry", RunHookAsync(token), token);
+            if (isUpdated && isHookDone && await TryAsync("watch ended", WaitForChangeAsync(token), token))
+            {
+                pause = FirstPause;
+                continue;
+            }
+
+            await Task.Delay(pause, _run.Context.Clock, token);
+            pause = 2 * pause < LongestPause ? 2 * pause : LongestPause;
+        }
+    }
+
+    public void Dispose() => _client.Dispose();
+
+    private async Task UpdateAsync(CancellationToken token)
+    {
+        FolderState read = await ReadAsync(token);
+        if (_tableWasReplaced && read.Pairs.Count == 0)
+        {
+            throw new CommandException(
+                ExitCode.Failed, $"the table was replaced, and {_folder} is now empty", "restore the keys, or delete the directory");
+        }
+
+        Dictionary<ByteString, string> layout = KeyPaths.Layout(read.Pairs.Keys);
+        SyncState state = new(_run.Table, _folder.Prefix.ToStringUtf8(), read.Revision, _session.Token, ExecPending: true);
+        bool hasSwitched = _directory.Publish(
+            layout.ToDictionary(static file => file.Value, file => read.Pairs[file.Key].Value), state, token);
+        if (!hasSwitched)
+            _directory.SaveState(state with { ExecPending = _directory.LoadState()!.ExecPending });
+        foreach (ByteString key in read.Pairs.Keys.Where(key => !layout.ContainsKey(key)))
+            _run.Warn($"skipping key {_folder.Describe(key)}: it is too long for a path");
+        if (hasSwitched || !_isAnnounced)
+            await AnnounceAsync(read.Revision, layout.Count);
+        (_revision, _isAnnounced, _tableWasReplaced) = (read.Revision, true, false);
+    }
+
+    private async Task<FolderState> ReadAsync(CancellationToken token)
+    {
+        string seen = _session.Token;
+        try
+        {
+            return await FolderState.ReadAsync(_client, _folder, Consistency.Local, token);
+        }
+        catch (RegattaException e) when (e.Status == StatusCode.FailedPrecondition && _session.Token != seen)
+        {
+            // After a history break the node refuses a session once, and moves it past the break.
+            _tableWasReplaced = true;
+            _run.Warn($"table {_run.Table} was replaced or recovered; reading it again");
+            return await FolderState.ReadAsync(_client, _folder, Consistency.Local, token);
+        }
+    }
+
+    private Task AnnounceAsync(ulong revision, int files) => _run.HasFormat
+        ? _run.PrintFieldsAsync(("revision", revision), ("keys", files))
+        : _run.Context.PrintLineAsync($"synced {KeyCount.Of(files)} at revision {revision}");
+
+    private async Task RunHookAsync(CancellationToken token)
+    {
+        if (_hook is null || _directory.LoadState() is not { ExecPending: true } state)
+            return;
+        await _hook.RunAsync(_directory.Root, state.Revision, token);
+        _directory.SaveState(state with { ExecPending = false });
+    }
+
+    private async Task WaitForChangeAsync(CancellationToken token)
+    {
+        using CancellationTokenSource idle = new(WatchTimeout, _run.Context.Clock);
+        using CancellationTokenSource waiting = CancellationTokenSource.CreateLinkedTokenSource(token, idle.Token);
+        try
+        {
+            await foreach (WatchResponse message in _client.Kv.WatchAsync(_folder.WatchAfter(_revision), waiting.Token))
+            {
+                if (message.Events.Count > 0)
+                    return;
+                idle.CancelAfter(WatchTimeout);
+            }
+        }
+        catch (OperationCanceledException) when (!token.IsCancellationRequested)
+        {
+            // The watch has timed out.
+        }
+    }
+
+    private async Task<bool> TryAsync(string consequence, Task step, CancellationToken token)
+    {
+        try
+        {
+            await step;
+            _problems.Remove(consequence);
+            return true;
+        }
+        // A second fsync could succeed without the data, so a failed one ends the process.
+        catch (Exception e) when (e is (RegattaException or CommandException or IOException or UnauthorizedAccessException)
+            and not (SyncFailedException or ClosedPipeException))
+        {
+            (_, string message, string hint) = ErrorReport.Describe(e, token);
+            if (_problems.GetValueOrDefault(consequence) != message)
+                _run.Warn($"{consequence}: {message}", hint);
+            _problems[consequence] = message;
+            return false;
+        }
+    }
+}

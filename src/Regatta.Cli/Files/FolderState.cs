@@ -1,0 +1,75 @@
+using Google.Protobuf;
+using Regatta.Client;
+using Regatta.Protocol.Mvcc;
+using Regatta.Protocol.V1;
+using Regatta.Protocol.V1Ext;
+
+namespace Regatta.Cli.Files;
+
+/// <summary>The content of a folder at one revision.</summary>
+/// <param name="Pairs">By relative key.</param>
+internal sealed record FolderState(KeyFolder Folder, ulong Revision, Dictionary<ByteString, KeyValue> Pairs)
+{
+    public static async Task<FolderState> ReadAsync(
+        RegattaClient client, KeyFolder folder, Consistency consistency, CancellationToken token)
+    {
+        RangeRequest request = new()
+        {
+            Table = folder.Table,
+            Key = folder.Keys.Key,
+            RangeEnd = folder.Keys.RangeEnd,
+            Consistency = consistency,
+        };
+        List<RangeResponse> pages = await client.Kv.IterateAsync(request, token).ToListAsync(token);
+        return new FolderState(
+            folder, pages[0].Header.Revision, pages.SelectMany(static page => page.Kvs).ToDictionary(pair => folder.RelativeKey(pair.Key)));
+    }
+
+    /// <summary>Reconstructs an earlier state from the changelog. Needs the right to read the whole table.</summary>
+    /// <returns>Also how many keys of the table keep their current state, because they have a lease or had one.</returns>
+    public static async Task<(FolderState State, ulong Skipped)> ReadPastAsync(
+        RegattaClient client, KeyFolder folder, ulong revision, CancellationToken token)
+    {
+        FolderState state = await ReadAsync(client, folder, Consistency.Site, token);
+        List<CompareResponse> pages =
+            await client.History.CompareAsync(new PastState { Table = folder.Table, Revision = revision }, token).ToListAsync(token);
+        // The differences refer to the revision in their header, which is later if the table was written between the two calls.
+        if (pages[0].Header.Revision > state.Revision)
+            await state.ReplayAsync(client, pages[0].Header.Revision, token);
+        foreach (Difference difference in pages.SelectMany(static page => page.Differences))
+            state.Set((difference.Now ?? difference.Then).Key, difference.Then);
+        return (state with { Revision = revision }, pages[0].Skipped);
+    }
+
+    /// <summary>Leaves out keys with a lease: they belong to running programs, not to the configuration.</summary>
+    public Dictionary<ByteString, ByteString> UnleasedValues() =>
+        Pairs.Where(static pair => pair.Value.Lease == 0).ToDictionary(static pair => pair.Key, static pair => pair.Value.Value);
+
+    /// <summary>0 if the key does not exist.</summary>
+    public long ModRevision(ByteString key) => Pairs.GetValueOrDefault(key)?.ModRevision ?? 0;
+
+    public override string ToString() => $"{Folder} at revision {Revision}";
+
+    private async Task ReplayAsync(RegattaClient client, ulong last, CancellationToken token)
+    {
+        // A watch of the folder alone would have to wait for a progress message to learn that nothing has changed.
+        KeyFolder table = Folder with { Prefix = ByteString.Empty };
+        await foreach (WatchResponse message in client.Kv.WatchAsync(table.WatchAfter(Revision), token))
+        {
+            foreach (WatchEvent change in message.Events.Where(change => (ulong)change.Kv.ModRevision <= last))
+                Set(change.Kv.Key, change.Type == WatchEvent.Types.Type.Put ? change.Kv : null);
+            if (message.Header.Revision >= last && !message.More)
+                return;
+        }
+    }
+
+    private void Set(ByteString fullKey, KeyValue? pair)
+    {
+        if (!fullKey.Span.StartsWith(Folder.Prefix.Span))
+            return;
+        if (pair is null)
+            Pairs.Remove(Folder.RelativeKey(fullKey));
+        else
+            Pairs[Folder.RelativeKey(fullKey)] = pair;
+    }
+}

@@ -1,0 +1,55 @@
+using System.Text;
+using Google.Protobuf;
+using Regatta.Cli.Input;
+using Regatta.Cli.Running;
+using Regatta.Cli.Settings;
+
+namespace Regatta.Cli.Files;
+
+/// <summary>Reads many keys from one YAML or JSON file. Nested maps are folders, and scalars are values, exactly as written.</summary>
+internal static class KeyDocument
+{
+    /// <exception cref="CommandException">The file cannot be read, or is not such a document.</exception>
+    public static Dictionary<ByteString, ByteString> Read(string path)
+    {
+        Dictionary<ByteString, ByteString> values = [];
+        Add(Parse(path) as ConfigMap ?? throw CommandException.Usage($"{path} must contain a map of keys to values"), "", values);
+        return values;
+    }
+
+    private static ConfigNode Parse(string path)
+    {
+        try
+        {
+            using StreamReader reader = new(UserFile.OpenRead(path), new UTF8Encoding(true, throwOnInvalidBytes: true));
+            return ConfigSyntax.Read(path, reader.ReadToEnd());
+        }
+        catch (Exception e) when (e is FormatException or DecoderFallbackException or InvalidOperationException)
+        {
+            throw CommandException.Usage(
+                e is FormatException ? e.Message : $"cannot parse {path}: {e.Message}",
+                "to store a file as a single value, apply the directory that contains it");
+        }
+    }
+
+    private static void Add(ConfigMap map, string folder, Dictionary<ByteString, ByteString> values)
+    {
+        foreach ((string name, ConfigNode node) in map.Entries)
+        {
+            string key = folder + name;
+            if (name == "<<")
+                throw Refused(map, key, "is a YAML merge key, which is not supported", "write the merged keys out");
+            if (node is ConfigMap inner)
+                Add(inner, key + "/", values);
+            else if (node is ConfigList)
+                throw Refused(node, key, "is a list", "quote it to store it as one value, or use a map");
+            else if (node is not ConfigScalar { Text: { } text })
+                throw Refused(node, key, "has no value", "write \"\" for an empty value; to delete the key, remove it and use --prune");
+            else if (!values.TryAdd(ByteString.CopyFromUtf8(key), ByteString.CopyFromUtf8(text)))
+                throw Refused(node, key, "is defined twice", "remove one of the definitions");
+        }
+    }
+
+    private static CommandException Refused(ConfigNode node, string key, string problem, string hint) =>
+        CommandException.Usage($"{node.Place}: {FileTree.Printable(key)} {problem}", hint);
+}

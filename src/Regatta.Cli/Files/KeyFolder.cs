@@ -1,0 +1,28 @@
+using Google.Protobuf;
+using Regatta.Cli.Input;
+using Regatta.Cli.Output;
+using Regatta.Protocol.V1;
+
+namespace Regatta.Cli.Files;
+
+/// <summary>The keys of a table that a directory stands for.</summary>
+/// <param name="Prefix">Empty, or ends with a slash.</param>
+internal sealed record KeyFolder(ByteString Table, ByteString Prefix)
+{
+    private const int ShownKeyLength = 200;
+
+    public KeySelection Keys => KeySelection.Prefix(Prefix);
+
+    public ByteString FullKey(ByteString relative) => UnsafeByteOperations.UnsafeWrap((byte[])[.. Prefix.Span, .. relative.Span]);
+
+    public ByteString RelativeKey(ByteString full) => UnsafeByteOperations.UnsafeWrap(full.Memory[Prefix.Length..]);
+
+    /// <summary>The full key, for an error message.</summary>
+    public string Describe(ByteString relative) => EscapedText.Shortened(FullKey(relative).Span, ShownKeyLength);
+
+    public CreateWatch WatchAfter(ulong revision) =>
+        new() { Table = Table, Key = Keys.Key, RangeEnd = Keys.RangeEnd, StartRevision = revision + 1, Progress = true };
+
+    public override string ToString() =>
+        (Prefix.IsEmpty ? "" : $"{EscapedText.Of(Prefix.Span)} in ") + $"table {EscapedText.Of(Table.Span)}";
+}

@@ -1,0 +1,50 @@
+using System.ComponentModel;
+using System.Diagnostics;
+using System.Globalization;
+using Regatta.Cli.Running;
+
+namespace Regatta.Cli.Files;
+
+/// <summary>The shell command of <c>regatta sync --exec</c>.</summary>
+internal sealed class SyncHook(string command, TimeSpan timeout, TimeProvider clock)
+{
+    /// <exception cref="CommandException">The command failed or timed out.</exception>
+    public async Task RunAsync(string directory, ulong revision, CancellationToken token)
+    {
+        using Process process = Start(directory, revision);
+        try
+        {
+            await process.WaitForExitAsync(token).WaitAsync(timeout, clock, token);
+        }
+        catch (TimeoutException)
+        {
+            throw new CommandException(
+                ExitCode.Failed, $"the --exec command timed out at revision {revision}", "allow more time with --exec-timeout");
+        }
+        finally
+        {
+            if (!process.HasExited)
+                process.Kill(entireProcessTree: true);
+            await process.WaitForExitAsync(CancellationToken.None);
+        }
+
+        if (process.ExitCode != 0)
+            throw new CommandException(ExitCode.Failed, $"the --exec command exited with code {process.ExitCode} at revision {revision}");
+    }
+
+    private Process Start(string directory, ulong revision)
+    {
+        // Scripts may parse our standard output, so the command writes to standard error.
+        ProcessStartInfo start = new("/bin/sh", ["-c", "exec >&2; " + command]);
+        start.Environment["REGATTA_SYNC_DIR"] = directory;
+        start.Environment["REGATTA_SYNC_REVISION"] = revision.ToString(CultureInfo.InvariantCulture);
+        try
+        {
+            return Process.Start(start)!;
+        }
+        catch (Win32Exception e)
+        {
+            throw new CommandException(ExitCode.Failed, $"cannot run the --exec command: {e.Message}");
+        }
+    }
+}

@@ -1,0 +1,39 @@
+using System.Text.Json;
+using System.Text.Json.Serialization;
+using Regatta.Cli.Running;
+using Regatta.Storage.Files;
+
+namespace Regatta.Cli.Files;
+
+/// <summary>What <c>regatta sync</c> needs after a restart. It is stored next to the files it describes, and switches with them.</summary>
+/// <param name="Session">The session token, which keeps a lagging site from serving an older revision.</param>
+/// <param name="ExecPending">The command of --exec has not yet succeeded for these files.</param>
+internal sealed record SyncState(string Table, string Prefix, ulong Revision, string Session, bool ExecPending)
+{
+    private const string FileName = ".state.json";
+
+    /// <exception cref="CommandException">The file is damaged.</exception>
+    public static SyncState Load(string directory)
+    {
+        string path = Path.Join(directory, FileName);
+        try
+        {
+            SyncState state = JsonSerializer.Deserialize(File.ReadAllBytes(path), SyncStateJson.Default.SyncState)
+                ?? throw new JsonException("it is empty");
+            _ = Client.Session.Resume(state.Session);
+            return state;
+        }
+        catch (Exception e) when (e is JsonException or FormatException or FileNotFoundException or DirectoryNotFoundException)
+        {
+            throw new CommandException(ExitCode.Failed, $"cannot read {path}: {e.Message}", "delete the synced directory to start over");
+        }
+    }
+
+    public void Save(string directory) =>
+        DurableFile.Replace(Path.Join(directory, FileName), JsonSerializer.SerializeToUtf8Bytes(this, SyncStateJson.Default.SyncState));
+}
+
+[JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.KebabCaseLower, WriteIndented = true,
+    RespectNullableAnnotations = true, RespectRequiredConstructorParameters = true)]
+[JsonSerializable(typeof(SyncState))]
+internal sealed partial class SyncStateJson : JsonSerializerContext;

@@ -1,0 +1,126 @@
+/// `regatta diff`, `regatta export`, and the mapping between keys and paths.
+module DiffAndExportTests
+
+open System
+open System.IO
+open System.Threading
+open System.Threading.Tasks
+open Expecto
+open FsCheck.FSharp
+open Google.Protobuf
+open Regatta.Cli.Files
+open Regatta.Cli.Running
+open Regatta.Protocol.V1
+open Regatta.Testing
+open Workspace
+
+let private hostileNames =
+    [ yield! ". .. ../../escaped /etc/escaped / // a a/ a/b a//b a/%value A .git/config .current .state.json -rf".Split ' '
+      yield! [ "%"; "%25"; "%2E"; "%4"; "100%"; "%more"; "x%more/y"; "..\\up"; " "; "\000"; "\n"; "\027[2J"; "\uFFFD"; "é" ]
+      yield!
+          [ String('x', 255)
+            String('x', 256)
+            String('x', 250) + "......"
+            String('é', 200)
+            String('/', 300)
+            String('\001', 1024) ] ]
+    |> List.map Bytes.ofText
+    |> List.append [ [| 0xFFuy |]; [| 0xC0uy; 0xAFuy |] ]
+
+let private paths =
+    let piece = Gen.frequency [ 4, Gen.elements hostileNames; 1, Bytes.nasty ]
+    let keys = Gen.listOfLength 3 piece |> Gen.map (Array.concat >> Array.truncate 1024)
+
+    Property.test "every key of up to 1,024 bytes has a legal, visible path that maps back to it" 2000 keys Bytes.shrink (fun bytes ->
+        let key = ByteString.CopyFrom bytes
+        let path = KeyPaths.Layout([ key ])[key]
+        Expect.equal (KeyPaths.KeyOf path) key path
+
+        for name in path.Split '/' do
+            Expect.isTrue (name <> "" && name[0] <> '.' && not (name.Contains '\000') && (Bytes.ofText name).Length <= 255) path)
+
+let private roundTrip =
+    oneSite "hostile keys and binary values survive export, sync and apply, and stay inside the directory" (fun shell ->
+        use client = ClientCalls.connect Launched.patience [ shell.Endpoint ]
+
+        for index, key in List.indexed hostileNames do
+            let value = ByteString.CopyFrom(Array.init (index * 9) byte)
+            let request = PutRequest(Table = ClientCalls.table, Key = ByteString.CopyFrom key, Value = value)
+            wait (client.Kv.PutAsync(request, CancellationToken.None)) |> ignore
+
+        List.iter shell.Do [ "export ~/up/up/exported"; "sync ~/up/up/synced --once"; "table create copy" ]
+        Expect.equal (shell.Output(0, "diff ~/up/up/exported --prune")) "" "the export"
+        shell.Fails(ExitCode.Usage, "diff ~/up/up/synced", "synced/.current")
+        shell.Do "diff ~/up/up/synced/.current --prune"
+        Expect.equal (shell.Files "up/up/synced") (shell.Files "up/up/exported") "the synced files"
+        Expect.hasLength (shell.Files "up/up/exported") hostileNames.Length "one file per key"
+        Expect.hasLength (shell.Files "") (2 * hostileNames.Length) "no file elsewhere"
+        Expect.stringContains (shell.Output(1, "diff --to-table copy -o jsonl")) """{"change":"delete","key":"\\xff"}""" "JSON"
+        shell.Do "apply ~/up/up/exported -t copy -y"
+        Expect.equal (shell.Output(0, "kv dump -t copy")) (shell.Output(0, "kv dump")) "the copy"
+
+        shell.Do $"kv put {String('x', 5000)} 1"
+        shell.Fails(ExitCode.Failed, "export ~/long", "too long for a path; nothing was exported")
+        shell.Fails(ExitCode.Ok, "sync ~/up/up/synced --once", "too long for a path"))
+
+let private exportAgain =
+    oneSite "export asks before it overwrites, deletes only with --prune, and follows no link" (fun shell ->
+        List.iter shell.Do [ "kv put a 1"; "kv put b 1"; "kv put lock 1 --ttl 1h" ]
+        shell.Write [ "out/b", "edited"; "out/mine/notes", "mine"; "out/.git/HEAD", "main" ]
+        let before = shell.Files "out"
+        shell.Fails(ExitCode.Usage, "export ~/out", "--yes")
+        shell.Fails(ExitCode.NotFound, "export ~/out --prefix typo --prune -y", "has no keys")
+        shell.Do "export ~/out --prune --dry-run"
+        Expect.equal (shell.Files "out") before "nothing has changed"
+        shell.Do "export ~/out -y"
+        Expect.equal (shell.Files "out") [ "a", "1"; "b", "1"; "mine/notes", "mine" ] "without --prune"
+
+        List.iter shell.Do [ "kv put a/x 2"; "kv put mine 3" ]
+        shell.Fails(ExitCode.Usage, "export ~/out -y", "mine/notes has no key, and is in the way")
+        shell.Do "export ~/out --prune -y"
+        Expect.equal (shell.Files "out") [ "a/%value", "1"; "a/x", "2"; "b", "1"; "mine", "3" ] "files and folders trade places"
+        Expect.isTrue (File.Exists(shell.Path "out/.git/HEAD")) "hidden files stay"
+
+        File.CreateSymbolicLink(shell.Path "out/link", shell.Path "outside") |> ignore
+        shell.Fails(ExitCode.Usage, "export ~/out -y", "link is a symbolic link"))
+
+let private text =
+    oneSite "diff shows changed lines, escapes control characters, and exits with 1 only for a difference" (fun shell ->
+        List.iter shell.Do [ "kv put a 1\n2\n3\n4\n5\n6\n"; "kv put b x"; "kv put extra \000" ]
+        shell.Write [ "in/a", "1\n2\n3\n4\n5\n\027[2J\r\n"; "in/b", "x\n" ]
+
+        let expected =
+            "~ a\n      ...\n      3\n      4\n      5\n    - 6\n    + \\x1b[2J\\r\n"
+            + "~ b\n    - x\n    + x\n    \\ only the new value ends with a newline\n"
+
+        Expect.equal (shell.Output(1, "diff ~/in")) expected "without --prune"
+        Expect.equal (shell.Output(1, "diff ~/in --prune")) (expected + "- extra\n    - (1 byte, not shown)\n") "with --prune"
+        let terminal = { shell.Setup with Terminal = true }
+        let diffWith setup = (wait (Run.withSetup setup (shell.Words "diff ~/in"))).Output
+        Expect.stringContains (diffWith terminal) "\027[31m- 6\027[0m" "a terminal"
+        Expect.equal (diffWith { terminal with Environment = ("NO_COLOR", "1") :: terminal.Environment }) expected "NO_COLOR"
+        shell.Fails(ExitCode.Usage, "diff ~/in -t typo", "table not found")
+        shell.Fails(ExitCode.Usage, "diff", "specify either PATH")
+        shell.Fails(ExitCode.Usage, "diff ~/in --to-table other", "specify either PATH"))
+
+let private revisions =
+    oneSite "diff compares two revisions, even while the keys keep changing" (fun shell ->
+        List.iter shell.Do [ "kv put p/a 1"; "kv put p/b 1"; "kv put p/a 2"; "kv del p/b"; "kv put q 1"; "kv put p/c 1" ]
+        Expect.equal (shell.Output(1, "diff --from-revision 3 -o simple")) "delete\tp/b\ncreate\tp/c\ncreate\tq\n" "to the latest"
+        shell.Fails(ExitCode.Usage, "diff --from-revision 7", "no revision 7")
+        use stop = new CancellationTokenSource()
+        use client = ClientCalls.connect Launched.patience [ shell.Endpoint ]
+
+        let writer =
+            task {
+                while not stop.IsCancellationRequested do
+                    for value in [ "1"; "2" ] do
+                        do! client.Kv.PutAsync(ClientCalls.put "p/a" value, CancellationToken.None) :> Task
+            }
+
+        let outputs = set [ for _ in 1..20 -> shell.Run("diff --from-revision 2 --to-revision 5 --prefix p").Output ]
+        stop.Cancel()
+        wait writer
+        Expect.equal outputs (set [ "~ p/a\n    - 1\n    + 2\n- p/b\n    - 1\n" ]) "every run gives the same answer")
+
+let all = testList "regatta diff and export" [ paths; roundTrip; exportAgain; text; revisions ]

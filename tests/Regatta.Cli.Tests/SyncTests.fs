@@ -1,0 +1,151 @@
+/// `regatta sync`, with real nodes.
+module SyncTests
+
+open System
+open System.Collections.Concurrent
+open System.IO
+open System.Threading
+open System.Threading.Tasks
+open Expecto
+open Regatta.Cli
+open Regatta.Cli.Running
+open Regatta.Testing
+open Regatta.Testing.Nodes
+open Workspace
+
+type private Printed(texts: BlockingCollection<string>) =
+    inherit MemoryStream()
+    override _.Write(buffer: ReadOnlySpan<byte>) = texts.Add(Bytes.toText (buffer.ToArray()))
+
+    override stream.WriteAsync(buffer: ReadOnlyMemory<byte>, _: CancellationToken) =
+        stream.Write buffer.Span
+        ValueTask.CompletedTask
+
+/// A running `regatta sync`.
+type private Syncing(shell: Shell, arguments: string) =
+    let texts = new BlockingCollection<string>()
+    let stop = new CancellationTokenSource()
+    let context = Run.context shell.Setup (new Printed(texts)) (new StreamWriter(new Printed(texts), AutoFlush = true))
+    let running = CommandLine.RunAsync(Array.ofList (shell.Words $"sync {arguments}"), context, stop.Token)
+
+    /// Skips its output and errors up to this text.
+    member _.Await(text: string) =
+        use limit = new CancellationTokenSource(Launched.patience)
+        let seen = ResizeArray<string>()
+
+        try
+            while not (seen.Exists(fun line -> line.Contains text)) do
+                seen.Add(texts.Take limit.Token)
+        with :? OperationCanceledException ->
+            failtest $"sync did not print '{text}', but %A{List.ofSeq seen}"
+
+    interface IDisposable with
+        member _.Dispose() =
+            stop.Cancel()
+            Expect.equal (wait running) ExitCode.Ok $"Ctrl-C: %A{texts.ToArray()}"
+
+/// Appends the revision and the content of the file `a` to ~/log, and fails while ~/broken exists.
+let private hook (shell: Shell) =
+    let script = "cd $REGATTA_SYNC_DIR && test ! -e ../broken && echo $REGATTA_SYNC_REVISION $(cat a) >> ../log"
+    shell.Write [ "hook", script ]
+    "--exec sh<~/hook"
+
+let private following =
+    oneSite "follows changes, leases and a restore, and keeps its files when the table is deleted" (fun shell ->
+        List.iter shell.Do [ "kv put p/a 1"; "kv put p/d/b 1"; "kv put other 1"; "backup create ~/backups" ]
+        use sync = new Syncing(shell, "~/out --prefix p")
+
+        let after command printed files =
+            shell.Do command
+            sync.Await printed
+            Expect.equal (shell.Files "out") files command
+
+        sync.Await "synced 2 keys at revision 3"
+        File.SetLastWriteTimeUtc(shell.Path "out/d/b", DateTime.UnixEpoch)
+        after "kv put p/a 2 --ttl 1h" "synced" [ "a", "2"; "d/b", "1" ]
+        Expect.equal (File.GetLastWriteTimeUtc(shell.Path "out/d/b")) DateTime.UnixEpoch "an unchanged file keeps its time"
+        after "kv del p/ --prefix -y" "synced" []
+        Expect.hasLength (Directory.GetFileSystemEntries(shell.Path "out")) 2 "only .current and .regatta are left"
+        after "backup restore ~/backups --tables default --replace -y" "synced 2 keys" [ "a", "1"; "d/b", "1" ]
+        after "table delete default -y" "keeping the current files" [ "a", "1"; "d/b", "1" ]
+        after "table create default" "is now empty" [ "a", "1"; "d/b", "1" ]
+        after "kv put p/d 3" "synced 1 key" [ "d", "3" ]
+        Expect.hasLength (Directory.GetDirectories(shell.Path "out/.regatta")) 2 "older snapshots are deleted")
+
+let private ownership =
+    oneSite "never touches other files, repairs its own, and refuses a second process or prefix" (fun shell ->
+        shell.Do "kv put a 1"
+        shell.Write [ "used/notes", "mine" ]
+        shell.Fails(ExitCode.Usage, "sync ~/used", "already contains other files, such as notes")
+
+        using (new Syncing(shell, "~/out")) (fun sync ->
+            sync.Await "synced"
+            shell.Fails(ExitCode.Failed, "sync ~/out", "only one `regatta sync`"))
+
+        shell.Fails(ExitCode.Usage, "sync ~/out --prefix typo", "is synced from table default, not from typo/")
+        shell.Write [ "out/notes", "mine"; "out/a", "edited" ]
+        List.iter shell.Do [ "sync ~/out --once"; "kv put notes theirs"; "kv put a 2" ]
+        shell.Fails(ExitCode.Failed, "sync ~/out --once", "notes was not created by sync")
+        Expect.equal (shell.Files "out") [ "a", "1"; "notes", "mine" ] "the files")
+
+let private exec =
+    oneSite "--exec runs once per change, and again after a failure even if no node answers" (fun shell ->
+        let once = $"sync ~/out --once {hook shell}"
+        List.iter shell.Do [ "kv put a x"; once; "kv put a x"; once; "kv put a y" ]
+        shell.Write [ "broken", "" ]
+        shell.Fails(ExitCode.Failed, once, "exited with code 1 at revision 3")
+        shell.Fails(ExitCode.Failed, "sync ~/out --once --exec sleep\t600 --exec-timeout 1ms", "timed out")
+
+        using (new Syncing(shell, $"~/out --endpoints 127.0.0.1:1 {hook shell}")) (fun sync ->
+            sync.Await "keeping the current files"
+            sync.Await "will retry"
+            File.Delete(shell.Path "broken")
+            let hasRun () = File.ReadAllLines(shell.Path "log").Length > 1
+            Expect.isTrue (SpinWait.SpinUntil(hasRun, Launched.patience)) "the command is retried")
+
+        Expect.equal (File.ReadAllText(shell.Path "log")) "1 x\n3 y\n" "the runs")
+
+let private lagging =
+    twoSites "never goes back to the revision of a lagging site, but follows its forced promotion" (fun leader follower cut ->
+        follower.Do "kv put a 1"
+        cut ()
+        List.iter leader.Do [ "kv put a 2"; "sync ~/out --once" ]
+        follower.Do "sync ~/fresh --once"
+        Expect.equal (leader.Files "fresh") [ "a", "1" ] "a site that is cut off still serves a new directory"
+        use sync = new Syncing(follower, "~/out --timeout 1s")
+        sync.Await "keeping the current files"
+        Expect.equal (leader.Files "out") [ "a", "2" ] "while the site lags"
+        follower.Do "site promote --force -y"
+        sync.Await "synced"
+        Expect.equal (leader.Files "out") [ "a", "1" ] "after the operator has given up the write")
+
+let private killed =
+    oneSite "killed at any fsync, leaves the files of one revision, and runs --exec after a restart" (fun shell ->
+        Machine.needsRoot "killing sync at a system call"
+        Machine.needsCommand "killing sync at a system call" "strace"
+        let once = $"sync ~/out --once {hook shell} --endpoints {shell.Endpoint} --timeout 60s"
+        let files (step: int) = [ for name in [ "a"; "d/b"; $"only{step}" ] -> name, string step ]
+
+        let apply (step: int) =
+            shell.Write [ for name, value in files step -> $"{step}/{name}", value ]
+            shell.Do $"apply ~/{step} --prune -y"
+
+        // The last fsync of a switch lies between the switch and the command.
+        let rec killUntilSwitched step =
+            apply step
+            let strace = $"-f -o /dev/null -e trace=fsync -e inject=fsync:signal=KILL:when={step} dotnet"
+            let result = Machine.run Launched.patience "strace" (shell.Words strace @ Build.regatta :: shell.Words once)
+            Expect.equal result.ExitCode (128 + Signal.kill) result.Error
+            let left = shell.Files "out"
+            Expect.contains [ files (step - 1); files step ] left $"after a kill at fsync {step}"
+            Expect.hasLength (File.ReadAllLines(shell.Path "log")) step "the command has not run yet"
+            shell.Do once
+            Expect.equal (shell.Files "out") (files step) "after the restart"
+            Expect.equal (Array.last (File.ReadAllLines(shell.Path "log"))) $"{step + 1} {step}" "the command has run"
+            if left = files step then step else killUntilSwitched (step + 1)
+
+        apply 0
+        shell.Do once
+        Expect.equal (killUntilSwitched 1) 9 "three files, the state and four directories are synced before the switch")
+
+let all = testList "regatta sync" [ following; ownership; exec; lagging; Tier.medium killed ]

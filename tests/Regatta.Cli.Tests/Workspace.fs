@@ -1,0 +1,100 @@
+/// A node and a scratch directory, for the tests of apply, diff, export and sync.
+module Workspace
+
+open System
+open System.IO
+open System.Threading
+open System.Threading.Tasks
+open Expecto
+open Regatta.Cli
+open Regatta.Cli.Running
+open Regatta.Testing
+open Regatta.Testing.Nodes
+
+let wait (running: Task<'a>) = running.WaitAsync(Launched.patience).GetAwaiter().GetResult()
+
+/// Standard input of a user who types "yes" after something else has happened.
+type private SlowUser(meanwhile: unit -> unit) =
+    inherit MemoryStream(Bytes.ofText "yes\n")
+
+    override _.ReadAsync(buffer: Memory<byte>, token: CancellationToken) =
+        meanwhile ()
+        base.ReadAsync(buffer, token)
+
+/// Runs command lines against one node. Words are separated by spaces, and `~` is the scratch directory.
+type Shell(root: string, endpoint: string) =
+    member _.Endpoint = endpoint
+    member _.Setup = { Run.plain with Environment = [ "REGATTA_ENDPOINTS", endpoint ] }
+    member _.Path(relative: string) = Path.Join(root, relative)
+    member _.Words(line: string) = [ for word in line.Split ' ' -> word.Replace("~", root) ]
+    member shell.Run(line: string) = wait (Run.withSetup shell.Setup (shell.Words line))
+
+    /// The standard output of a command that must exit with this code.
+    member shell.Output(code: int, line: string) =
+        let result = shell.Run line
+        Expect.equal result.Code code $"{line}: {result.Errors}"
+        result.Output
+
+    member shell.Do(line: string) = shell.Output(ExitCode.Ok, line) |> ignore
+
+    member shell.Fails(code: int, line: string, reason: string) =
+        let result = shell.Run line
+        Expect.stringContains result.Errors reason line
+        Expect.equal result.Code code line
+
+    /// Runs `meanwhile` between a command's plan and its confirmation. Returns the exit code and standard error.
+    member shell.Confirm(line: string, meanwhile: unit -> unit) =
+        use errors = new StringWriter()
+        use input = new SlowUser(meanwhile)
+        let context = Run.contextWith input { shell.Setup with InputIsTerminal = true } Stream.Null errors
+        let code = wait (CommandLine.RunAsync(Array.ofList (shell.Words line), context, CancellationToken.None))
+        code, errors.ToString()
+
+    member shell.Write(files: (string * string) list) =
+        for path, text in files do
+            Directory.CreateDirectory(nonNull (Path.GetDirectoryName(shell.Path path))) |> ignore
+            File.WriteAllText(shell.Path path, text)
+
+    /// The files that a program can open under a directory, without hidden ones.
+    member shell.Files(directory: string) =
+        let top = shell.Path directory
+
+        List.sort
+            [ for file in Directory.EnumerateFiles(top, "*", EnumerationOptions(RecurseSubdirectories = true)) do
+                  match File.ResolveLinkTarget(file, true) with
+                  | NonNull target when not target.Exists -> ()
+                  | _ -> yield Path.GetRelativePath(top, file), File.ReadAllText file ]
+
+    /// The content of the default table, as KEY=VALUE separated by spaces.
+    member shell.Keys = shell.Run("kv range --all -o simple").Output.Replace('\t', '=').Replace('\n', ' ').Trim()
+
+let private withNode (scratch: Scratch) (role: string) (options: string) (body: Shell -> unit) =
+    let common = $"--data-dir ~/.{role} --api.address http://127.0.0.1:0 --rest.address http://127.0.0.1:0 --log-level ERROR"
+    let node = wait (Launched.launch [] (Shell(scratch.Path, "").Words $"{role} {common} {options}"))
+
+    try
+        body (Shell(scratch.Path, node.Site.Endpoint))
+    finally
+        wait (node.Stop()) |> ignore
+
+let private withLeader scratch (port: int) =
+    withNode scratch "leader" $"--replication.address http://127.0.0.1:{port} --tables.names default --limits.max-key-bytes 8192"
+
+let oneSite name (body: Shell -> unit) =
+    testCase name (fun () ->
+        use scratch = new Scratch()
+        withLeader scratch 0 body)
+
+/// The body gets the leader site, a follower site, and a function that cuts the link between them.
+let twoSites name (body: Shell -> Shell -> (unit -> unit) -> unit) =
+    testCaseTask name (fun () ->
+        task {
+            use scratch = new Scratch()
+            use ports = Ports.Take()
+            use link = new Relay()
+            link.LeadTo(Some ports.Replication)
+            let options = $"--replication.address http://127.0.0.1:0 --replication.leader-address {link.Address}"
+
+            withLeader scratch ports.Replication (fun leader ->
+                withNode scratch "follower" options (fun follower -> body leader follower link.Close))
+        })
