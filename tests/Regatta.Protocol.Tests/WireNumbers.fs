@@ -274,7 +274,7 @@ let private messages =
       "regatta.v1ext.LockResponse", [ "1 header regatta.v1.ResponseHeader"; "2 key bytes"; "3 create_revision int64" ]
       "regatta.v1ext.KeyHistoryRequest", [ "1 table bytes"; "2 key bytes" ]
       "regatta.v1ext.KeyHistoryResponse", [ "1 changes repeated regatta.v1ext.KeyChange" ]
-      "regatta.v1ext.KeyChange", [ "1 revision uint64"; "2 time_ms int64"; "3 author string"; "4 kv mvcc.v1.KeyValue" ]
+      "regatta.v1ext.KeyChange", [ "1 revision uint64"; "2 time_ms int64"; "3 author string"; "4 kv mvcc.v1.KeyValue"; "5 message string" ]
       "regatta.v1ext.AccessRule",
       [ "1 who string"
         "2 tables string"
@@ -419,7 +419,9 @@ let private messages =
         "102 behind_bytes uint64"
         "103 compacted uint64" ]
       "replication.v1.ReplicateCommandsResponse", [ "1 commands repeated replication.v1.ReplicateCommand" ]
-      "replication.v1.ReplicateCommand", [ "1 leader_index uint64"; "2 command mvcc.v1.Command"; "100 trace bytes" ]
+      "replication.v1.ReplicateCommand",
+      [ "1 leader_index uint64"; "2 command mvcc.v1.Command"; "100 trace bytes"; "101 origin replication.v1.WriteOrigin" ]
+      "replication.v1.WriteOrigin", [ "1 author string"; "2 time_ms int64"; "3 message string" ]
       "replication.v1.ReplicateErrResponse", [ "1 error replication.v1.ReplicateError" ]
 
       "maintenance.v1.BackupRequest", [ "1 table bytes" ]

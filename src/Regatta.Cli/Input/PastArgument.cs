@@ -16,6 +16,6 @@ internal static class PastArgument
             return new PastState { TimeMs = (clock.GetUtcNow() - ago).ToUnixTimeMilliseconds() };
         return DateTimeOffset.TryParse(to, CultureInfo.InvariantCulture, DateTimeStyles.AssumeLocal, out DateTimeOffset time)
             ? new PastState { TimeMs = time.ToUnixTimeMilliseconds() }
-            : throw CommandException.Usage($"--to must be a revision or a time, not {to}", "for example, 1234, 2026-12-24T18:00:00Z or 90m");
+            : throw CommandException.Usage($"--to must be a revision or a time, not {to}", "try 1234, 2026-12-24T18:00:00Z or 90m");
     }
 }
