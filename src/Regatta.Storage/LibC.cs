@@ -25,7 +25,6 @@ internal static partial class LibC
     internal const uint StatusInode = 0x100;
     internal const uint StatusBirth = 0x800;
     private const int FileLimit = 7;
-    private const int MapThreshold = -3;
 
     [LibraryImport("libc", EntryPoint = "open", SetLastError = true, StringMarshalling = StringMarshalling.Utf8)]
     internal static partial int Open(string path, int flags, int mode);
@@ -53,26 +52,6 @@ internal static partial class LibC
                 $"The limit of open files cannot be read: {Marshal.GetPInvokeErrorMessage(Marshal.GetLastPInvokeError())}.");
         return (long)Math.Min(limit.Soft, long.MaxValue);
     }
-
-    /// <summary>
-    /// Returns freed memory blocks of at least this size to the kernel. By default glibc raises the threshold to the largest freed block
-    /// and keeps smaller ones in per-thread arenas: a few threads with 1 MB values held 400 MB unused. Other C libraries have no such
-    /// threshold.
-    /// </summary>
-    internal static void ReturnBlocksFrom(int bytes)
-    {
-        try
-        {
-            _ = SetAllocation(MapThreshold, bytes);
-        }
-        catch (EntryPointNotFoundException)
-        {
-            // musl returns all large blocks by itself.
-        }
-    }
-
-    [LibraryImport("libc", EntryPoint = "mallopt")]
-    private static partial int SetAllocation(int parameter, int value);
 
     [LibraryImport("libc", EntryPoint = "getrlimit", SetLastError = true)]
     private static partial int GetLimit(int resource, out ResourceLimit limit);

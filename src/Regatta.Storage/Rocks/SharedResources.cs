@@ -11,13 +11,10 @@ internal sealed class SharedResources : SafeHandle
 {
     private const int LastResort = 2;
 
-    /// <summary>Larger than the blocks of files and the write buffers of small tables; smaller than the blocks for large values.</summary>
-    private const int LargeBlockBytes = 128 << 10;
-
     internal SharedResources(StorageOptions options) : base(0, ownsHandle: true)
     {
         OpenFiles = new OpenFileBudget(options.OpenFiles);
-        LibC.ReturnBlocksFrom(LargeBlockBytes);
+        NativeHeap.Configure();
         SetHandle(rocksdb_cache_create_hyper_clock((nuint)options.BlockCacheBytes, 0));
         // For measuring, and as a last resort: RocksDB flushes the table that writes next. Never stalls writers.
         WriteBuffers = rocksdb_write_buffer_manager_create((nuint)(LastResort * options.WriteBufferBytes), 0);

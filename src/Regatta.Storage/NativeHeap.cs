@@ -1,0 +1,41 @@
+using System.Runtime.InteropServices;
+
+namespace Regatta.Storage;
+
+/// <summary>Makes glibc return the memory that RocksDB has freed to the kernel. Applies to the whole process. Thread-safe.</summary>
+internal static partial class NativeHeap
+{
+    private const int MapThreshold = -3;
+
+    /// <summary>Larger than the blocks of files and the write buffers of small tables; smaller than the blocks for large values.</summary>
+    private const int LargeBlockBytes = 128 << 10;
+
+    private static readonly TimeSpan TrimInterval = TimeSpan.FromMinutes(1);
+    private static readonly Lazy<ITimer?> Trimming = new(Start);
+
+    /// <summary>Idempotent.</summary>
+    public static void Configure() => _ = Trimming.Value;
+
+    private static ITimer? Start()
+    {
+        try
+        {
+            // By default the threshold rises to the largest freed block: a few threads with 1 MB values held 400 MB unused.
+            _ = SetOption(MapThreshold, LargeBlockBytes);
+            // Each arena keeps its peak size, and work moves between arenas: with 100 tables, 38 % of the heap was unused after 45 minutes.
+            _ = Trim(0);
+            return TimeProvider.System.CreateTimer(static state => _ = Trim(0), null, TrimInterval, TrimInterval);
+        }
+        catch (EntryPointNotFoundException)
+        {
+            // Other C libraries have neither function.
+            return null;
+        }
+    }
+
+    [LibraryImport("libc", EntryPoint = "mallopt")]
+    private static partial int SetOption(int parameter, int value);
+
+    [LibraryImport("libc", EntryPoint = "malloc_trim")]
+    private static partial int Trim(nuint padding);
+}
