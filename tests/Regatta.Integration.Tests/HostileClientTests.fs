@@ -205,6 +205,23 @@ let private keepsFiles =
                     (client :> IDisposable).Dispose()
         })
 
+/// Requests more large values than the socket buffers and the port's memory hold, and reads none of them.
+let private expectEviction (node: NodeProcess) (port: int) =
+    task {
+        let request = $"GET /v1/kv/{Launch.table}/{largeKeys[0]} HTTP/1.1\r\nHost: localhost\r\n\r\n"
+        let clients = Array.init 20 (fun _ -> new RawClient(port))
+
+        try
+            for client in clients do
+                do! client.Connect CancellationToken.None
+                do! client.Send(System.Text.Encoding.ASCII.GetBytes(String.replicate 20 request), CancellationToken.None)
+
+            Http.until "unread responses count against the memory limit" (fun () -> node.Output.Contains "closed to free memory")
+        finally
+            for client in clients do
+                (client :> IDisposable).Dispose()
+    }
+
 let private survivesHttp =
     Case.ofTask "a node with a heap of 512 MB survives attacks on its HTTP API, and logs no error" (fun () ->
         task {
@@ -217,6 +234,8 @@ let private survivesHttp =
 
             for key in largeKeys do
                 http.Put(key, largeValue) |> Http.is 200
+
+            do! expectEviction node ports.Rest
 
             for name, attack in HostileHttp.attacks ports.Rest Launch.table largeKeys do
                 let attacking = attack (Random Seed.current) CancellationToken.None
