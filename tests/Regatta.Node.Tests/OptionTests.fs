@@ -49,6 +49,7 @@ let private accepted =
       "changelog.max-age", "36h", "1d12h"
       "api.address", "http://localhost:9000", "http://127.0.0.1:9000"
       "api.address", "http://[::1]:9000", "http://[::1]:9000"
+      "replication.connect-to", "DB:80=[::1]:2, a:1=b:2", "a:1=b:2,db:80=[::1]:2"
       "tables.enabled", "False", "false"
       "log-level", "warn", "WARN"
       "tables.names", "b, a", "b,a"
@@ -142,6 +143,7 @@ let private refused =
       "replication.advertise-address",
       "db1:8444",
       "replication.advertise-address must be http://HOST:PORT or https://HOST:PORT, not \"db1:8444\""
+      "replication.connect-to", "a:1", "replication.connect-to must be a list of HOST:PORT=HOST:PORT separated by commas, not \"a:1\""
       "api.adress", "x", "api.adress is not an option; did you mean api.address?"
       "nonsense", "x", "nonsense is not an option" ]
 
@@ -185,6 +187,7 @@ let tests =
                             "list", "x,y"
                             "url", "http://a:1"
                             "urls", "http://a:1,http://b:2"
+                            "routes", "a:1=b:2"
                             "members", "1=h:1" ]
 
                   for option in OptionCatalog.All do

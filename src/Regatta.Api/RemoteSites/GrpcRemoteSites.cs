@@ -117,7 +117,8 @@ internal sealed partial class GrpcRemoteSites(
         lock (_gossip)
         {
             if (!_gossip.TryGetValue(node, out channel))
-                _gossip[node] = channel = LeaderSiteEndpoints.Open([node], GossipBytes, first: 0, isPatient: false, certificates, time);
+                _gossip[node] = channel = LeaderSiteEndpoints.Open(
+                    [node], GossipBytes, first: 0, isPatient: false, certificates, options, time);
         }
 
         return CallAsync(
@@ -171,7 +172,7 @@ internal sealed partial class GrpcRemoteSites(
             if (!_sources.TryGetValue(node, out GrpcRemoteSites? source))
             {
                 ChannelSet channel = LeaderSiteEndpoints.Open(
-                    [node], (int)options.ReplicationMaxReceiveBytes, first: 0, isPatient: false, certificates, time);
+                    [node], (int)options.ReplicationMaxReceiveBytes, first: 0, isPatient: false, certificates, options, time);
                 _sources[node] = source = new GrpcRemoteSites(channel, certificates, options, time) { IsForPromotion = true };
             }
 

@@ -2,6 +2,7 @@ using System.Collections.Immutable;
 using Grpc.Core;
 using Regatta.Protocol.Channels;
 using Regatta.Security;
+using Regatta.Server.Options;
 
 namespace Regatta.Api.RemoteSites;
 
@@ -18,8 +19,8 @@ internal static class LeaderSiteEndpoints
     /// </param>
     /// <param name="certificates">For https:// addresses.</param>
     public static ChannelSet Open(
-        ImmutableArray<Uri> addresses, int maxReceiveBytes, int first, bool isPatient, CertificateStore certificates, TimeProvider time) =>
-            new(
+        ImmutableArray<Uri> addresses, int maxReceiveBytes, int first, bool isPatient, CertificateStore certificates,
+        ServerOptions options, TimeProvider time) => new(
             addresses,
             new ChannelSettings
             {
@@ -31,6 +32,7 @@ internal static class LeaderSiteEndpoints
                 // Large enough for a piece of a file without waiting for window updates.
                 StreamWindowBytes = 2 << 20,
                 Clock = time,
+                ConnectTo = options.ReplicationConnectTo,
                 Certificates = certificates,
             },
             first);

@@ -136,6 +136,9 @@ public static partial class OptionCatalog
             "URL to advertise to other sites, as https://HOST:PORT or http://HOST:PORT. They use it to find this node when the leader site "
                 + "changes. Defaults to replication.address. If that listens on all interfaces, the node's host from raft.initial-members "
                 + "is used."),
+        Option("replication.connect-to", OptionKinds.Routes, o => o.ReplicationConnectTo, (o, v) => o with { ReplicationConnectTo = v },
+            "Reach nodes of other sites through a tunnel or a forwarded port, as HOST:PORT=HOST:PORT,... For the replication address on "
+                + "the left, this node dials the address on the right. Certificates are still checked against the host on the left."),
         Ranged("replication.max-send-message-size-bytes", OptionKinds.Bytes, o => o.ReplicationMessageBytes, (o, v) =>
             o with { ReplicationMessageBytes = v },
             64 << 10, 64 << 20,

@@ -1,5 +1,6 @@
 using System.Collections.Immutable;
 using System.Globalization;
+using System.Net;
 using Microsoft.Extensions.Logging;
 using Regatta.Server.Options;
 
@@ -55,6 +56,9 @@ internal static class OptionKinds
 
     public static readonly OptionKind<ImmutableSortedDictionary<long, string>> Members =
         new("members", ReadMembers, value => string.Join(',', value.Select(member => $"{member.Key}={member.Value}")));
+
+    public static readonly OptionKind<ImmutableDictionary<DnsEndPoint, DnsEndPoint>> Routes =
+        new("routes", RouteText.TryParse, RouteText.Format);
 
     private static bool ReadText(string text, out string value, out string? problem)
     {

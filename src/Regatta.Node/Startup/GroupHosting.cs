@@ -45,7 +45,7 @@ internal static class GroupHosting
     public static ChannelSet LeaderSiteChannels(NodeOptions options, NodeCertificates certificates, bool isGo, TimeProvider time) =>
         LeaderSiteEndpoints.Open(
             options.ReplicationLeaderAddress, (int)options.ReplicationMaxReceiveBytes, (int)options.RaftNodeId, isGo,
-            certificates.LeaderSite, time);
+            certificates.LeaderSite, options, time);
 
     private static GroupHostOptions Options(
         NodeOptions options, NodeCertificates certificates, Func<CancellationToken, Task<Guid>> newHistory) => new()

@@ -119,7 +119,7 @@ public sealed class ChannelSet : IDisposable
         Socket socket = new(SocketType.Stream, ProtocolType.Tcp) { NoDelay = true };
         try
         {
-            await socket.ConnectAsync(endpoint, either.Token).ConfigureAwait(false);
+            await socket.ConnectAsync(_settings.ConnectTo.GetValueOrDefault(endpoint, endpoint), either.Token).ConfigureAwait(false);
             return new FirstReadTimeoutStream(socket, _settings.ConnectTimeout, _settings.Clock);
         }
         catch (OperationCanceledException) when (timeout.IsCancellationRequested && !token.IsCancellationRequested)
@@ -172,6 +172,9 @@ public sealed record ChannelSettings
     public int StreamWindowBytes { get; init; } = 65_535;
 
     public required TimeProvider Clock { get; init; }
+
+    /// <summary>Maps a node's address to the one to dial instead. TLS and HTTP still use the node's own address.</summary>
+    public ImmutableDictionary<DnsEndPoint, DnsEndPoint> ConnectTo { get; init; } = ImmutableDictionary<DnsEndPoint, DnsEndPoint>.Empty;
 
     /// <summary>For https:// addresses: the certificate to send, and the CAs to trust.</summary>
     public CertificateStore Certificates { get; init; } = CertificateStore.OfSystem;

@@ -44,6 +44,10 @@ public record ServerOptions
     /// <summary>The nodes of the leader site, for a follower site; http://HOST:PORT each.</summary>
     public ImmutableArray<Uri> ReplicationLeaderAddress { get; init; } = [];
 
+    /// <summary>Maps the replication address of another node to the address that this node dials to reach it.</summary>
+    public ImmutableDictionary<DnsEndPoint, DnsEndPoint> ReplicationConnectTo { get; init; } =
+        ImmutableDictionary<DnsEndPoint, DnsEndPoint>.Empty;
+
     /// <summary>The largest message that is accepted from the leader site.</summary>
     public long ReplicationMaxReceiveBytes { get; init; } = 64 << 20;
 
