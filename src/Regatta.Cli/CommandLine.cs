@@ -5,6 +5,7 @@ using Regatta.Cli.Commands;
 using Regatta.Cli.Commands.Files;
 using Regatta.Cli.Commands.Kv;
 using Regatta.Cli.Completion;
+using Regatta.Cli.Dev;
 using Regatta.Cli.Docs;
 using Regatta.Cli.Health;
 using Regatta.Cli.Input;

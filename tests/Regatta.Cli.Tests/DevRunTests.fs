@@ -23,7 +23,8 @@ let private development =
             task {
                 let! first = dev directory
                 Expect.stringContains first.Announced $"data:    {directory}/site-0/node-1\n" "where the data is"
-                Expect.stringContains first.Announced $"regatta kv put --endpoints {first.Site.Endpoint} greeting hello\n" "what to try"
+                Expect.stringContains first.Announced $"export REGATTA_DEV_DIR='{directory}'\n" "how to find it"
+                Expect.isMatch first.Announced $"site-0 +up +dev-site-0 +{first.Site.Endpoint} +{first.Rest}\n" "its addresses"
                 use http = new HttpClient()
                 let! ready = http.GetAsync(first.Rest + "/readyz")
                 Expect.equal (int ready.StatusCode) 200 "/readyz"
@@ -48,7 +49,8 @@ let private three =
                 let nodes = endpoints first
                 Expect.hasLength nodes 3 "nodes"
                 let all = String.concat "," nodes
-                Expect.stringContains first.Announced $"regatta kv put --endpoints {all} greeting hello\n" "what to try"
+                let! contexts = ok (Run.withSetup { Run.plain with Environment = [ "REGATTA_DEV_DIR", directory ] } [ "context"; "list" ])
+                Expect.isMatch contexts $@"dev-site-0\s+{all}" "the site's context has all its nodes"
 
                 for number, endpoint in List.indexed nodes do
                     let! put = Run.regatta [ "kv"; "put"; "--endpoints"; endpoint; $"key {number}"; endpoint ]
@@ -76,8 +78,8 @@ let private twoSites =
                 Expect.hasLength nodes 4 "three nodes, and one of the follower site"
                 let leader = String.concat "," (List.take 3 nodes)
                 let follower = nodes[3]
-                Expect.stringContains running.Announced $"regatta kv put --endpoints {leader} greeting hello\n" "what to try"
-                Expect.stringContains running.Announced $"regatta kv get --endpoints {follower} greeting\n" "and then"
+                Expect.stringContains running.Announced "regatta kv put --context dev-site-0 greeting hello\n" "what to try"
+                Expect.stringContains running.Announced "regatta kv get --context dev-site-1 greeting\n" "and then"
                 let! put = Run.regatta [ "kv"; "put"; "--endpoints"; leader; "greeting"; "hello" ]
                 expectOutput [ "revision 1" ] put
                 let! got = Run.regatta [ "kv"; "get"; "--endpoints"; follower; "--min-revision"; "1"; "greeting" ]
@@ -171,7 +173,7 @@ let private onPath =
                 let arguments = [ "dev"; "--nodes"; "1"; "--base-port"; "0"; "--data-dir"; directory; "--log-level"; "ERROR" ]
                 let! again = launch [ "PATH", $"/nowhere:{AppContext.BaseDirectory}" ] arguments
                 let! _ = again.Stop()
-                Expect.isFalse (again.Announced.Contains "export") again.Announced
+                Expect.isFalse (again.Announced.Contains "export PATH") again.Announced
             }))
 
 let tests = testList "dev" [ development; three; twoSites; onPath; Tier.medium (testSequenced quiet) ]

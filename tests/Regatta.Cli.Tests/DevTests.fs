@@ -9,6 +9,7 @@ open System.Threading
 open System.Threading.Tasks
 open Expecto
 open Microsoft.Extensions.Logging.Abstractions
+open Regatta.Cli.Dev
 open Regatta.Cli.Nodes
 open Regatta.Cli.Running
 open Regatta.Node
@@ -17,7 +18,9 @@ open Regatta.Node.Startup
 open Regatta.Server.Options
 open Regatta.Storage.DataDirectory
 
-let private optionsOf nodes sites port = DevCommand.Options("/data", DevTopology(nodes, sites), port, "ERROR") |> List.ofArray
+let private optionsOf nodes (sites: int) port =
+    DevCommand.Options("/data", DevTopology.Parse(nodes, string sites), port, "ERROR") |> List.ofArray
+
 let private options nodes port = optionsOf nodes 1 port
 
 let private layout =
@@ -88,9 +91,8 @@ let private layout =
 
               let chosen = optionsOf 3 2 0
               let replication = [ for node in List.take 3 chosen -> (nonNull node.ReplicationAddress).Port ]
-              let peers = [ for node in List.take 3 chosen -> int (node.RaftAddress.Split(':')[1]) ]
               Expect.equal (leaders chosen[3]) replication "chosen before, because all must know them"
-              Expect.equal (peers @ replication) [ peers.Head .. peers.Head + 5 ] "in a row")
+              Expect.equal (nonNull chosen[3].ReplicationAddress).Port (replication.Head + 15) "in one block, five ports for each node")
 
           testCase "do not get a port that is in use" (fun () ->
               let first () = int ((options 3 0).Head.RaftAddress.Split(':')[1])
@@ -173,6 +175,19 @@ let private together =
 
                           for one in strangers directory do
                               do! expectFree one
+                  }))
+
+          testCaseTask "keep running when one is killed, and watch it again once it is restarted" (fun () ->
+              inDirectory (fun directory ->
+                  task {
+                      let! nodes = start (strangers directory)
+                      let stopped = nodes.AnyStopped
+                      do! nodes.KillAsync(fun node -> node.RaftNodeId = 2L)
+                      do! nodes.RestartAsync((fun _ -> true), CancellationToken.None)
+                      Expect.isFalse stopped.IsCompleted "a kill is not a failure"
+                      do! nodes.All[1].Node.StopAsync()
+                      do! stopped.WaitAsync(TimeSpan.FromMinutes 1.)
+                      do! (nodes :> IAsyncDisposable).DisposeAsync()
                   }))
 
           testCaseTask "all stop when one of them has stopped" (fun () ->

@@ -25,8 +25,7 @@ type private Target =
 
 /// Every command with its arguments, in an order in which all succeed. {dir} is a directory; {format} and {lease} differ by format.
 let private steps =
-    [ "dev", Nowhere, "--help"
-      "leader", Nowhere, "--print-config --data-dir {dir}/unused"
+    [ "leader", Nowhere, "--print-config --data-dir {dir}/unused"
       "follower", Nowhere, "--print-config --data-dir {dir}/unused --replication.leader-address http://127.0.0.1:1"
       "version", Nowhere, ""
       "docs", Nowhere, ""
@@ -95,6 +94,10 @@ let private steps =
       "table status", FollowerSite, ""
       "site surplus", FollowerSite, ""
       "site promote", FollowerSite, ""
+      "dev delay", Nowhere, "site-1 1ms --data-dir {dir}/data"
+      "dev cut", Nowhere, "site-1 --data-dir {dir}/data"
+      "dev kill", Nowhere, "site-1 --data-dir {dir}/data"
+      "dev heal", Nowhere, "site-1 --data-dir {dir}/data"
       "backup create", Stopped, "{dir}/from-disk --data-dir {node}"
       "site recover", Stopped, "--data-dir {node} --dry-run"
       "site recover", Stopped, "--data-dir {node} --yes" ]

@@ -29,6 +29,7 @@ let main argv =
               SiteNodeTests.all
               Tier.medium DevTests.all
               DevRunTests.tests
+              DevFaultTests.tests
               MistakeTests.all
               Tier.medium NodeTests.all
               WriteOutcomeTests.all

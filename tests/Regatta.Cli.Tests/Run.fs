@@ -38,6 +38,7 @@ let contextWith (input: Stream) (setup: Setup) (output: Stream) (errors: TextWri
     environment["REGATTA_TIMEOUT"] <- "60s"
     // Not the contexts of who runs the tests.
     environment["XDG_CONFIG_HOME"] <- "/nowhere"
+    environment["XDG_STATE_HOME"] <- "/nowhere"
 
     for name, value in setup.Environment do
         environment[name] <- value

@@ -165,7 +165,8 @@ internal sealed class CommonOptions(CommandContext context)
 
     // Another option's default may not be known yet.
     private static SavedContext Saved(CommandContext context, SymbolResult result) => SavedContexts.Load(context.Environment).Find(
-        result.GetValue<string>("--context") is { Length: > 0 } name ? name : Variable(context, SavedContexts.Variable, ""));
+        result.GetValue<string>("--context") is { Length: > 0 } name ? name : Variable(context, SavedContexts.Variable, ""),
+        context.Environment);
 
     private static Option<string> OfFile(
         CommandContext context, string name, string variable, Func<SavedContext, string?> saved, string description) => new(name)

@@ -40,7 +40,7 @@ internal static class ContextCommands
             SavedContexts saved = SavedContexts.Load(context.Environment);
             string wanted = parsed.GetValue(name)!;
             if (wanted.Length > 0)
-                saved.Find(wanted);
+                saved.Find(wanted, context.Environment);
             (saved with { Current = wanted }).Save(context.Environment);
             return ExitCode.Ok;
         });
@@ -50,8 +50,9 @@ internal static class ContextCommands
         {
             SavedContexts saved = SavedContexts.Load(context.Environment);
             string wanted = parsed.GetValue(name)!;
-            saved.Find(wanted);
-            saved.All.Remove(wanted);
+            saved.Find(wanted, context.Environment);
+            if (!saved.All.Remove(wanted))
+                throw CommandException.Usage($"{wanted} is not a saved context", "`regatta context use ''` stops using it");
             (saved with { Current = saved.Current == wanted ? "" : saved.Current }).Save(context.Environment);
             return ExitCode.Ok;
         });
@@ -60,7 +61,8 @@ internal static class ContextCommands
         common.Runs(list, async (run, token) =>
         {
             SavedContexts saved = SavedContexts.Load(run.Context.Environment);
-            await run.PrintRowsAsync(["name", "current", "endpoints", "table", "cert"], saved.All.Select(one => (object[])
+            IEnumerable<KeyValuePair<string, SavedContext>> all = saved.WithDevSites(run.Context.Environment);
+            await run.PrintRowsAsync(["name", "current", "endpoints", "table", "cert"], all.Select(one => (object[])
             [
                 one.Key, one.Key == saved.Current ? "*" : "", one.Value.Endpoints ?? "", one.Value.Table ?? "", one.Value.Cert ?? "",
             ]));

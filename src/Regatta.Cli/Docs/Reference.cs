@@ -29,11 +29,11 @@ internal static class Reference
         text.Append($"\n## `{path}`\n\n{command.Description}\n");
         foreach (string alias in command.Aliases)
             text.Append($"\nAlias: `{alias}`\n");
-        if (command.Subcommands.Count == 0)
+        if (command.Action is not null)
             text.Append($"\n    {path}{string.Concat(command.Arguments.Select(Usage))} [options]\n");
         Table(
             text, "Argument", [.. command.Arguments.Select(argument => ($"`{argument.Name}`", argument.Description, DefaultOf(argument)))]);
-        string heading = command.Subcommands.Count > 0 ? "Option (all subcommands)" : "Option";
+        string heading = command.Action is null ? "Option (all subcommands)" : "Option";
         IEnumerable<Option> options = command.Options.Where(option => option is not HelpOption);
         Table(text, heading, [.. options.Select(option => (Names(option), option.Description, DefaultOf(option)))]);
         foreach (Command sub in command.Subcommands)

@@ -113,7 +113,7 @@ internal static class ReferenceSections
         for peers, P+3 for REST (`/healthz`, `/readyz`, `/metrics`) and P+4 for etcd clients (2379 if P is
         the default). The leader site's second and third nodes start at P+10 and P+20, and follower sites
         start at P+100 and P+200. With `--base-port 0`, the operating system assigns the ports. The
-        exceptions are peer ports and, if there are follower sites, replication ports. Other nodes need to
+        exceptions are peer ports and, if there are follower sites, all ports. Other nodes need to
         know these in advance, so Regatta picks free ports between 21000 and 32000. In the rare case that
         another process takes one first, the node reports an error.
 

@@ -56,7 +56,7 @@ internal static class NodeCommand
     private static async Task<int> RunAsync(string name, EffectiveSettings settings, CommandContext context, CancellationToken token) =>
         Refused(name, settings, context)
             ? ExitCode.Usage
-            : await NodeRunner.RunAsync([settings.Options], context, _ => [], token);
+            : await NodeRunner.RunAsync([settings.Options], context, supervisor: null, token);
 
     private static bool Refused(string name, EffectiveSettings settings, CommandContext context)
     {

@@ -26,11 +26,11 @@ internal static class NodeRunner
 
     /// <param name="options">One or more nodes; log and telemetry are as the first one has them.</param>
     /// <param name="context">Output and environment.</param>
-    /// <param name="hints">Additional lines for the user.</param>
+    /// <param name="supervisor">Null: the nodes just run.</param>
     /// <param name="stop">Cancelled to stop the nodes.</param>
     /// <returns>0 after a requested stop, 1 if a node could not start or failed.</returns>
     public static async Task<int> RunAsync(
-        IReadOnlyList<NodeOptions> options, CommandContext context, Func<StartedNodes, IEnumerable<string>> hints, CancellationToken stop)
+        IReadOnlyList<NodeOptions> options, CommandContext context, NodeSupervisor? supervisor, CancellationToken stop)
     {
         // The clock must include the time that the machine was suspended.
         TimeProvider clock = context.Clock == TimeProvider.System ? BootClock.Instance : context.Clock;
@@ -44,12 +44,13 @@ internal static class NodeRunner
         {
             await using StartedNodes nodes = await StartedNodes.StartAsync(options, loggers, clock, stop);
             Volatile.Write(ref areStarted, true);
-            await AnnounceAsync(nodes, context, hints(nodes));
+            await AnnounceAsync(nodes, context, supervisor?.Introduce(nodes) ?? []);
             using CancellationTokenSource running = CancellationTokenSource.CreateLinkedTokenSource(stop);
             Task ready = SayWhenReadyAsync(nodes, context, running.Token);
+            Task supervising = supervisor?.RunAsync(nodes, running.Token) ?? Task.CompletedTask;
             await nodes.AnyStopped.WaitAsync(stop).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             await running.CancelAsync();
-            await ready;
+            await Task.WhenAll(ready, supervising);
             return Report(options, await nodes.StopAsync(), context.Error);
         }
         catch (NodeStartException e)
@@ -126,3 +127,9 @@ internal static class NodeRunner
         }
     }
 }
+
+/// <summary>What a command does alongside the nodes that it runs.</summary>
+/// <param name="Introduce">Called once they have started; returns lines to print after their addresses.</param>
+/// <param name="RunAsync">Runs until it is cancelled, which happens before the nodes are stopped.</param>
+internal sealed record NodeSupervisor(
+    Func<StartedNodes, IEnumerable<string>> Introduce, Func<StartedNodes, CancellationToken, Task> RunAsync);

@@ -7,50 +7,38 @@ using Regatta.Node.Startup;
 namespace Regatta.Cli.Nodes;
 
 /// <summary>
-/// The nodes of this process. They are started and stopped concurrently, because the nodes of a site wait for each other.
+/// The nodes of this process. They are started and stopped concurrently, because the nodes of a site wait for each other. Only one
+/// caller at a time may kill, restart or stop them.
 /// </summary>
 internal sealed class StartedNodes : IAsyncDisposable
 {
-    private StartedNodes(ImmutableArray<StartedNode> all) => All = all;
+    private readonly ILoggerFactory _loggers;
+    private readonly TimeProvider _clock;
+    private volatile TaskCompletionSource _restarted = new(TaskCreationOptions.RunContinuationsAsynchronously);
+
+    private StartedNodes(ImmutableArray<StartedNode> all, ILoggerFactory loggers, TimeProvider clock) =>
+        (All, _loggers, _clock) = (all, loggers, clock);
 
     /// <summary>In the order of their options.</summary>
-    public ImmutableArray<StartedNode> All { get; }
+    public ImmutableArray<StartedNode> All { get; private set; }
 
     /// <summary>Reasons why not every table accepts writes, with the node's name if there are several.</summary>
     public IReadOnlyList<string> NotReadyReasons =>
     [
-        .. All.SelectMany(started => started.Node.NotReadyReasons.Select(
+        .. Alive.SelectMany(started => started.Node.NotReadyReasons.Select(
             reason => All.Length == 1 ? reason : $"{Name(started.Options, All.Length)}: {reason}")),
     ];
 
-    /// <summary>Completes when one of them has stopped, by request or after a failure.</summary>
-    public Task AnyStopped => Task.WhenAny(All.Select(node => node.Node.Stopped));
+    /// <summary>Completes when one of them has stopped, unless it was killed.</summary>
+    public Task AnyStopped => WaitForStopAsync();
+
+    private IEnumerable<StartedNode> Alive => All.Where(static node => !node.IsKilled);
 
     /// <summary>Completes when all nodes are started. If one fails to start, stops the others.</summary>
     /// <exception cref="NodeStartException">One of them cannot start; the message names it if there are several.</exception>
     public static async Task<StartedNodes> StartAsync(
-        IReadOnlyList<NodeOptions> options, ILoggerFactory loggers, TimeProvider clock, CancellationToken stop)
-    {
-        using CancellationTokenSource starting = CancellationTokenSource.CreateLinkedTokenSource(stop);
-        Task<RegattaNode>[] starts = [.. options.Select(one => RegattaNode.StartAsync(
-            one with { OpenFiles = one.OpenFiles.DividedAmong(options.Count) },
-            Named(loggers, one, options.Count), clock, starting.Token))];
-        Task<RegattaNode>? failed = null;
-        await foreach (Task<RegattaNode> start in Task.WhenEach(starts))
-        {
-            if (start.IsCompletedSuccessfully || failed is not null)
-                continue;
-            failed = start;
-            // Other nodes may wait for the failed one: stop them.
-            await starting.CancelAsync();
-        }
-        StartedNode[] started = [.. await Task.WhenAll(
-            options.Zip(starts).Where(pair => pair.Second.IsCompletedSuccessfully).Select(StartedAsync))];
-        if (failed is null)
-            return new StartedNodes([.. started]);
-        await Task.WhenAll(started.Select(node => node.Node.StopAsync(CancellationToken.None)));
-        throw await ReasonAsync(options[Array.IndexOf(starts, failed)], options.Count, failed);
-    }
+        IReadOnlyList<NodeOptions> options, ILoggerFactory loggers, TimeProvider clock, CancellationToken stop) =>
+        new([.. await StartTogetherAsync(options, options.Count, loggers, clock, stop)], loggers, clock);
 
     /// <summary>The node's name in messages.</summary>
     public static string Name(NodeOptions options, int nodes) =>
@@ -64,6 +52,57 @@ internal sealed class StartedNodes : IAsyncDisposable
     }
 
     public async ValueTask DisposeAsync() => await StopAsync();
+
+    /// <summary>Stops the chosen nodes and aborts their calls. The others keep running.</summary>
+    public Task KillAsync(Func<NodeOptions, bool> isChosen)
+    {
+        All = [.. All.Select(node => isChosen(node.Options) ? node with { IsKilled = true } : node)];
+        return Task.WhenAll(
+            All.Where(static node => node.IsKilled).Select(static node => node.Node.StopAsync(new CancellationToken(canceled: true))));
+    }
+
+    /// <summary>Starts those of the chosen nodes that were killed.</summary>
+    /// <exception cref="NodeStartException">One of them cannot start; all of them stay down.</exception>
+    public async Task RestartAsync(Func<NodeOptions, bool> isChosen, CancellationToken stop)
+    {
+        NodeOptions[] killed = [.. All.Where(static node => node.IsKilled).Select(static node => node.Options).Where(isChosen)];
+        StartedNode[] started = await StartTogetherAsync(killed, All.Length, _loggers, _clock, stop);
+        All = [.. All.Select(node => started.FirstOrDefault(again => ReferenceEquals(again.Options, node.Options), node))];
+        Interlocked.Exchange(ref _restarted, new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)).SetResult();
+    }
+
+    private async Task WaitForStopAsync()
+    {
+        Task ended;
+        do
+            ended = await Task.WhenAny([_restarted.Task, .. Alive.Select(static Task (node) => node.Node.Stopped)]);
+        while (!Alive.Any(node => node.Node.Stopped == ended));
+    }
+
+    /// <param name="total">The number of nodes in the process.</param>
+    private static async Task<StartedNode[]> StartTogetherAsync(
+        IReadOnlyList<NodeOptions> options, int total, ILoggerFactory loggers, TimeProvider clock, CancellationToken stop)
+    {
+        using CancellationTokenSource starting = CancellationTokenSource.CreateLinkedTokenSource(stop);
+        Task<RegattaNode>[] starts = [.. options.Select(one => RegattaNode.StartAsync(
+            one with { OpenFiles = one.OpenFiles.DividedAmong(total) },
+            Named(loggers, one, total), clock, starting.Token))];
+        Task<RegattaNode>? failed = null;
+        await foreach (Task<RegattaNode> start in Task.WhenEach(starts))
+        {
+            if (start.IsCompletedSuccessfully || failed is not null)
+                continue;
+            failed = start;
+            // Other nodes may wait for the failed one: stop them.
+            await starting.CancelAsync();
+        }
+        StartedNode[] started = [.. await Task.WhenAll(
+            options.Zip(starts).Where(pair => pair.Second.IsCompletedSuccessfully).Select(StartedAsync))];
+        if (failed is null)
+            return started;
+        await Task.WhenAll(started.Select(node => node.Node.StopAsync(CancellationToken.None)));
+        throw await ReasonAsync(options[Array.IndexOf(starts, failed)], total, failed);
+    }
 
     private static async Task<StartedNode> StartedAsync((NodeOptions Options, Task<RegattaNode> Start) pair) =>
         new(pair.Options, await pair.Start);
@@ -85,6 +124,6 @@ internal sealed class StartedNodes : IAsyncDisposable
         nodes == 1 ? loggers : new NodeLoggers(loggers, options.EffectiveNodeName);
 }
 
-/// <summary>A running node and the options it was started with.</summary>
+/// <summary>A node and the options it was started with.</summary>
 /// <param name="Options">The node's options.</param>
-internal sealed record StartedNode(NodeOptions Options, RegattaNode Node);
+internal sealed record StartedNode(NodeOptions Options, RegattaNode Node, bool IsKilled = false);

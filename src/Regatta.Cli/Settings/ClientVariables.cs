@@ -15,6 +15,7 @@ internal static class ClientVariables
         ("REGATTA_KEY", "Default for --key"),
         ("REGATTA_CACERT", "Default for --cacert"),
         ("REGATTA_CONFIG", "Default for --config (`regatta leader`)"),
+        (DevManifest.Variable, "Default for --data-dir (`regatta dev`), and where the contexts dev-NAME are looked up"),
         ("NO_COLOR", "If set, disables coloured output"),
     ];
 }

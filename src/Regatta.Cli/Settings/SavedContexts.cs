@@ -60,17 +60,25 @@ internal sealed record SavedContexts(string Current, SortedDictionary<string, Sa
         file.Commit();
     }
 
+    /// <summary>The saved contexts and one for each site of <c>regatta dev</c>. A saved context wins if both have the same name.</summary>
+    public IEnumerable<KeyValuePair<string, SavedContext>> WithDevSites(IReadOnlyDictionary<string, string> environment) =>
+        All.UnionBy(DevManifest.Load(DevManifest.DefaultDirectory(environment))?.Contexts ?? [], static context => context.Key);
+
     /// <summary>The context of that name.</summary>
     /// <param name="name">Empty: the one in use, if there is one.</param>
     /// <exception cref="CommandException">There is none of that name.</exception>
-    public SavedContext Find(string name)
+    public SavedContext Find(string name, IReadOnlyDictionary<string, string> environment)
     {
         string wanted = name.Length > 0 ? name : Current;
         if (wanted.Length == 0)
             return new SavedContext();
-        return All.GetValueOrDefault(wanted)
+        if (All.TryGetValue(wanted, out SavedContext? saved))
+            return saved;
+        Dictionary<string, SavedContext> known = new(WithDevSites(environment));
+        return known.GetValueOrDefault(wanted)
             ?? throw CommandException.Usage(
-                $"there is no context {wanted}{Suggestions.Question(wanted, All.Keys)}", "run `regatta context list` to see your contexts");
+                $"there is no context {wanted}{Suggestions.Question(wanted, known.Keys)}",
+                "run `regatta context list` to see your contexts");
     }
 
     private static string PathOf(IReadOnlyDictionary<string, string> environment)
@@ -90,8 +98,9 @@ internal sealed record SavedContexts(string Current, SortedDictionary<string, Sa
     }
 }
 
-/// <summary>Source-generated JSON serialization for the contexts file.</summary>
+/// <summary>Source-generated JSON serialization for the files that hold contexts.</summary>
 [JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.KebabCaseLower,
     DefaultIgnoreCondition = JsonIgnoreCondition.WhenWritingNull, WriteIndented = true)]
 [JsonSerializable(typeof(SavedContexts))]
+[JsonSerializable(typeof(DevManifest))]
 internal sealed partial class ContextsJson : JsonSerializerContext;

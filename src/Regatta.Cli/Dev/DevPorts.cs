@@ -1,15 +1,16 @@
 using System.Net;
 using System.Net.Sockets;
+using System.Security.Cryptography;
+using System.Text;
 using Regatta.Cli.Running;
 
-namespace Regatta.Cli.Nodes;
+namespace Regatta.Cli.Dev;
 
 /// <summary>Assigns the ports of the nodes that <c>regatta dev</c> runs, all on 127.0.0.1.</summary>
 /// <remarks>
 /// With a base port P, node n of site s has port P + 100 s + 10 (n - 1) for clients, and the next four for replication, peers, REST and
-/// etcd's API. With the default base port, the etcd ports start at 2379 if they are free. Without a base port the system chooses the ports,
-/// except those that other nodes must know before the first one starts: peers in a site of several nodes, and replication if there are
-/// follower sites.
+/// etcd's API. With the default base port, the etcd ports start at 2379 if they are free. Without a base port, several sites get a block of
+/// free ports, because they must know each other's addresses before they start. For one site the system chooses all but the peer ports.
 /// </remarks>
 internal sealed class DevPorts
 {
@@ -19,6 +20,7 @@ internal sealed class DevPorts
     private const int Peers = 2;
     private const int Rest = 3;
     private const int Etcd = 4;
+    private const int PortsPerNode = 5;
     private const int NodeStride = 10;
     private const int SiteStride = 100;
 
@@ -44,48 +46,50 @@ internal sealed class DevPorts
     }
 
     /// <exception cref="CommandException">The ports of all nodes do not fit above the base port.</exception>
-    public static DevPorts From(int basePort, DevTopology size)
+    public static DevPorts From(int basePort, DevTopology size, string directory)
     {
         int largest = 65535 - Etcd - (SiteStride * (size.Sites - 1)) - (size.Sites > 1 ? 0 : NodeStride * (size.Nodes - 1));
         if (basePort < 0 || basePort > largest)
             throw CommandException.Usage($"--base-port must be from 0 to {largest}, not {basePort}");
-        int known = (size.HasPeers ? size.Nodes : 0) + (size.Sites > 1 ? size.Nodes : 0);
-        return new DevPorts(basePort, basePort > 0 || known == 0 ? 0 : FreeBlock(known), size);
+        int known = size.Sites > 1 ? PortsPerNode * size.All.Count() : size.HasPeers ? size.Nodes : 0;
+        return new DevPorts(basePort, basePort > 0 || known == 0 ? 0 : FreeBlock(known, directory), size);
     }
 
-    /// <param name="site">From 0, the leader site.</param>
+    /// <param name="site">From 0.</param>
     /// <param name="node">From 1.</param>
-    public string ClientUrl(int site, int node) => Url(Offset(site, node, 0));
+    public string ClientUrl(int site, int node) => Url(Port(site, node, 0));
 
-    public string ReplicationUrl(int site, int node) => Url(_base == 0 && _free > 0 && site == 0 && _size.Sites > 1
-        ? _free + (_size.HasPeers ? _size.Nodes : 0) + node - 1
-        : Offset(site, node, Replication));
+    public string ReplicationUrl(int site, int node) => Url(Port(site, node, Replication));
 
-    public string RestUrl(int site, int node) => Url(Offset(site, node, Rest));
+    public string RestUrl(int site, int node) => Url(Port(site, node, Rest));
 
     /// <summary>0: the system chooses.</summary>
-    public int EtcdPort(int site, int node) => _base == 0 ? 0 : _etcd + Stride(site, node);
+    public int EtcdPort(int site, int node) => _base == 0 ? Port(site, node, Etcd) : _etcd + Stride(site, node);
 
-    public string PeerAddress(int site, int node)
-    {
-        int port = _base > 0 ? Offset(site, node, Peers) : site == 0 && _size.HasPeers ? _free + node - 1 : 0;
-        return $"{IPAddress.Loopback}:{port}";
-    }
+    public string PeerAddress(int site, int node) => $"{IPAddress.Loopback}:{Port(site, node, Peers)}";
 
     private static string Url(int port) => $"http://{IPAddress.Loopback}:{port}";
 
-    private int Offset(int site, int node, int service) => _base == 0 ? 0 : _base + Stride(site, node) + service;
+    private int Port(int site, int node, int service)
+    {
+        if (_base > 0)
+            return _base + Stride(site, node) + service;
+        if (_size.Sites > 1)
+            return _free + (PortsPerNode * _size.All.TakeWhile(place => place != (site, node)).Count()) + service;
+        return service == Peers && _size.HasPeers ? _free + node - 1 : 0;
+    }
 
     private static int Stride(int site, int node) => (SiteStride * site) + (NodeStride * (node - 1));
 
     /// <summary>
     /// Finds the first of several consecutive free ports by binding and releasing them. Another process may take one before the node does;
-    /// then the node reports that it cannot listen. Processes start their search at different ports.
+    /// then the node reports that it cannot listen. The data directory decides where the search starts, so concurrent runs look in
+    /// different places and a restart usually gets its old ports.
     /// </summary>
-    private static int FreeBlock(int count)
+    private static int FreeBlock(int count, string directory)
     {
         int blocks = (LastProbed - FirstProbed) / count;
-        int start = Environment.ProcessId % blocks;
+        int start = BitConverter.ToUInt16(SHA256.HashData(Encoding.UTF8.GetBytes(directory))) % blocks;
         for (int i = 0; i < blocks; i++)
         {
             int first = FirstProbed + ((start + i) % blocks * count);
@@ -109,20 +113,4 @@ internal sealed class DevPorts
             return false;
         }
     }
-}
-
-/// <summary>How many sites and nodes <c>regatta dev</c> runs.</summary>
-/// <param name="Nodes">Number of nodes of the leader site; a follower site has one.</param>
-/// <param name="Sites">Number of sites, including the leader site.</param>
-internal sealed record DevTopology(int Nodes, int Sites)
-{
-    /// <summary>A single-node site has no peers.</summary>
-    public bool HasPeers => Nodes > 1;
-
-    /// <summary>Site (from 0) and id of every node.</summary>
-    public IEnumerable<(int Site, int Node)> All =>
-        [
-            .. Enumerable.Range(1, Nodes).Select(static node => (0, node)),
-            .. Enumerable.Range(1, Sites - 1).Select(static site => (site, 1)),
-        ];
 }

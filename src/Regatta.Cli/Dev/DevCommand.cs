@@ -1,0 +1,116 @@
+using System.CommandLine;
+using Regatta.Cli.Input;
+using Regatta.Cli.Nodes;
+using Regatta.Cli.Running;
+using Regatta.Cli.Settings;
+using Regatta.Node.Options;
+using Regatta.Storage.DataDirectory;
+
+namespace Regatta.Cli.Dev;
+
+/// <summary><c>regatta dev</c>: runs whole sites in one process on loopback, for development.</summary>
+internal static class DevCommand
+{
+    private const string Table = "default";
+
+    public static Command Create(CommandContext context)
+    {
+        ValueOption<int> nodes = new("--nodes", "N", "Number of nodes in the first site: 1, 3 or 5.", defaultValue: 3);
+        ValueOption<string> sites = new("--sites", "N|NAMES",
+            "Number of sites (1 to 10), or their names, such as eu,us,asia. The first starts as the leader site; the others have one "
+                + "node each. Other commands reach a site with --context dev-NAME.",
+            defaultValue: "1");
+        ValueOption<int> port = new("--base-port", "P",
+            "The first node uses P for clients, P+1 for replication, P+2 for peers, P+3 for HTTP and P+4 for etcd clients (2379 with the "
+                + "default P). The second node starts at P+10, the second site at P+100, and so on. Use 0 to pick free ports.",
+            defaultValue: DevPorts.Default);
+        ValueOption<string?> directory = new("--data-dir", "DIR",
+            $"Data directory, kept between runs. [default: {DevManifest.Variable}, or regatta/dev under XDG_STATE_HOME or ~/.local/state]")
+        {
+            Recursive = true,
+        };
+        ValueOption<string> level = new("--log-level", "LEVEL", "DEBUG, INFO, WARN or ERROR.", defaultValue: "WARN");
+        Command command = new("dev",
+            "Run one or more sites for development, in one process on 127.0.0.1, until Ctrl-C. Creates the table `default` and prints "
+                + "`ready` once every node is ready. Use the subcommands in another terminal to delay, cut off, kill and heal sites.")
+        {
+            nodes, sites, port, directory, level,
+        };
+        foreach (Command fault in DevFaultCommands.Create(context, Root))
+            command.Add(fault);
+        command.SetAction((parsed, token) =>
+        {
+            DevTopology size = DevTopology.Parse(parsed.GetValue(nodes), parsed.GetValue(sites)!);
+            return RunAsync(Root(parsed), Options(Root(parsed), size, parsed.GetValue(port), parsed.GetValue(level)!), context, token);
+        });
+        return command;
+
+        string Root(ParseResult parsed) => (parsed.GetValue(directory) ?? DevManifest.DefaultDirectory(context.Environment)) switch
+        {
+            null => throw CommandException.Usage("there is no home directory to keep the data in", "pass --data-dir"),
+            "" => throw CommandException.Usage("--data-dir is empty", "name a directory, or leave the option out"),
+            string root => Path.GetFullPath(root),
+        };
+    }
+
+    /// <summary>The options of every node, site by site.</summary>
+    /// <param name="root">The directory of all sites and nodes.</param>
+    /// <param name="port">The client port of the first node; 0 for free ports.</param>
+    /// <param name="level">As in the option log-level.</param>
+    public static NodeOptions[] Options(string root, DevTopology size, int port, string level)
+    {
+        DevPorts ports = DevPorts.From(port, size, root);
+        return [.. size.All.Select(place => Options(root, place.Site, place.Node, size, ports, level))];
+    }
+
+    private static async Task<int> RunAsync(string root, NodeOptions[] options, CommandContext context, CancellationToken stop)
+    {
+        await using DevNetwork network = new(options.Select(static node => node.ClusterName).Distinct(), context.Clock);
+        using DevControl control = new();
+        NodeSupervisor supervisor = new(
+            nodes =>
+            {
+                // Not earlier: only now do the nodes' locks show that no other process uses the directory.
+                DevSites sites = new(nodes, network);
+                Publish(sites);
+                return DevWelcome.Lines(sites, root, context.Environment);
+            },
+            (nodes, running) => control.ServeAsync(async (request, token) =>
+            {
+                DevSites sites = new(nodes, network);
+                await sites.ApplyAsync(request, token);
+                // A restarted node has new ports if the system chose them.
+                Publish(sites);
+                return sites.Describe();
+            }, running));
+        return await NodeRunner.RunAsync(network.Connect(options), context, supervisor, stop);
+
+        void Publish(DevSites sites) => new DevManifest(control.Port, control.RunId, sites.Contexts()).Save(root);
+    }
+
+    private static NodeOptions Options(string root, int site, int node, DevTopology size, DevPorts ports, string level)
+    {
+        string name = size.Sites > 1 ? $"{size.Names[site]}-node-{node}" : "";
+        string members = string.Join(
+            ',', Enumerable.Range(1, site == 0 ? size.Nodes : 1).Select(member => $"{member}={ports.PeerAddress(site, member)}"));
+        string leaders = string.Join(',', Enumerable.Range(1, size.Nodes).Select(member => ports.ReplicationUrl(0, member)));
+        KeyValuePair<string, string> ofSite = site == 0 ? new("tables.names", Table) : new("replication.leader-address", leaders);
+        OptionsOutcome outcome = OptionCatalog.Apply(
+            new NodeOptions { Role = site == 0 ? NodeRole.Leader : NodeRole.Follower },
+            [
+                new("memberlist.cluster-name", size.Names[site]),
+                new("data-dir", Path.Combine(root, $"site-{site}", $"node-{node}")),
+                new("log-level", level),
+                new("memberlist.node-name", name),
+                new("api.address", ports.ClientUrl(site, node)),
+                new("replication.address", ports.ReplicationUrl(site, node)),
+                new("rest.address", ports.RestUrl(site, node)),
+                new("etcd.listen", $"{ports.EtcdPort(site, node)}={Table}"),
+                new("raft.node-id", $"{node}"),
+                new("raft.address", ports.PeerAddress(site, node)),
+                new("raft.initial-members", members),
+                ofSite,
+            ]);
+        return outcome.Options ?? throw CommandException.Usage(string.Join("; ", outcome.Errors));
+    }
+}

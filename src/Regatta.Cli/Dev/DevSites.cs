@@ -1,0 +1,79 @@
+using Regatta.Cli.Nodes;
+using Regatta.Cli.Output;
+using Regatta.Cli.Running;
+using Regatta.Cli.Settings;
+using Regatta.Node.Startup;
+
+namespace Regatta.Cli.Dev;
+
+/// <summary>The running sites of <c>regatta dev</c>: describes them, and applies faults to them. For one caller at a time.</summary>
+internal sealed class DevSites(StartedNodes nodes, DevNetwork network)
+{
+    public IEnumerable<string> Names => Sites.Select(static site => site.Key);
+
+    private IEnumerable<IGrouping<string, StartedNode>> Sites => nodes.All.GroupBy(static node => node.Options.ClusterName);
+
+    /// <summary>The prefix keeps a command that was meant for a dev site away from a real site of the same name.</summary>
+    public static string ContextOf(string site) => "dev-" + site;
+
+    public Dictionary<string, SavedContext> Contexts() => Sites.ToDictionary(
+        static site => ContextOf(site.Key),
+        static site => new SavedContext { Endpoints = string.Join(',', site.Select(static node => node.Node.ApiAddress.EndPoint)) });
+
+    /// <summary>A table with the state of each site and the addresses of its first node.</summary>
+    public string Describe() =>
+        TableText.Render(["SITE", "STATE", "CONTEXT", "GRPC", "HTTP AND CONSOLE"], Sites.Select(site => Row(site.First()))).TrimEnd('\n');
+
+    /// <exception cref="CommandException">There is no such site, or it cannot be restarted.</exception>
+    public async Task ApplyAsync(DevRequest request, CancellationToken stop)
+    {
+        if (request.Site is { } name && !Names.Contains(name))
+            throw CommandException.Usage($"there is no site {name}", "the sites are " + string.Join(", ", Names));
+        string[] chosen = request.Site is null ? [.. Names] : [request.Site];
+        foreach (Uplink uplink in chosen.Select(network.UplinkOf))
+        {
+            switch (request.Action)
+            {
+                case DevAction.Delay:
+                    uplink.Delay = request.Delay;
+                    break;
+                // A site is cut off before it is killed, so that it cannot deliver its last writes while it stops.
+                case DevAction.Cut or DevAction.Kill:
+                    await uplink.CutAsync();
+                    break;
+                case DevAction.Heal:
+                    uplink.Heal();
+                    break;
+            }
+        }
+        if (request.Action == DevAction.Kill)
+            await nodes.KillAsync(node => chosen.Contains(node.ClusterName));
+        else if (request.Action == DevAction.Heal)
+            await RestartAsync(chosen, stop);
+    }
+
+    private async Task RestartAsync(string[] sites, CancellationToken stop)
+    {
+        try
+        {
+            await nodes.RestartAsync(node => sites.Contains(node.ClusterName), stop);
+        }
+        catch (NodeStartException e)
+        {
+            throw new CommandException(ExitCode.Failed, e.Message, "fix the cause and run `regatta dev heal` again");
+        }
+    }
+
+    private string[] Row(StartedNode first)
+    {
+        string site = first.Options.ClusterName;
+        string state = network.UplinkOf(site) switch
+        {
+            _ when first.IsKilled => "killed",
+            { Cut.IsCancellationRequested: true } => "cut off",
+            { Delay.TotalMilliseconds: > 0 and var delay } => $"delayed {delay:0}ms",
+            _ => "up",
+        };
+        return [site, state, ContextOf(site), $"{first.Node.ApiAddress.EndPoint}", $"{first.Node.RestAddress}"];
+    }
+}

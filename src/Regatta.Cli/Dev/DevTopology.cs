@@ -1,0 +1,45 @@
+using Regatta.Cli.Input;
+using Regatta.Cli.Running;
+
+namespace Regatta.Cli.Dev;
+
+/// <summary>The sites and nodes that <c>regatta dev</c> runs.</summary>
+/// <param name="Nodes">Number of nodes in the first site; every other site has one.</param>
+/// <param name="Names">The names of the sites. The first starts as the leader site.</param>
+internal sealed record DevTopology(int Nodes, IReadOnlyList<string> Names)
+{
+    private const int MaxSites = 10;
+
+    public int Sites => Names.Count;
+
+    /// <summary>A single-node site has no peers.</summary>
+    public bool HasPeers => Nodes > 1;
+
+    /// <summary>Site (from 0) and id of every node.</summary>
+    public IEnumerable<(int Site, int Node)> All =>
+        [
+            .. Enumerable.Range(1, Nodes).Select(static node => (0, node)),
+            .. Enumerable.Range(1, Sites - 1).Select(static site => (site, 1)),
+        ];
+
+    /// <param name="sites">A number, or names separated by commas.</param>
+    /// <exception cref="CommandException">One of the values is not allowed.</exception>
+    public static DevTopology Parse(int nodes, string sites)
+    {
+        if (nodes is not (1 or 3 or 5))
+            throw CommandException.Usage($"--nodes must be 1, 3 or 5, not {nodes}");
+        if (int.TryParse(sites, out int count))
+            return count is >= 1 and <= MaxSites
+                ? new DevTopology(nodes, [.. Enumerable.Range(0, count).Select(static site => $"site-{site}")])
+                : throw CommandException.Usage($"--sites must be from 1 to {MaxSites}, not {count}");
+        string[] names = CommaList.Split(sites);
+        return names.Length is >= 1 and <= MaxSites && names.Distinct().Count() == names.Length && names.All(IsName)
+            ? new DevTopology(nodes, names)
+            : throw CommandException.Usage(
+                $"--sites must be a number or up to {MaxSites} different names, not \"{sites}\"",
+                "names start with a letter and contain letters, digits and dashes: --sites eu,us,asia");
+    }
+
+    private static bool IsName(string name) =>
+        char.IsAsciiLetter(name[0]) && name.All(static c => char.IsAsciiLetterOrDigit(c) || c == '-');
+}

@@ -1,0 +1,55 @@
+using System.Text.Json;
+using Regatta.Cli.Bulk;
+using Regatta.Cli.Running;
+
+namespace Regatta.Cli.Settings;
+
+/// <summary>
+/// The file in the data directory of <c>regatta dev</c> that tells other commands how to reach it. It outlives the process, so that a
+/// context that is in use keeps its meaning between runs.
+/// </summary>
+/// <param name="ControlPort">Where the process listens for <c>regatta dev kill</c> and its siblings.</param>
+/// <param name="RunId">Identifies the process, since another one may get the port later.</param>
+/// <param name="Contexts">One for each site.</param>
+internal sealed record DevManifest(int ControlPort, Guid RunId, Dictionary<string, SavedContext> Contexts)
+{
+    public const string Variable = "REGATTA_DEV_DIR";
+
+    private const string FileName = "dev.json";
+
+    /// <returns>Null if the user has no home directory.</returns>
+    public static string? DefaultDirectory(IReadOnlyDictionary<string, string> environment)
+    {
+        if (environment.GetValueOrDefault(Variable) is { Length: > 0 } chosen)
+            return chosen;
+        // The XDG specification requires that relative paths are ignored.
+        if (environment.GetValueOrDefault("XDG_STATE_HOME") is { } state && Path.IsPathFullyQualified(state))
+            return Path.Combine(state, "regatta", "dev");
+        string home = environment.GetValueOrDefault("HOME") is { Length: > 0 } given
+            ? given
+            : Environment.GetFolderPath(Environment.SpecialFolder.UserProfile);
+        return home.Length > 0 ? Path.Combine(home, ".local", "state", "regatta", "dev") : null;
+    }
+
+    /// <returns>Null if <c>regatta dev</c> has never run in the directory.</returns>
+    /// <exception cref="CommandException">The file is damaged.</exception>
+    public static DevManifest? Load(string? directory)
+    {
+        string? path = directory is null ? null : Path.Combine(directory, FileName);
+        try
+        {
+            return File.Exists(path) ? JsonSerializer.Deserialize(File.ReadAllBytes(path), ContextsJson.Default.DevManifest) : null;
+        }
+        catch (JsonException e)
+        {
+            throw CommandException.Usage($"cannot read {path}: {e.Message}", "restart `regatta dev` to rewrite it");
+        }
+    }
+
+    public void Save(string directory)
+    {
+        using AtomicFile file = AtomicFile.Create(Path.Combine(directory, FileName));
+        JsonSerializer.Serialize(file.Stream, this, ContextsJson.Default.DevManifest);
+        file.Commit();
+    }
+}
