@@ -24,7 +24,7 @@ export default {
   markdown: { html: false, anchor: { slugify: anchor } },
   themeConfig: {
     nav: [
-      { text: 'Quickstart', link: '/docs/tutorials/quickstart' },
+      { text: 'Tutorial', link: '/docs/tutorials/three-regions' },
       { text: 'Guarantees', link: '/docs/reference/guarantees' },
       { text: 'Operations', link: '/docs/how-to/operations' },
       { text: 'Commands', link: '/docs/reference/cli' },

@@ -14,12 +14,13 @@ const front = 'README.md'
 const link = /\]\((?![a-z]+:)([^)#\s]*)(?:#([^)\s]*))?\)/g
 const errors = []
 const waiting = new Set(documents)
+const isImage = (path) => ['.png', '.svg'].includes(extname(path))
 
 /** Where the page of a file or directory is. */
 function pageOf(path) {
   if (basename(path).toLowerCase() === 'readme.md') return join(dirname(path), 'index.md')
   if (statSync(path).isDirectory()) return join(path, 'index.md')
-  return path.endsWith('.md') ? path : `${path}.md`
+  return path.endsWith('.md') || isImage(path) ? path : `${path}.md`
 }
 
 function hasHeading(path, id) {
@@ -54,7 +55,7 @@ rmSync(output, { recursive: true, force: true })
 // Links add to the set while it is read.
 for (const path of waiting) {
   const page = join(output, pageOf(path))
-  let text = path.endsWith('.md') ? withLinksToPages(path) : shown(path)
+  let text = path.endsWith('.md') ? withLinksToPages(path) : isImage(path) ? readFileSync(path) : shown(path)
   if (path === front) text = readFileSync(join(import.meta.dirname, 'front.md'), 'utf8') + text.replace(/^# .*\n/, '')
   mkdirSync(dirname(page), { recursive: true })
   writeFileSync(page, text)

@@ -5,10 +5,9 @@ import { join } from 'node:path/posix'
 export const sections = {
   'Tutorials': {
     'README.md': 'What Regatta is',
-    'docs/tutorials/quickstart.md': 'Quickstart: three nodes',
-    'docs/tutorials/developer.md': 'For developers',
-    'docs/tutorials/operator.md': 'For operators',
-    'docs/tutorials/evaluator.md': 'For evaluators',
+    'docs/tutorials/three-regions.md': 'Three regions in five minutes',
+    'docs/tutorials/developer.md': 'Build an application',
+    'docs/tutorials/quickstart.md': 'Run your own nodes',
     'docs/examples/readme.md': 'Examples',
   },
   'How-to guides': {

@@ -29,12 +29,14 @@ let private shellLines (page: string) =
 
 let private quote (text: string) = "'" + text.Replace("'", @"'\''") + "'"
 
-/// `command   # output` becomes a comparison. The command was built with the tests, and not necessarily in Release.
+/// `command   # output` becomes a comparison, and `command   # fails` expects exit code 4 (unreachable).
+/// The command was built with the tests, and not necessarily in Release.
 let private toScript (number: int) (line: string) =
     let shown = Regex.Match(line, @"^(.*\S) {2,}# (.+)$")
     let built = Path.GetRelativePath(Build.repository, nonNull (Path.GetDirectoryName Build.regatta))
 
     if line.StartsWith("dotnet build ", StringComparison.Ordinal) || line = "dotnet test" then ""
+    elif shown.Groups[2].Value = "fails" then $"code=0; {shown.Groups[1].Value} || code=$?; [ $code = 4 ]"
     elif shown.Success then $"shows {number} {quote shown.Groups[2].Value} {quote shown.Groups[1].Value}"
     else line.Replace("src/Regatta.Cli/bin/Release/net10.0", built)
 
@@ -49,7 +51,7 @@ let private preamble (endpoint: string) =
           // Each job is a process group: `dotnet run` has children.
           "trap 'for job in $(jobs -p); do kill -KILL -- -$job 2> /dev/null || true; done' EXIT"
           // A read may be answered by a node that lags: it is repeated.
-          "shows() { for _ in {1..200}; do got=$(eval \"$3\") || true; [ \"$got\" != \"$2\" ] || return 0; [[ $3 = *' kv get '* || $3 = *' kv range '* ]] || break; sleep 0.1; done"
+          "shows() { for _ in {1..200}; do got=$(eval \"$3\") || true; [ \"$got\" != \"$2\" ] || return 0; [[ $3 = *' kv get '* || $3 = *' kv range '* || $3 = 'curl -s http'* ]] || break; sleep 0.1; done"
           "echo \"line $1 printed: $got\" >&2; exit 1; }" ]
 
 /// Runs all commands of a page in one shell; `adapt` replaces ports and paths.
@@ -60,13 +62,16 @@ let private run (path: string) (lines: string list) (endpoint: string) (scratch:
     let result = Machine.run patience "bash" [ file ]
 
     if result.ExitCode <> 0 then
-        let logs = [ for log in DirectoryInfo(scratch.Path).GetFiles "*.log" -> $"--- {log.Name}\n{File.ReadAllText log.FullName}" ]
+        let logs =
+            [ for log in
+                  DirectoryInfo(scratch.Path).GetFiles("*.log", EnumerationOptions(RecurseSubdirectories = true, MaxRecursionDepth = 1)) ->
+                  $"--- {log.Name}\n{File.ReadAllText log.FullName}" ]
 
         failtest (String.concat "\n" ($"{path}: {result.Error}\n{result.Out}" :: logs))
 
 let private replacePorts (ports: Map<string, int>) (text: string) =
     // The port of etcd's clients, which `regatta dev` only opens there with its default ports.
-    Regex.Replace(text.Replace("127.0.0.1:2379", "127.0.0.1:8447"), @"\b8[45]\d[3-7]\b", (fun port -> string ports[port.Value]))
+    Regex.Replace(text.Replace("127.0.0.1:2379", "127.0.0.1:8447"), @"\b8[4-6]\d[3-7]\b", (fun port -> string ports[port.Value]))
 
 /// A page whose nodes are those of docs/examples/three-nodes.
 let private withExampleNodes name page =
@@ -146,16 +151,6 @@ let private http =
 let private import =
     withExampleNodes "the commands of docs/how-to/import-etcd.md move a running etcd into a table" "docs/how-to/import-etcd.md"
 
-let private operator =
-    withExampleNodes
-        "the commands of docs/tutorials/operator.md check a site, back it up, restart a node and take back a mistake"
-        "docs/tutorials/operator.md"
-
-let private evaluator =
-    withExampleNodes
-        "the commands of docs/tutorials/evaluator.md replicate, kill a node while data is written, and measure"
-        "docs/tutorials/evaluator.md"
-
 let private copies =
     withExampleNodes "the commands of docs/how-to/backup-by-copy.md copy and restore a site of three nodes" "docs/how-to/backup-by-copy.md"
 
@@ -194,7 +189,8 @@ let private links =
 let startDev (scratch: Scratch) (command: string) =
     task {
         let arguments = List.ofArray (command.Split ' ') |> List.tail
-        let free = [ "--base-port"; "0"; "--data-dir"; scratch.Sub "dev" ]
+        let directory = if List.contains "--data-dir" arguments then [] else [ "--data-dir"; scratch.Sub "dev" ]
+        let free = [ "--base-port"; "0" ] @ directory
         let node = NodeProcess.Start { Prefix = []; Regatta = Build.regatta; Arguments = arguments @ free; Rest = 0 }
 
         while not (Regex.IsMatch(node.Output, "^ready$", RegexOptions.Multiline)) do
@@ -202,28 +198,59 @@ let startDev (scratch: Scratch) (command: string) =
 
             do! Task.Delay(Readers.pause, TimeProvider.System)
 
-        let clients =
-            [ for found in Regex.Matches(node.Output, "^clients: .*:(\d+)$", RegexOptions.Multiline) -> int found.Groups[1].Value ]
+        let ports (label: string) (lastDigit: int) =
+            Regex.Matches(node.Output, $@"^{label}: .*:(\d+)/?$", RegexOptions.Multiline)
+            |> Seq.map2 (fun first found -> $"{first}{lastDigit}", int found.Groups[1].Value) [ 844; 845; 846; 854; 864 ]
 
-        return node, Map(List.zip [ "8443"; "8453"; "8463"; "8543" ] clients)
+        return node, Map(Seq.append (ports "clients" 3) (ports "console" 6))
     }
 
-let private readme =
-    Case.ofTask "the commands of README.md and docs/reference/guarantees.md work with `regatta dev`" (fun () ->
+let private dotnetRun = "dotnet run --project src/Regatta.Cli -c Release --"
+
+/// A page that starts `regatta dev` in one terminal and continues in another. The `sequels` are pages that then use the same sites.
+let private withDev name (page: string) (sequels: string list) =
+    Case.ofTask name (fun () ->
         task {
+            for command in [ "curl"; "python3" ] do
+                Machine.needsCommand page command
+
             use scratch = new Scratch()
-            let lines = shellLines (read "README.md")
-            let dotnetRun = "dotnet run --project src/Regatta.Cli -c Release --"
+            let lines = shellLines (read page)
             let start = lines |> List.findIndex _.StartsWith(dotnetRun, StringComparison.Ordinal)
-            let! dev, ports = startDev scratch (lines[start].Replace(dotnetRun, "regatta"))
+            let inScratch (text: string) = text.Replace("/tmp/", scratch.Path + "/")
+            let! dev, ports = startDev scratch (inScratch (lines[start].Replace(dotnetRun, "regatta")))
             use _ = dev
-            let adapt (text: string) = (replacePorts ports text).Replace("/tmp/", scratch.Path + "/")
-            let endpoint = adapt "127.0.0.1:8443"
-            run "README.md" (List.updateAt start "" lines) endpoint scratch adapt
+            let adapt = replacePorts ports >> inScratch
+            // The first site is not on the default port here, and REGATTA_ENDPOINTS would override --context.
+            let firstSite = "export REGATTA_DEV_DIR=/tmp/dev REGATTA_CONTEXT=dev-eu"
+            run page (List.updateAt start firstSite lines) "" scratch adapt
             let export = lines |> List.find _.StartsWith("export PATH=", StringComparison.Ordinal)
-            let guarantees = shellLines (read "docs/reference/guarantees.md")
-            run "docs/reference/guarantees.md" (List.updateAt 1 export guarantees) endpoint scratch adapt
+
+            for sequel in sequels do
+                run sequel (List.updateAt 1 export (shellLines (read sequel))) (adapt "127.0.0.1:8443") scratch adapt
         })
+
+let private readme =
+    withDev
+        "the commands of README.md and docs/reference/guarantees.md work with `regatta dev`"
+        "README.md"
+        [ "docs/reference/guarantees.md" ]
+
+let private threeRegions =
+    withDev
+        "the commands of docs/tutorials/three-regions.md roll out a change, replace the leader site and undo a mistake"
+        "docs/tutorials/three-regions.md"
+        []
+
+let private safeToPaste =
+    testCase "README.md and the tutorials do not kill by job, remove with a wildcard or loop without a limit" (fun () ->
+        let risky = Regex @"\b(kill|wait)\b.*(%|\bjobs\b)|\brm\b.*[*?]|\b(until|while)\b"
+
+        for line in [ "kill -9 %1"; "kill $(jobs -p)"; "rm -r /tmp/regatta-*"; "until curl x; do sleep 1; done" ] do
+            Expect.isTrue (risky.IsMatch line) line
+
+        for page in "README.md" :: List.ofArray (Directory.GetFiles(Path.Combine(Build.repository, "docs/tutorials"))) do
+            Expect.equal (shellLines (read page) |> List.filter risky.IsMatch) [] page)
 
 let private developer =
     Case.ofTask
@@ -252,8 +279,10 @@ let tests =
         [ links
           Tier.medium http
           Tier.medium files
+          safeToPaste
+          Tier.medium threeRegions
           Tier.medium leaderSiteLost
           yield! List.map Tier.medium [ readme; quickstart; security; operations; undo; etcd; import; backups; restore; leakedKey ]
           yield! List.map Tier.medium nodeEmergencies
           Builds.exclusive developer
-          yield! List.map Tier.long [ operator; evaluator; copies ] ]
+          Tier.long copies ]
