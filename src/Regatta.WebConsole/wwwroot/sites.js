@@ -5,6 +5,7 @@ import { graphs } from './graphs.js'
 import { element, list, write } from './page.js'
 import { count, duration, size } from './text.js'
 
+const overdueAfter = 3000
 const silentAfter = 10_000
 
 /** What replication does with a table, as the end of a sentence that begins with the number of tables. */
@@ -47,10 +48,10 @@ function judge(site, all) {
   return { level: 0, word: site.leads ? 'Accepts writes' : 'Up to date', why: '' }
 }
 
-/** The staleness that the site has reported. The node adds the report's age, which matters only once the site is silent. */
+/** The staleness that the site has reported. The node adds the report's age, which counts as soon as the next report is overdue. */
 function lagOf(site) {
   if (site.stalenessMs === undefined) return 'lag unknown'
-  return `lag ≤ ${duration(Math.max(0, site.stalenessMs - (isSilent(site) ? 0 : site.ageMs)))}`
+  return `lag ≤ ${duration(Math.max(0, site.stalenessMs - (site.ageMs > overdueAfter ? 0 : site.ageMs)))}`
 }
 
 const levels = ['good', 'late', 'bad']
