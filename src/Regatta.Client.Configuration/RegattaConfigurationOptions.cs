@@ -29,7 +29,7 @@ public sealed class RegattaConfigurationOptions
     /// <summary>Start without values if there is no copy and no site answers in time; they are added when one does.</summary>
     public bool IsOptional { get; set; }
 
-    /// <summary>Called on a background thread when a problem appears, changes or goes away. Must not throw.</summary>
+    /// <summary>Called on a background thread when a problem appears, changes or goes away. Its exceptions are ignored.</summary>
     public Action<RegattaConfigurationStatus>? ProblemChanged { get; set; }
 
     /// <summary>Each throws if it rejects the settings.</summary>
@@ -49,6 +49,9 @@ public sealed class RegattaConfigurationOptions
         ArgumentNullException.ThrowIfNull(section);
         Validators.Add(configuration =>
         {
+            // The binder would ignore such a value, and silently use the defaults.
+            if (configuration[section] is { } text && Settings.Parse(text, out string error) is null)
+                throw new FormatException($"{section} is not valid JSON: {error}");
             TOptions bound = new();
             (section.Length == 0 ? configuration : configuration.GetSection(section)).Bind(bound);
             ValidateOptionsResult result = new DataAnnotationValidateOptions<TOptions>(name: null).Validate(section, bound);

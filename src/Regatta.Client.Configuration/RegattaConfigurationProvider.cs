@@ -27,8 +27,7 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
     // Only FollowAsync uses these.
     private TimeSpan? _staleness;
     private ConfigurationCopy? _saved;
-    private SortedDictionary<string, string>? _examined;
-    private string? _rejection;
+    private (Dictionary<string, string?> Values, string Reason)? _refused;
     private string? _reported;
 
     public RegattaConfigurationStatus Status { get; private set; } = new(options.Table, 0, CurrentAt: null, Problem: null);
@@ -143,16 +142,9 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
     private void Publish(SortedDictionary<string, string> pairs, ulong revision, DateTimeOffset? currentAt)
     {
         RegattaConfigurationStatus next = new(options.Table, (long)revision, currentAt, Problem: null);
-        // Most calls only report progress.
-        if (_examined is null || !_examined.SequenceEqual(pairs))
+        if (TryApply(pairs, next) is { } reason)
         {
-            _examined = new(pairs, StringComparer.Ordinal);
-            _rejection = TryApply(pairs, next) is { } reason ? $"the settings of revision {revision} were rejected: {reason}" : null;
-        }
-
-        if (_rejection is not null)
-        {
-            Report(_rejection);
+            Report($"newer settings were rejected: {reason}");
             return;
         }
 
@@ -168,7 +160,7 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
         Dictionary<string, string?> values;
         try
         {
-            values = Settings.Of(pairs, options.Prefix, Data);
+            values = Settings.Of(pairs, options.Prefix);
             Validate(values);
         }
         catch (Exception e)
@@ -177,6 +169,10 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
             return e.Message;
         }
 
+        // Asking the listeners again would show the bad values again.
+        if (_refused is { } refused && AreEqual(refused.Values, values))
+            return refused.Reason;
+        _refused = null;
         if (AreEqual(Data, values))
             return null;
         (IDictionary<string, string?>, RegattaConfigurationStatus) lastGood = (Data, Status);
@@ -184,6 +180,7 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
         if (TellListeners() is not { } refusal)
             return null;
         (Data, Status) = lastGood;
+        _refused = (values, refusal);
         _ = TellListeners();
         return refusal;
     }
@@ -203,9 +200,17 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
     private void Report(string? problem)
     {
         Status = Status with { Problem = problem };
-        if (problem != _reported)
-            options.ProblemChanged?.Invoke(Status);
+        if (problem == _reported)
+            return;
         _reported = problem;
+        try
+        {
+            options.ProblemChanged?.Invoke(Status);
+        }
+        catch (Exception)
+        {
+            // A failing logger must not end the updates. The status still has the problem.
+        }
     }
 
     /// <summary>Listeners throw if they cannot use a value, such as a mistyped log level. Its correction must still arrive.</summary>

@@ -15,10 +15,8 @@ internal static class Settings
 
     /// <summary>Names ignore case. A key overrides the same setting in a document; otherwise the last key in order wins.</summary>
     /// <param name="pairs">Keys with the prefix, and their values.</param>
-    /// <param name="current">The settings in use. A value that is a document there must remain one.</param>
     /// <exception cref="FormatException">A value that must be JSON does not parse.</exception>
-    public static Dictionary<string, string?> Of(
-        SortedDictionary<string, string> pairs, string prefix, IDictionary<string, string?> current)
+    public static Dictionary<string, string?> Of(SortedDictionary<string, string> pairs, string prefix)
     {
         Dictionary<string, string?> settings = new(StringComparer.OrdinalIgnoreCase);
         foreach ((string key, string value) in pairs.OrderBy(pair => !IsRoot(NameOf(pair.Key))))
@@ -27,7 +25,7 @@ internal static class Settings
             bool isFile = name.EndsWith(Extension, StringComparison.OrdinalIgnoreCase);
             if (Parse(value, out string error) is { } document)
                 Flatten(IsRoot(name) ? "" : isFile ? name[..^Extension.Length] : name, document, settings);
-            else if (isFile || LooksLikeObject(value) || (current.TryGetValue(name, out string? before) && Parse(before, out _) != null))
+            else if (isFile || LooksLikeObject(value))
                 throw new FormatException($"{key} is not valid JSON: {error}");
         }
 
@@ -44,7 +42,7 @@ internal static class Settings
     private static bool LooksLikeObject(string value) => value.AsSpan().TrimStart() is ['{', .. var rest] && rest.TrimStart() is ['"', ..];
 
     /// <returns>Null unless the value is a JSON object or array.</returns>
-    private static JsonElement? Parse(string? value, out string error)
+    public static JsonElement? Parse(string value, out string error)
     {
         error = "expected an object or an array";
         ReadOnlySpan<char> text = value.AsSpan().TrimStart('\uFEFF');

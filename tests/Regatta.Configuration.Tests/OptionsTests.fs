@@ -107,7 +107,7 @@ let tests =
 
                 for value, reason in
                     [ """{"Limits": """, "shop/Checkout is not valid JSON"
-                      "", "shop/Checkout is not valid JSON"
+                      "", "Checkout is not valid JSON: expected an object"
                       """{"Limits": {"Items": "many"}}""", "Checkout:Limits:Items"
                       """{"Limits": {"Items": 0}}""", "between 1 and 100"
                       """{"Limits": {"Items": 13}}""", "unlucky" ] do
