@@ -85,6 +85,7 @@ let private reverting =
             do! shell.Run "kv range --all" |> prints [ "a\t1"; "b\t2" ]
             let! history = rows (shell.Run "kv history a -o simple")
             do! shell.Run $"kv revert a --to {(List.last history)[1]}" |> prints [ "revision 7"; "changed 0"; "as_of_revision 7" ]
+            do! shell.Run $"table revert default --dry-run --to {(List.last history)[1]}" |> ends ExitCode.Ok "content of revision 7"
             do! shell.Do [ "kv revert a --to 5" ]
             do! shell.Run "kv ls" |> prints [ "b" ]
             do! shell.Run "kv revert a --to 1" |> ends ExitCode.Failed "no value before revision 2"
@@ -103,6 +104,7 @@ let private listing =
                 let file = Path.Combine(directory, "txn")
                 File.WriteAllLines(file, "success:" :: [ for key in "a" :: "a/big0" :: "a/c/d" :: "b" :: many -> $"put {key} 1" ])
                 do! shell.Do [ $"kv txn {file}"; "table create docks"; "kv put -t docks north 1"; @"kv put -t docks n\x1b 1 --escaped" ]
+                do! shell.Do [ "kv put -t docks -- --endpoints=evil 1" ]
                 do! shell.Run "kv ls" |> prints [ "a"; "a/"; "b" ]
                 do! shell.Run "kv ls a" |> prints [ "a/big/"; "a/big0"; "a/c/" ]
                 do! shell.Run "kv ls a/big/" |> prints many

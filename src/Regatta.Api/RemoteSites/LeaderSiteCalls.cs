@@ -35,7 +35,10 @@ internal sealed class LeaderSiteCalls(ChannelSet leader)
             ChannelRoute route = Leader;
             try
             {
-                using AsyncUnaryCall<TReply> running = method(route.Invoker, Options(call, deadline.Until, deadline.Token));
+                CallOptions options = Options(call, deadline.Until, deadline.Token);
+                if (call.Client.Message is { Length: > 0 } message)
+                    options.Headers!.Add(SiteMetadata.Message, Uri.EscapeDataString(message));
+                using AsyncUnaryCall<TReply> running = method(route.Invoker, options);
                 TReply reply = await running;
                 return call.IsToGoRegatta || IsAnswer(running.GetTrailers()) ? reply : throw DoneElsewhere(route);
             }
@@ -110,8 +113,6 @@ internal sealed class LeaderSiteCalls(ChannelSet leader)
             headers.Add(SiteMetadata.Entry(state));
         if (call.Caller.IsKnown)
             headers.Add(SiteMetadata.Entry(call.Caller));
-        if (call.Client.Message is { Length: > 0 } message)
-            headers.Add(SiteMetadata.Message, Uri.EscapeDataString(message));
         return new CallOptions(headers, deadline, cancellationToken);
     }
 

@@ -13,8 +13,7 @@ internal static class TableRevertCommand
     {
         Positional<string> name = new("NAME", "Name of the table.");
         ValueOption<string?> to = new("--to", "REVISION|TIME",
-            "Revision or time to revert to, such as 2026-12-24T18:00:00Z, or 90m for 90 minutes ago. Times are accurate to one minute, so "
-                + "check the result with --dry-run.");
+            "Revision or time to revert to, such as 2026-12-24T18:00:00Z, or 90m for 90 minutes ago.");
         ValueOption<string?> like = new(
             "--like", "TABLE", "Instead of --to, match the current contents of another table, such as one restored from a backup.");
         Command command = new(

@@ -14,8 +14,9 @@ internal static class PastArgument
             return new PastState { Revision = revision };
         if (Duration.TryParse(to, out TimeSpan ago))
             return new PastState { TimeMs = (clock.GetUtcNow() - ago).ToUnixTimeMilliseconds() };
+        // History shows whole seconds, and a time that was copied from there must include its change.
         return DateTimeOffset.TryParse(to, CultureInfo.InvariantCulture, DateTimeStyles.AssumeLocal, out DateTimeOffset time)
-            ? new PastState { TimeMs = time.ToUnixTimeMilliseconds() }
+            ? new PastState { TimeMs = time.ToUnixTimeMilliseconds() + (to.Contains('.', StringComparison.Ordinal) ? 0 : 999) }
             : throw CommandException.Usage($"--to must be a revision or a time, not {to}", "try 1234, 2026-12-24T18:00:00Z or 90m");
     }
 }

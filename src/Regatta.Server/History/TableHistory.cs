@@ -1,5 +1,6 @@
 using Google.Protobuf;
 using Regatta.Core;
+using Regatta.Core.Changes;
 using Regatta.Core.Queries;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
@@ -186,15 +187,37 @@ internal sealed class TableHistory(
 
     private async Task<long> RevisionAtAsync(ServedTable table, long milliseconds, CancellationToken token)
     {
-        if (milliseconds > time.GetUtcNow().ToUnixTimeMilliseconds() || milliseconds < 0)
+        if (milliseconds / 1000 > time.GetUtcNow().ToUnixTimeSeconds() || milliseconds < 0)
             throw ServerError.Invalid("the time must be between 1970 and now").ToException();
         DateTimeOffset asked = DateTimeOffset.FromUnixTimeMilliseconds(milliseconds);
         long[] known = await Task.WhenAll(site.Members.Select(node => site.RevisionAtAsync(node, table, asked, token)));
-        long revision = Math.Min(known.Max(), table.Group.Reader.Revision);
+        long revision = await RefineAsync(table.Group.Reader, Math.Min(known.Max(), table.Group.Reader.Revision), milliseconds, token);
         return revision > 0 ? revision : throw ServerError.Precondition(
             table.Group.Reader.Times is [var first, ..]
                 ? $"the changelog begins at {first.Time.UtcDateTime:yyyy-MM-dd'T'HH:mm:ss'Z'}; restore a backup under another name, "
                     + "and revert to that table"
-                : "the changelog is less than a minute old: name a revision instead of a time").ToException();
+                : "the changelog has no change that is known to be so old: name a revision instead of a time").ToException();
+    }
+
+    /// <summary>Nodes note a revision about once a minute. This goes on from there to the last write whose own time is not later.</summary>
+    private async Task<long> RefineAsync(ITableReader table, long revision, long milliseconds, CancellationToken token)
+    {
+        IChangeReader changes = table.OpenChanges(Math.Max(revision + 1, table.ReadChain(table.Revision).Oldest), ChangeParts.Origin);
+        await scheduler.RunAsync(
+            _ =>
+            {
+                if (changes.Read(PageBytes) is not ChangelogRead.Records { Items: var records })
+                    return true;
+                foreach (StoredChange origin in records.Where(static record => record.Part > 0))
+                {
+                    if (ChangeCodec.ReadOrigin(origin.Record)!.Time > milliseconds)
+                        return true;
+                    revision = origin.Revision;
+                }
+
+                return false;
+            },
+            isLarge: true, token);
+        return revision;
     }
 }

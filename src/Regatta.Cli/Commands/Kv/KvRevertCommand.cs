@@ -27,7 +27,7 @@ internal static class KvRevertCommand
             KeyHistoryRequest request = new() { Table = run.TableBytes, Key = BytesArgument.Parse(run.Get(key), "KEY", run.Get(escaped)) };
             using ConditionalWrite write = new(run, request.Key);
             (KeyValue? current, ulong revision) = await write.ReadAsync(token);
-            if (past?.Revision > revision || past?.TimeMs > run.Context.Clock.GetUtcNow().ToUnixTimeMilliseconds())
+            if (past?.Revision > revision || past?.TimeMs / 1000 > run.Context.Clock.GetUtcNow().ToUnixTimeSeconds())
                 throw Refusal($"{run.Get(to)} is in the future: the table is at revision {revision}");
 
             // A follower site may not have the latest changes yet.
@@ -54,8 +54,7 @@ internal static class KvRevertCommand
         {
             null => changes.Count - 2,
             { StateCase: PastState.StateOneofCase.Revision } => changes.FindLastIndex(change => change.Revision <= past.Revision),
-            // History shows whole seconds, and a time that was copied from there must select that change.
-            _ => changes.FindLastIndex(change => change.TimeMs / 1000 <= past.TimeMs / 1000),
+            _ => changes.FindLastIndex(change => change.TimeMs <= past.TimeMs),
         };
         if (index < 0)
         {
