@@ -28,8 +28,6 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
     private readonly Lock _lock = new();
     private readonly Dictionary<ByteString, Task> _inFlight = [];
     private readonly List<PutFailure> _failures = [];
-
-    /// <summary>Keys with a put that got no reply. Such a put may still be applied at any time.</summary>
     private readonly HashSet<ByteString> _unsettled = [];
     private long _written;
     private long _failed;
@@ -40,6 +38,9 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
     /// was lost may then be applied twice, and a later record of the same key fails because its order cannot be guaranteed.
     /// </summary>
     public TimeSpan RetryFor { get; init; }
+
+    /// <summary>The keys of puts that got no reply, and so may still be applied. Read it after the run.</summary>
+    public IReadOnlyCollection<ByteString> Unsettled => _unsettled;
 
     /// <summary>Number of acknowledged puts. Any thread may read it during the run.</summary>
     public long Written => Interlocked.Read(ref _written);

@@ -36,12 +36,13 @@ internal sealed class NameCompletion(RootCommand root, ParserConfiguration parse
             ? (await client.Tables.ListAsync(token)).Tables.Select(static table => table.Name)
             : await KvListCommand.ListAsync(client, run.TableBytes, ByteString.CopyFromUtf8(typed), token)
                 .Take(MostNames).Select(static key => key.ToStringUtf8()).ToListAsync(token);
-        foreach (string name in names.Where(name => name.StartsWith(typed, StringComparison.Ordinal) && name.All(IsPrintable)))
+        foreach (string name in names.Where(name => name.StartsWith(typed, StringComparison.Ordinal) && IsSafe(name)))
             await context.PrintLineAsync(name);
         return true;
     }
 
-    private static bool IsPrintable(char character) => !char.IsControl(character) && character != '\uFFFD';
+    /// <summary>Other people choose the names, which must not pass for an option or control the terminal.</summary>
+    private static bool IsSafe(string name) => !name.StartsWith('-') && !name.Any(static one => char.IsControl(one) || one == '\uFFFD');
 
     private static (SymbolResult Symbol, string Typed)? FindCursor(SymbolResult result) => result is CommandResult command
         ? command.Children.Select(FindCursor).FirstOrDefault(static found => found is not null)

@@ -45,6 +45,12 @@ internal static class KvLoadCommand
                 () => pipeline.RunAsync(reader.ReadAsync(token), run.Get(skip), token));
             LoadReport report = new(result, reader);
             report.Explain(run.Context.Error, source == "-" ? "standard input" : source, run.Get(skip));
+            if (result.Failed == 0 && pipeline.Unsettled.Count > 0)
+            {
+                run.Warn($"{KeyCount.Of(pipeline.Unsettled.Count)} had to be sent again, and the first attempt may still arrive",
+                    "wait until `regatta status` is healthy before you change the loaded keys");
+            }
+
             await run.Context.PrintAsync(output => report.Write(output, run.Format()));
             return report.Code;
         });
