@@ -13,8 +13,8 @@ type Explored<'State> =
 
 module Explorer =
     /// Breadth-first search of all reachable states. `key` identifies states; `rules` are the invariants.
-    let explore (initial: 'State seq) (next: 'State -> 'State seq) (key: 'State -> string) (rules: (string * ('State -> bool)) list) =
-        let before = Dictionary<string, 'State voption>()
+    let explore (initial: 'State seq) (next: 'State -> 'State seq) (key: 'State -> 'Key) (rules: (string * ('State -> bool)) list) =
+        let before = Dictionary<'Key, 'State voption>()
         let waiting = Queue<'State>()
 
         let rec way (state: 'State) path =

@@ -47,6 +47,8 @@ let text (model: Model) constant =
 
 let number model constant = int (text model constant)
 
+let flag model constant = text model constant = "TRUE"
+
 let numbers model constant = [ for element in (text model constant).Trim('{', '}').Split ',' -> int element ]
 
 /// Sets are written with their elements.

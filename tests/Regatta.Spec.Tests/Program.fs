@@ -25,5 +25,7 @@ let main argv =
               CoreExplorerTests.tests
               RaftTraceTests.tests
               SiteReplicationTests.tests
+              StagedReleaseTests.tests
+              RingReadersTests.tests
               HistoryCheckerTests.tests ])
         argv
