@@ -22,9 +22,8 @@ internal sealed class Chart
             Title = title,
             DefaultFont = "Arial",
             Background = OxyColors.White,
-            Padding = new OxyThickness(8, 8, 40, 8),
             Axes = { across, up },
-            Legends = { new Legend { LegendPlacement = LegendPlacement.Outside, LegendLineSpacing = 8 } },
+            Legends = { new Legend { LegendPlacement = LegendPlacement.Outside, LegendLineSpacing = 8, LegendPadding = 32 } },
         };
     }
 
