@@ -59,17 +59,30 @@ let private relay =
 type private Terminal(directory: string) =
     let environment = [ "REGATTA_DEV_DIR", directory ]
     let words (line: string) = List.ofArray (line.Split ' ')
+    let run (line: string) = Run.withSetup { Run.plain with Environment = environment } (words line)
     member _.Start(sites: string) = launch environment (words $"dev --nodes 1 --sites {sites} --base-port 0 --log-level ERROR")
 
     /// Runs a command, and expects its exit code and a pattern in what it prints.
     member _.Ends (code: int) (line: string) (pattern: string) =
         task {
-            let! result = Run.withSetup { Run.plain with Environment = environment } (words line)
+            let! result = run line
             Expect.equal result.Code code $"{line}: {result.Output}{result.Errors}"
             Expect.isMatch (result.Output + result.Errors) pattern line
         }
 
     member this.Prints (line: string) (pattern: string) = this.Ends ExitCode.Ok line pattern
+
+    /// Waits until one follower site knows the address of another. A new site may be ready before it has announced it.
+    member _.Knows (site: string) (other: string) =
+        task {
+            use limit = new CancellationTokenSource(patience)
+            let mutable isKnown = false
+
+            while not isKnown do
+                let! plan = run $"site promote --context dev-{site} --force --dry-run"
+                isKnown <- (plan.Output + plan.Errors).Contains $"site {other} answers"
+                if not isKnown then do! Task.Delay(TimeSpan.FromMilliseconds 100., TimeProvider.System, limit.Token)
+        }
 
     /// Waits until all sites are connected, then writes at this one.
     member this.Writes (site: string) (value: string) =
@@ -87,6 +100,8 @@ type private Terminal(directory: string) =
 
 let private cutAndPromote (terminal: Terminal) =
     task {
+        do! terminal.Knows "us" "asia"
+        do! terminal.Knows "asia" "us"
         do! terminal.Writes "asia" "blue"
         do! terminal.Prints "dev cut asia" "asia +cut off"
         do! terminal.Prints "kv put --context dev-us color green" "^revision 2"

@@ -13,7 +13,7 @@ internal static class DevWelcome
         yield return sites.Describe();
         yield return "";
         if (Directory.Exists(Path.Combine(root, $"site-{names.Length}")))
-            yield return "note: an earlier run had more sites. If you promoted one of them, writes fail until --sites includes it again.";
+            yield return "note: an earlier run had more sites. They count as down, and writes fail if one of them is the leader site.";
         yield return "try it in another terminal:";
         if (ExportLine(environment.GetValueOrDefault("PATH") ?? "") is { } export)
             yield return "  " + export;
