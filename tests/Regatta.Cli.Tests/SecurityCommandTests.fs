@@ -86,6 +86,7 @@ let private contexts =
 
                 for how, environment, arguments in
                     [ "an option", [], [ "--context"; "here" ]
+                      "an option before a variable", [ "REGATTA_ENDPOINTS", "127.0.0.1:1" ], [ "--context"; "here" ]
                       "a variable", [ "REGATTA_CONTEXT", "here" ], []
                       "the endpoints themselves", [ "REGATTA_ENDPOINTS", site.Endpoint ], [ "--table"; "default" ] ] do
                     let! found = get environment arguments

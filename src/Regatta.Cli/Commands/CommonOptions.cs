@@ -16,7 +16,7 @@ internal sealed class CommonOptions(CommandContext context)
 
     public Option<string> Context { get; } = new("--context")
     {
-        Description = "Saved connection to use (see `regatta context`). Other options override its settings.",
+        Description = "Saved connection to use (see `regatta context`). It overrides environment variables, but not other options.",
         HelpName = "NAME",
         Recursive = true,
         DefaultValueFactory = _ => Variable(context, SavedContexts.Variable, ""),
@@ -29,7 +29,7 @@ internal sealed class CommonOptions(CommandContext context)
                 + "node is unavailable, reads fail over to the next one. Writes fail over only if they cannot have been applied.",
         HelpName = "HOST:PORT,...",
         Recursive = true,
-        DefaultValueFactory = result => Variable(context, "REGATTA_ENDPOINTS", Saved(context, result).Endpoints ?? "127.0.0.1:8443"),
+        DefaultValueFactory = result => Default(context, result, "REGATTA_ENDPOINTS", static saved => saved.Endpoints, "127.0.0.1:8443"),
     };
 
     public Option<string> Table { get; } = new("--table", "-t")
@@ -37,7 +37,7 @@ internal sealed class CommonOptions(CommandContext context)
         Description = "Name of the table.",
         HelpName = "NAME",
         Recursive = true,
-        DefaultValueFactory = result => Variable(context, "REGATTA_TABLE", Saved(context, result).Table ?? "default"),
+        DefaultValueFactory = result => Default(context, result, "REGATTA_TABLE", static saved => saved.Table, "default"),
     };
 
     public Option<string> Timeout { get; } = new("--timeout")
@@ -174,7 +174,7 @@ internal sealed class CommonOptions(CommandContext context)
             Description = description,
             HelpName = "FILE",
             Recursive = true,
-            DefaultValueFactory = result => Variable(context, variable, saved(Saved(context, result)) ?? ""),
+            DefaultValueFactory = result => Default(context, result, variable, saved, ""),
         };
 
     private static Option<string?> MakeOutput()
@@ -193,6 +193,16 @@ internal sealed class CommonOptions(CommandContext context)
                 result.AddError($"--output must be {string.Join(", ", Formats[..^1])} or {Formats[^1]}, not {text}");
         });
         return option;
+    }
+
+    /// <summary>A context that is named on the command line comes before the environment; any other comes after it.</summary>
+    private static string Default(
+        CommandContext context, SymbolResult result, string variable, Func<SavedContext, string?> setting, string otherwise)
+    {
+        string? saved = setting(Saved(context, result));
+        return saved is not null && result.GetResult("--context") is OptionResult { Implicit: false }
+            ? saved
+            : Variable(context, variable, saved ?? otherwise);
     }
 
     private static string Variable(CommandContext context, string name, string otherwise) =>
