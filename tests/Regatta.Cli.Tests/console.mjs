@@ -119,10 +119,18 @@ const steps = {
     await see('Invalid JSON in line 1')
     await append('}')
     await click('Format')
+    // The last report of the leader site is older than the save.
+    await page.route('**/RevisionSites', async route => {
+      const json = await (await route.fetch()).json()
+      await route.fulfill({ json: { ...json, sites: json.sites.map(one => one.name === 'north' ? { ...one, presence: 'ABSENT' } : one) } })
+    })
     await save('Create')
     const first = '{\n  "price": 9007199254740993\n}'
     await holds('shop/tea.json', first)
     const { modRevision } = await record('shop/tea.json')
+    await see(`Saved. Revision ${modRevision} is confirmed at 2 of 2 sites`)
+    await page.unrouteAll({ behavior: 'wait' })
+    await page.reload()
     await see(`Revision ${modRevision} is confirmed at 2 of 2 sites`)
     await accessible('a key')
 
@@ -253,7 +261,9 @@ const steps = {
     await link('Sites').click()
     const site = (name, word) => page.getByRole('listitem').filter({ hasText: name }).getByText(word, { exact: true }).waitFor()
     await site('south', 'Behind')
-    await see('waiting for the leader site, which is not responding')
+    await see('The leader site north is down or unreachable')
+    await see('Reads still work here, but writes fail')
+    await see('1 table is waiting for the leader site, which is not responding')
     await accessible('a site that is behind')
 
     // The node has lost contact with its own site. Then it hangs.

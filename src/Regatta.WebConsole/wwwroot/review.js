@@ -2,6 +2,7 @@
 
 import { decode, editable, shown } from './bytes.js'
 import { button, element, modal, notice } from './page.js'
+import { noteSave } from './rollout.js'
 import { size } from './text.js'
 
 export const leasedKey = 'This key has a lease, so it cannot be edited here: saving it would stop it from expiring.'
@@ -49,6 +50,7 @@ export async function review(table, { verb, key, base, value, warning, message =
       // The value may be there already, from an earlier attempt whose reply was lost.
       if (succeeded || (record?.value ?? null) === value) {
         saved = record
+        if (record) noteSave(table, record.modRevision)
         return dialog.close()
       }
       const conflict = !record ? 'was deleted in the meantime' : base ? `was changed in revision ${record.modRevision}` : 'already exists'

@@ -1,9 +1,18 @@
 // Which sites have this revision?
 
+import { call } from './api.js'
 import { element, list, write } from './page.js'
 import { count } from './text.js'
 
 const looks = { PRESENT: ['good', 'has it'], ABSENT: ['late', 'pending'], UNKNOWN: ['soft', 'unknown'] }
+
+let lastSave
+
+/** The leader site has acknowledged a save, so it has the revision even before its next report says so. */
+export function noteSave(table, revision) {
+  const leaderId = call('regatta.v1ext.Site/Sites', {}).then(({ sites }) => sites.find(site => site.leads)?.id, () => undefined)
+  lastSave = { table: table.name, revision, leaderId }
+}
 
 function chip() {
   const node = element('li')
@@ -27,14 +36,19 @@ export function rollout(table) {
 
   /** @param revision 0: the latest one. */
   async function refresh(revision, signal) {
-    if (revision !== wanted) show('Checking sites…')
+    const save = lastSave?.table === table.name && lastSave.revision === revision ? lastSave : undefined
+    const saved = save ? 'Saved. ' : ''
+    if (revision !== wanted) show(`${saved}Checking sites…`)
     wanted = revision
     try {
       const { sites, revision: found = 0 } = await table.sitesWith(revision, signal)
+      const leaderId = await save?.leaderId
+      const leader = sites.find(site => site.id === leaderId)
+      if (leader?.presence === 'ABSENT') Object.assign(leader, { presence: 'PRESENT', reason: '' })
       const present = sites.filter(site => site.presence === 'PRESENT').length
-      if (revision === wanted) show(`Revision ${found} is confirmed at ${present} of ${count(sites.length, 'site')}`, sites)
+      if (revision === wanted) show(`${saved}Revision ${found} is confirmed at ${present} of ${count(sites.length, 'site')}`, sites)
     } catch (error) {
-      if (revision === wanted) show(`Cannot check the sites: ${error.message}`)
+      if (revision === wanted) show(`${saved}Cannot check the sites: ${error.message}`)
     }
   }
 

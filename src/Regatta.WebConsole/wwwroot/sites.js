@@ -22,6 +22,16 @@ const doing = {
 
 const isSilent = site => !(site.ageMs <= silentAfter)
 
+/** Whether a site reports that none of its tables can reach the leader site. */
+const lacksLeaderSite = site => !isSilent(site) && site.lateTables >= (site.tables ?? 0)
+  && site.stalest.every(table => table.following.state === 'LEADER_UNREACHABLE')
+
+/** A site's late tables. The catalogue is replicated like a table, but users do not count it as one. */
+function lateTablesOf({ stalest = [], lateTables = 0 }) {
+  const listed = stalest.filter(table => table.name !== '$catalogue')
+  return { listed, total: lateTables - (stalest.length - listed.length) }
+}
+
 /** How bad it is (0: good, 1: late, 2: broken), in a word, and why. `all` begins with the site of this node. */
 function judge(site, all) {
   const [own] = all
@@ -33,16 +43,19 @@ function judge(site, all) {
   }
   if (site.ageMs === undefined) return { level: 2, word: 'Silent', why: 'It has not reported since the site of this node started: it is down, or cut off.' }
   if (isSilent(site)) return { level: 2, word: 'Silent', why: `Its last report came ${duration(site.ageMs)} ago: it is down, or cut off.` }
+  if (site.leads && lacksLeaderSite(own)) return { level: 2, word: 'Unreachable', why: `It does not answer ${own.name}.`, isOutdated: true }
   const missing = (site.nodes ?? 0) - (site.nodesConnected ?? 0)
   const nodes = missing > 0 ? [`${count(missing, 'node')} of ${site.nodes} cannot be reached.`] : []
   const problems = [...site.problems ?? [], ...nodes]
   if (site.lateTables) {
     const first = site.stalest[0]
     const state = first.following.state ?? 'ELSEWHERE'
-    const same = site.stalest.filter(table => (table.following.state ?? 'ELSEWHERE') === state).length
-    const tables = same === site.stalest.length && site.lateTables > same ? site.lateTables : same
+    const { listed, total } = lateTablesOf(site)
+    const same = listed.filter(table => (table.following.state ?? 'ELSEWHERE') === state).length
+    const tables = same === listed.length ? total : same
+    const subject = tables ? count(tables, 'table is', 'tables are') : 'The list of tables is'
     const reason = first.following.reason ? ` (${first.following.reason})` : ''
-    return { level: state === 'CATCHING_UP' || state === 'FOLLOWING' ? 1 : 2, word: 'Behind', why: [`${count(tables, 'table is', 'tables are')} ${doing[state]}${reason}.`, ...problems].join(' ') }
+    return { level: state === 'CATCHING_UP' || state === 'FOLLOWING' ? 1 : 2, word: 'Behind', why: [`${subject} ${doing[state]}${reason}.`, ...problems].join(' ') }
   }
   if (problems.length) return { level: site.problems?.length ? 2 : 1, word: site.problems?.length ? 'Has problems' : 'Node down', why: problems.join(' ') }
   return { level: 0, word: site.leads ? 'Accepts writes' : 'Up to date', why: '' }
@@ -77,13 +90,14 @@ function card() {
     write(lag, lagOf(site))
     write(facts, [
       site.ageMs !== undefined && (site.leads ? 'Leader site' : 'Follower site'),
-      !isSilent(site) && site.nodes && `${site.nodesConnected ?? 0} of ${count(site.nodes, 'node')} up`,
+      !isSilent(site) && !judgement.isOutdated && site.nodes && `${site.nodesConnected ?? 0} of ${count(site.nodes, 'node')} up`,
       !isSilent(site) && site.lateTables && site.behindBytes && `${size(site.behindBytes)} behind`,
       isOwn && 'you are here',
     ].filter(Boolean).join(' · '))
-    details.hidden = !site.stalest?.length
-    write(summary, `${count(site.lateTables ?? 0, 'lagging table')}${site.lateTables > site.stalest?.length ? ' (only the stalest are listed)' : ''}`)
-    list(late, site.stalest ?? [], table => table.name, lateTable)
+    const { listed, total } = lateTablesOf(site)
+    details.hidden = !listed.length
+    write(summary, `${count(total, 'lagging table')}${total > listed.length ? ' (only the stalest are listed)' : ''}`)
+    list(late, listed, table => table.name, lateTable)
   }
   return { node, update }
 }
@@ -105,6 +119,8 @@ function verdict(all) {
 
 export function sites() {
   const headline = element('h1', { 'aria-live': 'polite' }, 'Sites')
+  const outage = element('p', { hidden: true }, 'Reads still work here, but writes fail. If the leader site is lost for good, run ',
+    element('code', {}, 'regatta site promote --force'), ' with the --context or --endpoints of this site.')
   const more = element('p', { class: 'soft' })
   const leader = element('ul', { class: 'leader', 'aria-label': 'Leader site' })
   const followers = element('ul', { class: 'followers', 'aria-label': 'Other sites' })
@@ -115,13 +131,14 @@ export function sites() {
     const all = known.map((site, index) => ({ site, judgement: judge(site, known), isOwn: index === 0 }))
       .sort((a, b) => b.judgement.level - a.judgement.level || a.site.name.localeCompare(b.site.name, 'en', { numeric: true }))
     const leading = all.filter(one => one.site.leads).slice(0, 1)
-    write(headline, verdict(all))
+    outage.hidden = !all.some(one => one.isOwn && lacksLeaderSite(one.site))
+    write(headline, outage.hidden ? verdict(all) : `The leader site ${leading[0]?.site.name ?? ''} is down or unreachable`)
     write(more, `${count(known[0]?.tables ?? 0, 'table')}. Sites report every two seconds.`)
     list(leader, leading, one => one.site.id, card)
     list(followers, all.filter(one => one !== leading[0]), one => one.site.id, card)
   }
   return {
-    content: [headline, more, element('div', { class: 'map' }, leader, followers), element('h2', {}, 'The last hour on this node'), lastHour.node],
+    content: [headline, outage, more, element('div', { class: 'map' }, leader, followers), element('h2', {}, 'The last hour on this node'), lastHour.node],
     refresh,
     interval: 2000,
   }
