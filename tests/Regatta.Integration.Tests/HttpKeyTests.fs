@@ -108,6 +108,8 @@ let private refusals =
           |> List.iter (isProblem 400 "invalid_argument")
 
           table.Send("GET", "/v1/kv/none/k") |> isProblem 404 "table_not_found"
+          Expect.isMatch (table.Send("GET", "/v1/kv/none/k").Text) "none.* not found.*/v1/kv/{table}/{key}" "the table and the pattern"
+          Expect.stringContains (table.Get("k?raw").Text) "always returned raw" "Consul's parameter"
           table.Send("GET", "/v1/watch/none") |> isProblem 404 "table_not_found"
           table.Send("POST", "/v1/kv") |> isProblem 404 "not_found"
 

@@ -85,7 +85,7 @@ internal sealed class KvApi(Port port, bool needsName, KvHandlers handlers, Auth
         {
             await (http.Response.HasStarted
                 ? EventStream.FailAsync(http, Problems.Of(e))
-                : Reply.Of(Problems.Of(e)).SendAsync(http, call.ResponseTrailers.Concat(e.Trailers)));
+                : Reply.Of(Problems.Of(e, target)).SendAsync(http, call.ResponseTrailers.Concat(e.Trailers)));
         }
     }
 }

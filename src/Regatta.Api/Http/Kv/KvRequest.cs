@@ -119,6 +119,7 @@ internal sealed class KvRequest
     private static string Hint(Route route, string unknown, IEnumerable<string> known) => unknown switch
     {
         "recurse" or "keys" or "prefix" => "for all keys with a prefix, use /v1/kv/TABLE?prefix=PREFIX",
+        "raw" => "leave it out: the value of a key is always returned raw",
         "cas" => "to compare and swap, send the key's ETag in the header If-Match",
         "index" => "to wait for a change, add ?wait=30s and send the ETag in the header If-None-Match",
         _ => $"{route.Verb} {route.Path} accepts {string.Join(", ", known.DefaultIfEmpty("none"))}",

@@ -11,9 +11,11 @@ internal static class Problems
     /// <summary>A status that keeps the error, because HTTP tells more kinds apart than gRPC does.</summary>
     public static Status StatusOf(ServerError error) => new((StatusCode)error.General, error.Message, error.ToException());
 
-    public static Problem Of(RpcException failure)
+    /// <param name="target">The URL, if it may be the cause.</param>
+    public static Problem Of(RpcException failure, Target? target = null)
     {
-        (int status, string code) = (failure.Status.DebugException as ServerException)?.Error switch
+        ServerError? error = (failure.Status.DebugException as ServerException)?.Error;
+        (int status, string code) = error switch
         {
             { Kind: ErrorKind.TableNotFound } => (StatusCodes.Status404NotFound, "table_not_found"),
             { Kind: ErrorKind.Compacted } => (StatusCodes.Status410Gone, "history_gone"),
@@ -23,7 +25,10 @@ internal static class Problems
             { General: ErrorKind.FailedPrecondition } => (StatusCodes.Status409Conflict, "conflict"),
             _ => (HttpBodies.StatusOf(failure.StatusCode), JsonNamingPolicy.SnakeCaseLower.ConvertName($"{failure.StatusCode}")),
         };
-        return Problem.Of(status, code, failure.Status.Detail);
+        // Consul's URLs have no table, so its users put the key's first folder there.
+        return Problem.Of(status, code, error is { Kind: ErrorKind.TableNotFound } && target is not null
+            ? $"table '{target.Table}' not found; the URL pattern is {target.Template}, and `regatta table list` shows the tables"
+            : failure.Status.Detail);
     }
 
     public static Task SendAsync(HttpContext http, RpcException failure) => Reply.Of(Of(failure)).SendAsync(http, failure.Trailers);
