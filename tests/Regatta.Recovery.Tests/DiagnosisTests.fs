@@ -58,6 +58,7 @@ let private delayed =
 
 let private verdicts =
     let leader, follower, dead = site true 0UL [], site false 0UL [], site false 11_000UL [ Kind.Backup ]
+    let cutOff = site false 0UL [ Kind.LeaderSiteUnreachable ]
 
     [ "all sites report", leader, [ follower ], 60., Verdict.Healthy, []
       "a site is silent", leader, [ dead ], 60., Verdict.Unhealthy, [ Kind.SiteSilent ]
@@ -66,6 +67,7 @@ let private verdicts =
       "a site runs an older version", leader, [ SiteReport(AgeMs = 0UL) ], 60., Verdict.Unknown, [ Kind.Unchecked ]
       "a follower site knows no leader site", follower, [], 60., Verdict.Unknown, [ Kind.Unchecked ]
       "the leader site is silent", follower, [ site true 11_000UL []; dead ], 60., Verdict.Unhealthy, [ Kind.SiteSilent; Kind.NoReport ]
+      "the leader site has just died", cutOff, [ leader ], 60., Verdict.Unhealthy, [ Kind.LeaderSiteUnreachable; Kind.NoReport ]
       "the majority is lost", site true 0UL [ Kind.NoMajority ], [ dead ], 60., Verdict.Unhealthy, [ Kind.NoMajority; Kind.NoReport ] ]
     |> List.map (fun (situation, own, others, uptime, verdict, kinds) ->
         testCase $"the verdict is {verdict} when {situation}" (fun () ->

@@ -19,9 +19,9 @@ internal static class Diagnosis
     {
         HealthResponse health = new() { Sites = { own.Clone() } };
         bool lacksMajority = own.Findings.Any(static one => one.Kind == Kind.NoMajority);
+        bool isInterrupted = own.Findings.Any(static one => one.Kind == Kind.LeaderSiteUnreachable);
         // Reports of other follower sites come by way of the leader site.
-        bool lacksLeaderSite = !own.Leads && (!others.Any(static site => site.Leads && !IsSilent(site))
-            || own.Findings.Any(static one => one.Kind == Kind.LeaderSiteUnreachable));
+        bool lacksLeaderSite = !own.Leads && (!others.Any(static site => site.Leads && !IsSilent(site)) || isInterrupted);
         if (!own.Leads && !others.Any(static site => site.Leads || !site.HasAgeMs))
             health.Sites[0].Findings.Add(Findings.Of(Kind.Unchecked, "no report of the leader site has arrived"));
 
@@ -31,6 +31,8 @@ internal static class Diagnosis
             judged.Findings.Clear();
             bool isCutOff = lacksMajority || (lacksLeaderSite && !site.Leads);
             judged.Findings.AddRange(IsSilent(site) ? [Silence(site, isCutOff, uptime)] : Reported(site));
+            if (site.Leads && isInterrupted && !IsSilent(site))
+                judged.Findings.Add(Findings.Of(Kind.NoReport, "replication from it is interrupted, so its last report may be outdated"));
             health.Sites.Add(judged);
         }
 
