@@ -1,4 +1,5 @@
 using System.CommandLine;
+using Microsoft.Win32.SafeHandles;
 using Regatta.Cli.Input;
 using Regatta.Cli.Nodes;
 using Regatta.Cli.Running;
@@ -15,11 +16,10 @@ internal static class DevCommand
 
     public static Command Create(CommandContext context)
     {
-        ValueOption<int> nodes = new("--nodes", "N", "Number of nodes in the first site: 1, 3 or 5.", defaultValue: 3);
-        ValueOption<string> sites = new("--sites", "N|NAMES",
+        ValueOption<int?> nodes = new("--nodes", "N", "Number of nodes in the first site: 1, 3 or 5. [default: as in the last run, or 3]");
+        ValueOption<string?> sites = new("--sites", "N|NAMES",
             "Number of sites (1 to 10), or their names, such as eu,us,asia. The first starts as the leader site; the others have one "
-                + "node each. Other commands reach a site with --context dev-NAME.",
-            defaultValue: "1");
+                + "node each. Other commands reach a site with --context dev-NAME. [default: as in the last run, or 1]");
         ValueOption<int> port = new("--base-port", "P",
             "The first node uses P for clients, P+1 for replication, P+2 for peers, P+3 for HTTP and P+4 for etcd clients (2379 with the "
                 + "default P). The second node starts at P+10, the second site at P+100, and so on. Use 0 to pick free ports.",
@@ -40,8 +40,11 @@ internal static class DevCommand
             command.Add(fault);
         command.SetAction((parsed, token) =>
         {
-            DevTopology size = DevTopology.Parse(parsed.GetValue(nodes), parsed.GetValue(sites)!);
-            return RunAsync(Root(parsed), Options(Root(parsed), size, parsed.GetValue(port), parsed.GetValue(level)!), context, token);
+            string root = Root(parsed);
+            // Any site of the last run may be the leader site by now.
+            DevManifest? last = DevManifest.Load(root);
+            DevTopology size = DevTopology.Parse(parsed.GetValue(nodes) ?? last?.Nodes ?? 3, parsed.GetValue(sites) ?? last?.Sites ?? "1");
+            return RunAsync(root, size, Options(root, size, parsed.GetValue(port), parsed.GetValue(level)!), context, token);
         });
         return command;
 
@@ -63,14 +66,15 @@ internal static class DevCommand
         return [.. size.All.Select(place => Options(root, place.Site, place.Node, size, ports, level))];
     }
 
-    private static async Task<int> RunAsync(string root, NodeOptions[] options, CommandContext context, CancellationToken stop)
+    private static async Task<int> RunAsync(
+        string root, DevTopology size, NodeOptions[] options, CommandContext context, CancellationToken stop)
     {
+        using SafeFileHandle locked = Lock(root);
         await using DevNetwork network = new(options.Select(static node => node.ClusterName).Distinct(), context.Clock);
         using DevControl control = new();
         NodeSupervisor supervisor = new(
             nodes =>
             {
-                // Not earlier: only now do the nodes' locks show that no other process uses the directory.
                 DevSites sites = new(nodes, network);
                 Publish(sites);
                 return DevWelcome.Lines(sites, root, context.Environment);
@@ -85,7 +89,28 @@ internal static class DevCommand
             }, running));
         return await NodeRunner.RunAsync(network.Connect(options), context, supervisor, stop);
 
-        void Publish(DevSites sites) => new DevManifest(control.Port, control.RunId, sites.Contexts()).Save(root);
+        void Publish(DevSites sites) =>
+            new DevManifest(control.Port, control.RunId, sites.Contexts(), size.Nodes, string.Join(',', size.Names)).Save(root);
+    }
+
+    /// <summary>The locks of the nodes are not enough, because a killed node releases its lock.</summary>
+    private static SafeFileHandle Lock(string root)
+    {
+        string path = Path.Combine(root, "dev.lock");
+        try
+        {
+            Directory.CreateDirectory(root);
+            return File.OpenHandle(path, FileMode.OpenOrCreate, FileAccess.Read, FileShare.None);
+        }
+        catch (IOException) when (File.Exists(path))
+        {
+            throw new CommandException(ExitCode.Failed, $"`regatta dev` is already running in {root}",
+                "`regatta dev heal` restarts its killed sites; to run a second one, pass another --data-dir and --base-port");
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            throw new CommandException(ExitCode.Failed, $"{path} cannot be created: {e.Message}", "choose another --data-dir");
+        }
     }
 
     private static NodeOptions Options(string root, int site, int node, DevTopology size, DevPorts ports, string level)

@@ -82,7 +82,8 @@ internal static class NodeRunner
     private static async Task AnnounceAsync(StartedNodes nodes, CommandContext context, IEnumerable<string> hints)
     {
         OutputSink output = new(context.Output);
-        foreach (StartedNode started in nodes.All)
+        // On a terminal, the details of every node would bury the hints.
+        foreach (StartedNode started in nodes.All.Take(context.OutputIsTerminal ? 1 : nodes.All.Length))
         {
             if (nodes.All.Length > 1)
                 output.WriteLine($"node:    {(started.Options.NodeName is { Length: > 0 } name ? name : started.Options.RaftNodeId)}");

@@ -11,7 +11,9 @@ namespace Regatta.Cli.Settings;
 /// <param name="ControlPort">Where the process listens for <c>regatta dev kill</c> and its siblings.</param>
 /// <param name="RunId">Identifies the process, since another one may get the port later.</param>
 /// <param name="Contexts">One for each site.</param>
-internal sealed record DevManifest(int ControlPort, Guid RunId, Dictionary<string, SavedContext> Contexts)
+/// <param name="Nodes">The default of --nodes for the next run.</param>
+/// <param name="Sites">The default of --sites for the next run.</param>
+internal sealed record DevManifest(int ControlPort, Guid RunId, Dictionary<string, SavedContext> Contexts, int? Nodes, string? Sites)
 {
     public const string Variable = "REGATTA_DEV_DIR";
 
@@ -42,7 +44,7 @@ internal sealed record DevManifest(int ControlPort, Guid RunId, Dictionary<strin
         }
         catch (JsonException e)
         {
-            throw CommandException.Usage($"cannot read {path}: {e.Message}", "restart `regatta dev` to rewrite it");
+            throw CommandException.Usage($"cannot read {path}: {e.Message}", "delete it, and restart `regatta dev` with its --sites");
         }
     }
 
