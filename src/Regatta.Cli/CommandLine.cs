@@ -30,7 +30,7 @@ internal static class CommandLine
             RootCommand root = Tree(context, common, NeedsNodeOptions(arguments));
             if (await new NameCompletion(root, parser, common, context).TryPrintAsync(arguments, interrupted))
                 return ExitCode.Ok;
-            ParseResult parsed = root.Parse(arguments, parser);
+            ParseResult parsed = root.Parse(WithContextAfterCommand(arguments), parser);
             if (MistypedOption(parsed) is { } mistyped)
                 return RefuseOption(mistyped, parsed, context);
             if (parsed.Action is ParseErrorAction)
@@ -102,6 +102,19 @@ internal static class CommandLine
         }
     }
 
+    /// <summary>As in kubectl, --context may come before the command.</summary>
+    private static string[] WithContextAfterCommand(string[] arguments)
+    {
+        int length = arguments switch
+        {
+            ["--context", _, ..] => 2,
+            [var first, ..] when first.StartsWith("--context=", StringComparison.Ordinal) => 1,
+            _ => 0,
+        };
+        string[] command = [.. arguments.Skip(length).TakeWhile(static word => !word.StartsWith('-'))];
+        return [.. command, .. arguments.Take(length), .. arguments.Skip(length + command.Length)];
+    }
+
     private static bool NeedsNodeOptions(string[] arguments) => arguments switch
     {
         [] => false,
@@ -114,10 +127,11 @@ internal static class CommandLine
     private static int Refuse(string[] arguments, ParseResult parsed, CommandContext context)
     {
         string path = Path(parsed.CommandResult);
+        string? habit = parsed.UnmatchedTokens is [string word, ..] ? Habits.Hint(path, word) : null;
         if (arguments.Length == 0)
             context.Error.WriteLine("Usage: regatta COMMAND; `regatta --help` lists the commands");
         else
-            ErrorReport.Write(context.Error, Cause(parsed, path), $"see `{path} --help`");
+            ErrorReport.Write(context.Error, Cause(parsed, path), habit ?? $"see `{path} --help`");
         return ExitCode.Usage;
     }
 
@@ -146,7 +160,7 @@ internal static class CommandLine
         (string message, string hint) = known.Contains(word)
             ? ($"{word} is an option of `{path}` and must come after it", $"write `{path} {word} ...`")
             : ($"`{path}` has no option {word}{Suggestions.Question(word, known)}", $"`{path} --help` lists its options{literal}");
-        ErrorReport.Write(context.Error, message, hint);
+        ErrorReport.Write(context.Error, message, Habits.Hint(path, word) ?? hint);
         return ExitCode.Usage;
     }
 

@@ -99,7 +99,7 @@ let private dump =
 
                               Expect.equal
                                   (result.Code, result.Errors)
-                                  (ExitCode.Unreachable, "regatta: stopping\n  try again\n")
+                                  (ExitCode.Unreachable, "regatta: stopping\n  try again, or run `regatta status` to see what is wrong\n")
                                   "the error"
 
                               Expect.equal (File.ReadAllText file) "the last good dump\n" "the old file"

@@ -57,10 +57,14 @@ let private relay =
 
 /// A user's terminal, with REGATTA_DEV_DIR set to the directory.
 type private Terminal(directory: string) =
-    let environment = [ "REGATTA_DEV_DIR", directory ]
+    let setup =
+        { Run.plain with
+            Environment = [ "REGATTA_DEV_DIR", directory; "NO_COLOR", "1" ]
+            Terminal = true }
+
     let words (line: string) = List.ofArray (line.Split ' ')
-    let run (line: string) = Run.withSetup { Run.plain with Environment = environment } (words line)
-    member _.Start(sites: string) = launch environment (words $"dev --nodes 1 --sites {sites} --base-port 0 --log-level ERROR")
+    let run (line: string) = Run.withSetup setup (words line)
+    member _.Start(line: string) = launchWith setup (words $"{line} --base-port 0 --log-level ERROR")
 
     /// Runs a command, and expects its exit code and a pattern in what it prints.
     member _.Ends (code: int) (line: string) (pattern: string) =
@@ -103,15 +107,20 @@ let private cutAndPromote (terminal: Terminal) =
         do! terminal.Knows "us" "asia"
         do! terminal.Knows "asia" "us"
         do! terminal.Writes "asia" "blue"
+        do! terminal.Ends ExitCode.Failed "table revert default --to 0 --context dev-asia" @"^regatta: asia .*\(eu\)\n.*--context dev-eu\n$"
+        do! terminal.Prints "table revert default --to 0 --context dev-asia --dry-run" "with --context dev-eu\nplan: "
         do! terminal.Prints "dev cut asia" "asia +cut off"
         do! terminal.Prints "kv put --context dev-us color green" "^revision 2"
         do! terminal.IsStuckAt "asia" "blue"
         do! terminal.Prints "dev heal asia" "asia +up"
         do! terminal.Prints "kv get --context dev-asia --min-revision 2 color" "^green"
         do! terminal.Prints "dev kill eu" "eu +killed"
-        do! terminal.Ends ExitCode.Unreachable "kv get --context dev-eu color" ""
+        do! terminal.Ends ExitCode.Unreachable "kv get --context dev-eu color" "with --context dev-us or --context dev-asia\n"
         do! terminal.IsStuckAt "us" "green"
-        do! terminal.Prints "site promote --context dev-us --force --yes" "default"
+        do! terminal.Ends ExitCode.Failed "status --context dev-us" "itself: regatta status --context dev-eu\n"
+        do! terminal.Ends ExitCode.Failed "site promote --context dev-us" "this site is not up to date with the leader site"
+        do! terminal.Prints "site promote --context dev-us --force --yes" @"(?s)\(us\) becomes.*revisions jump.*us is now the leader site"
+        do! terminal.Ends ExitCode.Failed "table revert default --to 4 --context dev-us" "the last one before the jump is 2\n"
         do! terminal.Prints "dev heal" "eu +up"
         do! terminal.Writes "eu" "red"
         do! terminal.Prints "dev cut us" "us +cut off"
@@ -119,24 +128,25 @@ let private cutAndPromote (terminal: Terminal) =
         do! terminal.IsStuckAt "eu" "red"
     }
 
-let private running (terminal: Terminal) (sites: string) (body: Terminal -> Task<unit>) =
+let private running (terminal: Terminal) (line: string) (body: Terminal -> Task<unit>) =
     task {
-        let! dev = terminal.Start sites
+        let! dev = terminal.Start line
         let steps = body terminal
         let! _ = Task.WhenAny [ steps :> Task ]
         let! stopped = dev.Stop()
         do! steps
         expectCleanStop stopped
+        Expect.hasLength (dev.Announced.Split "clients:") 2 "a terminal gets the details of one node"
     }
 
 let private promotion =
     testCaseTask "sites can be cut off, killed and healed before and after a promotion, which survives a restart" (fun () ->
         inDirectory (fun directory ->
             task {
-                do! running (Terminal directory) "eu,us,asia" cutAndPromote
+                do! running (Terminal directory) "dev --nodes 1 --sites eu,us,asia" cutAndPromote
 
                 do!
-                    running (Terminal directory) "eu,us,asia" (fun terminal ->
+                    running (Terminal directory) "dev" (fun terminal ->
                         task {
                             do! terminal.Writes "asia" "white"
                             do! terminal.Prints "dev kill eu" "eu +killed"
@@ -154,11 +164,18 @@ let private mistakes =
                 do! terminal.Ends ExitCode.Usage "dev delay eu 150" "try 150ms"
 
                 do!
-                    running terminal "eu" (fun _ ->
+                    running terminal "dev --nodes 1 --sites eu" (fun _ ->
                         task {
                             do! terminal.Ends ExitCode.Usage "dev kill us" "the sites are eu"
                             do! terminal.Ends ExitCode.Usage "kv get --context dev-ue color" "did you mean dev-eu"
                             do! terminal.Ends ExitCode.Usage "context delete dev-eu" "not a saved context"
+                            do! terminal.Ends ExitCode.Usage "kv get --context eu color" "did you mean dev-eu"
+                            do! terminal.Prints "--context dev-eu kv put color red" "^revision 1"
+                            do! terminal.Prints "--context=dev-eu kv put -- color blue" "^revision 2"
+                            do! terminal.Prints "kv revert --context dev-eu color" @"- blue\n +\+ red"
+                            do! terminal.Prints "dev kill eu" "eu +killed"
+                            do! terminal.Ends ExitCode.Failed "dev --base-port 0" "is already running in"
+                            do! terminal.Prints "dev heal" "eu +up"
                         })
 
                 do! terminal.Ends ExitCode.Unreachable "dev kill eu" "is not running"

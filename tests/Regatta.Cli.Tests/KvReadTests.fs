@@ -53,6 +53,10 @@ let private get =
                       Expect.equal result.Code ExitCode.NotFound "exit code"
                       Expect.equal result.Errors "regatta: nope is not in table default\n" "error"
 
+                  for key, hint in [ "lib/", "to list a folder"; "/lib/x", "a leading slash" ] do
+                      let! result = Run.at site [ "kv"; "get"; key ]
+                      Expect.stringContains result.Errors hint key
+
                   let! range = Run.at site [ "kv"; "get"; "x"; "y" ]
 
                   Expect.equal

@@ -37,12 +37,11 @@ type Running =
         Stop: unit -> Task<int * string>
     }
 
-let launch environment (arguments: string list) =
+let launchWith (setup: Run.Setup) (arguments: string list) =
     task {
         let output = new Announcement()
         let errors = new StringWriter()
         let interrupt = new CancellationTokenSource()
-        let setup = { Run.plain with Environment = environment }
         let running = CommandLine.RunAsync(Array.ofList arguments, Run.context setup output errors, interrupt.Token)
         let! first = Task.WhenAny(running :> Task, output.Ready :> Task).WaitAsync patience
 
@@ -66,6 +65,8 @@ let launch environment (arguments: string list) =
                         return code, errors.ToString()
                     } }
     }
+
+let launch environment arguments = launchWith { Run.plain with Environment = environment } arguments
 
 let dev (directory: string) = launch [] [ "dev"; "--nodes"; "1"; "--base-port"; "0"; "--data-dir"; directory; "--log-level"; "ERROR" ]
 

@@ -104,7 +104,15 @@ internal sealed class CommonOptions(CommandContext context)
         command.SetAction(async (parsed, token) =>
         {
             using Invocation run = new(parsed, this, context);
-            return await action(run, token);
+            try
+            {
+                return await action(run, token);
+            }
+            catch (RegattaException e) when (ErrorReport.NoNodeAnswers(e) && run.Hints.OtherContexts() is [_, ..] others)
+            {
+                throw new CommandException(
+                    ExitCode.Unreachable, e.Message, $"start the site, or try another one with{string.Join(" or", others.Take(3))}");
+            }
         });
         return command;
     }

@@ -21,6 +21,8 @@ internal sealed class Invocation(ParseResult parsed, CommonOptions common, Comma
     /// <summary>The client for <see cref="Connection"/>; created at its first use.</summary>
     public RegattaClient Client => _client ??= new RegattaClient(Connection);
 
+    public ConnectionHints Hints => new(parsed, common, context.Environment);
+
     public string Table => Get(common.Table);
 
     public ByteString TableBytes => ByteString.CopyFromUtf8(Table);

@@ -5,22 +5,23 @@ namespace Regatta.Cli.Commands;
 /// <summary>Describes the plan of a promotion for the operator, one fact per line.</summary>
 internal static class PromotionPlanText
 {
-    public static string[] Of(PromotionPlan plan) =>
+    public static string[] Of(PromotionPlan plan, string site) =>
     [
-        "this site becomes the leader site; all other sites follow it",
+        $"this site ({site}) becomes the leader site; all other sites follow it",
         .. plan.Sites.Select(Line),
         Line("the catalogue (tables and access rules)", plan.Tables[0], isCatalogue: true),
         .. plan.Tables.Skip(1).Select(static table => table.Missing.Length > 0
             ? $"table {table.Name} is missing: {table.Missing}. If you give it up, it is removed, and sites that have a copy quarantine it"
             : Line($"table {table.Name}", table, isCatalogue: false)),
+        "revisions jump to 16-digit numbers, so that none of the old leader site's revisions is used again",
     ];
 
-    public static string[] FromGoRegatta(PromotionPlan plan) =>
+    public static string[] FromGoRegatta(PromotionPlan plan, string site) =>
     [
         .. plan.Tables.Select(static table => table.Missing.Length > 0
             ? $"table {table.Name} is missing: {table.Missing}"
             : $"table {table.Name}: all {table.EqualKeys} keys and values are equal at both sites at revision {table.Revision}"),
-        "this site becomes the leader site; writes through it wait for a few seconds, and none is lost",
+        $"this site ({site}) becomes the leader site; writes through it wait for a few seconds, and none is lost",
         "Go Regatta keeps accepting writes: those that reach it afterwards, from its clients or its other follower sites, are lost",
         "revisions jump, watches end with a compaction error, and follower sites that run Go Regatta fetch all tables again",
     ];

@@ -58,12 +58,14 @@ internal static class SitePromoteCommand
             if (!hasPlan && (confirmation.IsDryRun(run) || request.GiveUpTables.Count + request.SkipSites.Count > 0))
                 throw CommandException.Usage("--dry-run, --give-up-tables and --skip-sites need --force",
                     "a promotion without --force loses no writes");
-            if (hasPlan && !await ConfirmAsync(run, confirmation, request, token))
+            string site = (await run.Client.Site.SitesAsync(token)).Sites[0].Name;
+            if (hasPlan && !await ConfirmAsync(run, confirmation, request, site, token))
                 return ExitCode.Ok;
             using RegattaClient client = PatientClient.Of(run, hasPlan ? PatientClient.FetchTimeout : TimeSpan.Zero);
             PromoteResponse reply = await client.Site.PromoteAsync(request, token);
             await run.PrintRowsAsync(
                 Columns, reply.Tables.Select(static object?[] (table) => [table.Name, table.Revision, table.FormerLeaderRevision]));
+            await run.Context.Error.WriteLineAsync($"{site} is now the leader site");
             PromotedTable[] lacking = [.. reply.Tables.Where(static table => table.Revision < table.FormerLeaderRevision)];
             foreach (PromotedTable table in lacking)
                 run.Warn(
@@ -76,7 +78,8 @@ internal static class SitePromoteCommand
 
     /// <summary>Shows the plan, and adds it to the request.</summary>
     /// <returns>False: there is nothing to do.</returns>
-    private static async Task<bool> ConfirmAsync(Invocation run, Confirmation confirmation, PromoteRequest request, CancellationToken token)
+    private static async Task<bool> ConfirmAsync(
+        Invocation run, Confirmation confirmation, PromoteRequest request, string site, CancellationToken token)
     {
         using RegattaClient client = PatientClient.Of(run, request.FromGoRegatta ? PatientClient.FetchTimeout : LeastPlanTimeout);
         PromotionPlan plan = await client.Site.PlanPromotionAsync(
@@ -88,7 +91,7 @@ internal static class SitePromoteCommand
         }
 
         string[] missing = [.. plan.Tables.Where(static table => table.Missing.Length > 0).Select(static table => table.Name)];
-        string[] lines = request.FromGoRegatta ? PromotionPlanText.FromGoRegatta(plan) : PromotionPlanText.Of(plan);
+        string[] lines = request.FromGoRegatta ? PromotionPlanText.FromGoRegatta(plan, site) : PromotionPlanText.Of(plan, site);
         if (missing.Except(request.GiveUpTables).Any())
         {
             Confirmation.Show(run, lines);

@@ -2,6 +2,7 @@ using System.CommandLine;
 using Google.Protobuf;
 using Regatta.Cli.Input;
 using Regatta.Cli.Output;
+using Regatta.Cli.Running;
 using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
@@ -28,12 +29,13 @@ internal static class TableRevertCommand
         command.Validators.Add(result =>
         {
             if (result.GetResult(to) is null == result.GetResult(like) is null)
-                result.AddError("specify either --to or --like");
+                result.AddError("specify either --to or --like; to undo an apply that printed revision 8, use --to 7");
         });
         return common.Runs(command, async (run, token) =>
         {
             PastState state = run.Get(to) is { } past ? PastArgument.Parse(past, run.Context.Clock) : new() { OtherTable = run.Get(like) };
             state.Table = ByteString.CopyFromUtf8(run.Get(name));
+            await CheckSiteAsync(run, confirmation.IsDryRun(run), token);
             List<CompareResponse> pages = await run.Client.History.CompareAsync(state, token).ToListAsync(token);
             Difference[] differences = [.. pages.SelectMany(static page => page.Differences)];
             string[] plan = Plan(run.Get(name), run.Get(like), pages[0], differences);
@@ -53,6 +55,20 @@ internal static class TableRevertCommand
             await run.PrintFieldsAsync(("revision", reply.Header.Revision), ("changed", reply.Changed), ("skipped", reply.Skipped),
                 ("as_of_revision", reply.Revision > 0 || state.StateCase != PastState.StateOneofCase.OtherTable ? reply.Revision : null));
         });
+    }
+
+    /// <summary>A follower site can make the plan, but would refuse to carry it out.</summary>
+    private static async Task CheckSiteAsync(Invocation run, bool isDryRun, CancellationToken token)
+    {
+        SitesResponse known = await run.Client.Site.SitesAsync(token);
+        if (known.Sites[0].Leads)
+            return;
+        string leader = known.Sites.FirstOrDefault(static site => site.Leads) is { } found ? $" ({found.Name})" : "";
+        string message = $"{known.Sites[0].Name} is a follower site, and tables are reverted at the leader site{leader}";
+        string hint = "run the command with" + (run.Hints.ToLeaderSite(known) ?? " the --context or --endpoints of the leader site");
+        if (!isDryRun)
+            throw new CommandException(ExitCode.Failed, message, hint);
+        run.Warn(message, hint);
     }
 
     private static string[] Plan(string table, string? like, CompareResponse first, Difference[] differences)

@@ -1,4 +1,3 @@
-using System.CommandLine;
 using Regatta.Cli.Commands;
 using Regatta.Protocol.V1Ext;
 using static Regatta.Protocol.V1Ext.HealthFinding.Types;
@@ -6,7 +5,7 @@ using static Regatta.Protocol.V1Ext.HealthFinding.Types;
 namespace Regatta.Cli.Health;
 
 /// <summary>Suggests what to do about a finding. Each command can be pasted into a shell as it is, and none changes anything.</summary>
-internal sealed class NextSteps(ParseResult parsed, CommonOptions common)
+internal sealed class NextSteps(ConnectionHints connection)
 {
     private const string CheckAgain = "status --wait 1m";
 
@@ -23,7 +22,7 @@ internal sealed class NextSteps(ParseResult parsed, CommonOptions common)
             Kind.NodeUnreachable => ("Start, reconnect or replace the node", "node list"),
             Kind.NotReady or Kind.Lagging or Kind.LeaderSiteUnreachable => ("See the affected tables", "table status"),
             Kind.DiskLow => ("Add space, or find large tables and delete keys", "table status"),
-            Kind.Diverged => ("To take the leader site's data", $"table adopt {Quoted(finding.Table)} --dry-run"),
+            Kind.Diverged => ("To take the leader site's data", $"table adopt {ConnectionHints.Quoted(finding.Table)} --dry-run"),
             Kind.Access => ("Review the rules", "access list"),
             Kind.Certificate => ("Replace the file; no restart is needed", "certs create --help"),
             Kind.Backup => ("Check backup.storage and the node's log", "node config"),
@@ -33,23 +32,10 @@ internal sealed class NextSteps(ParseResult parsed, CommonOptions common)
             _ => ("Check again", CheckAgain),
         };
         string endpoint = finding.Endpoint.Length > 0 || isHere ? finding.Endpoint : site.Endpoint;
-        return (advice, $"regatta {command}{(command.EndsWith("--help", StringComparison.Ordinal) ? "" : Connection(endpoint))}");
+        string options = command.EndsWith("--help", StringComparison.Ordinal) ? ""
+            : endpoint.Length == 0 ? connection.Here
+            : finding.Kind is Kind.SiteSilent or Kind.NoReport ? connection.ToSite(endpoint)
+            : connection.ToNode(endpoint);
+        return (advice, $"regatta {command}{options}");
     }
-
-    // Other sites choose their addresses, so they must not be able to end the command.
-    private static string Quoted(string word) =>
-        word.Length > 0 && word.All(static letter => char.IsAsciiLetterOrDigit(letter) || "-_.,:/".Contains(letter))
-            ? word
-            : $"'{word.Replace("'", "'\"'\"'", StringComparison.Ordinal)}'";
-
-    /// <summary>The connection options that the user typed, except for the secret in --token.</summary>
-    /// <param name="endpoint">Replaces --endpoints, unless it is empty.</param>
-    private string Connection(string endpoint)
-    {
-        Option<string>[] identity = [common.Context, common.Authorities, common.Certificate, common.Key, common.TokenFile];
-        return (endpoint.Length > 0 ? $" --endpoints {Quoted(endpoint)}" : Typed(common.Endpoints)) + string.Concat(identity.Select(Typed));
-    }
-
-    private string Typed(Option<string> option) =>
-        parsed.GetResult(option) is { Implicit: false } ? $" {option.Name} {Quoted(parsed.GetValue(option)!)}" : "";
 }

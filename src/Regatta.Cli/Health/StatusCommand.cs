@@ -27,7 +27,7 @@ internal sealed class StatusCommand(Invocation run, NextSteps steps, bool showsA
                 + "1 if there is a problem, 4 if no node answers, and 7 if something could not be checked.") { all, wait, watch };
         return common.Runs(common.Connected(command), (run, token) =>
         {
-            StatusCommand status = new(run, new NextSteps(run.Parsed, common), run.Get(all));
+            StatusCommand status = new(run, new NextSteps(run.Hints), run.Get(all));
             return (run.Get(watch), run.Get(wait)) switch
             {
                 (true, null) => status.WatchAsync(token),

@@ -38,6 +38,12 @@ internal static class ErrorReport
         _ => (ExitCode.Failed, "this is a bug: " + exception, "please report it with the text above"),
     };
 
+    /// <summary>The connection failed, as opposed to a node answering that it is unavailable.</summary>
+    public static bool NoNodeAnswers(RegattaException e) => e is
+    {
+        Kind: FailureKind.Unreachable, Status: StatusCode.Unavailable, InnerException: RpcException { Status.DebugException: not null },
+    };
+
     private static int CodeOf(FailureKind kind) => kind switch
     {
         FailureKind.Unreachable or FailureKind.TimedOut => ExitCode.Unreachable,
@@ -50,10 +56,8 @@ internal static class ErrorReport
     {
         { Status: StatusCode.NotFound, Message: "table not found" } =>
             "see `regatta table list`, or create a table with `regatta table create NAME` and select it with -t",
-        {
-            Kind: FailureKind.Unreachable, Status: StatusCode.Unavailable, InnerException: RpcException { Status.DebugException: not null },
-        } =>
-            "start a node with `regatta dev`, or use --endpoints with the address of a running one",
+        _ when NoNodeAnswers(e) => "start a node with `regatta dev`, or use --endpoints with the address of a running one",
+        { Kind: FailureKind.Unreachable, Status: StatusCode.Unavailable } => "try again, or run `regatta status` to see what is wrong",
         { Kind: FailureKind.TimedOut } => "allow more time with --timeout, or try again",
         { Status: StatusCode.Unauthenticated, Message: "Invalid token" or "Request unauthenticated with bearer" } =>
             "pass the node's tables.token with --token or REGATTA_TOKEN",

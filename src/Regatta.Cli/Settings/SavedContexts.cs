@@ -75,9 +75,10 @@ internal sealed record SavedContexts(string Current, SortedDictionary<string, Sa
         if (All.TryGetValue(wanted, out SavedContext? saved))
             return saved;
         Dictionary<string, SavedContext> known = new(WithDevSites(environment));
+        string? longer = known.Keys.FirstOrDefault(other => other.EndsWith("-" + wanted, StringComparison.Ordinal));
         return known.GetValueOrDefault(wanted)
             ?? throw CommandException.Usage(
-                $"there is no context {wanted}{Suggestions.Question(wanted, known.Keys)}",
+                $"there is no context {wanted}{Suggestions.Question(longer ?? wanted, known.Keys)}",
                 "run `regatta context list` to see your contexts");
     }
 

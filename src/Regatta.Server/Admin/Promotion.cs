@@ -274,8 +274,10 @@ internal sealed partial class Promotion(
         // Writes wait until this site has everything.
         if (before.Tables.FirstOrDefault(Lags) is { } lagging)
         {
+            string subject = lagging.Name == LeaderSiteTables.Catalogue ? "this site" : $"table '{lagging.Name}'";
+            string reason = lagging.Following.Reason.Length > 0 ? $": {lagging.Following.Reason}" : "";
             throw ServerError.Precondition(
-                $"{lagging.Name} does not follow the leader site ({lagging.Following.State}): {lagging.Following.Reason}. "
+                $"{subject} is not up to date with the leader site{reason}. "
                     + "Wait until `regatta status` shows no lag. If the leader site is lost, use --force: "
                     + "writes that only it has are given up").ToException();
         }

@@ -77,6 +77,12 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
                             ? new KeyRecord(key, header, value)
                             : null, then);
                 }
+                catch (RevisionCompactedException) when (table.Break is { Previous: > 0 } jump && jump.Skips(revision))
+                {
+                    throw ServerError.Precondition(
+                        $"a recovery has given up or skipped revision {revision}: revisions jumped to {jump.Revision}, "
+                            + $"and the last one before the jump is {jump.Previous}").ToException();
+                }
                 catch (RevisionCompactedException e)
                 {
                     throw ServerError.Precondition(

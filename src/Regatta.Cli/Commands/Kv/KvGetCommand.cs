@@ -54,9 +54,15 @@ internal static class KvGetCommand
 
     private static int NotFound(Invocation run, RangeRequest request)
     {
+        string hint = request.Key.Span switch
+        {
+            [(byte)'/', ..] => "a leading slash is part of the key: try without it, or list the keys with `regatta kv ls`",
+            [.., (byte)'/'] when request.RangeEnd.IsEmpty => "to list a folder, use `regatta kv ls`; to read all its keys, add --prefix",
+            _ => "",
+        };
         run.Warn(request.RangeEnd.IsEmpty
             ? $"{EscapedText.Of(request.Key.Span)} is not in table {run.Table}"
-            : $"table {run.Table} has no key in this range");
+            : $"table {run.Table} has no key in this range", hint);
         return ExitCode.NotFound;
     }
 }

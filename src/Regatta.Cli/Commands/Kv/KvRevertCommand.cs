@@ -1,4 +1,6 @@
 using System.CommandLine;
+using Google.Protobuf;
+using Regatta.Cli.Files;
 using Regatta.Cli.Input;
 using Regatta.Cli.Output;
 using Regatta.Cli.Running;
@@ -40,6 +42,13 @@ internal static class KvRevertCommand
             bool differs = earlier.Kv?.Value != current?.Value;
             WriteReply? written =
                 differs ? await write.WriteAsync(current?.ModRevision ?? 0, earlier.Kv?.Value, wantPrevious: false, token) : null;
+            if (differs && run.Context.ErrorIsTerminal && !run.HasFormat)
+            {
+                await run.Context.Error.WriteAsync(DiffText.Of(
+                    new KeyFolder(request.Table, ByteString.Empty), [new Change(request.Key, current?.Value, earlier.Kv?.Value)],
+                    withValues: true, withColors: !run.Context.WithoutColors));
+            }
+
             await run.PrintFieldsAsync(
                 ("revision", written?.Header?.Revision ?? revision), ("changed", differs ? 1 : 0), ("as_of_revision", earlier.Revision));
         });
