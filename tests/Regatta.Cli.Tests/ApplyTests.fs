@@ -26,13 +26,13 @@ let private basics =
     oneSite "writes one revision after confirmation, and nothing without changes" (fun shell ->
         shell.Write [ "in/a", "1"; "in/db/url", "x"; "in/.git/config", "hidden" ]
         Expect.equal (shell.Output(0, "apply ~/in --prefix app --dry-run")) "+ app/a\n    + 1\n+ app/db/url\n    + x\n" "the plan"
-        shell.Fails(ExitCode.Usage, "apply ~/in --prefix app", "--yes")
+        shell.Fails(ExitCode.Usage, "apply ~/in --prefix app", "needs confirmation; nothing was changed\n  read the plan, then add --yes")
         Expect.equal (shell.Output(0, "apply ~/in --prefix app -y")) "revision 1\ncreated 2\nupdated 0\ndeleted 0\n" "the first run"
         Expect.equal (shell.Output(0, "apply ~/in --prefix app/")) "revision 1\ncreated 0\nupdated 0\ndeleted 0\n" "the second run"
         Expect.equal shell.Keys "app/a=1 app/db/url=x" "the keys"
 
         shell.Write [ "keys.yaml", "a: 1.10\ndb:\n  tls: no\n"; "keys.json", """{"a": 1.10, "db/tls": "no"}""" ]
-        shell.Do "apply ~/keys.yaml --prefix app -y -m ticket-7"
+        shell.Fails(ExitCode.Ok, "apply ~/keys.yaml --prefix app -y -m ticket-7", "plan: each entry of the file becomes a key")
         Expect.stringContains (shell.Output(0, "kv history app/a")) "ticket-7" "the message"
         Expect.equal shell.Keys "app/a=1.10 app/db/tls=no app/db/url=x" "scalars are stored as written"
         shell.Do "diff ~/keys.json --prefix app")
@@ -56,6 +56,7 @@ let private badInput =
         shell.Write [ "empty/.gitkeep", ""; "twice/A", ""; "twice/%41", ""; "link/a", ""; "pipe/a", ""; "blank/%", "" ]
         shell.Write [ "list.yaml", "a: 1\nb: [1]"; "null.yaml", "a:"; "twice.yaml", "a/b: 1\na: {b: 2}"; "loop.yaml", "a: &x {b: *x}" ]
         shell.Write [ "cut.json", "{"; "a.txt", "" ]
+        shell.Write [ "json/a.json", "{\n\"a\": 1,}"; "yaml/a.yml", "a: 1\n---\nb: c: d"; "open/a.yaml", "a: [1\nb: 2\n" ]
         File.CreateSymbolicLink(shell.Path "link/secret", shell.Path "a.txt") |> ignore
         Machine.must "mkfifo" [ shell.Path "pipe/fifo" ] |> ignore
 
@@ -73,10 +74,18 @@ let private badInput =
               "~/twice.yaml", "a/b is defined twice"
               "~/loop.yaml", "an anchor contains itself"
               "~/cut.json", "cut.json, line 1"
+              "~/list.yaml", "apply its directory"
+              "~/json", "json/a.json, line 2: invalid JSON"
+              "~/yaml", "yaml/a.yml, line 3: invalid YAML"
+              "~/open", "invalid YAML"
               "~/a.txt", "must end in .yaml" ] do
             shell.Fails(ExitCode.Usage, $"apply {arguments} --prune -y", reason)
 
-        Expect.equal shell.Keys "keep=1" "the keys")
+        Expect.equal shell.Keys "keep=1" "the keys"
+        shell.Do "apply ~/json --no-validate -y"
+        // The broken file is unchanged now.
+        shell.Write [ "json/b.json", "\uFEFF// comment\n{}"; "json/c.yaml", "a: !Ref x\n---\n- b" ]
+        shell.Do "apply ~/json -y")
 
 let private conflicts =
     oneSite "fails cleanly if another apply or any other write changes its keys after the plan" (fun shell ->
@@ -122,6 +131,9 @@ let private atFollower =
             Expect.stringContains errors "the table was replaced or recovered after the plan" "the reason"
             Expect.equal (code, leader.Keys) (ExitCode.Failed, "b=1") "nothing is written"
 
+        follower.Do "status --wait 60s"
+        follower.Do(Array.last (follower.Run("apply ~/in -y").Errors.TrimEnd().Split ": regatta ") + " -y")
+        Expect.equal leader.Keys "b=1" "the printed command undoes the apply"
         follower.Do "apply ~/in -y"
         cut ()
         leader.Do "kv put a 2"

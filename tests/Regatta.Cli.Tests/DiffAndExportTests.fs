@@ -56,7 +56,7 @@ let private roundTrip =
         Expect.hasLength (shell.Files "up/up/exported") hostileNames.Length "one file per key"
         Expect.hasLength (shell.Files "") (2 * hostileNames.Length) "no file elsewhere"
         Expect.stringContains (shell.Output(1, "diff --to-table copy -o jsonl")) """{"change":"delete","key":"\\xff"}""" "JSON"
-        shell.Do "apply ~/up/up/exported -t copy -y"
+        shell.Do "apply ~/up/up/exported -t copy -y --no-validate"
         Expect.equal (shell.Output(0, "kv dump -t copy")) (shell.Output(0, "kv dump")) "the copy"
 
         shell.Do $"kv put {String('x', 5000)} 1"

@@ -9,6 +9,8 @@ namespace Regatta.Cli.Files;
 /// <summary>Reads many keys from one YAML or JSON file. Nested maps are folders, and scalars are values, exactly as written.</summary>
 internal static class KeyDocument
 {
+    public const string Explanation = "each entry of the file becomes a key; to store the file as one value, apply its directory";
+
     /// <exception cref="CommandException">The file cannot be read, or is not such a document.</exception>
     public static Dictionary<ByteString, ByteString> Read(string path)
     {
@@ -26,9 +28,7 @@ internal static class KeyDocument
         }
         catch (Exception e) when (e is FormatException or DecoderFallbackException or InvalidOperationException)
         {
-            throw CommandException.Usage(
-                e is FormatException ? e.Message : $"cannot parse {path}: {e.Message}",
-                "to store a file as a single value, apply the directory that contains it");
+            throw CommandException.Usage(e is FormatException ? e.Message : $"cannot parse {path}: {e.Message}", Explanation);
         }
     }
 
@@ -42,7 +42,7 @@ internal static class KeyDocument
             if (node is ConfigMap inner)
                 Add(inner, key + "/", values);
             else if (node is ConfigList)
-                throw Refused(node, key, "is a list", "quote it to store it as one value, or use a map");
+                throw Refused(node, key, "is a list; quote it, or use a map", Explanation);
             else if (node is not ConfigScalar { Text: { } text })
                 throw Refused(node, key, "has no value", "write \"\" for an empty value; to delete the key, remove it and use --prune");
             else if (!values.TryAdd(ByteString.CopyFromUtf8(key), ByteString.CopyFromUtf8(text)))

@@ -21,11 +21,12 @@ internal static partial class ApplyCommand
     {
         Positional<string> path = new("PATH", "A directory with one file per key, or a YAML or JSON file with many keys.");
         Flag prune = new("--prune", "Also delete the keys under the prefix that PATH does not define. Keys with a lease are kept.");
+        Flag noValidate = new("--no-validate", "Store the .json, .yaml and .yml files of a directory even if they do not parse.");
         Command command = new("apply",
             "Make keys match files. Shows a plan, asks for confirmation, and writes all changes as one revision. "
                 + "Writes nothing if the keys have changed since the plan. With --output, the plan omits values.")
         {
-            path, prune, common.Message,
+            path, prune, noValidate, common.Message,
         };
         Confirmation confirmation = new(command);
         FolderOptions options = new(command, common);
@@ -38,6 +39,8 @@ internal static partial class ApplyCommand
             // A lagging site could report "no changes" by mistake, and no write would follow to detect that.
             FilePlan plan = await FilePlan.CreateAsync(client, run.Get(path), folder, run.Get(prune), Consistency.Global, token);
             ThrowIfUnsafe(plan, run.Get(path));
+            if (!run.Get(noValidate) && Directory.Exists(run.Get(path)))
+                ThrowIfMalformed(plan, run.Get(path));
             ApplyTransaction transaction = new(plan.Seen, plan.SourceKeys, plan.Changes, run.Get(prune));
             ChangeReport report = new(run, folder, plan.Changes);
             List<string> lines = [.. plan.Notes, $"{plan.Seen}: {report.Summary}"];
@@ -50,7 +53,10 @@ internal static partial class ApplyCommand
             string planned = session.Token;
             try
             {
-                await report.PrintResultAsync(hasChanges ? await WriteAsync(client, folder, transaction, token) : plan.Seen.Revision);
+                ulong revision = hasChanges ? await WriteAsync(client, folder, transaction, token) : plan.Seen.Revision;
+                await report.PrintResultAsync(revision);
+                if (hasChanges)
+                    await SuggestUndoAsync(run, client, revision, token);
             }
             catch (RegattaException e) when (Explain(e, plan, transaction, sessionWasReset: session.Token != planned) is { } explained)
             {
@@ -72,6 +78,31 @@ internal static partial class ApplyCommand
             throw new CommandException(ExitCode.Failed, $"key {plan.Seen.Folder.Describe(leased)} has a lease; nothing was written",
                 $"a running program may own it: remove it from {path}, or delete the key first");
         }
+    }
+
+    private static void ThrowIfMalformed(FilePlan plan, string directory)
+    {
+        foreach (Change change in plan.Changes)
+        {
+            if (change.New is { } content && FileSyntax.Problem(Path.Join(directory, change.Key.ToStringUtf8()), content) is { } problem)
+                throw CommandException.Usage($"{FileTree.Printable(problem)}; nothing was written", "fix the file, or add --no-validate");
+        }
+    }
+
+    private static async Task SuggestUndoAsync(Invocation run, RegattaClient client, ulong revision, CancellationToken token)
+    {
+        string? leaderSite = null;
+        try
+        {
+            leaderSite = run.Hints.ToLeaderSite(await client.Site.SitesAsync(token));
+        }
+        catch (Exception e) when (e is RegattaException or CommandException or OperationCanceledException)
+        {
+            // The write has succeeded, so the command must not fail.
+        }
+
+        await run.Context.Error.WriteLineAsync("to undo this and all later changes to the table: "
+            + $"regatta table revert {ConnectionHints.Quoted(run.Table)} --to {revision - 1}{leaderSite ?? run.Hints.Here}");
     }
 
     private static async Task<ulong> WriteAsync(

@@ -36,8 +36,14 @@ internal sealed record FilePlan(FolderState Seen, IReadOnlyCollection<ByteString
 
     private static Dictionary<ByteString, ByteString> ReadSource(string path, List<string> notes, CancellationToken token)
     {
+        if (File.Exists(path))
+        {
+            notes.Add(KeyDocument.Explanation);
+            return KeyDocument.Read(path);
+        }
+
         if (!Directory.Exists(path))
-            return File.Exists(path) ? KeyDocument.Read(path) : throw CommandException.Usage($"{path} does not exist", "check the path");
+            throw CommandException.Usage($"{path} does not exist", "check the path");
         // Following the link unasked would let a crafted directory point anywhere.
         if (SyncedDirectory.FilesLink(path) is { } link)
             throw CommandException.Usage($"{path} is managed by `regatta sync`", $"to read its files, use {link}");
