@@ -201,7 +201,7 @@ let private deposed =
             do! next.Run "kv get a -t newest" |> shows "promoted"
 
             let! history = next.Run "kv history a -o simple" |> output
-            let changes = [ for line in history.Split '\n' -> int64 (line.Split('\t')[0]), Array.last (line.Split '\t') ]
+            let changes = [ for line in history.Split '\n' -> int64 (line.Split('\t')[0]), line.Split('\t')[4] ]
             Expect.equal changes [ before, "shared"; after, "promoted" ] "the changes on both sides of the break"
             do! next.Run $"table revert default --to {lost} --yes" |> refused "a recovery has given up"
             do! next.Run $"table revert default --to {before} --yes" |> succeeds
