@@ -20,6 +20,9 @@ public readonly record struct AppliedState(long Index, long Term, long Revision,
     /// <summary>The last history break up to <see cref="Revision"/>. Derived from the history, so it is not compared.</summary>
     public HistoryBreak Break { get; init; }
 
+    /// <summary>Set by the last <see cref="ReleaseCommand"/>. Derived from the history, so it is not compared.</summary>
+    public Staging Staging { get; init; }
+
     public bool Equals(AppliedState other) =>
         (Index, Term, Revision, Incarnation, Chain) == (other.Index, other.Term, other.Revision, other.Incarnation, other.Chain);
 

@@ -34,6 +34,7 @@ public sealed record DummyResult(long Revision) : CommandResult(Revision);
 
 /// <summary>
 /// The result of a write that was rejected because this is not the table's leader site: it had no effect and took no revision.
+/// A table that has been staged since the write was admitted answers in the same way, so the write is admitted again.
 /// </summary>
 /// <param name="Revision">The table's revision.</param>
 public sealed record NotLeadingResult(long Revision) : CommandResult(Revision);

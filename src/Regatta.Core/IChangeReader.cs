@@ -28,7 +28,7 @@ public abstract record ChangelogRead
 {
     private ChangelogRead() { }
 
-    /// <summary>The next records of the changelog: at least one. Revisions are consecutive, except before a history break.</summary>
+    /// <summary>The next records of the changelog: at least one. Only history breaks and releases skip revisions.</summary>
     public sealed record Records(ImmutableArray<StoredChange> Items) : ChangelogRead;
 
     /// <summary>The reader has reached the table's newest revision; more records follow after further writes.</summary>

@@ -50,6 +50,12 @@ public interface ITableReader
     /// <summary>As <see cref="AppliedState.Break"/>, of the newest state. It changes before <see cref="Revision"/> does.</summary>
     HistoryBreak Break => default;
 
+    /// <summary>As <see cref="AppliedState.Staging"/>, of the newest state. It changes before <see cref="Revision"/> does.</summary>
+    Staging Staging => default;
+
+    /// <summary>No watch may deliver an event below this revision, because it may belong to an aborted release. 0: no limit.</summary>
+    long Retracted => Staging is { IsStaged: true } staging && Compacted >= staging.Since ? Compacted : 0;
+
     /// <summary>The leases, in the order of their ids.</summary>
     /// <param name="withKeys">False: without their keys, which may be many.</param>
     IReadOnlyList<TableLease> ReadLeases(bool withKeys) => [];
@@ -127,6 +133,9 @@ public interface ITableBatch : IDisposable
     void SetLeaseKey(long id, ReadOnlySpan<byte> key, bool hasLease)
     {
     }
+
+    /// <summary>Stores a <see cref="HiddenRecord"/>; an empty value removes it.</summary>
+    void SetHidden(long id, ReadOnlySpan<byte> value) => throw new NotSupportedException("This store has no hidden records.");
 
     /// <summary>Adds to the changelog.</summary>
     /// <param name="revision">Revision the record belongs to.</param>

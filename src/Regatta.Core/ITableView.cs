@@ -26,6 +26,9 @@ public interface ITableView : IDisposable
     /// before the view.
     /// </summary>
     ITableCursor Scan(KeyRange range);
+
+    /// <summary>The value of a <see cref="HiddenRecord"/>; empty if there is none. Only for <see cref="ITableReader.OpenView"/>.</summary>
+    ReadOnlyMemory<byte> GetHidden(long id) => throw new NotSupportedException("This view has no hidden records.");
 }
 
 /// <summary>

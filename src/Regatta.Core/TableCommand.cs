@@ -9,7 +9,7 @@ namespace Regatta.Core;
 /// </summary>
 /// <remarks>
 /// Exceptions to that rule: <see cref="ReplicatedBatch"/> contains several commands. <see cref="InstallCommand"/> replaces the state.
-/// <see cref="BreakCommand"/> jumps to a later revision.
+/// <see cref="BreakCommand"/> and <see cref="ReleaseCommand"/> jump to a later revision.
 /// Transactions of etcd's API (<see cref="TxnCommand.IsEtcd"/>) and <c>RevokeLeaseCommand</c> take a revision only if they change a key.
 /// <see cref="CompactCommand"/>, <see cref="GrantLeaseCommand"/> and commands that are skipped because another site leads take none.
 /// </remarks>

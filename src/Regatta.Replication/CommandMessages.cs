@@ -35,6 +35,10 @@ public static class CommandMessages
                 message.Type = Command.Types.CommandType.Dummy;
                 (message.Epoch, message.IsBreak) = (Of(jump.Epoch, jump.Incarnation), true);
                 break;
+            case ReleaseCommand release:
+                message.Type = Command.Types.CommandType.Release;
+                (message.Epoch, message.Release) = (Of(release.Epoch, release.Incarnation), Of(release));
+                break;
             case PutCommand put:
                 message.Type = Command.Types.CommandType.Put;
                 message.Kv = new KeyValue { Key = Bytes(put.Key), Value = Bytes(put.Value) };
@@ -61,10 +65,12 @@ public static class CommandMessages
         switch (message)
         {
             case { Type: Command.Types.CommandType.Dummy, Epoch: { } begun }:
-                Incarnation incarnation = new(Id(begun.HistoryId), (long)Math.Min(begun.Incarnation, long.MaxValue));
+                Incarnation incarnation = IncarnationOf(begun);
                 return message.IsBreak
                     ? new BreakCommand((long)Math.Min(message.LeaderIndex, long.MaxValue), Read(begun.Epoch), incarnation)
                     : new EpochCommand(Read(begun.Epoch), incarnation);
+            case { Type: Command.Types.CommandType.Release, Epoch: { } begun, Release: { } release }:
+                return Read(release, begun, (long)Math.Min(message.LeaderIndex, long.MaxValue));
             case { Type: Command.Types.CommandType.Dummy }:
                 return new DummyCommand();
             case { Type: Command.Types.CommandType.Put, Kv: { } pair }:
@@ -114,6 +120,33 @@ public static class CommandMessages
 
     private static BegunEpoch Of(SiteEpoch epoch, Incarnation incarnation) =>
         new() { Epoch = Of(epoch), HistoryId = Id(incarnation.History), Incarnation = (ulong)incarnation.Number };
+
+    private static Incarnation IncarnationOf(BegunEpoch begun) =>
+        new(Id(begun.HistoryId), (long)Math.Min(begun.Incarnation, long.MaxValue));
+
+    private static ReleaseStep Of(ReleaseCommand release) => new()
+    {
+        Before = release.Before,
+        Slot = release.Staging.Slot,
+        Since = release.Staging.Since,
+        Fork = release.Staging.Fork,
+        Retracts = release.Retracts,
+        Records = { release.Records.Select(static record => new ReleaseStep.Types.Record { Id = record.Id, Value = Bytes(record.Value) }) },
+        Operations = { release.Operations.Select(Operation) },
+    };
+
+    private static ReleaseCommand Read(ReleaseStep step, BegunEpoch begun, long revision)
+    {
+        if (step is not { Slot: >= 0 and < Staging.Stride / 2, Since: >= 0, Fork: >= 0 } || step.Records.Any(static one => one.Id < 0))
+            throw new InvalidDataException("a release of the leader site has a number that is out of range");
+        return new ReleaseCommand(IncarnationOf(begun), step.Before, revision, new Staging(step.Slot, step.Since, step.Fork))
+        {
+            Epoch = Read(begun.Epoch),
+            Retracts = step.Retracts,
+            Records = [.. step.Records.Select(static record => new HiddenRecord(record.Id, record.Value.Memory))],
+            Operations = Operations(step.Operations),
+        };
+    }
 
     private static TxnCommand Always(IEnumerable<TxnOp> operations) => new([], [.. operations], []);
 

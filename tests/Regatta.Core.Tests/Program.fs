@@ -22,6 +22,8 @@ let main argv =
               ValidationTests.tests
               CommandTests.tests
               EpochTests.tests
+              StagingTests.tests
+              ViewComparisonTests.tests
               ModelTests.tests
               Tier.medium StateGraphTests.tests ])
         argv

@@ -52,7 +52,8 @@ let private messages =
         "10 sequence repeated mvcc.v1.Command"
         "11 count bool"
         "100 epoch mvcc.v1.BegunEpoch"
-        "101 is_break bool" ]
+        "101 is_break bool"
+        "102 release mvcc.v1.ReleaseStep" ]
       "mvcc.v1.SiteEpoch", [ "1 number uint64"; "2 site bytes"; "3 by bytes" ]
       "mvcc.v1.BegunEpoch", [ "1 epoch mvcc.v1.SiteEpoch"; "2 history_id bytes"; "3 incarnation uint64" ]
       "mvcc.v1.CommandResult", [ "1 responses repeated mvcc.v1.ResponseOp"; "2 revision uint64" ]
@@ -284,7 +285,10 @@ let private messages =
         "6 admin bool"
         "7 follow bool"
         "8 forward bool"
-        "9 promote bool" ]
+        "9 promote bool"
+        "10 release bool"
+        "11 hotfix bool"
+        "12 reject bool" ]
       "regatta.v1ext.AccessChanged", [ "1 revision uint64" ]
       "regatta.v1ext.ListAccessRequest", []
       "regatta.v1ext.ListAccessResponse", [ "1 rules repeated regatta.v1ext.AccessRule"; "2 tokens repeated string" ]
@@ -333,7 +337,18 @@ let private messages =
         "22 schedules_backups bool"
         "23 backup_age_ms optional uint64"
         "24 certificate_expiry_ms optional int64"
-        "25 not_before regatta.v1ext.ClockReading" ]
+        "25 not_before regatta.v1ext.ClockReading"
+        "26 feedback repeated regatta.v1ext.TableFeedback" ]
+      "regatta.v1ext.TableFeedback",
+      [ "1 served regatta.v1ext.ServedRelease"
+        "2 accepted uint32"
+        "3 rejected uint32"
+        "4 rejection string"
+        "5 watchers regatta.v1ext.WatcherCounts"
+        "6 watchers_at_worst regatta.v1ext.WatcherCounts"
+        "7 is_partial bool" ]
+      "regatta.v1ext.ServedRelease", [ "1 table string"; "2 source string"; "3 release int64"; "4 hotfix int64" ]
+      "regatta.v1ext.WatcherCounts", [ "1 before uint32"; "2 gone uint32"; "3 joined uint32"; "4 gone_again uint32" ]
       "regatta.v1ext.ClockReading", [ "1 clock bytes"; "2 ms int64" ]
       "regatta.v1ext.HealthFinding",
       [ "1 kind regatta.v1ext.HealthFinding.Kind"
@@ -417,7 +432,8 @@ let private messages =
         "100 history_id bytes"
         "101 incarnation uint64"
         "102 behind_bytes uint64"
-        "103 compacted uint64" ]
+        "103 compacted uint64"
+        "104 staged bool" ]
       "replication.v1.ReplicateCommandsResponse", [ "1 commands repeated replication.v1.ReplicateCommand" ]
       "replication.v1.ReplicateCommand",
       [ "1 leader_index uint64"; "2 command mvcc.v1.Command"; "100 trace bytes"; "101 origin replication.v1.WriteOrigin" ]
@@ -599,7 +615,122 @@ let private messages =
         "11 lease_leases oneof reply etcdserverpb.LeaseLeasesResponse"
         "12 error oneof reply regatta.v1ext.EtcdError"
         "13 more_ttls repeated int64" ]
-      "regatta.v1ext.EtcdError", [ "1 code int32"; "2 message string"; "3 kind int32"; "4 reason string" ] ]
+      "regatta.v1ext.EtcdError", [ "1 code int32"; "2 message string"; "3 kind int32"; "4 reason string" ]
+      "regatta.v1ext.ReleasePlan",
+      [ "1 rings repeated regatta.v1ext.RingPlan"
+        "2 checks repeated regatta.v1ext.ReleaseCheck"
+        "3 thresholds regatta.v1ext.ReleaseThresholds"
+        "4 guards regatta.v1ext.ReleaseGuards"
+        "5 hotfix_keys repeated bytes" ]
+      "regatta.v1ext.RingPlan", [ "1 name string"; "2 sites repeated string"; "3 bake_ms uint64"; "4 approve bool"; "5 line uint32" ]
+      "regatta.v1ext.ReleaseCheck", [ "1 http oneof source string"; "2 prometheus oneof source string"; "3 query string"; "4 line uint32" ]
+      "regatta.v1ext.ReleaseThresholds",
+      [ "1 min_sites_percent optional uint32"
+        "2 max_rejections uint32"
+        "3 max_lost_watchers_percent optional uint32"
+        "4 line uint32" ]
+      "regatta.v1ext.ReleaseGuards",
+      [ "1 max_growth_percent optional uint32"
+        "2 max_deleted_percent optional uint32"
+        "3 schemas repeated regatta.v1ext.ValueSchema"
+        "4 line uint32" ]
+      "regatta.v1ext.ValueSchema", [ "1 prefix bytes"; "2 schema string"; "3 line uint32" ]
+      "regatta.v1ext.InitReleasesRequest", [ "1 table string"; "2 plan regatta.v1ext.ReleasePlan" ]
+      "regatta.v1ext.RemoveReleasesRequest", [ "1 table string"; "2 discard_draft bool" ]
+      "regatta.v1ext.RemoveReleasesResponse", []
+      "regatta.v1ext.ReleaseDiffRequest",
+      [ "1 table string"
+        "2 release oneof subject int64"
+        "3 rollback_to oneof subject int64"
+        "4 after_key bytes"
+        "5 limit uint32" ]
+      "regatta.v1ext.ReleaseDiff",
+      [ "1 changes repeated regatta.v1ext.ValueChange"
+        "2 more bool"
+        "3 counts regatta.v1ext.ChangeCounts"
+        "4 draft_revision int64"
+        "5 violations repeated string" ]
+      "regatta.v1ext.ValueChange", [ "1 key bytes"; "2 before optional bytes"; "3 after optional bytes" ]
+      "regatta.v1ext.ChangeCounts", [ "1 added int32"; "2 changed int32"; "3 deleted int32" ]
+      "regatta.v1ext.StartReleaseRequest", [ "1 table string"; "2 draft_revision int64"; "3 override_guards bool" ]
+      "regatta.v1ext.RollbackRequest", [ "1 table string"; "2 to int64" ]
+      "regatta.v1ext.ReleaseStepRequest", [ "1 table string"; "2 release int64"; "3 ring string" ]
+      "regatta.v1ext.HotfixRequest", [ "1 table string"; "2 keys repeated regatta.v1ext.Hotfix" ]
+      "regatta.v1ext.Hotfix", [ "1 key bytes"; "2 value optional bytes"; "3 id int64"; "4 draft_revision int64"; "5 missed_draft bool" ]
+      "regatta.v1ext.ReleaseStatusRequest", [ "1 table string" ]
+      "regatta.v1ext.AcknowledgeRequest",
+      [ "1 table string"; "2 revision int64"; "3 application string"; "4 rejected bool"; "5 reason string" ]
+      "regatta.v1ext.AcknowledgeResponse", [ "1 release int64" ]
+      "regatta.v1ext.ReleaseStatus",
+      [ "1 table string"
+        "2 plan regatta.v1ext.ReleasePlan"
+        "3 phase regatta.v1ext.ReleasePhase"
+        "4 stable int64"
+        "5 release int64"
+        "6 ring string"
+        "7 judgement regatta.v1ext.Judgement"
+        "8 rings repeated regatta.v1ext.RingStatus"
+        "9 releases repeated regatta.v1ext.Release"
+        "10 hotfixes repeated regatta.v1ext.Hotfix"
+        "11 log repeated regatta.v1ext.ReleaseEvent"
+        "12 revision int64" ]
+      "regatta.v1ext.RingStatus", [ "1 name string"; "2 release int64"; "3 sites repeated regatta.v1ext.RingSite" ]
+      "regatta.v1ext.RingSite", [ "1 name string"; "2 release int64"; "3 is_current bool"; "4 is_silent bool" ]
+      "regatta.v1ext.Judgement",
+      [ "1 verdict regatta.v1ext.ReleaseVerdict"; "2 since_ms int64"; "3 evidence repeated regatta.v1ext.Evidence" ]
+      "regatta.v1ext.Evidence",
+      [ "1 kind regatta.v1ext.Evidence.Kind"; "2 ring string"; "3 verdict regatta.v1ext.ReleaseVerdict"; "4 detail string" ]
+      "regatta.v1ext.Release",
+      [ "1 id int64"
+        "2 state regatta.v1ext.Release.State"
+        "3 author string"
+        "4 message string"
+        "5 started_ms int64"
+        "6 counts regatta.v1ext.ChangeCounts"
+        "7 draft_revision int64"
+        "8 rollback_to int64"
+        "9 overridden repeated string" ]
+      "regatta.v1ext.ReleaseEvent",
+      [ "1 kind regatta.v1ext.ReleaseEvent.Kind"
+        "2 time_ms int64"
+        "3 release int64"
+        "4 ring string"
+        "5 author optional string"
+        "6 message string" ]
+      "regatta.peer.Decision",
+      [ "1 table string"
+        "2 mark int64"
+        "3 planned int64"
+        "4 history_break int64"
+        "5 plan regatta.v1ext.ReleasePlan"
+        "6 rings repeated regatta.peer.RingTarget"
+        "7 phase regatta.v1ext.ReleasePhase"
+        "8 stable int64"
+        "9 release int64"
+        "10 ring string"
+        "11 judgement regatta.v1ext.Judgement"
+        "12 releases repeated regatta.v1ext.Release"
+        "13 hotfixes repeated regatta.v1ext.Hotfix"
+        "14 log repeated regatta.v1ext.ReleaseEvent"
+        "15 aborted repeated int64"
+        "16 epoch int64" ]
+      "regatta.peer.RingTarget", [ "1 name string"; "2 slot int32"; "3 release int64" ]
+      "regatta.peer.RingState",
+      [ "1 mark int64"
+        "2 release regatta.v1ext.Release"
+        "3 aborted repeated int64"
+        "4 hotfixes repeated regatta.v1ext.Hotfix"
+        "5 since int64" ]
+      "regatta.peer.ReleaseChanges", [ "1 changes repeated regatta.v1ext.ValueChange" ]
+      "mvcc.v1.ReleaseStep",
+      [ "1 before int64"
+        "2 slot int32"
+        "3 since int64"
+        "4 fork int64"
+        "5 retracts bool"
+        "6 records repeated mvcc.v1.ReleaseStep.Record"
+        "7 operations repeated mvcc.v1.RequestOp" ]
+      "mvcc.v1.ReleaseStep.Record", [ "1 id int64"; "2 value bytes" ] ]
 
 let private enums =
     [ "regatta.v1.WatchEvent.Type", [ "0 PUT"; "1 DELETE" ]
@@ -632,10 +763,12 @@ let private enums =
         "13 LOST_WRITES"
         "100 UNCHECKED"
         "101 NO_REPORT"
-        "102 NOT_PERMITTED" ]
+        "102 NOT_PERMITTED"
+        "14 RELEASE_STUCK" ]
       "mvcc.v1.Compare.CompareResult", [ "0 EQUAL"; "1 GREATER"; "2 LESS"; "3 NOT_EQUAL" ]
       "mvcc.v1.Compare.CompareTarget", [ "0 VALUE"; "100 VERSION"; "101 CREATE"; "102 MOD" ]
-      "mvcc.v1.Command.CommandType", [ "0 PUT"; "1 DELETE"; "2 DUMMY"; "3 PUT_BATCH"; "4 DELETE_BATCH"; "5 TXN"; "6 SEQUENCE" ]
+      "mvcc.v1.Command.CommandType",
+      [ "0 PUT"; "1 DELETE"; "2 DUMMY"; "3 PUT_BATCH"; "4 DELETE_BATCH"; "5 TXN"; "6 SEQUENCE"; "100 RELEASE" ]
       "regatta.v1.Consistency", [ "0 LOCAL"; "1 SITE"; "2 GLOBAL" ]
       "replication.v1.Table.Type", [ "0 REPLICATED"; "1 LOCAL" ]
       "replication.v1.ReplicateError", [ "0 USE_SNAPSHOT"; "1 LEADER_BEHIND"; "100 DIVERGED" ]
@@ -646,7 +779,28 @@ let private enums =
       "etcdserverpb.Compare.CompareResult", [ "0 EQUAL"; "1 GREATER"; "2 LESS"; "3 NOT_EQUAL" ]
       "etcdserverpb.Compare.CompareTarget", [ "0 VERSION"; "1 CREATE"; "2 MOD"; "3 VALUE"; "4 LEASE" ]
       "etcdserverpb.WatchCreateRequest.FilterType", [ "0 NOPUT"; "1 NODELETE" ]
-      "etcdserverpb.AlarmRequest.AlarmAction", [ "0 GET"; "1 ACTIVATE"; "2 DEACTIVATE" ] ]
+      "etcdserverpb.AlarmRequest.AlarmAction", [ "0 GET"; "1 ACTIVATE"; "2 DEACTIVATE" ]
+      "regatta.v1ext.ReleasePhase",
+      [ "0 RELEASE_PHASE_IDLE"
+        "1 RELEASE_PHASE_BAKING"
+        "2 RELEASE_PHASE_AWAITING_APPROVAL"
+        "3 RELEASE_PHASE_PAUSED"
+        "4 RELEASE_PHASE_INTERRUPTED"
+        "5 RELEASE_PHASE_REMOVING" ]
+      "regatta.v1ext.ReleaseVerdict", [ "0 RELEASE_VERDICT_UNKNOWN"; "1 RELEASE_VERDICT_PASS"; "2 RELEASE_VERDICT_FAIL" ]
+      "regatta.v1ext.Evidence.Kind", [ "0 SITES"; "1 APPLICATIONS"; "2 WATCHERS"; "3 CHECK" ]
+      "regatta.v1ext.Release.State", [ "0 IN_PROGRESS"; "1 COMPLETED"; "2 ABORTED" ]
+      "regatta.v1ext.ReleaseEvent.Kind",
+      [ "0 PLANNED"
+        "1 STARTED"
+        "2 PASSED"
+        "3 PROMOTED"
+        "4 COMPLETED"
+        "5 PAUSED"
+        "6 RESUMED"
+        "7 ABORTED"
+        "8 HOTFIXED"
+        "9 INTERRUPTED" ] ]
 
 let private services =
     [ "regatta.v1.KV",
@@ -755,7 +909,20 @@ let private services =
         "Leader(v3electionpb.LeaderRequest) -> v3electionpb.LeaderResponse"
         "Observe(v3electionpb.LeaderRequest) -> stream v3electionpb.LeaderResponse"
         "Resign(v3electionpb.ResignRequest) -> v3electionpb.ResignResponse" ]
-      "regatta.v1ext.Etcd", [ "Call(regatta.v1ext.EtcdCall) -> regatta.v1ext.EtcdReply" ] ]
+      "regatta.v1ext.Etcd", [ "Call(regatta.v1ext.EtcdCall) -> regatta.v1ext.EtcdReply" ]
+      "regatta.v1ext.Releases",
+      [ "Init(regatta.v1ext.InitReleasesRequest) -> regatta.v1ext.ReleaseStatus"
+        "Remove(regatta.v1ext.RemoveReleasesRequest) -> regatta.v1ext.RemoveReleasesResponse"
+        "Diff(regatta.v1ext.ReleaseDiffRequest) -> regatta.v1ext.ReleaseDiff"
+        "Start(regatta.v1ext.StartReleaseRequest) -> regatta.v1ext.ReleaseStatus"
+        "Rollback(regatta.v1ext.RollbackRequest) -> regatta.v1ext.ReleaseStatus"
+        "Promote(regatta.v1ext.ReleaseStepRequest) -> regatta.v1ext.ReleaseStatus"
+        "Pause(regatta.v1ext.ReleaseStepRequest) -> regatta.v1ext.ReleaseStatus"
+        "Resume(regatta.v1ext.ReleaseStepRequest) -> regatta.v1ext.ReleaseStatus"
+        "Abort(regatta.v1ext.ReleaseStepRequest) -> regatta.v1ext.ReleaseStatus"
+        "Hotfix(regatta.v1ext.HotfixRequest) -> regatta.v1ext.ReleaseStatus"
+        "Status(regatta.v1ext.ReleaseStatusRequest) -> regatta.v1ext.ReleaseStatus"
+        "Acknowledge(regatta.v1ext.AcknowledgeRequest) -> regatta.v1ext.AcknowledgeResponse" ] ]
 
 /// The compiled files, each after those that it imports.
 let files =
@@ -765,6 +932,8 @@ let files =
       Regatta.Protocol.Etcd.EtcdElectionReflection.Descriptor
       Regatta.Protocol.Mvcc.MvccReflection.Descriptor
       Regatta.Protocol.V1.RegattaReflection.Descriptor
+      Regatta.Protocol.V1Ext.ReleaseReflection.Descriptor
+      Regatta.Protocol.Peer.ReleaseRecordsReflection.Descriptor
       Regatta.Protocol.V1Ext.RegattaExtReflection.Descriptor
       Regatta.Protocol.Replication.ReplicationReflection.Descriptor
       Regatta.Protocol.Maintenance.MaintenanceReflection.Descriptor ]
@@ -880,6 +1049,8 @@ let tests =
                     "etcd_election.proto", "v3electionpb"
                     "mvcc.proto", "mvcc.v1"
                     "regatta.proto", "regatta.v1"
+                    "release.proto", "regatta.v1ext"
+                    "release_records.proto", "regatta.peer"
                     "regatta_ext.proto", "regatta.v1ext"
                     "replication.proto", "replication.v1"
                     "maintenance.proto", "maintenance.v1" ]

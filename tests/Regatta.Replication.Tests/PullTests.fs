@@ -88,7 +88,20 @@ let private windows =
 
     let size = EntryWriter.Measure(batch 0L)
 
-    [ testCase "commands that arrive while a batch is proposed are in the next one" (fun () ->
+    [ testCase "a waiting release is proposed only together with its retraction, even if the window is full" (fun () ->
+          let group, _, add, window = windowOf 1L
+
+          let release before =
+              let command: TableCommand = ReleaseCommand(incarnation, before, before + 64L, Staging())
+              window.AddAsync(ReplicatedBatch(incarnation, before, ImmutableArray.Create command), CancellationToken.None)
+
+          Expect.all [ add 0L; release 1L ] _.IsCompletedSuccessfully "there is room"
+          Expect.isGreaterThan (window.HoldBelow 129L) 0L "held bytes"
+          group.Apply 0
+          Expect.equal (proposed group) [ 0L, 1 ] "before the retraction"
+          Expect.isTrue (release 65L).IsCompletedSuccessfully "the retraction does not wait"
+          Expect.equal (proposed group) [ 0L, 1; 1L, 2 ] "after it")
+      testCase "commands that arrive while a batch is proposed are in the next one" (fun () ->
           let group, _, add, window = windowOf 1_000_000L
           let adding = [ for before in 0L .. 3L -> add before ]
           Expect.all adding _.IsCompletedSuccessfully "there is room"
@@ -212,6 +225,37 @@ let private needing (stage: unit -> Task<InstallCommand>) check =
     group.FailAll()
     Expect.isTrue running.IsCompletedSuccessfully "it stops"
 
+/// A follower that needs a snapshot of a ring. The leader site's streams report these compacted revisions, and each snapshot is as old as
+/// it may be. Returns the revisions of the proposed snapshots.
+let private snapshotsOfRing (compacted: int64 list) (olderNode: string | null) =
+    let context, group = SimulationContext(1, false), ScriptedGroup incarnation
+    let stream revision = [ PulledItem(FeedItem.UseSnapshot(), 999L, Nullable incarnation, Compacted = revision, IsStaged = true) ]
+    let leader = ScriptedLeader(List.map stream compacted)
+
+    let states =
+        { new ISnapshotSource with
+            member _.StageAsync(_, _, _, least, _) = Task.FromResult(InstallCommand(incarnation, least, ChainHash(), UInt128.Zero)) }
+
+    let findOlder (command: TableCommand) _ = Task.FromResult<string | null>(if command :? ReleaseCommand then olderNode else null)
+    let options, random, time, log = PullOptions(), context.Random, context.Time, NullLogger.Instance
+
+    let puller =
+        TablePuller(group, "t", incarnation, true, leader, options, random, time, log, states, FindOlderAsync = Func<_, _, _> findOlder)
+
+    use stop = new CancellationTokenSource()
+    puller.RunAsync stop.Token |> ignore
+    context.Time.Advance(TimeSpan.FromSeconds 1.)
+    stop.Cancel()
+    group.FailAll()
+    [ for command in group.Proposed -> (command :?> InstallCommand).Revision ]
+
+let private rings =
+    [ testCase "a snapshot is fetched again if a release was aborted during the transfer" (fun () ->
+          Expect.equal (snapshotsOfRing [ 66L ] null) [ 66L ] "without an abort"
+          Expect.equal (snapshotsOfRing [ 66L; 194L ] null) [ 194L ] "with one")
+      testCase "no snapshot is installed while a node of the site is too old for releases" (fun () ->
+          Expect.isEmpty (snapshotsOfRing [ 66L ] "node 2 is older") "proposed") ]
+
 let private installations =
     [ testCase
           "an installation that the group refuses does not count as done: the puller reports the reason, and waits before the next try"
@@ -248,6 +292,7 @@ let tests =
         "pulling"
         [ testList "waits" waits
           testList "history" histories
+          testList "rings" rings
           testList "window" windows
           testList "incarnations" incarnations
           testList "snapshots" installations ]

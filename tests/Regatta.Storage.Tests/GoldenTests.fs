@@ -131,6 +131,39 @@ let tests =
                   Expect.equal (found, found.Epoch) (state, state.Epoch) name
                   refusesEveryFlip bytes (decode >> fst))
 
+          testCase "the applied state of a ring" (fun () ->
+              let ring =
+                  AppliedState(
+                      1L,
+                      2L,
+                      3L,
+                      state.Incarnation,
+                      state.Chain,
+                      Epoch = epoch,
+                      Compacted = 4L,
+                      Break = HistoryBreak(7L, 6L, 5L),
+                      Staging = Staging(31, 8L, 9L)
+                  )
+
+              let encode hasHistory = AppliedRecord.Encode(Span(Array.zeroCreate AppliedRecord.MaxBytes), &ring, hasHistory).ToArray()
+              let decode (bytes: byte array) : bool * AppliedState = AppliedRecord.TryDecode(ReadOnlySpan bytes)
+              let fields (state: AppliedState) = state, state.Epoch, state.Compacted, state.Break, state.Staging
+              golden "applied-staging" (encode true)
+              Expect.equal (ofGolden "applied-staging" |> decode |> snd |> fields) (fields ring) "the state"
+              refusesEveryFlip (encode true) (decode >> fst)
+
+              for hasHistory in [ false; true ] do
+                  Expect.equal (AppliedRecord.HasHistory(ReadOnlySpan(encode hasHistory))) hasHistory "keeps earlier versions")
+
+          testCase "a hidden record" (fun () ->
+              let bytes = MetaRecord.EncodeHidden(258L, ReadOnlySpan value)
+              let decode id (bytes: byte array) = MetaRecord.DecodeHidden(id, ReadOnlySpan bytes, "").ToArray()
+              let decodes id bytes = throwsCorruption (fun () -> decode id bytes |> ignore)
+              golden "hidden" (Array.append (MetaRecord.HiddenKey 258L) bytes)
+              Expect.equal (decode 258L bytes) value "the value"
+              refusesEveryFlip bytes (decodes 258L)
+              Expect.isFalse (decodes 259L bytes) "a record under another id")
+
           testCase "a changelog key, in numeric order" (fun () ->
               golden "changelog-key" changelogKey
 

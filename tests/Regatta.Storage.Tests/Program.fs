@@ -14,6 +14,7 @@ let private all =
           GoldenTests.tests
           ChangelogTests.tests
           PastTests.tests
+          StagingTests.tests
           KeyHistoryTests.tests
           Tier.medium EtcdModelTests.tests
           ConcurrencyTests.tests

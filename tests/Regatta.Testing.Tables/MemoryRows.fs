@@ -98,7 +98,8 @@ type internal MemoryCursor(rows: Row array, range: KeyRange, handles: Handles) =
 
 /// The rows of one moment; `current` is asked at each call, so that the same type serves the writer's view of the newest state.
 [<Sealed>]
-type internal MemoryView(current: unit -> Row array, revision: unit -> int64, handles: Handles, owned: bool) =
+type internal MemoryView(current: unit -> Row array, revision: unit -> int64, hidden: Map<int64, byte array>, handles: Handles, owned: bool)
+    =
     let mutable disposed = false
 
     do if owned then handles.Take()
@@ -134,6 +135,10 @@ type internal MemoryView(current: unit -> Row array, revision: unit -> int64, ha
                 header <- RecordHeader()
                 value <- ReadOnlyMemory.Empty
                 false
+
+        member _.GetHidden id =
+            if not owned then invalidOp "the writer's view has no hidden records"
+            ReadOnlyMemory(hidden |> Map.tryFind id |> Option.defaultValue [||])
 
         member _.Scan range = new MemoryCursor(rows (), range, handles)
 

@@ -11,6 +11,7 @@ type MemoryState =
     internal
         { Rows: Row array
           Changes: Map<struct (int64 * int), byte array>
+          Hidden: Map<int64, byte array>
           Applied: AppliedState }
 
 [<NoComparison>]
@@ -19,6 +20,7 @@ type private Write =
     | DeleteRow of byte array
     | DeleteRows of first: byte array * last: byte array
     | AppendChange of struct (int64 * int) * byte array
+    | SetHidden of id: int64 * byte array
 
 [<Sealed>]
 type private MemoryBatch(handles: Handles) =
@@ -37,6 +39,7 @@ type private MemoryBatch(handles: Handles) =
         member _.Put(key, header, value) = add (PutRow { Key = key.ToArray(); Header = header; Value = value.ToArray() })
         member _.Delete key = add (DeleteRow(key.ToArray()))
         member _.DeleteRange(first, last) = add (DeleteRows(first.ToArray(), last.ToArray()))
+        member _.SetHidden(id, value) = add (SetHidden(id, value.ToArray()))
         member _.AppendChange(revision, part, record) = add (AppendChange(struct (revision, part), record.ToArray()))
 
         member _.Dispose() =
@@ -53,9 +56,11 @@ type MemoryTableStore(incarnation: Incarnation) =
     let mutable state =
         { Rows = [||]
           Changes = Map.empty
+          Hidden = Map.empty
           Applied = AppliedState(0L, 0L, 0L, incarnation, ChainHash()) }
 
-    let latest = lazy (new MemoryView((fun () -> state.Rows), (fun () -> state.Applied.Revision), handles, false) :> ITableView)
+    let latest =
+        lazy (new MemoryView((fun () -> state.Rows), (fun () -> state.Applied.Revision), Map.empty, handles, false) :> ITableView)
 
     let write (rows: ResizeArray<Row>) changes write =
         match write with
@@ -63,6 +68,7 @@ type MemoryTableStore(incarnation: Incarnation) =
             if Map.containsKey position changes then invalidOp $"revision and part {position} are in the changelog already"
 
             Map.add position record changes
+        | SetHidden _ -> changes
         | PutRow row ->
             let position = Rows.lowerBound rows (ReadOnlySpan row.Key)
 
@@ -86,6 +92,31 @@ type MemoryTableStore(incarnation: Incarnation) =
             rows.RemoveAll within |> ignore
             changes
 
+    let writeHidden hidden write =
+        match write with
+        | SetHidden(id, value) -> Map.add id value hidden
+        | _ -> hidden
+
+    let moved (applied: AppliedState) index term owner =
+        AppliedState(
+            index,
+            term,
+            applied.Revision,
+            owner,
+            applied.Chain,
+            Epoch = applied.Epoch,
+            Compacted = applied.Compacted,
+            Break = applied.Break,
+            Staging = applied.Staging
+        )
+
+    /// The changelog from a revision and part on.
+    let changesFrom (struct (first: int64, firstPart: int)) =
+        let keep (struct (revision, part) as at) record later =
+            if revision > first || (revision = first && part >= firstPart) then (at, record) :: later else later
+
+        Map.foldBack keep state.Changes []
+
     /// All of the store as it stands; setting it is what a crash or a restore does.
     member _.State
         with get () = state
@@ -93,12 +124,13 @@ type MemoryTableStore(incarnation: Incarnation) =
 
     /// Replaces the state with a snapshot of another site, like an installation in the log. It has no changelog.
     member _.Install(other: MemoryState, index, term) =
-        let applied = other.Applied
-
         state <-
             { other with
                 Changes = Map.empty
-                Applied = AppliedState(index, term, applied.Revision, applied.Incarnation, applied.Chain, Epoch = applied.Epoch) }
+                Applied = moved other.Applied index term other.Applied.Incarnation }
+
+    /// Starts from a copy of another table's files, including its changelog.
+    member _.CopyFrom(other: MemoryState) = state <- { other with Applied = moved other.Applied 1L 1L incarnation }
 
     /// Views, cursors and batches that are not disposed yet.
     member _.OpenHandles = handles.Open
@@ -129,12 +161,20 @@ type MemoryTableStore(incarnation: Incarnation) =
 
                 let rows = ResizeArray state.Rows
                 let changes = batch.Writes |> Seq.fold (write rows) state.Changes
-                state <- { Rows = rows.ToArray(); Changes = changes; Applied = next }
+
+                state <-
+                    { Rows = rows.ToArray()
+                      Changes = changes
+                      Hidden = Seq.fold writeHidden state.Hidden batch.Writes
+                      Applied = next }
             | other -> invalidArg (nameof batch) $"a {other.GetType().Name} is not a batch of this store"
 
     interface ITableReader with
         member _.Revision = state.Applied.Revision
         member _.Epoch = state.Applied.Epoch
+        member _.Compacted = state.Applied.Compacted
+        member _.Break = state.Applied.Break
+        member _.Staging = state.Applied.Staging
 
         member _.Get(key, withValue) =
             let read = state
@@ -147,7 +187,7 @@ type MemoryTableStore(incarnation: Incarnation) =
 
         member _.OpenView() =
             let seen = state
-            new MemoryView((fun () -> seen.Rows), (fun () -> seen.Applied.Revision), handles, true)
+            new MemoryView((fun () -> seen.Rows), (fun () -> seen.Applied.Revision), seen.Hidden, handles, true)
 
         member _.ReadChain revision =
             let seen = state
@@ -156,9 +196,13 @@ type MemoryTableStore(incarnation: Incarnation) =
                 raise (ArgumentOutOfRangeException(nameof revision, revision, $"the store is at {seen.Applied.Revision}"))
 
             let chain =
-                if revision = 0L then ChainHash()
-                elif revision = seen.Applied.Revision then seen.Applied.Chain
-                else ChangeCodec.ReadChain(ReadOnlyMemory seen.Changes[struct (revision, 0)])
+                if revision = 0L then
+                    ChainHash()
+                elif revision = seen.Applied.Revision then
+                    seen.Applied.Chain
+                // As in the real store, a skipped revision has the hash of the next one.
+                else
+                    ChangeCodec.ReadChain(ReadOnlyMemory(snd (List.head (changesFrom (struct (revision, 0))))))
 
             ChainRead(true, chain, min 1L seen.Applied.Revision)
 
@@ -168,15 +212,12 @@ type MemoryTableStore(incarnation: Incarnation) =
             let next = ref (struct (from, 0))
 
             { new IChangeReader with
-                member _.BytesLeft =
-                    state.Changes |> Map.toSeq |> Seq.sumBy (fun (at, record) -> if at >= next.Value then int64 record.Length else 0L)
+                member _.BytesLeft = changesFrom next.Value |> List.sumBy (fun (_, record) -> int64 record.Length)
 
                 member _.Read maxBytes =
                     let records =
-                        state.Changes
-                        |> Map.toSeq
-                        |> Seq.filter (fun (struct (_, part) as at, record) ->
-                            at >= next.Value && ChangeCodec.IsWanted(part, ReadOnlySpan record, parts))
+                        changesFrom next.Value
+                        |> Seq.filter (fun (struct (_, part), record) -> ChangeCodec.IsWanted(part, ReadOnlySpan record, parts))
                         |> Seq.map (fun (struct (revision, part), record) -> StoredChange(revision, part, ReadOnlyMemory record))
                         |> Seq.scan (fun (bytes, _) record -> bytes + record.Record.Length, ValueSome record) (0, ValueNone)
                         |> Seq.choose (fun (bytes, record) ->

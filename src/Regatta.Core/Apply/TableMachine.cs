@@ -70,6 +70,7 @@ public sealed class TableMachine(ITableStore store, int pageBytes, Guid site)
                 Epoch = _step.Epoch,
                 Compacted = _step.Compacted,
                 Break = _step.Break,
+                Staging = _step.Staging,
             };
             store.Write(batch, next);
             _last = next;

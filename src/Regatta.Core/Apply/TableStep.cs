@@ -13,7 +13,7 @@ namespace Regatta.Core.Apply;
 /// (exceptions: see <c>TableCommand</c>). Results are only created if a caller waits for them, and never influence the state.
 /// </summary>
 /// <param name="site">Id of this node's site. Client writes are rejected unless this site is the leader site.</param>
-internal sealed class TableStep(StepView view, int pageBytes, Guid site)
+internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
 {
     /// <summary>Up to this many keys of a range are deleted individually, because every range tombstone slows the store down.</summary>
     private const int FewKeys = 1000;
@@ -53,7 +53,9 @@ internal sealed class TableStep(StepView view, int pageBytes, Guid site)
     /// <summary>Index and Raft term of the entry that is being applied.</summary>
     public (long Index, long Term) Entry { private get; set; }
 
-    private bool AcceptsWrites => Epoch.Number == 0 || Epoch.Site == site;
+    private bool Leads => Epoch.Number == 0 || Epoch.Site == site;
+
+    private bool AcceptsWrites => Leads && !Staging.IsStaged;
 
     private ITableBatch Batch => _batch ?? throw new InvalidOperationException("No step is being applied.");
 
@@ -65,6 +67,7 @@ internal sealed class TableStep(StepView view, int pageBytes, Guid site)
         _keepsHistory = keepsHistory;
         Compacted = applied.Compacted;
         Break = applied.Break;
+        Staging = applied.Staging;
         _changes.BeginStep();
         _batch = batch;
         view.Begin(stored);
@@ -91,6 +94,7 @@ internal sealed class TableStep(StepView view, int pageBytes, Guid site)
         ReplicatedBatch batch => Apply(batch, wantResult),
         EpochCommand epoch => Begin(epoch, wantResult),
         BreakCommand jump => Begin(jump, wantResult),
+        ReleaseCommand release => Begin(release, wantResult),
         CompactCommand compact => Answer(Compact(compact), wantResult),
         GrantLeaseCommand grant => AcceptsWrites ? Answer(Grant(grant), wantResult) : NotLeading(wantResult),
         _ => AcceptsWrites ? Apply(command, wantResult) : NotLeading(wantResult),
@@ -112,6 +116,8 @@ internal sealed class TableStep(StepView view, int pageBytes, Guid site)
             return Apply(new PutFields(put.Key, put.Value, put.WantPrevious, put.Origin), wantResult);
         if (command is BreakCommand jump)
             return Write(jump);
+        if (command is ReleaseCommand release)
+            return Write(release);
         long before = Revision;
         BeginCommand();
         CommandResult? result = command switch
@@ -171,9 +177,9 @@ internal sealed class TableStep(StepView view, int pageBytes, Guid site)
     private ReplicatedResult? Begin(EpochCommand command, bool wantResult)
     {
         // Only the site that leads can hand over, and only once.
-        bool begins = command.Epoch > Epoch && command.Incarnation == _incarnation && (command.Epoch.IsForced || AcceptsWrites);
+        bool begins = command.Epoch > Epoch && command.Incarnation == _incarnation && (command.Epoch.IsForced || Leads);
         if (begins)
-            Apply(command, wantResult: false);
+            Apply(InSlot(command), wantResult: false);
         return wantResult ? new ReplicatedResult(Revision, begins) : null;
     }
 
@@ -188,9 +194,9 @@ internal sealed class TableStep(StepView view, int pageBytes, Guid site)
     private ReplicatedResult? Begin(BreakCommand command, bool wantResult)
     {
         bool begins = command.Revision > Revision && command.After == Break.Revision && command.Incarnation == _incarnation
-            && (AcceptsWrites || (command.Epoch > Epoch && command.Epoch.IsForced));
+            && (Leads || (command.Epoch > Epoch && command.Epoch.IsForced));
         if (begins)
-            Write(command);
+            Write(InSlot(command));
         return wantResult ? new ReplicatedResult(Revision, begins) : null;
     }
 

@@ -16,6 +16,7 @@ namespace Regatta.Core.Changes;
 ///   site epoch   4 as in Raft entries, alone in its revision
 ///   put          5 [lease] [its TTL in seconds], then as 1
 ///   break        6 [previous revision] [revision] [site epoch] [incarnation], alone in its revision
+///   release      7 see <see cref="ReleaseEncoding"/>, first in its revision
 /// </code>
 /// The parts from 1 up are of three kinds:
 /// <code>
@@ -41,6 +42,7 @@ public static class ChangeCodec
     internal const byte Epoch = 4;
     internal const byte LeasedPut = 5;
     internal const byte Break = 6;
+    internal const byte Release = 7;
 
     /// <summary>Reads part 0 of a revision.</summary>
     public static ChangeRecord Read(ReadOnlyMemory<byte> record)
@@ -53,9 +55,14 @@ public static class ChangeCodec
         return new ChangeRecord(chain, changes.DrainToImmutable());
     }
 
-    /// <summary>The history break in part 0 of a revision; null: it has other changes, which are not decoded.</summary>
-    public static Change.Break? ReadBreak(ReadOnlySpan<byte> record) =>
-        record.Length > HeaderBytes && record[HeaderBytes] == Break ? (Change.Break)Read(record.ToArray()).Changes[0] : null;
+    /// <summary>The revision before a history break or a release, from its part 0. Null for all others, which skip no revision.</summary>
+    public static long? ReadPrevious(ReadOnlySpan<byte> record)
+    {
+        const int LongestVarint = 10;
+        return record.Length > HeaderBytes && record[HeaderBytes..] is [Break or Release, .. var fields]
+            ? new ByteReader(fields[..Math.Min(fields.Length, LongestVarint)].ToArray(), "Changelog record").Natural()
+            : null;
+    }
 
     /// <summary>Whether a reader wants a record.</summary>
     public static bool IsWanted(int part, ReadOnlySpan<byte> record, ChangeParts parts) =>
@@ -128,6 +135,7 @@ public static class ChangeCodec
             Epoch => new Change.Epoch(CommandEncoding.ReadEpoch(ref reader), CommandEncoding.ReadIncarnation(ref reader)),
             Break => new Change.Break(
                 reader.Natural(), reader.Natural(), CommandEncoding.ReadEpoch(ref reader), CommandEncoding.ReadIncarnation(ref reader)),
+            Release => new Change.Release(ReleaseEncoding.Read(ref reader)),
             _ => throw reader.Corrupt($"unknown kind of change {kind}; a newer version may have written it"),
         };
     }

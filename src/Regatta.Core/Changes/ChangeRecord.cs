@@ -14,6 +14,7 @@ public sealed record ChangeRecord(ChainHash Chain, ImmutableArray<Change> Change
         [Change.Put { Lease: 0 } put] => new PutCommand(put.Key, put.Value, WantPrevious: false),
         [Change.Epoch epoch] => new EpochCommand(epoch.Begun, epoch.Incarnation),
         [Change.Break jump] => new BreakCommand(jump.Revision, jump.Begun, jump.Incarnation),
+        [Change.Release release, .. var changes] => release.Command with { Operations = [.. changes.Select(ToOperation)] },
         _ => new TxnCommand([], [.. Changes.Select(ToOperation)], []),
     };
 
@@ -69,6 +70,10 @@ public abstract record Change
     /// <summary>A history break, see <see cref="BreakCommand"/>. The only change of its revision.</summary>
     /// <param name="Previous">The revision of the record before this one.</param>
     public sealed record Break(long Previous, long Revision, SiteEpoch Begun, Incarnation Incarnation) : Change;
+
+    /// <summary>The first change of a <see cref="ReleaseCommand"/>. The changes to its keys follow.</summary>
+    /// <param name="Command">The command without its operations.</param>
+    public sealed record Release(ReleaseCommand Command) : Change;
 }
 
 /// <summary>

@@ -136,6 +136,13 @@ internal sealed class ChangeWriter
         _changes++;
     }
 
+    public void Release(ReleaseCommand command)
+    {
+        _record.Byte(ChangeCodec.Release);
+        ReleaseEncoding.Write(_record, command);
+        _changes++;
+    }
+
     /// <summary>Adds the record to the batch and returns the new chain hash.</summary>
     /// <param name="origin">Null: not known.</param>
     public ChainHash End(CommandOrigin? origin, ITableBatch batch, long revision)

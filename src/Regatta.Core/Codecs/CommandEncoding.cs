@@ -37,6 +37,7 @@ internal enum CommandKind : byte
     ExpireLease = 15,
 
     Break = 16,
+    Release = 17,
 }
 
 /// <summary>The type tag (first byte) of an encoded transaction operation. The numbers are stored on disk.</summary>
@@ -71,6 +72,7 @@ internal enum OperationKind : byte
 /// origin       14 as 7, then [trace, 16 bytes] [span, 8 bytes]
 /// expire lease 15 as 13, then [index of the Raft entry that granted the lease]
 /// break        16 [revision of the break before] [revision], then as 8
+/// release      17 see <see cref="ReleaseEncoding"/>, then [n] n x operation
 /// compare      [range] [operator] [target] [value] [number]
 /// operation    1 as put | 2 as delete range | 3 [flags: 1 keys only, 2 count only] [limit] [range]
 ///              4 [flags: 1 previous, 2 keeps the lease, 4 keeps the value] [key] [value] [lease] [its TTL] | 6 as txn
@@ -137,6 +139,11 @@ internal static class CommandEncoding
                 writer.Byte((byte)CommandKind.Break);
                 writer.Varint(checked((ulong)jump.After));
                 Write(writer, jump);
+                break;
+            case ReleaseCommand release:
+                writer.Byte((byte)CommandKind.Release);
+                ReleaseEncoding.Write(writer, release);
+                WriteOperations(writer, release.Operations);
                 break;
             case CompactCommand compact:
                 writer.Byte((byte)CommandKind.Compact);
@@ -245,7 +252,7 @@ internal static class CommandEncoding
     private static CommandKind Known(byte kind, in ByteReader reader) =>
         (CommandKind)kind is >= CommandKind.Put and <= CommandKind.Install or CommandKind.Epoch
             or (>= CommandKind.InstallOfEpoch and <= CommandKind.RevokeLease)
-            or CommandKind.ExpireLease or CommandKind.Break
+            or CommandKind.ExpireLease or CommandKind.Break or CommandKind.Release
         ? (CommandKind)kind
         : throw reader.Corrupt($"unknown kind of command {kind}; a newer version may have written it");
 
@@ -264,6 +271,7 @@ internal static class CommandEncoding
         CommandKind.InstallOfEpoch => ReadInstall(ref reader, ReadEpoch(ref reader)),
         CommandKind.Epoch => new EpochCommand(ReadEpoch(ref reader), ReadIncarnation(ref reader)),
         CommandKind.Break => ReadBreak(ref reader, after: reader.Natural()),
+        CommandKind.Release => ReleaseEncoding.Read(ref reader) with { Operations = ReadOperations(ref reader, isEtcd: false) },
         _ => new DummyCommand(),
     };
 

@@ -17,6 +17,7 @@ internal static class CommandSize
         EpochCommand epoch => 1L + CommandEncoding.SizeOf(epoch.Epoch) + CommandEncoding.SizeOf(epoch.Incarnation),
         BreakCommand jump => 1L + Sizes.Varint((ulong)jump.After) + Sizes.Varint((ulong)jump.Revision) + CommandEncoding.SizeOf(jump.Epoch)
             + CommandEncoding.SizeOf(jump.Incarnation),
+        ReleaseCommand release => 1L + ReleaseEncoding.SizeOf(release) + Operations(release.Operations),
         GrantLeaseCommand grant => 1L + Sizes.Signed(grant.Id) + Sizes.Varint((ulong)grant.Ttl),
         RevokeLeaseCommand revoke => 1L + Sizes.Signed(revoke.Id) + Sizes.Varint((ulong)revoke.Term)
             + (revoke.Granted == 0 ? 0 : Sizes.Varint((ulong)revoke.Granted)),

@@ -45,17 +45,23 @@ public ref struct EntryReader
     public long RevisionAfter(Incarnation incarnation, long revision)
     {
         while (TryRead(out TableCommand? command))
-        {
-            revision = command switch
-            {
-                ReplicatedBatch batch => batch.Follows(incarnation, revision) ? revision + batch.Commands.Length : revision,
-                InstallCommand install => install.Advances(incarnation, revision, default) ? install.Revision : revision,
-                CompactCommand or GrantLeaseCommand => revision,
-                _ => revision + 1,
-            };
-        }
-
+            revision = After(revision, command);
         return revision;
+
+        long After(long before, TableCommand next) => next switch
+        {
+            ReplicatedBatch batch => batch.Follows(incarnation, before) ? batch.Commands.Aggregate(before, AfterReplicated) : before,
+            InstallCommand install => install.Advances(incarnation, before, default) ? install.Revision : before,
+            CompactCommand or GrantLeaseCommand => before,
+            ReleaseCommand release => Math.Max(before, release.Revision),
+            BreakCommand jump => Math.Max(before, jump.Revision + Staging.Stride),
+            EpochCommand => before + Staging.Stride,
+            _ => before + 1,
+        };
+
+        // Must be exact, or the next batch would seem not to follow.
+        static long AfterReplicated(long before, TableCommand next) =>
+            (next as ReleaseCommand)?.Revision ?? (next as BreakCommand)?.Revision ?? before + 1;
     }
 
     /// <summary>The entry's installation; null: it is another kind of entry, which costs only a look at one byte.</summary>

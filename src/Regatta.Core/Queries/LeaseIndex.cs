@@ -20,6 +20,8 @@ internal sealed class LeaseIndex
         }
     }
 
+    public bool IsEmpty => _all.Count == 0;
+
     public bool Has(long id) => _all.ContainsKey(id);
 
     /// <summary>0: there is no such lease.</summary>

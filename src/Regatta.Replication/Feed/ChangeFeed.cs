@@ -55,9 +55,9 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
 
             if (read is ChangelogRead.Records { Items: var records })
             {
-                // Go Regatta knows no history breaks.
+                // Go Regatta knows neither history breaks nor releases.
                 if (position.Incarnation is null
-                    && records.Any(static record => record.Part == 0 && ChangeCodec.ReadBreak(record.Record.Span) is not null))
+                    && records.Any(static record => record.Part == 0 && ChangeCodec.ReadPrevious(record.Record.Span) is not null))
                 {
                     yield return new FeedItem.UseSnapshot { BytesBehind = source.BytesLeft };
                     yield break;

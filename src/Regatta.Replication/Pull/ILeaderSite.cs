@@ -43,6 +43,9 @@ public readonly record struct PulledItem(FeedItem Item, long LeaderSiteRevision,
 {
     /// <summary>See <see cref="CompactCommand"/>.</summary>
     public long Compacted { get; init; }
+
+    /// <summary>At the leader site, the table is a staged table or a ring.</summary>
+    public bool IsStaged { get; init; }
 }
 
 /// <summary>Why a request to the leader site failed.</summary>

@@ -8,6 +8,9 @@ public sealed record PullOptions
     /// </summary>
     public long WindowBytes { get; init; } = 1 << 20;
 
+    /// <summary>Bytes of a ring's commands that may wait for a retraction. A site that lags by more fetches a snapshot.</summary>
+    public long HeldBytes { get; init; } = 4 << 20;
+
     /// <summary>The first delay after a failure. Each further one is doubled, with up to half of it removed at random.</summary>
     public TimeSpan FirstWait { get; init; } = TimeSpan.FromMilliseconds(100);
 

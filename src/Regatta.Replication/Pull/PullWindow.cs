@@ -21,6 +21,7 @@ internal sealed class PullWindow(ITableGroup group, long mostBytes, Cancellation
     private readonly Lock _gate = new();
     private readonly List<ReplicatedBatch> _waiting = [];
     private long _waitingBytes;
+    private long _leastEnd;
     private TaskCompletionSource? _room;
     private bool _isProposing;
     private Task _proposing = Task.CompletedTask;
@@ -29,7 +30,22 @@ internal sealed class PullWindow(ITableGroup group, long mostBytes, Cancellation
     /// <summary>Why a batch was not applied; null while none has failed.</summary>
     public string? Failure => _failure;
 
-    /// <summary>Adds the next batch. Waits while too many bytes are pending.</summary>
+    // A ring has only these two commands.
+    private bool IsHeld => _waiting is [.., { Commands: [.., var last] }]
+        && ((last as ReleaseCommand)?.Revision ?? (last as BreakCommand)?.Revision) < _leastEnd;
+
+    /// <summary>For a ring: from now on, proposes no batch that ends below this revision.</summary>
+    /// <returns>The bytes that are held back.</returns>
+    public long HoldBelow(long revision)
+    {
+        lock (_gate)
+        {
+            _leastEnd = Math.Max(_leastEnd, revision);
+            return IsHeld ? _waitingBytes : 0;
+        }
+    }
+
+    /// <summary>Adds the next batch. Waits while too many bytes are pending, unless they are held back.</summary>
     /// <exception cref="OperationCanceledException">Cancelled, or a batch has failed.</exception>
     public async Task AddAsync(ReplicatedBatch batch, CancellationToken cancellationToken)
     {
@@ -43,7 +59,7 @@ internal sealed class PullWindow(ITableGroup group, long mostBytes, Cancellation
             _proposing = ProposeAsync();
     }
 
-    /// <summary>Completes when every batch has its outcome, or one has failed.</summary>
+    /// <summary>Completes when every batch has its outcome or is held back, or one has failed.</summary>
     public Task DrainAsync() => _proposing;
 
     /// <returns>Null: the batch fits. Otherwise completes when it is worth another try.</returns>
@@ -51,7 +67,7 @@ internal sealed class PullWindow(ITableGroup group, long mostBytes, Cancellation
     {
         lock (_gate)
         {
-            if (_failure is not null || _waiting.Count == 0 || _waitingBytes + bytes <= mostBytes)
+            if (_failure is not null || _waiting.Count == 0 || IsHeld || _waitingBytes + bytes <= mostBytes)
                 return null;
             _room ??= new TaskCompletionSource();
             return _room.Task;
@@ -96,12 +112,12 @@ internal sealed class PullWindow(ITableGroup group, long mostBytes, Cancellation
         }
     }
 
-    /// <summary>All waiting changes as one batch; null: there are none, or a batch has failed.</summary>
+    /// <summary>All waiting changes as one batch; null: there are none, they are held back, or a batch has failed.</summary>
     private ReplicatedBatch? Take()
     {
         lock (_gate)
         {
-            if (_failure is not null || _waiting.Count == 0)
+            if (_failure is not null || _waiting.Count == 0 || IsHeld)
             {
                 _isProposing = false;
                 return null;

@@ -32,9 +32,11 @@ internal sealed class PulledHistory(Incarnation incarnation, long revision, int 
             previous = item.Revision;
             if (item.Revision <= Revision)
                 continue;
-            if (item.Command is not BreakCommand jump)
+            if (item.Command is not (BreakCommand or ReleaseCommand))
                 Fill(commands, item.Revision - 1);
-            else if (jump.Revision != item.Revision || jump.Revision > HighestRevision)
+            else if (item.Command is ReleaseCommand release && (release.Before != Revision || release.Revision != item.Revision))
+                throw new InvalidDataException($"the leader site sent a release that does not follow revision {Revision}");
+            else if (item.Command is BreakCommand jump && (jump.Revision != item.Revision || jump.Revision > HighestRevision))
                 throw new InvalidDataException($"the leader site sent a history break to {jump.Revision} as revision {item.Revision}");
             commands.Add(item.Command);
             if (item.Trace is { } trace)

@@ -78,7 +78,7 @@ public sealed partial class TablePuller
             "fenced: this site has followed a leader site that runs Go Regatta, "
                 + $"but the one at this address does not (its history is {other.History:N})"),
         FeedItem.Diverged { Theirs: var same } when revision == 0 && same == incarnation =>
-            new Interruption(PullState.Snapshot, "the table was restored from a backup at the leader site; fetching a snapshot"),
+            new Interruption(PullState.Snapshot, "the table began as a copy, such as a backup or a ring; fetching a snapshot"),
         FeedItem.Diverged { Theirs: var theirs } => Difference(theirs, revision),
         _ when comparesHistory && item.Incarnation is null =>
             new Interruption(PullState.Fenced,

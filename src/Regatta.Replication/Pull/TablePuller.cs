@@ -124,7 +124,8 @@ public sealed partial class TablePuller(
         {
             await foreach (PulledItem item in site.PullAsync(name, Position(history.Revision), ending.Token).ConfigureAwait(false))
             {
-                if (FindInterruption(item, history.Revision) is { } interruption)
+                Interruption? overflow = HoldBack(window, item);
+                if ((FindInterruption(item, history.Revision) ?? overflow) is { } interruption)
                 {
                     bool givesUp = IsSurplus(interruption);
                     bool adopts = IsAdoptionOrdered(interruption, history.Revision) && !givesUp;
@@ -146,8 +147,9 @@ public sealed partial class TablePuller(
                     BreakCommand jump = new(item.LeaderSiteRevision, Epoch, incarnation);
                     if (HistoryBreak.MayPrecede(jump.Revision) || givesUp || adopts)
                         await ThrowIfOlderAsync(jump, cancellationToken).ConfigureAwait(false);
+                    await ThrowIfTooOldForReleasesAsync(item, cancellationToken).ConfigureAwait(false);
                     long least = await LeastRevisionAsync(history.Revision, givesUp, cancellationToken).ConfigureAwait(false);
-                    await InstallAsync(snapshots, least, adopts ? history.Revision : null, cancellationToken).ConfigureAwait(false);
+                    await InstallAsync(snapshots, item, least, adopts ? history.Revision : null, cancellationToken).ConfigureAwait(false);
                     ClearFork();
                     backoff.Reset();
                     return TimeSpan.Zero;
@@ -158,7 +160,8 @@ public sealed partial class TablePuller(
                 OnItem(item);
                 if (item.Item is FeedItem.Commands { Items: var commands } && history.Next(commands) is { } batch)
                 {
-                    TableCommand? newest = batch.Commands.FirstOrDefault(static command => command is BreakCommand)
+                    TableCommand? newest = batch.Commands.FirstOrDefault(static command => command is ReleaseCommand)
+                        ?? batch.Commands.FirstOrDefault(static command => command is BreakCommand)
                         ?? batch.Commands.FirstOrDefault(HasLease);
                     if (newest is not null)
                         await ThrowIfOlderAsync(newest, ending.Token).ConfigureAwait(false);
@@ -212,13 +215,17 @@ public sealed partial class TablePuller(
     }
 
     /// <summary>Installs a snapshot of the leader site.</summary>
+    /// <param name="heard">The leader site's last message.</param>
     /// <param name="least">Minimum revision of the snapshot.</param>
     /// <param name="adopts">The revision that the operator has agreed to replace; null: the table's history continues.</param>
-    private async Task InstallAsync(ISnapshotSource snapshots, long least, long? adopts, CancellationToken cancellationToken)
+    private async Task InstallAsync(
+        ISnapshotSource snapshots, PulledItem heard, long least, long? adopts, CancellationToken cancellationToken)
     {
         try
         {
-            InstallCommand install = await snapshots.StageAsync(group, name, incarnation, least, cancellationToken).ConfigureAwait(false);
+            InstallCommand install = await (heard.IsStaged
+                ? StageUnretractedAsync(snapshots, Math.Max(least, heard.Compacted), cancellationToken)
+                : snapshots.StageAsync(group, name, incarnation, least, cancellationToken)).ConfigureAwait(false);
             if (adopts is { } given && given != group.Reader.Revision)
                 throw new IOException($"it was to replace revision {given}, but the table has changed since");
             ProposalOutcome outcome = await group.ProposeAsync(install, cancellationToken).ConfigureAwait(false);

@@ -63,6 +63,9 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
     /// <summary>The revision of the table's latest history break; 0: none. No watch continues from before it.</summary>
     internal long Break => group.Reader.Break.Revision;
 
+    /// <inheritdoc cref="ITableReader.Retracted"/>
+    internal long Retracted => group.Reader.Retracted;
+
     internal IChangeReader Open(long from) => group.Reader.OpenChanges(from, ChangeParts.RemovedKeys);
 
     /// <summary>Whether the table's history contains a revision; null: it was compacted.</summary>
@@ -232,7 +235,8 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
         {
             foreach (StoredChange record in records)
             {
-                if (record.Revision > _next)
+                // A release skips revisions, too, but gives nothing up.
+                if (record.Revision > _next && record.Revision <= Break)
                     EndBefore(record.Revision);
                 if (_unproven.Count > 0 && _reading.IsComplete)
                     Prove(record);

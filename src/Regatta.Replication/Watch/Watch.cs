@@ -136,6 +136,8 @@ public sealed class Watch
         WatchItem? item = _rest ?? NextEvents();
         if (item is not WatchItem.Events all)
             return item;
+        if (_table.Retracted is var retracted && all.Items[0].Revision < retracted)
+            return Ended(new WatchEnd.Compacted(retracted));
         if (all.Items[0].Revision > until)
         {
             _rest = all;
@@ -408,7 +410,7 @@ public sealed class Watch
     {
         lock (_gate)
         {
-            bool continues = _next == record.Revision && new RevisionEvents(_before).Continues(record);
+            bool continues = _next <= record.Revision && new RevisionEvents(_before).Continues(record);
             _isProven |= continues;
             return continues;
         }

@@ -67,6 +67,9 @@ public abstract record WatchEnd
     /// <summary>The client resumed from a history that this table does not have: the hash that it sent differs from the table's.</summary>
     public sealed record OtherHistory : WatchEnd;
 
+    /// <summary>The watch comes from another ring of a staged table than the one that this node serves.</summary>
+    public sealed record OtherRing : WatchEnd;
+
     /// <summary>The table could not be read.</summary>
     public sealed record Failed(Exception Cause) : WatchEnd;
 }

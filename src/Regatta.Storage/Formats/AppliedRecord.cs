@@ -29,27 +29,31 @@ namespace Regatta.Storage.Formats;
 /// Format 3, for a table that keeps earlier versions of its keys, also adds the compacted revision: 105 i64.
 /// Format 4, for a table with a history break, also adds: 113 i64 revision, 121 i64 previous, 129 i64 earlier, 137 u8 whether it keeps
 /// earlier versions of its keys.
+/// Format 5, for a staged table or a ring, also adds: 138 u8 slot, 139 i64 since, 147 i64 fork.
 /// The format number versions the whole table: a layout change in any column family needs a new number here.
 /// </remarks>
 internal static class AppliedRecord
 {
-    internal const int MaxBytes = BreakCheckOffset + sizeof(ulong);
+    internal const int MaxBytes = StagingCheckOffset + sizeof(ulong);
     private const byte Format = 1;
     private const byte EpochFormat = 2;
     private const byte CompactedFormat = 3;
     private const byte BreakFormat = 4;
+    private const byte StagingFormat = 5;
     private const int CheckOffset = 65;
     private const int EpochCheckOffset = CheckOffset + sizeof(long) + 16 + 16;
     private const int CompactedCheckOffset = EpochCheckOffset + sizeof(long);
     private const int HasHistoryOffset = CompactedCheckOffset + (3 * sizeof(long));
     private const int BreakCheckOffset = HasHistoryOffset + 1;
+    private const int StagingCheckOffset = BreakCheckOffset + 1 + (2 * sizeof(long));
 
     /// <param name="target"><see cref="MaxBytes"/> long.</param>
     /// <returns>The record, a part of <paramref name="target"/>.</returns>
     /// <param name="hasHistory">The table has a <see cref="HistoryRecord"/> for each change.</param>
     internal static ReadOnlySpan<byte> Encode(Span<byte> target, in AppliedState state, bool hasHistory = false)
     {
-        target[0] = state.Break != default ? BreakFormat
+        target[0] = state.Staging.IsStaged ? StagingFormat
+            : state.Break != default ? BreakFormat
             : state.Compacted != 0 || hasHistory ? CompactedFormat
             : state.Epoch == default ? Format : EpochFormat;
         BinaryPrimitives.WriteInt64LittleEndian(target[1..], state.Index);
@@ -69,11 +73,15 @@ internal static class AppliedRecord
         BinaryPrimitives.WriteInt64LittleEndian(target[121..], state.Break.Previous);
         BinaryPrimitives.WriteInt64LittleEndian(target[129..], state.Break.Earlier);
         target[HasHistoryOffset] = hasHistory ? (byte)1 : (byte)0;
-        return Seal(target, BreakCheckOffset);
+        if (target[0] == BreakFormat) return Seal(target, BreakCheckOffset);
+        target[138] = (byte)state.Staging.Slot;
+        BinaryPrimitives.WriteInt64LittleEndian(target[139..], state.Staging.Since);
+        BinaryPrimitives.WriteInt64LittleEndian(target[147..], state.Staging.Fork);
+        return Seal(target, StagingCheckOffset);
     }
 
     internal static bool HasHistory(ReadOnlySpan<byte> record) =>
-        record is [CompactedFormat, ..] || (record is [BreakFormat, ..] && record.Length == MaxBytes && record[HasHistoryOffset] == 1);
+        record is [CompactedFormat, ..] || (record.Length > BreakCheckOffset && record[HasHistoryOffset] == 1);
 
     /// <summary>False: the bytes are not a valid record.</summary>
     internal static bool TryDecode(ReadOnlySpan<byte> record, out AppliedState state)
@@ -84,9 +92,10 @@ internal static class AppliedRecord
             [Format, ..] => CheckOffset,
             [EpochFormat, ..] => EpochCheckOffset,
             [CompactedFormat, ..] => CompactedCheckOffset,
-            _ => BreakCheckOffset,
+            [BreakFormat, ..] => BreakCheckOffset,
+            _ => StagingCheckOffset,
         };
-        if (record.Length != check + sizeof(ulong) || record[0] is 0 or > BreakFormat) return false;
+        if (record.Length != check + sizeof(ulong) || record[0] is 0 or > StagingFormat) return false;
         if (BinaryPrimitives.ReadUInt64LittleEndian(record[check..]) != XxHash3.HashToUInt64(record[..check])) return false;
         state = new AppliedState(
             BinaryPrimitives.ReadInt64LittleEndian(record[1..]),
@@ -102,11 +111,17 @@ internal static class AppliedRecord
             };
         if (check >= CompactedCheckOffset)
             state = state with { Compacted = BinaryPrimitives.ReadInt64LittleEndian(record[EpochCheckOffset..]) };
-        if (check == BreakCheckOffset)
+        if (check >= BreakCheckOffset)
             state = state with
             {
                 Break = new HistoryBreak(BinaryPrimitives.ReadInt64LittleEndian(record[113..]),
                     BinaryPrimitives.ReadInt64LittleEndian(record[121..]), BinaryPrimitives.ReadInt64LittleEndian(record[129..])),
+            };
+        if (check == StagingCheckOffset)
+            state = state with
+            {
+                Staging = new Staging(record[138], BinaryPrimitives.ReadInt64LittleEndian(record[139..]),
+                    BinaryPrimitives.ReadInt64LittleEndian(record[147..])),
             };
         return true;
     }

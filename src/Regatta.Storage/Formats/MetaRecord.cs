@@ -23,6 +23,7 @@ internal readonly record struct ChangelogMark(long Revision, long Time, long Byt
 /// key 01                  AppliedRecord
 /// key 02                  changelog floor: 0 u8 format 1, 1 i64 first revision kept, 9 u32 check over key and the bytes before it
 /// key 03, u64 revision BE changelog mark:  0 u8 format 1, 1 i64 time, 9 i64 bytes, 17 u32 check likewise
+/// key 10, u64 id BE       hidden record:   0 u64 check over id and value, 8 value
 /// </code>
 /// </remarks>
 internal static class MetaRecord
@@ -32,6 +33,7 @@ internal static class MetaRecord
     internal const int MarkKeyBytes = 9;
     private const byte Format = 1;
     private const byte MarkPrefix = 3;
+    private const byte HiddenPrefix = 0x10;
 
     internal static ReadOnlySpan<byte> AppliedKey => [1];
 
@@ -80,6 +82,28 @@ internal static class MetaRecord
             BinaryPrimitives.ReadInt64LittleEndian(record[1..]),
             BinaryPrimitives.ReadInt64LittleEndian(record[9..]));
     }
+
+    internal static byte[] HiddenKey(long id)
+    {
+        byte[] key = new byte[1 + sizeof(long)];
+        key[0] = HiddenPrefix;
+        BinaryPrimitives.WriteInt64BigEndian(key.AsSpan(1), id);
+        return key;
+    }
+
+    internal static byte[] EncodeHidden(long id, ReadOnlySpan<byte> value)
+    {
+        byte[] record = new byte[sizeof(ulong) + value.Length];
+        BinaryPrimitives.WriteUInt64LittleEndian(record, XxHash3.HashToUInt64(value, id));
+        value.CopyTo(record.AsSpan(sizeof(ulong)));
+        return record;
+    }
+
+    /// <exception cref="StorageCorruptionException">Not what was stored.</exception>
+    internal static ReadOnlySpan<byte> DecodeHidden(long id, ReadOnlySpan<byte> record, string directory) =>
+        BinaryPrimitives.TryReadUInt64LittleEndian(record, out ulong check) && check == XxHash3.HashToUInt64(record[sizeof(ulong)..], id)
+            ? record[sizeof(ulong)..]
+            : throw FormatError.Of(directory, "meta", HiddenKey(id), "(hidden record) is damaged");
 
     private static uint Check(ReadOnlySpan<byte> key, ReadOnlySpan<byte> record)
     {

@@ -142,10 +142,16 @@ internal sealed class Changelog
 
     private long Now() => _clock.GetUtcNow().ToUnixTimeMilliseconds();
 
-    /// <summary>Revisions that a break has skipped do not count. 0: too many breaks to tell; the other limits still hold.</summary>
+    /// <summary>Skipped revisions do not count. 0: too many breaks to tell; the other limits still hold.</summary>
     private static long FloorForCount(long count, in AppliedState applied)
     {
         long floor = applied.Revision - count + 1;
+        if (applied.Staging.IsStaged)
+        {
+            long steps = (applied.Revision - Math.Max(applied.Staging.Since, applied.Break.Revision)) / Staging.Stride;
+            floor -= Math.Min(count, steps + 2) * (Staging.Stride - 1);
+        }
+
         if (floor >= applied.Break.Revision) return floor;
         floor -= applied.Break.Revision - applied.Break.Previous - 1;
         return floor >= applied.Break.Earlier ? floor : 0;
@@ -153,7 +159,7 @@ internal sealed class Changelog
 
     /// <summary>The first revision from which a reader gets this record.</summary>
     private static long FloorAt(in FamilyIterator record, string directory) =>
-        ChangeCodec.ReadBreak(ChangelogRecord.Decode(record.Value, record.Key, directory))?.Previous + 1
+        ChangeCodec.ReadPrevious(ChangelogRecord.Decode(record.Value, record.Key, directory)) + 1
             ?? ChangelogRecord.DecodeKey(record.Key, directory).Revision;
 
     private static long StoredFloor(TableDatabase database)

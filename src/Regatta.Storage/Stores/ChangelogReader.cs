@@ -61,7 +61,7 @@ public sealed class ChangelogReader(TableStore store, long from, ChangeParts par
             // Only record 0 of a revision has the number of its parts: after any part the next revision may follow.
             long next = any ? expected.Revision + 1 : expected.Revision;
             ReadOnlySpan<byte> record = ChangelogRecord.Decode(records.Value, records.Key, store.Directory);
-            bool follows = at == expected || (any && at == (next, 0)) || (at.Part == 0 && ChangeCodec.ReadBreak(record)?.Previous < next);
+            bool follows = at == expected || (any && at == (next, 0)) || (at.Part == 0 && ChangeCodec.ReadPrevious(record) < next);
             if (!follows)
             {
                 if (any) (_revision, _part) = expected;

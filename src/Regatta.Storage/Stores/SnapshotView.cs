@@ -1,3 +1,5 @@
+using Regatta.Core;
+using Regatta.Storage.Formats;
 using Regatta.Storage.Rocks;
 using static Regatta.Storage.Rocks.LibRocksDb;
 
@@ -7,7 +9,7 @@ namespace Regatta.Storage.Stores;
 /// A read-only view of a table at one revision, backed by a RocksDB snapshot. Keeps the database open until it is disposed, even if the
 /// store is closed meanwhile.
 /// </summary>
-internal sealed class SnapshotView : TableView
+internal sealed class SnapshotView : TableView, ITableView
 {
     private readonly nint _readOptions;
     private long _revision;
@@ -26,6 +28,13 @@ internal sealed class SnapshotView : TableView
     internal override nint Snapshot { get; }
 
     protected override nint ReadOptions => _readOptions;
+
+    public ReadOnlyMemory<byte> GetHidden(long id)
+    {
+        ThrowIfReleased();
+        using PinnedValue found = Database.Get(Family.Meta, _readOptions, MetaRecord.HiddenKey(id));
+        return found.Found ? Copy(MetaRecord.DecodeHidden(id, found.Bytes, Database.Directory)) : default;
+    }
 
     public override void Dispose() => ReleaseWhenUnused();
 

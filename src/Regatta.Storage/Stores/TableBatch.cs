@@ -94,6 +94,13 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
         HasLeaseChanges = true;
     }
 
+    public void SetHidden(long id, ReadOnlySpan<byte> value)
+    {
+        ThrowIfDisposed();
+        if (value.IsEmpty) DeleteRaw(Family.Meta, MetaRecord.HiddenKey(id));
+        else PutRaw(Family.Meta, MetaRecord.HiddenKey(id), MetaRecord.EncodeHidden(id, value));
+    }
+
     public void SetLeaseKey(long id, ReadOnlySpan<byte> key, bool hasLease)
     {
         ThrowIfDisposed();

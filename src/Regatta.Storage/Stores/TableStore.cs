@@ -72,6 +72,8 @@ public sealed class TableStore : ITableStore, IDisposable
 
     public HistoryBreak Break => _applied.State.Break;
 
+    public Staging Staging => _applied.State.Staging;
+
     public long LeaseChanges => Volatile.Read(ref _leaseChanges);
 
     public IReadOnlyList<RevisionTime> Times => _changelog.Times;
@@ -182,7 +184,8 @@ public sealed class TableStore : ITableStore, IDisposable
         using DatabaseLease lease = database.Lease();
         AppliedState rebased = change(StoredState.Read(database, database.PointOptions));
         var batch = new TableBatch(database, static _ => { });
-        StoredState.Put(batch, rebased, hasHistory: false);
+        // A ring takes over the readers of its staged table, including those that read at an earlier revision.
+        StoredState.Put(batch, rebased, hasHistory: rebased.Staging.IsStaged && StoredState.HasHistory(database));
         try
         {
             database.Write(batch.Handle);
@@ -291,10 +294,11 @@ public sealed class TableStore : ITableStore, IDisposable
 
     public ITableView? OpenPast(long revision)
     {
-        if (revision < OldestReadable) return null;
+        long stored = Staging.Stored(revision);
+        if (stored < OldestReadable) return null;
         var view = (TableView)OpenView();
         // Records that it needs may have been deleted before the view was opened.
-        if (revision < OldestReadable)
+        if (stored < OldestReadable)
         {
             view.Dispose();
             return null;

@@ -14,6 +14,8 @@ internal static class DiskReserve
     public static bool Admits(TableCommand command) => command switch
     {
         DeleteRangeCommand or DummyCommand or ReplicatedBatch or InstallCommand or EpochCommand or BreakCommand => true,
+        // A full disk must not prevent an abort or a hotfix. The server starts no release while space is low.
+        ReleaseCommand => true,
         TxnCommand txn => !txn.Operations.Any(static operation => operation is TxnOp.Put),
         _ => false,
     };

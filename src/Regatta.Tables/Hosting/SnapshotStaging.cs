@@ -80,8 +80,10 @@ internal sealed partial class SnapshotStaging(
         await slot.Staging.WaitAsync(cancellationToken).ConfigureAwait(false);
         try
         {
+            if (slot.State?.NewestStaged is { } staged && staged.Revision >= leastRevision)
+                return staged;
             SnapshotOpenRequest wanted = new(0, leastRevision);
-            return slot.State?.NewestStaged ?? await fetches.RunAsync(
+            return await fetches.RunAsync(
                 () => FetchStateAsync(slot, new RemoteSitePeer(remote), wanted, copied, Verify, cancellationToken),
                 cancellationToken).ConfigureAwait(false);
         }

@@ -32,6 +32,8 @@ internal sealed class ReplaceableStore(TableStore first, Func<bool> isDiskLow) :
 
     public HistoryBreak Break => _current.Break;
 
+    public Staging Staging => _current.Staging;
+
     public IReadOnlyList<TableLease> ReadLeases(bool withKeys) => Use(store => store.ReadLeases(withKeys));
 
     public IReadOnlyList<ReadOnlyMemory<byte>> ReadLeaseKeys(long id) => Use(store => store.ReadLeaseKeys(id));

@@ -1,0 +1,48 @@
+using System.Collections.Immutable;
+
+namespace Regatta.Core.Codecs;
+
+/// <summary>Encodes a <see cref="ReleaseCommand"/> without its operations, for Raft entries and the changelog.</summary>
+/// <remarks>
+/// <c>[before] [revision] [slot] [since] [fork] [flags: 1 retracts] [site epoch] [incarnation] [n] n x ([id] [value])</c>
+/// </remarks>
+internal static class ReleaseEncoding
+{
+    private const byte Retracts = 1;
+
+    public static void Write(ByteWriter writer, ReleaseCommand command)
+    {
+        foreach (long number in Numbers(command))
+            writer.Varint(checked((ulong)number));
+        writer.Byte(command.Retracts ? Retracts : (byte)0);
+        CommandEncoding.Write(writer, new EpochCommand(command.Epoch, command.Incarnation));
+        writer.Varint((uint)command.Records.Length);
+        foreach (HiddenRecord record in command.Records)
+        {
+            writer.Varint(checked((ulong)record.Id));
+            writer.Bytes(record.Value.Span);
+        }
+    }
+
+    public static long SizeOf(ReleaseCommand command) => Numbers(command).Sum(static number => Sizes.Varint((ulong)number)) + 1
+        + CommandEncoding.SizeOf(command.Epoch) + CommandEncoding.SizeOf(command.Incarnation) + Sizes.Varint((uint)command.Records.Length)
+        + command.Records.Sum(static record => Sizes.Varint((ulong)record.Id) + Sizes.Bytes(record.Value));
+
+    public static ReleaseCommand Read(ref ByteReader reader)
+    {
+        (long before, long revision, long slot) = (reader.Natural(), reader.Natural(), reader.Natural());
+        if (slot >= Staging.Stride / 2)
+            throw reader.Corrupt($"slot {slot} is out of range");
+        Staging staging = new((int)slot, reader.Natural(), reader.Natural());
+        bool retracts = reader.Flags(Retracts) != 0;
+        SiteEpoch epoch = CommandEncoding.ReadEpoch(ref reader);
+        Incarnation incarnation = CommandEncoding.ReadIncarnation(ref reader);
+        var records = ImmutableArray.CreateBuilder<HiddenRecord>(reader.Count(smallest: 2));
+        while (records.Count < records.Capacity)
+            records.Add(new HiddenRecord(reader.Natural(), reader.Bytes()));
+        return new(incarnation, before, revision, staging) { Retracts = retracts, Epoch = epoch, Records = records.MoveToImmutable() };
+    }
+
+    private static long[] Numbers(ReleaseCommand command) =>
+        [command.Before, command.Revision, command.Staging.Slot, command.Staging.Since, command.Staging.Fork];
+}

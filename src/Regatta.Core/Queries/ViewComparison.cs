@@ -1,0 +1,51 @@
+namespace Regatta.Core.Queries;
+
+/// <summary>Finds the keys whose values differ between two views, in key order and in steps. Not thread-safe.</summary>
+/// <param name="differs">Gets copies of a key's record in the first and the second view; null where the key does not exist.</param>
+public sealed class ViewComparison(ITableView first, ITableView second, Action<KeyRecord?, KeyRecord?> differs) : IDisposable
+{
+    private readonly ITableCursor _first = first.Scan(KeyRange.From(default));
+    private readonly ITableCursor _second = second.Scan(KeyRange.From(default));
+    private bool _hasFirst;
+    private bool _hasSecond;
+    private int _order;
+
+    /// <summary>The number of keys read from the first view so far.</summary>
+    public long Keys { get; private set; }
+
+    /// <summary>The size of those keys and their values.</summary>
+    public long Bytes { get; private set; }
+
+    /// <summary>Compares about this many bytes of records.</summary>
+    /// <returns>True when both views have been read completely. Do not call it again after that.</returns>
+    public bool Advance(long bytes)
+    {
+        for (long read = 0; read < bytes;)
+        {
+            if (_order <= 0)
+                _hasFirst = _first.MoveNext();
+            if (_order >= 0)
+                _hasSecond = _second.MoveNext();
+            if (!_hasFirst && !_hasSecond)
+                return true;
+            _order = !_hasFirst ? 1 : !_hasSecond ? -1 : _first.Key.SequenceCompareTo(_second.Key);
+            ITableCursor lower = _order <= 0 ? _first : _second;
+            int size = lower.Key.Length + lower.Value.Length;
+            read += size;
+            if (_order <= 0)
+                (Keys, Bytes) = (Keys + 1, Bytes + size);
+            if (_order != 0 || !_first.Value.SequenceEqual(_second.Value))
+                differs(_order <= 0 ? Copy(_first) : null, _order >= 0 ? Copy(_second) : null);
+        }
+
+        return false;
+    }
+
+    public void Dispose()
+    {
+        _first.Dispose();
+        _second.Dispose();
+    }
+
+    private static KeyRecord Copy(ITableCursor cursor) => RecordCopy.Of(cursor.Key, cursor.Header, cursor.Value);
+}

@@ -1,0 +1,33 @@
+using Regatta.Core;
+using Regatta.Replication.Feed;
+
+namespace Regatta.Replication.Pull;
+
+// A site that has heard of a retraction never shows the aborted release (G10, Contained). A retraction sets the ring's compacted revision,
+// which the leader site reports in every message.
+public sealed partial class TablePuller
+{
+    /// <summary>Makes the window collect a ring's changes until they include the retraction, so that they apply in one step.</summary>
+    /// <returns>Null unless they are too large for that.</returns>
+    private Interruption? HoldBack(PullWindow window, PulledItem item) =>
+        group.Reader.Staging.IsRing && window.HoldBelow(item.Compacted) > options.HeldBytes
+            ? new Interruption(PullState.Snapshot, "an aborted release is too large to be skipped in one step; fetching a snapshot")
+            : null;
+
+    /// <summary>A snapshot can take long, so this asks the leader site again when it is staged.</summary>
+    /// <exception cref="IOException">A release was aborted meanwhile. The next attempt asks for a later snapshot.</exception>
+    private async Task<InstallCommand> StageUnretractedAsync(ISnapshotSource snapshots, long least, CancellationToken cancellationToken)
+    {
+        InstallCommand install = await snapshots.StageAsync(group, name, incarnation, least, cancellationToken).ConfigureAwait(false);
+        FeedPosition next = new(install.Revision + 1, incarnation, install.Chain);
+        await foreach (PulledItem item in site.PullAsync(name, next, cancellationToken).ConfigureAwait(false))
+            return item.Compacted <= install.Revision ? install : throw new IOException("a release was aborted during the transfer");
+        throw new IOException("the leader site did not say whether the snapshot is still valid");
+    }
+
+    /// <summary>A draft (<c>TABLE@draft</c>) is not staged, but its changelog has the releases that created it.</summary>
+    private Task ThrowIfTooOldForReleasesAsync(PulledItem item, CancellationToken cancellationToken) =>
+        item.IsStaged || name.Contains('@', StringComparison.Ordinal)
+            ? ThrowIfOlderAsync(new ReleaseCommand(incarnation, Before: 0, item.LeaderSiteRevision, Staging: default), cancellationToken)
+            : Task.CompletedTask;
+}
