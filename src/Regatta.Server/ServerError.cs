@@ -39,6 +39,9 @@ internal sealed record ServerError(ErrorKind Kind, string Message)
 
     public static ServerError Invalid(string message) => new(ErrorKind.InvalidArgument, message);
 
+    public static ServerError OtherRing(long revision) =>
+        new(ErrorKind.Compacted, $"revision {revision} is not a revision of this site's ring; read the table at its latest revision");
+
     public static ServerError Precondition(string message) => new(ErrorKind.FailedPrecondition, message);
 
     public static ServerError NotFound(string message) => new(ErrorKind.NotFound, message);

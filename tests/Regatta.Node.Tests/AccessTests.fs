@@ -99,6 +99,18 @@ let private least =
           "Import.Load", "admin"
           "Import.Apply", "admin"
           "Import.Finish", "admin"
+          "Releases.Init", "admin"
+          "Releases.Remove", "admin"
+          "Releases.Start", "release"
+          "Releases.Rollback", "release"
+          "Releases.Promote", "release"
+          "Releases.Pause", "release"
+          "Releases.Resume", "release"
+          "Releases.Abort", "release"
+          "Releases.Hotfix", "hotfix"
+          "Releases.Diff", "read"
+          "Releases.Status", "read"
+          "Releases.Acknowledge", "read"
           "Leases.Grant", "write"
           "Leases.Renew", "write"
           "Leases.Revoke", "write"
@@ -164,6 +176,7 @@ let private served =
       Regatta.Protocol.Maintenance.Maintenance.Descriptor
       History.Descriptor
       Import.Descriptor
+      Releases.Descriptor
       Leases.Descriptor
       Grpc.Health.V1.Health.Descriptor
       Grpc.Reflection.V1.ServerReflection.Descriptor ]

@@ -211,7 +211,8 @@ let private onlyNodes =
                           Snapshot.Descriptor
                           Regatta.Protocol.Replication.Metadata.Descriptor
                           KV.Descriptor
-                          Regatta.Protocol.V1Ext.Etcd.Descriptor ]
+                          Regatta.Protocol.V1Ext.Etcd.Descriptor
+                          Regatta.Protocol.V1Ext.Releases.Descriptor ]
 
                     // The port serves no watches.
                     for method in services |> Seq.collect _.Methods |> Seq.filter (fun method -> method.Name <> "Watch") do

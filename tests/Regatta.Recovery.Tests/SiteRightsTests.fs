@@ -29,7 +29,13 @@ let private callAll (port: CallInvoker) =
     task {
         let statuses = ResizeArray()
 
-        for service in [ Log.Descriptor; Snapshot.Descriptor; Replication.Metadata.Descriptor; V1.KV.Descriptor; V1Ext.Etcd.Descriptor ] do
+        for service in
+            [ Log.Descriptor
+              Snapshot.Descriptor
+              Replication.Metadata.Descriptor
+              V1.KV.Descriptor
+              V1Ext.Etcd.Descriptor
+              V1Ext.Releases.Descriptor ] do
             for method in service.Methods |> Seq.filter (fun method -> not method.IsClientStreaming) do
                 let called = Method<byte array, byte array>(MethodType.ServerStreaming, service.FullName, method.Name, raw, raw)
                 use call = port.AsyncServerStreamingCall(called, null, patiently (), [||])

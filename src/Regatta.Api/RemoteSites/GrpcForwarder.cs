@@ -1,3 +1,5 @@
+using Google.Protobuf;
+using Google.Protobuf.Reflection;
 using Grpc.Core;
 using Regatta.Api.Messages;
 using Regatta.Api.Transport;
@@ -99,6 +101,19 @@ internal sealed class GrpcForwarder(LeaderSiteCalls calls, TimeProvider time) : 
     {
         EtcdReply reply = await ReadAsync(call, new EtcdCall { LeaseLeases = new() }, deadline);
         return new LeaseList(HeaderOf(reply), [.. reply.LeaseLeases.Leases.Select(static lease => lease.ID)]);
+    }
+
+    public async Task<IMessage> ReleaseAsync(ForwardedCall call, IMessage request, CallDeadline deadline)
+    {
+        MethodDescriptor called = Releases.Descriptor.Methods
+            .Single(one => call.Client.Method.Equals($"{one.Service.Name}.{one.Name}", StringComparison.OrdinalIgnoreCase));
+        Marshaller<IMessage> marshaller = new(static message => message.ToByteArray(), called.OutputType.Parser.ParseFrom);
+        Method<IMessage, IMessage> method = new(MethodType.Unary, called.Service.FullName, called.Name, marshaller, marshaller);
+        return request is ReleaseDiffRequest
+            ? (await calls.ReadAsync(call, Send, deadline)).Reply
+            : await calls.WriteAsync(call, Send, deadline);
+
+        AsyncUnaryCall<IMessage> Send(CallInvoker node, CallOptions options) => node.AsyncUnaryCall(method, host: null, options, request);
     }
 
     private static Func<CallInvoker, CallOptions, AsyncUnaryCall<EtcdReply>> EtcdMethod(ForwardedCall call, EtcdCall request)

@@ -271,7 +271,7 @@ internal sealed partial class GrpcRemoteSites(
         };
         return new PulledItem(item with { BytesBehind = (long)Math.Min(message.BehindBytes, long.MaxValue) }, Revision(message.LeaderIndex),
             incarnation)
-        { Compacted = Revision(message.Compacted) };
+        { Compacted = Revision(message.Compacted), IsStaged = message.Staged };
     }
 
     private static RevisedCommand Command(ReplicateCommand message)

@@ -104,7 +104,8 @@ internal sealed class LeaderSiteCalls(ChannelSet leader)
     }
 
     private static SeenTable Seen(ForwardedCall call) =>
-        call.Client.Session?.Find(call.History, call.Table.Span) ?? new SeenTable(call.History, SeenTable.NoIncarnation, 0);
+        (call.IgnoresSession ? null : call.Client.Session?.Find(call.History, call.Table.Span))
+            ?? new SeenTable(call.History, SeenTable.NoIncarnation, 0);
 
     private static CallOptions Options(ForwardedCall call, DateTime deadline, CancellationToken cancellationToken)
     {
@@ -113,6 +114,8 @@ internal sealed class LeaderSiteCalls(ChannelSet leader)
             headers.Add(SiteMetadata.Entry(state));
         if (call.Caller.IsKnown)
             headers.Add(SiteMetadata.Entry(call.Caller));
+        if (call.TablesToken is { } token)
+            headers.Add("authorization", $"Bearer {token}");
         return new CallOptions(headers, deadline, cancellationToken);
     }
 

@@ -69,6 +69,7 @@ internal sealed class LogService(TableFeeds feeds, OpenStreams streams) : Log.Lo
             LeaderIndex = (ulong)pulled.LeaderSiteRevision,
             BehindBytes = (ulong)pulled.Item.BytesBehind,
             Compacted = (ulong)pulled.Compacted,
+            Staged = pulled.IsStaged,
         };
         if (!request.HistoryId.IsEmpty && pulled.Incarnation is { } incarnation)
         {

@@ -59,6 +59,8 @@ internal sealed class GrpcCall : Call
     /// <summary>The second name is that of etcd's JSON gateway.</summary>
     public override bool RequiresLeader => Headers["hasleader"] == "true" || Headers["grpc-metadata-hasleader"] == "true";
 
+    public override bool IsObserver { get => field || Headers[SiteMetadata.Observer] == "true"; set; }
+
     public override Caller Identity => IsFromSite
         ? SiteMetadata.ReadCaller(Headers)
         : _http.Features.Get<ClientConnection>()!.Certified(_http.Connection.ClientCertificate);

@@ -18,6 +18,9 @@ internal static class SiteMetadata
     /// <summary>Sent by clients: the message of a write, percent-encoded.</summary>
     public const string Message = "regatta-message";
 
+    /// <summary>Sent by tools such as the console: the end of this watch is no evidence against a release.</summary>
+    public const string Observer = "regatta-observer";
+
     // Binary: names may have any characters. Only believed on the port for sites.
     private const string CallerName = "regatta-caller-bin";
 

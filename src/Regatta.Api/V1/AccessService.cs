@@ -36,7 +36,8 @@ internal sealed class AccessService(AccessAdmin admin) : Access.AccessBase
         rule.Prefix,
         (rule.Read ? AccessRights.Read : 0) | (rule.Write ? AccessRights.Write : 0) | (rule.Admin ? AccessRights.Admin : 0)
             | (rule.Follow ? AccessRights.Follow : 0) | (rule.Forward ? AccessRights.Forward : 0)
-            | (rule.Promote ? AccessRights.Promote : 0));
+            | (rule.Promote ? AccessRights.Promote : 0) | (rule.Release ? AccessRights.Release : 0)
+            | (rule.Hotfix ? AccessRights.Hotfix : 0) | (rule.Reject ? AccessRights.Reject : 0));
 
     private static WireRule Write(AccessRule rule) => new()
     {
@@ -49,5 +50,8 @@ internal sealed class AccessService(AccessAdmin admin) : Access.AccessBase
         Follow = rule.Rights.HasFlag(AccessRights.Follow),
         Forward = rule.Rights.HasFlag(AccessRights.Forward),
         Promote = rule.Rights.HasFlag(AccessRights.Promote),
+        Release = rule.Rights.HasFlag(AccessRights.Release),
+        Hotfix = rule.Rights.HasFlag(AccessRights.Hotfix),
+        Reject = rule.Rights.HasFlag(AccessRights.Reject),
     };
 }

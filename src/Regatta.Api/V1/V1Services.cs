@@ -18,7 +18,7 @@ namespace Regatta.Api.V1;
 internal sealed class V1Services(
     KvService kv, ClusterService cluster, SiteService site, AccessService access, BackupService backup, LeaseService leases,
     HistoryService history, ImportService import, MaintenanceService maintenance, TablesService tables, HealthService health,
-    ServerOptions options)
+    ReleaseService releases, ServerOptions options)
 {
     /// <summary>Adds them to a port. Reflection lists exactly these.</summary>
     public void AddTo(IServicePort port)
@@ -26,7 +26,7 @@ internal sealed class V1Services(
         List<ServiceDescriptor> descriptors =
         [
             KV.Descriptor, Cluster.Descriptor, Site.Descriptor, Access.Descriptor, Backup.Descriptor, Leases.Descriptor, History.Descriptor,
-            Import.Descriptor, Maintenance.Descriptor, Health.Descriptor,
+            Import.Descriptor, Releases.Descriptor, Maintenance.Descriptor, Health.Descriptor,
         ];
         port.Add<KvService>(binder => KV.BindService(binder, kv));
         port.Add<ClusterService>(binder => Cluster.BindService(binder, cluster));
@@ -37,6 +37,7 @@ internal sealed class V1Services(
         port.Add<HistoryService>(binder => History.BindService(binder, history));
         port.Add<MaintenanceService>(binder => Maintenance.BindService(binder, maintenance));
         port.Add<ImportService>(binder => Import.BindService(binder, import));
+        port.Add<ReleaseService>(binder => Releases.BindService(binder, releases));
         port.Add<HealthService>(binder => Health.BindService(binder, health));
         if (options.TablesEnabled)
         {

@@ -26,7 +26,7 @@ internal sealed partial class GrpcPorts(
     V1Services v1, EtcdServices etcd, KvService kv, EtcdForwardedService forwarded, LogService log, SnapshotService snapshots,
     MetadataService metadata, LocalReads reads, TableFeeds feeds, NodeAddresses addresses, CallGuard guard, PortFactory factory,
     EtcdHttpApi etcdHttp, LeaderPresence leaders, Authorizer access, NodeCertificates certificates, NodeOptions options, TimeProvider time,
-    ILoggerFactory loggers) : IHostedService
+    ReleaseService releases, ILoggerFactory loggers) : IHostedService
 {
     // With the time for closing, less than the ten seconds that a stop may take.
     private static readonly TimeSpan DrainTime = TimeSpan.FromSeconds(6);
@@ -85,6 +85,7 @@ internal sealed partial class GrpcPorts(
         port.Add<MetadataService>(binder => Metadata.BindService(binder, metadata));
         port.Add<KvService>(binder => Protocol.V1.KV.BindService(binder, kv));
         port.Add<EtcdForwardedService>(binder => Protocol.V1Ext.Etcd.BindService(binder, forwarded));
+        port.Add<ReleaseService>(binder => Protocol.V1Ext.Releases.BindService(binder, releases));
     }
 
     private Task<ListenAddress> StartEtcdAsync(EtcdPort table, CancellationToken cancellationToken)

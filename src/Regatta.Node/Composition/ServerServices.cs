@@ -19,6 +19,9 @@ using Regatta.Server.Monitoring;
 using Regatta.Server.Peers;
 using Regatta.Server.Reads;
 using Regatta.Server.Recovery;
+using Regatta.Server.Releases;
+using Regatta.Server.Releases.Feedback;
+using Regatta.Server.Releases.Judging;
 using Regatta.Server.Routing;
 using Regatta.Server.Sites;
 using Regatta.Server.Staleness;
@@ -42,7 +45,8 @@ internal static class ServerServices
         .AddSites()
         .AddAccess(options)
         .AddData()
-        .AddAdministration(options);
+        .AddAdministration(options)
+        .AddReleases();
 
     private static IServiceCollection AddTables(this IServiceCollection services) => services
         .AddSingleton<TablesStart>()
@@ -109,10 +113,19 @@ internal static class ServerServices
         .AddAll(typeof(WritePipeline), typeof(LocalWrites), typeof(ForwardedWrites), typeof(GoWrites), typeof(WriteOrigins))
         .AddAll(typeof(ReadOnlyCheck), typeof(TableImports), typeof(ImportLoads))
         .AddAll(typeof(ReadPipeline), typeof(LocalReads), typeof(SortedReads), typeof(TxnCost), typeof(WatchHub))
-        .AddAll(typeof(Listings), typeof(BlockingReads), typeof(ConditionalWrites))
+        .AddAll(typeof(Listings), typeof(BlockingReads), typeof(ConditionalWrites), typeof(RingAlias), typeof(RingReads))
         .AddAll(typeof(LeaseOperations), typeof(Lessor), typeof(WaitQueue), typeof(TableHistory), typeof(PastComparison))
         .AddSingleton(static _ => ReadScheduler.ForThisMachine())
+        .AddLoop<RingAlias>(static alias => alias.RunAsync)
         .AddLoop<Lessor>(static lessor => lessor.RunAsync);
+
+    private static IServiceCollection AddReleases(this IServiceCollection services) => services
+        .AddAll(typeof(ReleaseAccess), typeof(ReleaseAdmission), typeof(ReleaseRouter), typeof(ReleaseHealth))
+        .AddAll(typeof(StagedTables), typeof(Decisions), typeof(RingUpdates), typeof(RingTables), typeof(ReleaseController))
+        .AddAll(typeof(ReleaseOperations), typeof(ReleaseQueries), typeof(DraftComparison))
+        .AddAll(typeof(ReaderFeedback), typeof(Acknowledgements), typeof(ReleaseChecks))
+        .AddLoop<RingTables>(static tables => tables.RunAsync)
+        .AddLoop<ReleaseController>(static controller => controller.RunAsync);
 
     private static IServiceCollection AddAdministration(this IServiceCollection services, NodeOptions options)
     {
@@ -122,7 +135,8 @@ internal static class ServerServices
             .AddAll(
                 typeof(Readiness), typeof(NodeStatus), typeof(SiteReports), typeof(NodeTables), typeof(TableCopies), typeof(TableRestores))
             .AddAll(typeof(TablePositions), typeof(RevisionSites), typeof(RecentMetrics))
-            .AddAll(typeof(SiteCheck), typeof(HealthCheck), typeof(LatestReports))
+            .AddAll(typeof(HealthCheck), typeof(LatestReports))
+            .AddSingleton(static parts => parts.Create<SiteCheck>(() => parts.Get<ReleaseHealth>().StuckReleases()))
             .AddSingleton(static parts => parts.Create<NodeCheck>(() => parts.Get<NodeCertificates>().Expiry))
             .AddSingleton(parts => parts.Create<LeaderPresence>(options.Groups.ElectionTimeout))
             .AddStartStep<IServiceProvider>(static (parts, _) =>

@@ -9,6 +9,7 @@ using Regatta.Server.Backups;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Monitoring;
 using Regatta.Server.Reads;
+using Regatta.Server.Releases;
 using Regatta.Server.Sites;
 using Regatta.Storage.Files;
 using Regatta.Tables;
@@ -33,7 +34,7 @@ internal sealed class NodeMetrics
     /// <param name="backups">Null: the node makes none.</param>
     public NodeMetrics(IMeterFactory meters, ServedTables served, SiteLeadership leadership, Readiness readiness, StalenessGauge staleness,
         LocalReads reads, ClientConnections clients, NodeCertificates certificates, NodeOptions options, TimeProvider time,
-        AccessControl access, BackupSchedule? backups = null)
+        AccessControl access, ReleaseHealth releases, BackupSchedule? backups = null)
     {
         _served = served;
         _statuses = new Reading<(ServedTable Table, GroupStatus Status)[]>(() => [.. Statuses()], time);
@@ -88,6 +89,7 @@ internal sealed class NodeMetrics
                 static one => new Measurement<long>(one.NotAfter.ToUnixTimeSeconds(), new KeyValuePair<string, object?>("file", one.File))),
             null,
             "Expiry time of the certificate in use, in seconds since the Unix epoch.");
+        ReleaseGauges.AddTo(meter, releases);
         if (backups is not null)
             meter.CreateObservableGauge("regatta_backup_age_seconds", () => (long)backups.Age.TotalSeconds, null,
                 "Age of the data in the newest scheduled backup in backup.storage, or the node's uptime if there is no backup.");

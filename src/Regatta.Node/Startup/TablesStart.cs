@@ -1,6 +1,7 @@
 using Microsoft.Extensions.Logging;
 using Regatta.Node.Options;
 using Regatta.RaftLog;
+using Regatta.Server;
 using Regatta.Server.Backups;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Sites;
@@ -115,13 +116,15 @@ internal sealed partial class TablesStart(
 
     private async Task CreateNamedAsync(CancellationToken cancellationToken)
     {
-        foreach (string name in options.TablesNames.Concat(options.Etcd.Ports.Select(static port => port.Table)).Distinct())
+        // A draft is created by `release init`.
+        IEnumerable<string> ofPorts = options.Etcd.Ports.Select(static port => port.Table).Where(static name => !StagedName.IsDraft(name));
+        foreach (string name in options.TablesNames.Union(ofPorts))
         {
             CatalogueState state = await catalogue.ReadAsync(cancellationToken);
             if (!state.Has(name) && state.Tables.Length >= options.OpenFiles.MaxTables)
             {
                 // The node serves the other tables: a start never fails because there are too many.
-                LogNotCreated(name, TableLimit.TooMany(options.RaftNodeId, options.OpenFiles.MaxTables).Message);
+                LogNotCreated(name, TableLimit.TooMany(options.RaftNodeId, options.OpenFiles.MaxTables));
                 continue;
             }
 

@@ -1,6 +1,7 @@
 namespace Regatta.Server.Access;
 
 /// <summary>The rights that an access rule grants. The numbers are stored on disk and never change.</summary>
+/// <remarks>A node ignores rights that it does not know, so a new right needs no new record format.</remarks>
 [Flags]
 internal enum AccessRights
 {
@@ -12,7 +13,7 @@ internal enum AccessRights
     /// <summary>Put and delete keys.</summary>
     Write = 2,
 
-    /// <summary>Create and delete tables, and change rules; includes read and write.</summary>
+    /// <summary>Create and delete tables, and change rules; includes all other rights of clients.</summary>
     Admin = 4,
 
     /// <summary>For a site: copy all tables and the catalogue. Every call at the replication port needs it.</summary>
@@ -23,6 +24,18 @@ internal enum AccessRights
 
     /// <summary>For a site: become the leader site, and tell others which site leads.</summary>
     Promote = 32,
+
+    /// <summary>Start, promote, pause, resume, abort and roll back the releases of a staged table.</summary>
+    Release = 64,
+
+    /// <summary>Write keys of a staged table to all rings at once.</summary>
+    Hotfix = 128,
+
+    /// <summary>Report that an application cannot use a release, which may abort it.</summary>
+    Reject = 256,
+
+    /// <summary>The rights that apply only to staged tables.</summary>
+    OfReleases = Release | Hotfix | Reject,
 
     /// <summary>The rights of sites. <see cref="Admin"/> does not include them.</summary>
     OfSites = Follow | Forward | Promote,

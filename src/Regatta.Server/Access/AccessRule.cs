@@ -6,7 +6,9 @@ namespace Regatta.Server.Access;
 
 /// <summary>Grants an identity or a group rights on one or more tables, optionally only for a key prefix. Immutable.</summary>
 /// <param name="Who">An identity, <c>group:NAME</c>, or <see cref="Everybody"/>.</param>
-/// <param name="Tables">A table name, or a name prefix followed by * for all tables with that prefix.</param>
+/// <param name="Tables">
+/// A table name, or a name prefix followed by * for all tables with that prefix. A rule for a staged table covers its draft and rings.
+/// </param>
 /// <param name="Prefix">The rule covers only keys with this prefix; empty: all keys.</param>
 internal sealed record AccessRule(string Who, string Tables, ByteString Prefix, AccessRights Rights)
 {
@@ -20,6 +22,7 @@ internal sealed record AccessRule(string Who, string Tables, ByteString Prefix, 
     private static readonly (AccessRights Right, string Text)[] Names =
     [
         (AccessRights.Read, "read"), (AccessRights.Write, "write"), (AccessRights.Admin, "admin"),
+        (AccessRights.Release, "release"), (AccessRights.Hotfix, "hotfix"), (AccessRights.Reject, "reject"),
         (AccessRights.Follow, "follow"), (AccessRights.Forward, "forward"), (AccessRights.Promote, "promote"),
     ];
 
@@ -54,10 +57,17 @@ internal sealed record AccessRule(string Who, string Tables, ByteString Prefix, 
     {
         if (Who.Length == 0 || Who == GroupPrefix || Who.Any(char.IsControl))
             return "who must be the name of an identity, group:NAME, or * for everybody";
-        if (Tables != AllTables && TableName.Problem(Tables.EndsWith('*') ? Tables[..^1] : Tables) is { } problem)
+        string table = StagedName.TableOf(Tables);
+        if (StagedName.IsRing(Tables))
+            return "a rule cannot name a ring: name its table, which covers all rings and the draft";
+        if (Tables != AllTables && TableName.Problem(Tables.EndsWith('*') ? Tables[..^1] : table) is { } problem)
             return $"tables must be a table's name, the beginning of one with a * after it, or *: {problem}";
         if (Rights == AccessRights.None)
-            return "a rule must allow read, write, admin, follow, forward or promote";
+            return "a rule must allow read, write, admin, release, hotfix, reject, follow, forward or promote";
+        if ((Rights & AccessRights.OfReleases) != 0 && StagedName.IsDraft(Tables))
+            return $"release, hotfix and reject do not apply to a draft: grant them on '{table}'";
+        if (Rights.HasFlag(AccessRights.Release) && !Prefix.IsEmpty)
+            return "release applies to whole tables: leave the prefix out";
         if ((Rights & AccessRights.OfSites) != 0 && (Tables != AllTables || !Prefix.IsEmpty))
             return "follow, forward and promote concern all tables: write '*', and leave the prefix out";
         return Rights.HasFlag(AccessRights.Admin) && !Prefix.IsEmpty ? "admin concerns whole tables: leave the prefix out" : null;
@@ -67,8 +77,9 @@ internal sealed record AccessRule(string Who, string Tables, ByteString Prefix, 
     public override string ToString() => $"{Who} {Tables} {Text(Rights)}"
         + (Prefix.IsEmpty ? "" : $" with the prefix {Prefix.ToStringUtf8()}");
 
-    private bool CoversTable(string table) =>
-        Tables.EndsWith('*') ? table.AsSpan().StartsWith(Tables.AsSpan(0, Tables.Length - 1)) : Tables == table;
+    private bool CoversTable(string table) => Tables.EndsWith('*')
+        ? table.AsSpan().StartsWith(Tables.AsSpan(0, Tables.Length - 1))
+        : Tables == table || Tables == StagedName.TableOf(table);
 
     private bool CoversKeys(KeyRange keys)
     {

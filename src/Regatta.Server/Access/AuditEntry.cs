@@ -22,7 +22,11 @@ internal sealed record AuditEntry(
     /// <summary>The name in the calling node's certificate; null: the call is a client's, or the port has no TLS.</summary>
     public string? Site { get; init; }
 
-    public AuditEntry With(ServerError error) => this with { Result = error.General.ToString(), Reason = error.Message };
+    /// <summary>For a step of a release: the release, the ring, and whether guards were overridden.</summary>
+    public string? Detail { get; init; }
+
+    /// <summary>Keeps only the first line of the message. Further lines may quote keys and values.</summary>
+    public AuditEntry With(ServerError error) => this with { Result = error.General.ToString(), Reason = error.Message.Split('\n')[0] };
 
     /// <summary>With the beginnings of texts that callers have chosen: they may be as long as a request.</summary>
     public AuditEntry Short() =>

@@ -146,11 +146,13 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
 
         if (audit is null || call.Audit is not null)
             return;
-        bool isAdmin = subject is not null || required.Any(static access => access.Right == AccessRights.Admin);
+        bool isAdmin = subject is not null
+            || required.Any(static access => (access.Right & (AccessRights.Admin | AccessRights.OfReleases)) != 0);
         if (isAdmin || (audit.WithWrites && required.Any(static access => access.Right == AccessRights.Write)))
         {
             AuditEntry entry = Entry(call, required, subject);
-            call.Audit = error => audit.AddAsync(error is null ? entry : entry.With(error), waits: isAdmin);
+            call.Audit = error =>
+                audit.AddAsync((error is null ? entry : entry.With(error)) with { Detail = call.AuditDetail }, waits: isAdmin);
         }
     }
 

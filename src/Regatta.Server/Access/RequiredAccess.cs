@@ -54,11 +54,17 @@ internal readonly record struct RequiredAccess(AccessRights Right, string Table,
 
     public override string ToString()
     {
-        string right = Right switch { AccessRights.Read => "read", AccessRights.Write => "write", _ => "administer" };
+        string right = Right switch
+        {
+            AccessRights.Admin => "administer",
+            AccessRights.Release => "release changes to",
+            AccessRights.Reject => "reject releases of",
+            _ => AccessRule.Text(Right),
+        };
         // A name may be as long as a request, and this becomes a header.
         string table = Table.Length > TableName.MaxLength ? Table[..TableName.MaxLength] + "..." : Table;
         return Table == AccessRule.AllTables ? $"{right} all tables"
-            : Right == AccessRights.Admin ? $"{right} table '{table}'"
+            : Right is AccessRights.Admin or AccessRights.Release or AccessRights.Reject ? $"{right} table '{table}'"
             : Lease != 0 ? $"{right} all keys of lease {Lease:x} in table '{table}'"
             : $"{right} these keys of table '{table}'";
     }

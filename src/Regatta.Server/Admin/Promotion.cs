@@ -346,6 +346,8 @@ internal sealed partial class Promotion(
                         return record.Revision - 1;
                     case [Change.Break jump] when jump.Begun == epoch:
                         return jump.Previous;
+                    case [Change.Release release] when release.Command.Epoch == epoch:
+                        return release.Command.Before;
                 }
             }
         }

@@ -117,12 +117,27 @@ internal sealed class TableAdmin(
 
     private static ServerException Done(string fate, ErrorKind kind = ErrorKind.Unknown) => new(kind, fate, WriteOutcome.Applied);
 
+    private async Task ThrowIfStagedAsync(string name, CallDeadline deadline)
+    {
+        // A damaged draft or ring can be deleted. It is then copied again.
+        if (served.Snapshot.Faults.ContainsKey(name)
+            || served.Snapshot.Find(StagedName.TableOf(name)) is not { Group.Reader.Staging.IsStaged: true } table)
+            return;
+        await table.Group.BarrierBeforeWriteAsync(deadline);
+        if (table.Group.Reader.Staging.IsStaged)
+        {
+            throw ServerError.Precondition($"table '{table.Name}' uses staged releases; run `regatta release remove {table.Name}` first")
+                .ToException();
+        }
+    }
+
     private async Task<long> DeleteAsync(string name, CallDeadline deadline)
     {
         while (true)
         {
             await catalogue.Group.BarrierBeforeWriteAsync(deadline);
             CatalogueTable table = catalogue.Find(name) ?? throw ServerError.Invalid("table not found").ToException();
+            await ThrowIfStagedAsync(name, deadline);
             ProposalOutcome outcome = await catalogue.DeleteAsync(
                 table, served.Snapshot.Find(name)?.Group.Reader.Revision ?? 0, deadline.Token);
             if (outcome.Result is not TxnResult deleted)

@@ -27,7 +27,7 @@ internal sealed record TableHealth(ReplyHeader Header, long CommitIndex, long Ap
 /// </summary>
 internal sealed class TableMaintenance(
     Authorizer access, ServedTables tables, SiteLeadership leadership, ISiteCalls site, TableComparison comparison, SiteFollowing following,
-    IGroupHost groups, CallDeadlines deadlines, TimeProvider time)
+    IGroupHost groups, RingAlias alias, CallDeadlines deadlines, TimeProvider time)
 {
     private const int WritesPerPage = 1000;
 
@@ -38,15 +38,14 @@ internal sealed class TableMaintenance(
     private SemaphoreSlim Turn { get; } = new(1);
 
     /// <summary>The header of the table's newest revision. Open to everybody.</summary>
-    public async Task<ReplyHeader> HeaderAsync(Call call, ByteString name) => (await OpenAsync(call, name)).Header();
+    public async Task<ReplyHeader> HeaderAsync(Call call, ByteString name) => alias.Newest(await OpenAsync(call, name));
 
     /// <summary>Open to everybody.</summary>
     public async Task<TableHealth> HealthAsync(Call call, ByteString name)
     {
         ServedTable table = await OpenAsync(call, name);
         GroupStatus status = table.Group.Status;
-        return new TableHealth(
-            table.Header(status.Applied.Revision), status.CommitIndex, status.Applied.Index, status.StoreBytes, status.Fault);
+        return new TableHealth(alias.Newest(table), status.CommitIndex, status.Applied.Index, status.StoreBytes, status.Fault);
     }
 
     /// <summary>This node's chain hash at a revision. It covers the whole history, and is the same on all nodes of all sites.</summary>
@@ -55,11 +54,14 @@ internal sealed class TableMaintenance(
     {
         access.Authorize(call, RequiredAccess.ReadAll(name.ToStringUtf8()));
         ServedTable table = await OpenAsync(call, name);
-        ReplyHeader newest = table.Header();
+        ReplyHeader newest = alias.Newest(table);
+        ITableReader reader = alias.Serving(table).Group.Reader;
+        if (!reader.Staging.Owns(revision))
+            throw ServerError.OtherRing(revision).ToException();
         if (revision > newest.Revision)
             throw Failures.Of(TxnRefusal.FutureRevision).ToException();
-        ChainRead read = table.Group.Reader.ReadChain(revision > 0 ? revision : newest.Revision);
-        bool isBeforeBreak = revision > 0 && revision < table.Group.Reader.Break.Revision;
+        ChainRead read = reader.ReadChain(reader.Staging.Stored(revision > 0 ? revision : newest.Revision));
+        bool isBeforeBreak = revision > 0 && revision < reader.Break.Revision;
         return read.Found && !isBeforeBreak ? (newest, read) : throw Failures.Of(TxnRefusal.Compacted).ToException();
     }
 
@@ -98,7 +100,7 @@ internal sealed class TableMaintenance(
         {
             return await site.MoveLeaderAsync(table, (long)nodeId, deadline.Token) is { } refused
                 ? throw refused.ToException()
-                : table.Header();
+                : alias.Newest(table);
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {

@@ -44,7 +44,8 @@ internal sealed class NodeTables(
     {
         Epoch = (ulong)epoch,
         Revision = (ulong)state.Revision,
-        Tables = { state.Tables.Select(static table => table.Name) },
+        // Rings are rebuilt from their staged table.
+        Tables = { state.Tables.Select(static table => table.Name).Where(static name => !StagedName.IsRing(name)) },
         Access = AccessRecords.Copy(AccessRecords.Read(view)),
     };
 

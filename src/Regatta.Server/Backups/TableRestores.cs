@@ -10,6 +10,7 @@ using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Members;
 using Regatta.Server.Options;
+using Regatta.Server.Releases.Steps;
 using Regatta.Server.Sites;
 using Regatta.Storage.DataDirectory;
 using Regatta.Tables;
@@ -82,7 +83,13 @@ internal sealed partial class TableRestores(
     {
         access.Authorize(call, RequiredAccess.Admin(name));
         access.CheckTablesToken(call);
-        if (TableName.Problem(name) is { } problem)
+        if (StagedName.IsRing(name))
+        {
+            throw ServerError.Invalid("a ring cannot be restored; restore its staged table, or choose another name with --as")
+                .ToException();
+        }
+
+        if (StagedName.Problem(name) is { } problem)
             throw ServerError.Invalid(problem).ToException();
         if (!options.TablesEnabled || !leadership.Leads)
             throw Elsewhere.ToException();
@@ -117,10 +124,10 @@ internal sealed partial class TableRestores(
     }
 
     /// <summary>
-    /// Creates the table of an import, for a caller that is authorized. It takes over from an earlier import of that name that has no
-    /// table yet, whose node may be down. Result and errors are those of <see cref="RestoreAsync"/>.
+    /// Creates the table of an import, a draft or a ring, for a caller that is authorized. It takes over from an unfinished attempt for
+    /// that name, whose node may be down. Result and errors are those of <see cref="RestoreAsync"/>.
     /// </summary>
-    public async Task<long> ImportAsync(NewTable table, CancellationToken cancellationToken)
+    public async Task<long> CreateAsync(NewTable table, CancellationToken cancellationToken)
     {
         await Turn.WaitAsync(cancellationToken);
         try
@@ -128,13 +135,26 @@ internal sealed partial class TableRestores(
             await BarrierAsync(cancellationToken);
             if (await table.ObjectAsync(catalogue.Find(table.Name)) is { } objection)
                 throw objection.ToException();
-            await GiveUpFormerAsync(cancellationToken, importOf: table.Name);
+            await GiveUpFormerAsync(cancellationToken, takesOver: table.Name);
             return await admission.RunAsync(() => RunAsync(table, cancellationToken), cancellationToken);
         }
         finally
         {
             Turn.Release();
         }
+    }
+
+    /// <summary>Fills a hidden table with the files of another table.</summary>
+    public async Task InstallFilesAsync(
+        ITableGroup group, SnapshotManifest manifest, Func<int, long, int, CancellationToken, Task<ReadOnlyMemory<byte>>> read,
+        CancellationToken cancellationToken)
+    {
+        // An empty table has nothing to install.
+        if (manifest.Applied.Revision == 0)
+            return;
+        InstallCommand install = await groups.StageAsync(
+            group.GroupId, new OfferedFiles(manifest, read).AnswerAsync, leastRevision: 1, manifest.Applied.Incarnation, cancellationToken);
+        await ReachAsync(group, install.Revision, () => group.ProposeAsync(install, cancellationToken).AsTask(), cancellationToken);
     }
 
     /// <summary>Repeats a proposal until the table has a revision. That is safe: a table skips what it has already.</summary>
@@ -167,12 +187,12 @@ internal sealed partial class TableRestores(
     }
 
     /// <summary>Must not run beside a restore.</summary>
-    /// <param name="importOf">Also gives up another node's import of this table.</param>
-    private async Task GiveUpFormerAsync(CancellationToken cancellationToken, string? importOf = null)
+    /// <param name="takesOver">Also gives up another node's attempt to create this imported table, draft or ring.</param>
+    private async Task GiveUpFormerAsync(CancellationToken cancellationToken, string? takesOver = null)
     {
         foreach (CatalogueRestore restore in (await catalogue.ReadAsync(cancellationToken)).Restores.Where(
             restore => restore.NodeId == options.RaftNodeId || groups.Membership.Nodes.All(node => node.Id != restore.NodeId)
-                || (restore.Import is not null && restore.Name == importOf)))
+                || (restore.Name == takesOver && (restore.Import is not null || StagedName.IsCompanion(restore.Name)))))
             await GiveUpAsync(restore);
     }
 
@@ -231,19 +251,16 @@ internal sealed partial class TableRestores(
         CatalogueRestore restore, ITableGroup group, SnapshotManifest manifest,
         Func<int, long, int, CancellationToken, Task<ReadOnlyMemory<byte>>> read, CancellationToken cancellationToken)
     {
-        long groupId = restore.Table.GroupId;
-        // An empty table has nothing to install.
-        if (manifest.Applied.Revision > 0)
+        await InstallFilesAsync(group, manifest, read, cancellationToken);
+        Incarnation incarnation = new(catalogue.History, restore.Number);
+        if (group.Reader.Staging.IsRing)
         {
-            InstallCommand install = await groups.StageAsync(
-                groupId, new OfferedFiles(manifest, read).AnswerAsync, leastRevision: 1, manifest.Applied.Incarnation, cancellationToken);
-            await ReachAsync(group, install.Revision, () => group.ProposeAsync(install, cancellationToken).AsTask(), cancellationToken);
+            using StagedView ring = new(group.Reader, incarnation);
+            ReleaseCommand unstage = RingCommands.Unstage(ring);
+            await ReachAsync(group, unstage.Revision, () => group.ProposeAsync(unstage, cancellationToken).AsTask(), cancellationToken);
         }
 
-        BreakCommand jump = new(restore.First, default, new Incarnation(catalogue.History, restore.Number))
-        {
-            After = group.Reader.Break.Revision,
-        };
+        BreakCommand jump = new(restore.First, default, incarnation) { After = group.Reader.Break.Revision };
         await ReachAsync(group, restore.First, () => breaks.ProposeAsync(restore.Name, group, jump, cancellationToken), cancellationToken);
     }
 

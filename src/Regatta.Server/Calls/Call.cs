@@ -44,6 +44,9 @@ internal abstract class Call
     /// <summary>The caller wants an error, not a silent stream, at a node without a leader.</summary>
     public abstract bool RequiresLeader { get; }
 
+    /// <summary>The call's watches come and go for reasons of their own, so their end is no evidence against a release.</summary>
+    public abstract bool IsObserver { get; set; }
+
     /// <summary>
     /// What the caller has seen; null: it has no session. Once this was read, the caller gets its last value with the reply.
     /// </summary>
@@ -66,6 +69,9 @@ internal abstract class Call
 
     /// <summary>Writes the call's line of the audit log, given its error; null: it needs none.</summary>
     public Func<ServerError?, Task>? Audit { get; set; }
+
+    /// <summary>What the call changes, for its line of the audit log. Must not contain keys or values.</summary>
+    public string? AuditDetail { get; set; }
 
     /// <summary>Call this before the caller learns the result. Idempotent.</summary>
     /// <param name="error">Null: the call has succeeded.</param>

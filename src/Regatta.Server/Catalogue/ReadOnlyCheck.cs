@@ -2,13 +2,26 @@ using Regatta.Server.Calls;
 
 namespace Regatta.Server.Catalogue;
 
-/// <summary>Refuses the writes and lease calls of clients while their table is being imported. Thread-safe.</summary>
+/// <summary>Refuses the writes and lease calls of clients while their table is staged or being imported. Thread-safe.</summary>
 internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler reconciler)
 {
-    /// <summary>Costs one volatile read unless the table is read-only.</summary>
+    /// <summary>Costs two volatile reads unless the table is read-only.</summary>
     /// <exception cref="ServerException">The table is read-only.</exception>
     public ValueTask ThrowIfReadOnlyAsync(ServedTable table, CallDeadline deadline) =>
-        table.IsReadOnly ? ConfirmAsync(table, deadline) : ValueTask.CompletedTask;
+        table.IsReadOnly ? ConfirmAsync(table, deadline)
+        : table.Group.Reader.Staging.IsStaged ? ConfirmStagedAsync(table, deadline)
+        : ValueTask.CompletedTask;
+
+    private static async ValueTask ConfirmStagedAsync(ServedTable table, CallDeadline deadline)
+    {
+        await table.Group.BarrierBeforeWriteAsync(deadline);
+        if (table.Group.Reader.Staging.IsStaged && StagedName.TableOf(table.Name) is var name)
+        {
+            throw ServerError.Precondition(
+                $"table '{name}' uses staged releases; write to '{StagedName.DraftOf(name)}', then run `regatta release start {name}`")
+                .ToException();
+        }
+    }
 
     /// <summary>Another node may have finished the import just now, and the first write after that must succeed.</summary>
     private async ValueTask ConfirmAsync(ServedTable table, CallDeadline deadline)

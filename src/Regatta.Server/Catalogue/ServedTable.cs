@@ -34,6 +34,9 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
     /// <summary>See <see cref="CatalogueState.IsReadOnly"/>; as of the reconciler's last pass. No lease expires while it is set.</summary>
     public bool IsReadOnly { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
+    /// <summary>The cache of <see cref="RingAlias"/>.</summary>
+    public RingChoice? LastChoice { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
+
     public TableFreshness Freshness { get; } = new(group);
 
     public Arrival Arrival { get; init; } = new(0);

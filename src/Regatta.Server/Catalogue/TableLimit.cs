@@ -28,9 +28,8 @@ internal sealed class TableLimit(long nodeId, OpenFileLimit files)
                 + $"more would exceed its limit of {Files} open files. {Advice}"));
 
     /// <summary>The site has as many tables as a node can open.</summary>
-    public static ServerError TooMany(long nodeId, int most) => ServerError.Precondition(
-        string.Create(CultureInfo.InvariantCulture,
-            $"the table was not created: node {nodeId} can open {most} tables within its limit of open files. {Advice}"));
+    public static string TooMany(long nodeId, int most) =>
+        string.Create(CultureInfo.InvariantCulture, $"node {nodeId} can open {most} tables within its limit of open files. {Advice}");
 
     private const string Advice =
         "Raise the limit (ulimit -n, or LimitNOFILE of its service) or limits.max-tables and restart the node, or delete tables";

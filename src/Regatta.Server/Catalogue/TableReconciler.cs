@@ -39,9 +39,6 @@ internal sealed partial class TableReconciler(
 
     private readonly TableLimit _limit = new(options.RaftNodeId, options.OpenFiles);
 
-    /// <summary>Tables whose earlier revisions can be read.</summary>
-    private readonly ImmutableHashSet<string> _withHistory = [.. options.Etcd.Ports.Select(static port => port.Table)];
-
     /// <summary>The catalogue revision of the last pass.</summary>
     public long Reached => _reconciled.Reached;
 
@@ -213,7 +210,7 @@ internal sealed partial class TableReconciler(
         Incarnation incarnation = new(catalogue.History, table.Number);
         GroupSpec spec = new(table.GroupId, table.Name, incarnation)
         {
-            KeepsHistory = _withHistory.Contains(table.FinalName),
+            KeepsHistory = options.HasEtcdPort(table.FinalName),
             IsServedUncompared = isServedUncompared,
         };
         ITableGroup group = await host.StartAsync(spec, cancellationToken);

@@ -21,6 +21,7 @@ internal sealed class BlockingReads(ReadPipeline reads, WatchHub watches, TimePr
         CancellationToken cancellationToken)
     {
         using CancellationTokenSource timeout = new(wait, time);
+        call.IsObserver = true;
         bool mayWait = true;
         while (true)
         {

@@ -50,12 +50,14 @@ internal sealed class SiteFollower
     public SiteFollower(
         TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, SiteLeadership leadership, EpochGossip gossip,
         IRemoteSites sites, RevokingSnapshots snapshots, SiteRpc rpc, FeatureCheck features, ServerOptions options, TimeProvider time,
-        IGroupHost groups, HistoryBreaks breaks, GoLeaderSite go, GoCatalogue goCatalogue, ILoggerFactory loggers)
+        IGroupHost groups, HistoryBreaks breaks, GoLeaderSite go, GoCatalogue goCatalogue, SiteNodes nodes, ILoggerFactory loggers)
     {
         groups.LeaderChanged += _ => _targetsChanged.Raise();
         (_catalogue, _reconciler, _served, _leadership, _gossip) = (catalogue, reconciler, served, leadership, gossip);
         (_sites, _time, _go, _goCatalogue) = (sites, time, go, goCatalogue);
-        FindOlderAsync = (command, token) => (command is BreakCommand ? breaks.Support : features).FindOlderAsync(token);
+        FeatureCheck releases = new(nodes, FeatureLevel.Releases, "staged releases");
+        FindOlderAsync = (command, token) =>
+            (command switch { ReleaseCommand => releases, BreakCommand => breaks.Support, _ => features }).FindOlderAsync(token);
         _logger = loggers.CreateLogger<SiteFollower>();
         PullOptions pulling = new() { PollInterval = options.ReplicationPollInterval };
         ILogger<SitePuller> logger = loggers.CreateLogger<SitePuller>();

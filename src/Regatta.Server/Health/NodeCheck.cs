@@ -5,6 +5,7 @@ using Regatta.Server.Catalogue;
 using Regatta.Server.Members;
 using Regatta.Server.Monitoring;
 using Regatta.Server.Options;
+using Regatta.Server.Releases.Feedback;
 using Regatta.Server.Sites;
 using Regatta.Server.Staleness;
 using Regatta.Tables.Hosting;
@@ -17,7 +18,7 @@ namespace Regatta.Server.Health;
 internal sealed class NodeCheck(
     Func<IEnumerable<(string File, DateTimeOffset NotAfter)>> certificates, Readiness readiness, ServedTables served, Freshness freshness,
     IGroupHost groups, EpochGossip gossip, NodeAddresses addresses, TablePositions positions, ServerOptions options, TimeProvider time,
-    BackupSchedule? backups = null)
+    ReaderFeedback feedback, BackupSchedule? backups = null)
 {
     // The same as in the alert RegattaCertificateExpires.
     private static readonly TimeSpan CertificateNotice = TimeSpan.FromDays(7);
@@ -26,6 +27,7 @@ internal sealed class NodeCheck(
     {
         NodeHealth health = new() { Endpoint = addresses.Advertised, Findings = { Findings.Ranked(Problems()) } };
         health.WantedTables.AddRange(positions.Wanted());
+        health.Feedback.AddRange(feedback.Report());
         TimeSpan?[] staleness = [.. served.Snapshot.Tables.Select(freshness.Staleness)];
         if (!staleness.Contains(null))
             health.StalenessMs = (ulong)Freshness.Milliseconds(staleness.Max() ?? TimeSpan.Zero);

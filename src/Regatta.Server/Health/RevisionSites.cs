@@ -6,6 +6,7 @@ using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
+using Regatta.Server.Releases.Steps;
 using Regatta.Server.Sites;
 using Presence = Regatta.Protocol.V1Ext.RevisionAtSite.Types.Presence;
 
@@ -17,7 +18,8 @@ namespace Regatta.Server.Health;
 /// Thread-safe.
 /// </summary>
 internal sealed class RevisionSites(
-    Authorizer access, ServedTables served, SiteReports reports, TablePositions positions, SiteLeadership leadership, ServerOptions options)
+    Authorizer access, ServedTables served, SiteReports reports, TablePositions positions, SiteLeadership leadership, RingAlias alias,
+    StagedTables staged, ServerOptions options)
 {
     /// <param name="requested">0: the latest revision of this node.</param>
     /// <exception cref="ServerException">The revision is not part of the table's history on this node.</exception>
@@ -25,10 +27,13 @@ internal sealed class RevisionSites(
     {
         access.Authorize(call, RequiredAccess.Any(AccessRights.Read, name.ToStringUtf8()));
         await reports.RefreshAsync(call.Cancellation);
-        ServedTable table = served.Get(name);
+        ServedTable named = served.Get(name);
+        ulong revision = requested == 0 ? (ulong)alias.Newest(named).Revision : requested;
+        // Up to the copy, a ring has the history of its staged table.
+        ServedTable table = alias.Serving(named) is var ring && revision > (ulong)ring.Group.Reader.Staging.Fork ? ring : named;
+        ReleasePlan? plan = table == named ? null : staged.DecisionOf(named)?.Plan;
         positions.Want(table);
         ITableReader reader = table.Group.Reader;
-        ulong revision = requested == 0 ? (ulong)reader.Revision : requested;
         if (Objection(reader, revision) is { } objection)
             throw new ServerException(ErrorKind.OutOfRange, objection);
 
@@ -36,13 +41,15 @@ internal sealed class RevisionSites(
         RevisionSitesResponse reply = new() { Revision = revision };
         reply.Sites.Add(new RevisionAtSite { Id = own, Name = options.ClusterName, Presence = Presence.Present });
         reply.Sites.AddRange(reports.LocalWithPositions().Sites.Where(site => site.Id != own)
-            .Select(site => Judge(site, table.Name, table.Incarnation.Number, reader, revision)));
+            .Select(site => InOtherRing(site, plan) ?? Judge(site, table.Name, table.Incarnation.Number, reader, revision)));
         return reply;
     }
 
     /// <summary>Why a revision cannot be looked up; null: it is part of the table's history.</summary>
     public static string? Objection(ITableReader table, ulong requested)
     {
+        if (!table.Staging.Owns((long)requested))
+            return $"revision {requested} is not a revision of this site's ring; ask at the site where you read it";
         if (requested > (ulong)table.Revision)
             return $"this node has the table only up to revision {table.Revision}; check the number, or ask at the leader site";
         long revision = (long)requested;
@@ -67,6 +74,18 @@ internal sealed class RevisionSites(
         };
         return new RevisionAtSite { Id = site.Id, Name = site.Name, Presence = presence, Reason = reason };
     }
+
+    /// <summary>Every site stores all rings, but its readers see only one.</summary>
+    private RevisionAtSite? InOtherRing(SiteReport site, ReleasePlan? plan) =>
+        plan?.RingOf(site.Name).Name is { } ring && ring != plan.RingOf(options.ClusterName).Name
+            ? new RevisionAtSite
+            {
+                Id = site.Id,
+                Name = site.Name,
+                Presence = Presence.Unknown,
+                Reason = $"the site is in ring '{ring}', which has its own revisions; see `regatta release status`",
+            }
+            : null;
 
     private static (Presence, string) CompareHistories(TablePosition theirs, ITableReader ours)
     {

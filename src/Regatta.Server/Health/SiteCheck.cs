@@ -7,6 +7,7 @@ using Regatta.Server.FollowerSite;
 using Regatta.Server.Members;
 using Regatta.Server.Monitoring;
 using Regatta.Server.Options;
+using Regatta.Server.Releases.Feedback;
 using Regatta.Server.Sites;
 using static Regatta.Protocol.V1Ext.HealthFinding.Types;
 
@@ -16,13 +17,14 @@ namespace Regatta.Server.Health;
 /// <param name="Report">As of the start of the check.</param>
 /// <param name="CheckedNodes">Ids of the nodes that answered.</param>
 /// <param name="WantedTables">See <see cref="TablePositions.Wanted"/>; of all these nodes.</param>
+/// <param name="Feedback">Not for clients: the reason of a rejection may quote a value.</param>
 internal sealed record CheckedSite(
-    SiteReport Report, SiteNode[] Nodes, long[] CheckedNodes, FollowingResponse Following, string[] WantedTables);
+    SiteReport Report, SiteNode[] Nodes, long[] CheckedNodes, FollowingResponse Following, string[] WantedTables, TableFeedback[] Feedback);
 
 /// <summary>Checks the health of this site by asking all its nodes. Waits at most a second, and needs no majority. Thread-safe.</summary>
 internal sealed class SiteCheck(
     NodeCheck self, NodeChanges members, SiteFollowing following, SiteLeadership leadership, TableCatalogue catalogue, ServedTables served,
-    Readiness readiness, SiteRpc rpc, ServerOptions options)
+    Readiness readiness, SiteRpc rpc, ServerOptions options, Func<IEnumerable<HealthFinding>> stuckReleases)
 {
     private static readonly TimeSpan PeerTimeout = TimeSpan.FromSeconds(1);
 
@@ -37,6 +39,7 @@ internal sealed class SiteCheck(
 
         SiteReport report = Summarize(answers);
         List<HealthFinding> found = [.. OfSite(nodes, answers), .. OfNodes(answers), .. Findings.Of(Kind.DiskLow, readiness.LowDisks())];
+        found.AddRange(stuckReleases());
         // The report has other fields for unreachable nodes and for replication.
         report.Problems.AddRange(Findings.Ranked(found)
             .Where(static one => one.Kind is < Kind.Unchecked and not Kind.NodeUnreachable).Select(static one => one.Message));
@@ -48,8 +51,13 @@ internal sealed class SiteCheck(
         }
 
         report.Findings.AddRange(Findings.Ranked(found).Select(one => withDetails ? one : new HealthFinding(one) { Detail = "" }));
-        return new CheckedSite(report, nodes, [.. answers.Keys], tables, [.. answers.Values.SelectMany(static node => node.WantedTables)]);
+        return new CheckedSite(
+            report, nodes, [.. answers.Keys], tables, [.. answers.Values.SelectMany(static node => node.WantedTables)],
+            [.. FeedbackSums.OfSite(answers.Values.SelectMany(static node => node.Feedback), Unanswered(nodes, answers).Any())]);
     }
+
+    private static IEnumerable<SiteNode> Unanswered(SiteNode[] nodes, Dictionary<long, NodeHealth> answers) =>
+        nodes.Where(node => node.IsConnected && !answers.ContainsKey((long)node.NodeId));
 
     private async Task<Dictionary<long, NodeHealth>> AskNodesAsync(CancellationToken cancellationToken)
     {
@@ -93,7 +101,7 @@ internal sealed class SiteCheck(
         else if (catalogue.Group.LeaderNodeId == 0)
             yield return Findings.Of(Kind.NotReady, "the catalogue of tables has no leader");
 
-        foreach (SiteNode node in nodes.Where(node => node.IsConnected && !answers.ContainsKey((long)node.NodeId)))
+        foreach (SiteNode node in Unanswered(nodes, answers))
             yield return Findings.Of(Kind.Unchecked, $"node {node.NodeId} did not answer: it is busy, starting, or runs an older version");
 
         // Nodes take turns, and learn of each other's backups only at their own turn.

@@ -59,7 +59,7 @@ internal sealed class SiteReports(
         return reply;
     }
 
-    /// <summary>What this node knows, for clients. Positions are left out, because chain hashes would help to guess values.</summary>
+    /// <summary>What this node knows, for clients. Positions and feedback are left out, because they could reveal values.</summary>
     public SitesResponse Local()
     {
         SitesResponse all = LocalWithPositions();
@@ -67,6 +67,7 @@ internal sealed class SiteReports(
         {
             site.WantedTables.Clear();
             site.Positions.Clear();
+            site.Feedback.Clear();
         }
 
         return all;
@@ -115,6 +116,7 @@ internal sealed class SiteReports(
         SiteReport own = site.Report;
         own.WantedTables.AddRange(site.WantedTables.Distinct().Take(TablePositions.MostTables));
         own.Positions.AddRange(positions.Describe(latest.All().Values));
+        own.Feedback.AddRange(site.Feedback);
         latest.AddAnswer(own, began);
         if (!leadership.Leads && !remote.LeaderAddresses.IsEmpty)
             await SendAsync(own, began, cancellationToken);

@@ -101,35 +101,9 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
             {
                 using ITableView view = table.OpenView();
                 using ITableView past = other.OpenView();
-                using ITableCursor now = view.Scan(KeyRange.From(default));
-                using ITableCursor then = past.Scan(KeyRange.From(default));
                 Differences found = new(this, compared);
-                bool hasNow = now.MoveNext();
-                bool hasThen = then.MoveNext();
-                await scheduler.RunAsync(
-                    _ =>
-                    {
-                        long read = 0;
-                        while (read < PageBytes && (hasNow || hasThen))
-                        {
-                            int order = !hasNow ? 1 : !hasThen ? -1 : now.Key.SequenceCompareTo(then.Key);
-                            read += order <= 0 ? now.Key.Length + now.Value.Length : then.Key.Length + then.Value.Length;
-                            if (order != 0 || !now.Value.SequenceEqual(then.Value))
-                            {
-                                KeyRecord? before = order <= 0 ? RecordCopy.Of(now.Key, now.Header, now.Value) : null;
-                                KeyRecord? after = order >= 0 ? RecordCopy.Of(then.Key, then.Header, then.Value) : null;
-                                found.Add((before ?? after)!.Key, before, after);
-                            }
-
-                            if (order <= 0)
-                                hasNow = now.MoveNext();
-                            if (order >= 0)
-                                hasThen = then.MoveNext();
-                        }
-
-                        return !hasNow && !hasThen;
-                    },
-                    isLarge: true, token);
+                using ViewComparison comparison = new(view, past, (now, then) => found.Add((now ?? then)!.Key, now, then));
+                await scheduler.RunAsync(_ => comparison.Advance(PageBytes), isLarge: true, token);
                 return new PastDifference(view.Revision, 0, found.Keys, found.Skipped);
             },
             token);

@@ -29,7 +29,7 @@ internal abstract record EarlierState
 /// <summary>Compares a table with an earlier state, reverts it to one, and lists the changes of a key. Thread-safe.</summary>
 internal sealed class TableHistory(
     Authorizer access, ServedTables tables, ISiteCalls site, SiteLeadership leadership, PastComparison comparison, ReadScheduler scheduler,
-    WriteOrigins origins, ReadOnlyCheck readOnly, CallDeadlines deadlines, TimeProvider time)
+    WriteOrigins origins, ReadOnlyCheck readOnly, RingAlias alias, CallDeadlines deadlines, TimeProvider time)
 {
     private const int PageBytes = 1 << 20;
 
@@ -43,9 +43,7 @@ internal sealed class TableHistory(
     {
         Action reauthorize = access.AuthorizeStream(call, RequiredToRead(name, state));
         ServedTable table = tables.Get(name);
-        using (CallDeadline deadline = deadlines.Start(call))
-            await table.Group.BarrierAsync(deadline);
-        PastDifference found = await FindAsync(table, state, Compared.PresentValues, call.Cancellation);
+        PastDifference found = await FindAsync(await CurrentSourceAsync(call, table), state, Compared.PresentValues, call.Cancellation);
 
         List<KeyDifference> page = [];
         long bytes = 0;
@@ -108,10 +106,7 @@ internal sealed class TableHistory(
     public async IAsyncEnumerable<(KeyChange Change, DateTimeOffset? Time)[]> KeyAsync(Call call, ByteString name, ReadOnlyMemory<byte> key)
     {
         Action reauthorize = access.AuthorizeStream(call, new RequiredAccess(AccessRights.Read, name.ToStringUtf8(), KeyRange.Single(key)));
-        ServedTable table = tables.Get(name);
-        using (CallDeadline deadline = deadlines.Start(call))
-            await table.Group.BarrierAsync(deadline);
-        ITableReader reader = table.Group.Reader;
+        ITableReader reader = (await CurrentSourceAsync(call, tables.Get(name))).Group.Reader;
         KeyHistory history = new(reader, key, from: 1);
         List<KeyChange> found = [];
         IReadOnlyList<RevisionTime> times = reader.Times;
@@ -155,6 +150,17 @@ internal sealed class TableHistory(
         ? [RequiredAccess.ReadAll(table.ToStringUtf8()), RequiredAccess.ReadAll(other.Name)]
         : [RequiredAccess.ReadAll(table.ToStringUtf8())];
 
+    /// <summary>The table, or this site's ring if it is staged, after a read barrier.</summary>
+    private async Task<ServedTable> CurrentSourceAsync(Call call, ServedTable table)
+    {
+        using CallDeadline deadline = deadlines.Start(call);
+        await table.Group.BarrierAsync(deadline);
+        ServedTable source = alias.Serving(table);
+        if (source != table)
+            await source.Group.BarrierAsync(deadline);
+        return source;
+    }
+
     private async Task<PastDifference> WithoutChangesAfterAsync(
         long revision, PastDifference found, ServedTable table, CancellationToken token)
     {
@@ -168,6 +174,8 @@ internal sealed class TableHistory(
     {
         switch (state)
         {
+            case EarlierState.AtRevision at when !table.Group.Reader.Staging.Owns(at.Revision):
+                throw ServerError.OtherRing(at.Revision).ToException();
             case EarlierState.AtRevision at:
                 return await comparison.WithRevisionAsync(table.Group.Reader, at.Revision, compared, token);
             case EarlierState.AtTime at:

@@ -45,7 +45,7 @@ internal sealed partial class ImportLoads(
             first.Table, first.Revision, new TableImport(first.Source, Finished: 0),
             (restore, group) => FillAsync(restore, group, PagesAsync(first, next, cancellationToken), cancellationToken),
             present => ObjectAsync(present, first.Restarts, cancellationToken));
-        long number = await restores.ImportAsync(table, cancellationToken);
+        long number = await restores.CreateAsync(table, cancellationToken);
         LogLoaded(first.Table, first.Source, first.Revision);
         return new ImportStatus { Incarnation = number, Revision = first.Revision, Source = first.Source };
     }
@@ -58,7 +58,10 @@ internal sealed partial class ImportLoads(
         if (present.IsImporting)
             return new ServerError(ErrorKind.AlreadyExists, $"table '{present.Name}' is being imported already");
         using CallDeadline deadline = deadlines.StartUnlimited(cancellationToken);
-        using ITableView view = (await imports.OpenAsync(present, deadline)).Group.Reader.OpenView();
+        ITableReader reader = (await imports.OpenAsync(present, deadline)).Group.Reader;
+        if (reader.Staging.IsStaged)
+            return ServerError.Precondition($"table '{present.Name}' uses staged releases; import under another name");
+        using ITableView view = reader.OpenView();
         using ITableCursor keys = view.Scan(KeyRange.From(default));
         return keys.MoveNext()
             ? new ServerError(

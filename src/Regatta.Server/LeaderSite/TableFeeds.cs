@@ -51,9 +51,12 @@ internal sealed class TableFeeds(
                     Items = [.. commands.Items.Select(one => one with { Trace = TracedWrites.Find(table.Incarnation, one.Revision) })],
                 }
                 : item;
-            yield return new PulledItem(
-                traced, table.Group.Reader.Revision, table.Incarnation)
-            { Compacted = table.Group.Reader.Compacted };
+            // Compacted is read after the records, so no release is sent without a retraction that this node had by then.
+            yield return new PulledItem(traced, table.Group.Reader.Revision, table.Incarnation)
+            {
+                Compacted = table.Group.Reader.Compacted,
+                IsStaged = table.Group.Reader.Staging.IsStaged,
+            };
         }
     }
 

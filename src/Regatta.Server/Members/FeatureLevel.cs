@@ -25,6 +25,9 @@ internal static class FeatureLevel
     /// <summary>Tables that are read-only while they are imported.</summary>
     public const int Imports = 6;
 
+    /// <summary>Staged releases.</summary>
+    public const int Releases = 7;
+
     /// <summary>Of this version. Versions that do not know the question have 0.</summary>
-    public const int Current = Imports;
+    public const int Current = Releases;
 }

@@ -18,20 +18,31 @@ internal sealed class TableAdmission(ISiteCalls site, ServedTables served)
         int creating = Interlocked.Increment(ref _creating);
         try
         {
-            TableSnapshot tables = served.Snapshot;
-            int count = tables.Tables.Count + tables.Faults.Count + creating;
-            foreach ((long nodeId, int most) in await Task.WhenAll(
-                site.Members.Select(async id => (id, await site.MostTablesAsync(id, cancellationToken)))))
-            {
-                if (count > most)
-                    throw TableLimit.TooMany(nodeId, most).ToException();
-            }
-
-            return await create();
+            return await FindShortageAsync(creating, cancellationToken) is { } shortage
+                ? throw ServerError.Precondition($"the table was not created: {shortage}").ToException()
+                : await create();
         }
         finally
         {
             Interlocked.Decrement(ref _creating);
         }
+    }
+
+    /// <summary>Why there is no room for this many more tables; null if there is. Reserves nothing.</summary>
+    public Task<string?> ShortageAsync(int more, CancellationToken cancellationToken) =>
+        FindShortageAsync(Volatile.Read(ref _creating) + more, cancellationToken);
+
+    private async Task<string?> FindShortageAsync(int creating, CancellationToken cancellationToken)
+    {
+        TableSnapshot tables = served.Snapshot;
+        int count = tables.Tables.Count + tables.Faults.Count + creating;
+        foreach ((long nodeId, int most) in await Task.WhenAll(
+            site.Members.Select(async id => (id, await site.MostTablesAsync(id, cancellationToken)))))
+        {
+            if (count > most)
+                return TableLimit.TooMany(nodeId, most);
+        }
+
+        return null;
     }
 }

@@ -14,7 +14,8 @@ namespace Regatta.Server.Monitoring;
 /// </summary>
 /// <param name="electionTimeout">The shortest time after which a node starts an election.</param>
 internal sealed class LeaderPresence(
-    ServedTables tables, SiteLeadership leadership, Freshness freshness, ServerOptions options, TimeSpan electionTimeout, TimeProvider time)
+    ServedTables tables, RingAlias alias, SiteLeadership leadership, Freshness freshness, ServerOptions options, TimeSpan electionTimeout,
+    TimeProvider time)
 {
     /// <summary>Streams survive this many election timeouts without a leader, as in etcd.</summary>
     private const int Timeouts = 3;
@@ -24,9 +25,7 @@ internal sealed class LeaderPresence(
     private static readonly TimeSpan LargestStaleness = TimeSpan.FromSeconds(10);
 
     /// <summary>True also for a table that this node does not have: the call itself reports that.</summary>
-    public bool HasLeader(ByteString name) => tables.Find(name) is not { } table
-        || (table.Group.LeaderNodeId != 0
-            && (!options.Etcd.NeedsLeaderSite || leadership.Leads || !freshness.IsKnown || freshness.Staleness(table) <= LargestStaleness));
+    public bool HasLeader(ByteString name) => tables.Find(name) is not { } table || (IsLed(table) && IsLed(alias.Serving(table)));
 
     /// <summary>A follower site admits renewals in any case: it only forwards them.</summary>
     /// <exception cref="ServerException">The call requires a leader, and there is none.</exception>
@@ -60,6 +59,9 @@ internal sealed class LeaderPresence(
             throw ServerError.NoLeader.ToException();
         }
     }
+
+    private bool IsLed(ServedTable table) => table.Group.LeaderNodeId != 0
+        && (!options.Etcd.NeedsLeaderSite || leadership.Leads || !freshness.IsKnown || freshness.Staleness(table) <= LargestStaleness);
 
     private async Task LostAsync(ByteString table, CancellationToken cancellationToken)
     {

@@ -20,7 +20,7 @@ public sealed record EtcdPort(int Number, string Table)
             string[] sides = part.Split('=', 2);
             if (sides.Length < 2 || !ushort.TryParse(sides[0], NumberStyles.None, CultureInfo.InvariantCulture, out ushort number))
                 problem = "must be a list of PORT=TABLE separated by commas, such as 2379=default";
-            else if (TableName.Problem(sides[1]) is { } wrong)
+            else if (StagedName.Problem(sides[1]) is { } wrong)
                 problem = $"names a table that cannot exist ({wrong})";
             else if (number > 0 && ports.Any(port => port.Number == number))
                 problem = $"names the port {number} twice";

@@ -101,5 +101,8 @@ public record ServerOptions
 
     /// <summary>A table with a port for etcd's clients takes keys as long as etcd does.</summary>
     internal Limits LimitsOf(string table) =>
-        Etcd.Ports.Any(port => port.Table == table) ? Limits with { KeyBytes = (int)Math.Max(MaxKeyBytes, Etcd.MaxKeyBytes) } : Limits;
+        HasEtcdPort(table) ? Limits with { KeyBytes = (int)Math.Max(MaxKeyBytes, Etcd.MaxKeyBytes) } : Limits;
+
+    /// <summary>A staged table, its draft and its rings count as one table.</summary>
+    internal bool HasEtcdPort(string table) => Etcd.Ports.Any(port => StagedName.TableOf(port.Table) == StagedName.TableOf(table));
 }

@@ -19,7 +19,7 @@ internal sealed record ListCursor(ResumePoint Origin, ReadOnlyMemory<byte> LastK
 /// Lists a prefix in pages that are separate calls. The node keeps no state between them, so a page may be newer than the first one, but
 /// never older. A watch from the listing's origin therefore misses no change. Thread-safe.
 /// </summary>
-internal sealed class Listings(ServedTables tables, Sessions sessions, ServerOptions options)
+internal sealed class Listings(ServedTables tables, Sessions sessions, RingAlias alias, ServerOptions options)
 {
     private static readonly ServerError OtherHistory =
         new(ErrorKind.Compacted, "the table was recovered, restored or recreated; start again at the first page");
@@ -33,8 +33,10 @@ internal sealed class Listings(ServedTables tables, Sessions sessions, ServerOpt
             return (keys, recency);
         if (!keys.Contains(cursor.LastKey.Span))
             throw ServerError.Invalid("the cursor belongs to another prefix; send the same prefix with every page").ToException();
-        if ((tables.FindReplaced(table) ?? tables.Find(table)) is { } here && HasLeft(here, cursor.Origin))
+        if ((tables.FindReplaced(table) ?? tables.Find(table)) is { } here && HasLeft(alias.Serving(here), cursor.Origin))
             throw OtherHistory.ToException();
+        if (alias.Resolve(tables.Find(table))?.IsForeign(cursor.Origin.Start.Revision - 1) == true)
+            throw new ServerException(ErrorKind.Compacted, "the cursor is from another ring; start again at the first page");
         // A key of the maximum length cannot be extended, not even as the start of a range.
         ReadOnlyMemory<byte> successor = cursor.LastKey.Length == options.LimitsOf(table.ToStringUtf8()).KeyBytes
             ? KeyRange.WithPrefix(cursor.LastKey).End

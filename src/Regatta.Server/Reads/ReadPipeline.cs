@@ -16,7 +16,8 @@ namespace Regatta.Server.Reads;
 /// </summary>
 internal sealed class ReadPipeline(
     Authorizer access, HotKeys hotKeys, Sessions sessions, Router router, LocalReads local, IForwarder leaderSite, ServedTables tables,
-    SiteLeadership leadership, Freshness freshness, CatchUp catchUp, Traffic traffic, TimeProvider time)
+    SiteLeadership leadership, Freshness freshness, CatchUp catchUp, Traffic traffic, RingReads rings, CallDeadlines deadlines,
+    TimeProvider time)
 {
     // Changes that are on their way arrive sooner than an answer of the leader site; waiting longer is not worth it.
     private static readonly TimeSpan ForwardAfter = TimeSpan.FromMilliseconds(100);
@@ -26,13 +27,40 @@ internal sealed class ReadPipeline(
     public async ValueTask<ReadResult> ExecuteAsync(Call call, ByteString table, Query query, Recency recency)
     {
         access.Authorize(call, table, query);
-        recency = await PrepareAsync(call, table, query, recency);
-        ReadResult result = recency.Consistency == ReadConsistency.Global || call.IsFromSite
-            ? await RouteAsync(call, table, query, recency)
-            : await local.ReadAsync(call, table, query, recency);
-        sessions.ThrowIfGivenUp(call, table, recency.MinRevision);
-        sessions.Note(call, table, result.Header);
-        return result;
+        Count(table, query);
+        CallDeadline? retries = null;
+        try
+        {
+            while (true)
+            {
+                (RingChoice? choice, Recency needed) = await ChooseAsync(call, table, query, recency);
+                Task confirmed = Task.CompletedTask;
+                try
+                {
+                    ByteString source = choice?.Ring is null ? table : choice.RingName;
+                    needed = await PrepareAsync(call, table, choice, query, needed);
+                    confirmed = rings.ConfirmAsync(call, choice, query, needed);
+                    ReadResult result = needed.Consistency == ReadConsistency.Global || call.IsFromSite
+                        ? await RouteAsync(call, source, query, needed)
+                        : await local.ReadAsync(call, source, query, needed);
+                    await confirmed;
+                    rings.Verify(call, table, choice, query, needed, result.Header);
+                    return Finish(call, table, choice, needed, result);
+                }
+                catch (Exception e) when (rings.ShouldRepeat(call, table, choice, e))
+                {
+                    await rings.PauseAsync(retries ??= deadlines.Start(call));
+                }
+                finally
+                {
+                    await confirmed.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                }
+            }
+        }
+        finally
+        {
+            retries?.Dispose();
+        }
     }
 
     /// <summary>Sends all pages of a range, which show one revision. The next page is read when the one before was sent.</summary>
@@ -41,31 +69,62 @@ internal sealed class ReadPipeline(
         Call call, ByteString table, Query.Paged query, Recency recency, Func<ReadResult, CancellationToken, Task> send)
     {
         Action reauthorize = access.AuthorizeStream(call, RequiredAccess.Of(table.ToStringUtf8(), query));
-        recency = await PrepareAsync(call, table, query, recency);
-        return router.Forwards(call) && recency.Consistency == ReadConsistency.Global
-            ? await leaderSite.IterateAsync(router.Prepare(call, table, comparesHistory: false), query, recency.MinRevision, SendAsync)
-            : await local.IterateAsync(call, table, query, recency, SendAsync);
-
-        Task SendAsync(ReadResult page, CancellationToken cancellationToken)
+        Count(table, query);
+        using CallDeadline retries = deadlines.Start(call);
+        bool hasSent = false;
+        while (true)
         {
-            reauthorize();
-            sessions.ThrowIfGivenUp(call, table, recency.MinRevision);
-            sessions.Note(call, table, page.Header);
-            return send(page, cancellationToken);
+            (RingChoice? choice, Recency needed) = await ChooseAsync(call, table, query, recency);
+            try
+            {
+                ByteString source = choice?.Ring is null ? table : choice.RingName;
+                needed = await PrepareAsync(call, table, choice, query, needed);
+                await rings.ConfirmAsync(call, choice, query, needed);
+                return RingReads.Present(choice, await (router.Forwards(call) && needed.Consistency == ReadConsistency.Global
+                    ? leaderSite.IterateAsync(router.Prepare(call, source, comparesHistory: false), query, needed.MinRevision, SendAsync)
+                    : local.IterateAsync(call, source, query, needed, SendAsync)));
+            }
+            catch (Exception e) when (!hasSent && rings.ShouldRepeat(call, table, choice, e))
+            {
+                await rings.PauseAsync(retries);
+            }
+
+            Task SendAsync(ReadResult page, CancellationToken cancellationToken)
+            {
+                reauthorize();
+                if (!hasSent)
+                    rings.Verify(call, table, choice, query, needed, page.Header);
+                hasSent = true;
+                return send(Finish(call, table, choice, needed, page), cancellationToken);
+            }
         }
     }
 
-    /// <returns>What the read requires, given its session and this site's role. Only a global read is forwarded.</returns>
-    private async ValueTask<Recency> PrepareAsync(Call call, ByteString table, Query query, Recency recency)
+    private void Count(ByteString table, Query query)
     {
         traffic.CountRead();
         hotKeys.Count(table, query);
-        if (tables.FindReplaced(table) is { } replaced && IsRecentEnough(replaced, query, recency) && !call.IsFromSite
-            && sessions.Allows(call, table, replaced))
+    }
+
+    private ReadResult Finish(Call call, ByteString table, RingChoice? choice, in Recency recency, ReadResult result)
+    {
+        if (choice is not null)
+            result = RingReads.Present(choice, result);
+        sessions.ThrowIfGivenUp(call, table, recency.MinRevision);
+        sessions.Note(call, table, result.Header);
+        return result;
+    }
+
+    /// <returns>The ring if the table is staged, and what the read requires, given its session.</returns>
+    private async ValueTask<(RingChoice?, Recency)> ChooseAsync(Call call, ByteString table, Query query, Recency recency)
+    {
+        ServedTable? found = tables.Find(table);
+        if (found?.Replaced is not null && tables.FindReplaced(table) is { } replaced && rings.Choose(call, replaced) is var former
+            && IsRecentEnough(former?.Ring ?? replaced, query, recency) && !call.IsFromSite && sessions.Allows(call, table, replaced))
         {
             if (query is Query.Paged range)
                 Validation.ThrowOnForm(table, range.Range);
-            return recency with { ReplacedGroup = replaced.Group.GroupId };
+            return (former, former?.Ring is null ? recency with { ReplacedGroup = replaced.Group.GroupId } : recency);
         }
 
         long least = Math.Max(recency.MinRevision, await sessions.BeginAsync(call, table));
@@ -75,7 +134,23 @@ internal sealed class ReadPipeline(
             least = Math.Max(least, paged.Revision);
         }
 
-        recency = recency with { MinRevision = least };
+        // The session may have waited for a newer table of that name.
+        return (rings.Choose(call, call.Session is null ? found : tables.Find(table)), recency with { MinRevision = least });
+    }
+
+    /// <returns>What the read requires, given this site's role. Only a global read is forwarded.</returns>
+    private async ValueTask<Recency> PrepareAsync(Call call, ByteString table, RingChoice? choice, Query query, Recency recency)
+    {
+        if (choice is not null)
+        {
+            RingReads.Admit(call, choice, query, recency);
+            // The ring would never reach a revision of another ring.
+            sessions.ThrowIfGivenUp(call, table, recency.MinRevision);
+            table = choice.Ring is null ? table : choice.RingName;
+        }
+
+        if (recency.ReplacedGroup != 0)
+            return recency;
         // An earlier revision is the same at every site, so the leader site need not be asked.
         if (query.Revision > 0 && query is Query.Paged)
             return leadership.Leads ? recency : recency with { Consistency = ReadConsistency.Local };

@@ -83,6 +83,8 @@ internal sealed class SortedReads(ReadScheduler scheduler)
 
     private static ITableView OpenPast(ITableReader table, long revision)
     {
+        if (!table.Staging.Owns(revision))
+            throw ServerError.OtherRing(revision).ToException();
         if (revision > table.Revision)
             throw Failures.Of(TxnRefusal.FutureRevision).ToException();
         return revision < table.Compacted

@@ -19,6 +19,12 @@ internal sealed record ForwardedCall(Call Client, ByteString Table, Guid History
     /// <summary>The leader site runs Go Regatta.</summary>
     public bool IsToGoRegatta { get; init; }
 
+    /// <summary>The call does not read or write the table that the client's session has seen under this name.</summary>
+    public bool IgnoresSession { get; init; }
+
+    /// <summary>The client's token, for a leader site that has the option <c>tables.token</c>; null: send none.</summary>
+    public string? TablesToken { get; init; }
+
     /// <summary>Go Regatta would execute a compare of a version or revision as "the key exists".</summary>
     /// <param name="txn">Null: the call is no transaction.</param>
     /// <exception cref="ServerException">The leader site would misread the transaction.</exception>
@@ -49,4 +55,7 @@ internal interface IForwarder
     Task<LeaseResult> GetLeaseAsync(ForwardedCall call, long id, bool withKeys, CallDeadline deadline);
 
     Task<LeaseList> ListLeasesAsync(ForwardedCall call, CallDeadline deadline);
+
+    /// <summary>Calls the method of the Releases service that the client has called.</summary>
+    Task<IMessage> ReleaseAsync(ForwardedCall call, IMessage request, CallDeadline deadline);
 }

@@ -8,11 +8,12 @@ namespace Regatta.Server.Routing;
 
 /// <summary>
 /// Gives client sessions read-your-writes and monotonic reads: a read waits for the revision in the session's token, and each reply
-/// advances the token. If the table was recreated since the session saw it, or has given up that revision, one call is refused.
-/// Thread-safe.
+/// advances the token. If the table was recreated since the session saw it, or has given up that revision, or the session comes
+/// from another ring, one call is refused. Thread-safe.
 /// </summary>
 /// <remarks>These are G3, G4 and G7 in docs/reference/guarantees.md.</remarks>
-internal sealed class Sessions(ServedTables tables, TableReconciler reconciler, TableCatalogue catalogue, CallDeadlines deadlines)
+internal sealed class Sessions(
+    ServedTables tables, TableReconciler reconciler, TableCatalogue catalogue, RingAlias alias, CallDeadlines deadlines)
 {
     private readonly Guid _history = catalogue.History;
 
@@ -23,8 +24,8 @@ internal sealed class Sessions(ServedTables tables, TableReconciler reconciler, 
     /// <summary>Whether the call's session has seen nothing that is newer than a table which a restore has replaced.</summary>
     public bool Allows(Call call, ByteString name, ServedTable replaced) => call.Session is not { } session
         || (session.Find(_history, name.Span) is { } seen
-            ? seen.Number == replaced.Incarnation.Number && seen.Revision <= replaced.Group.Reader.Revision
-                && !replaced.Group.Reader.Break.MaySkip(seen.Revision)
+            ? seen.Number == replaced.Incarnation.Number && alias.Serving(replaced).Group.Reader is var reader
+                && seen.Revision <= reader.Revision && !reader.Break.MaySkip(seen.Revision) && reader.Staging.Owns(seen.Revision)
             : session.HasRoomFor(_history, name.Span) && session.OtherHistory(_history, name.Span) is null);
 
     /// <summary>Adds what a reply shows to the call's session, if it has one.</summary>
@@ -45,11 +46,11 @@ internal sealed class Sessions(ServedTables tables, TableReconciler reconciler, 
     }
 
     /// <summary>Call this after a call has waited, for a revision or for a leader site: a history break may have come meanwhile.</summary>
-    /// <exception cref="ServerException">The table has given up the revision.</exception>
+    /// <exception cref="ServerException">The table has given up the revision, or it belongs to another ring.</exception>
     public void ThrowIfGivenUp(Call call, ByteString name, long revision)
     {
-        if (revision > 0 && tables.Find(name) is { } table && table.Group.Reader.Break.Skips(revision))
-            throw GivenUp(call, name, table, revision);
+        if (revision > 0 && tables.Find(name) is { } table)
+            ThrowIfGivenUp(call, name, table, revision, byAnyBreak: false);
     }
 
     private async ValueTask<long> SeenAsync(Call call, SessionToken session, ByteString name)
@@ -69,7 +70,8 @@ internal sealed class Sessions(ServedTables tables, TableReconciler reconciler, 
                 return 0;
             if (table.Incarnation.Number != seen.Number)
                 throw Refused(call, name, table, "the table that the session has seen was deleted and created again");
-            return table.Group.Reader.Break.MaySkip(seen.Revision) ? throw GivenUp(call, name, table, seen.Revision) : seen.Revision;
+            ThrowIfGivenUp(call, name, table, seen.Revision, byAnyBreak: true);
+            return seen.Revision;
         }
 
         if (found is null && session.OtherHistory(_history, name.Span) is { } other && tables.Find(name) is { } here)
@@ -104,15 +106,31 @@ internal sealed class Sessions(ServedTables tables, TableReconciler reconciler, 
         }
     }
 
-    private ServerException GivenUp(Call call, ByteString name, ServedTable table, long revision) => Refused(
-        call, name, table,
-        $"revision {revision} may have been given up in a recovery: the table continues at revision {table.Group.Reader.Break.Revision}");
+    /// <param name="byAnyBreak">Also if a break before the latest one may have skipped the revision.</param>
+    private void ThrowIfGivenUp(Call call, ByteString name, ServedTable table, long revision, bool byAnyBreak)
+    {
+        RingChoice? choice = alias.Resolve(table);
+        // Only the client's ring can tell, and this node does not have it or does not know which one it is.
+        if (choice is not null && (call.IsFromSite || choice.Awaits(revision)))
+            return;
+        HistoryBreak jump = (choice?.Source ?? table).Group.Reader.Break;
+        if (byAnyBreak ? jump.MaySkip(revision) : jump.Skips(revision))
+        {
+            throw Refused(
+                call, name, table,
+                $"revision {revision} may have been given up in a recovery: the table continues at revision {jump.Revision}");
+        }
+
+        if (choice?.IsForeign(revision) == true)
+            throw Refused(call, name, table, $"revision {revision} is from another ring, and this site may serve a different release");
+    }
 
     private ServerException Refused(Call call, ByteString name, ServedTable table, string why)
     {
         if (call.Session is null)
             return ServerError.Precondition($"{why}; read without min_revision").ToException();
-        SeenTable restart = new(_history, table.Incarnation.Number, table.Group.Reader.Break.Revision);
+        ServedTable source = call.IsFromSite ? table : alias.Serving(table);
+        SeenTable restart = new(_history, table.Incarnation.Number, source.Group.Reader.Break.Revision);
         call.Session = call.Session.Instead(name.Span, restart);
         return ServerError.Precondition($"{why}; to continue, use the token in the trailer {SessionToken.MetadataName} of this reply")
             .ToException();

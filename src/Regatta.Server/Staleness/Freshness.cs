@@ -152,7 +152,15 @@ internal sealed class Freshness(Func<ServedTable, bool> accepts, Func<LeaderSite
     {
         try
         {
-            await group.WaitForRevisionAsync(revision, deadline.Token);
+            // Stops at each revision that can stage the table: from there on, the awaited one may belong to a ring.
+            for (long step = 0; step < revision;)
+            {
+                step = Math.Max(step, group.Reader.Revision);
+                if (!group.Reader.Staging.Owns(revision))
+                    throw ServerError.OtherRing(revision).ToException();
+                step = Math.Min(revision, group.Reader.Staging.After(step));
+                await group.WaitForRevisionAsync(step, deadline.Token);
+            }
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {

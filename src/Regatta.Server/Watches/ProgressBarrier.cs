@@ -26,12 +26,13 @@ internal sealed class ProgressBarrier
     /// <returns>Null: no revision is true of all these watches.</returns>
     public static ProgressBarrier? Begin(OpenWatch[] watches)
     {
-        if (watches is not [{ Table: var table }, ..])
+        if (watches is not [var first, ..])
             return null;
         // A watch can read a revision from the changelog just before the table reports it.
-        long revision = Math.Max(table.Group.Reader.Revision, watches.Max(static watch => watch.LastSent));
+        long revision = Math.Max(first.Newest.Revision, watches.Max(static watch => watch.LastSent));
         // A client resumes after the reported revision, and would get events from before the start of its watch.
-        return watches.All(watch => watch.Table.Group == table.Group && watch.Start.Revision <= revision + 1)
+        return watches.All(watch => watch.Table.Group == first.Table.Group && watch.Source.Group == first.Source.Group
+                && watch.Start.Revision <= revision + 1 && !watch.AwaitsRing)
             ? new ProgressBarrier(watches, revision)
             : null;
     }

@@ -3,11 +3,13 @@ using System.Runtime.CompilerServices;
 using System.Threading.Channels;
 using Google.Protobuf;
 using Regatta.Core;
+using Regatta.Core.Changes;
 using Regatta.Replication.Watch;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
+using Regatta.Server.Releases.Feedback;
 using Regatta.Storage;
 
 namespace Regatta.Server.Watches;
@@ -16,7 +18,9 @@ namespace Regatta.Server.Watches;
 /// Serves the watches of this node, from any API and at any site: opens and authorizes them, and limits their number. A watch's events come
 /// from its table's <c>TableWatches</c> (in <c>Regatta.Replication</c>); the hub keeps one per watched table. Thread-safe.
 /// </summary>
-internal sealed class WatchHub(ServedTables tables, Authorizer access, ServerOptions options, TimeProvider time) : IAsyncDisposable
+internal sealed class WatchHub(
+    ServedTables tables, RingAlias alias, ReaderFeedback feedback, Authorizer access, ServerOptions options, TimeProvider time)
+    : IAsyncDisposable
 {
     private const string ReadAgain = "read the table, then watch from the revision after that read";
 
@@ -27,7 +31,7 @@ internal sealed class WatchHub(ServedTables tables, Authorizer access, ServerOpt
     public async Task RunAsync(Call call, IWatchClient client, CancellationToken cancellationToken)
     {
         tables.ThrowIfClosed();
-        using WatchStream stream = new(this, call, client, access.Changed, time);
+        using WatchStream stream = new(this, call, client, access.Changed, alias.Changed, time);
         await stream.RunAsync(options.ApiProgressInterval, cancellationToken);
     }
 
@@ -35,7 +39,10 @@ internal sealed class WatchHub(ServedTables tables, Authorizer access, ServerOpt
     public (ReplyHeader Newest, long Compacted) Position(ByteString name)
     {
         ServedTable table = tables.FindReplaced(name) ?? tables.Get(name);
-        return (table.Header(), table.Group.Reader.Compacted);
+        ITableReader source = alias.Serving(table).Group.Reader;
+        long compacted = source.Compacted;
+        // After a retraction the watch itself decides: one that was up to date continues.
+        return (alias.Newest(table), source.Retracted > 0 ? 0 : compacted);
     }
 
     /// <summary>Opens a watch, which the caller starts and closes.</summary>
@@ -46,23 +53,33 @@ internal sealed class WatchHub(ServedTables tables, Authorizer access, ServerOpt
         Validation.ThrowOnLimits(request.Keys.Range, options.LimitsOf(request.Table.ToStringUtf8()));
         access.Authorize(call, Required(request));
         ServedTable table = ReplacedFor(request) ?? tables.Get(request.Table);
+        RingChoice? choice = alias.Resolve(table);
+        ServedTable source = choice?.Ring ?? table;
+        if (source.Group.Withheld is { } reason)
+            throw ServerError.Unavailable($"table '{source.Name}' is not served by this node: {reason}").ToException();
         // A watch from before a history break ends as compacted, whichever table it has watched.
-        bool isBeforeBreak = request.Start.Revision > 0 && request.Start.Revision < table.Group.Reader.Break.Revision;
+        bool isBeforeBreak = request.Start.Revision > 0 && request.Start.Revision < source.Group.Reader.Break.Revision;
         if (request.Known is { } known && known != table.Incarnation && !isBeforeBreak)
             throw OtherIncarnation(known, table.Incarnation).ToException();
 
-        long first = request.Start.Revision > 0 ? request.Start.Revision : table.Group.Reader.Revision + 1;
-        WatchStart start = request.Start with { Revision = first, Chain = request.Start.Chain ?? ChainAt(table, first - 1) };
+        long newest = source.Group.Reader.Revision;
+        long first = request.Start.Revision > 0 ? request.Start.Revision : (choice?.Shown(newest) ?? newest) + 1;
+        WatchStart start = request.Start with { Revision = first, Chain = request.Start.Chain ?? ChainAt(source, first - 1) };
         OpenWatch watch =
-            new(request, table, WatchesOf(table), start, isReady) { HasHashes = MayHash(call, table), Connection = call.Peer };
+            new(request, table, source, start, alias, WatchesOf, isReady) { HasHashes = MayHash(call, table), Connection = call.Peer };
         _limit.Take(watch.Connection, request.Keys.Range);
+        if (!call.IsObserver)
+            feedback.WatchOpened(table.Name, watch.Connection);
         return watch;
     }
 
-    public void Close(OpenWatch watch)
+    /// <param name="byServer">False: the client has cancelled the watch, or is gone.</param>
+    public void Close(Call call, OpenWatch watch, bool byServer)
     {
-        watch.Watch.Close();
+        watch.Close();
         _limit.Release(watch.Connection, watch.Request.Keys.Range);
+        if (!call.IsObserver)
+            feedback.WatchClosed(watch.Table.Name, watch.Connection, byServer);
     }
 
     /// <summary>
@@ -106,14 +123,19 @@ internal sealed class WatchHub(ServedTables tables, Authorizer access, ServerOpt
     /// <summary>The last message of a watch that its table has ended.</summary>
     public WatchMessage.Ended Ended(OpenWatch watch, WatchEnd end) => end switch
     {
-        _ when LatestBreak(watch.Table.Name) is var jump && watch.Start.Revision < jump => new(
+        _ when LatestBreak(watch.Table) is var jump && watch.Start.Revision < jump => new(
             watch.Id,
             new ServerError(
                 ErrorKind.Compacted, $"the table was recovered, restored or recreated, and continues at revision {jump}; {ReadAgain}"),
             Math.Max(jump, (end as WatchEnd.Compacted)?.Oldest ?? 0)),
+        _ when (end is WatchEnd.OtherRing || (watch.Source != watch.Table && watch.IsLeaving))
+            && tables.Snapshot.Find(watch.Table.Name) is { } table => new(
+                watch.Id,
+                new ServerError(ErrorKind.Compacted, $"the watch comes from another ring than this site serves now; {ReadAgain}"),
+                Math.Max(1, alias.Newest(table).Revision)),
         WatchEnd.Compacted { Oldest: var oldest } =>
             new(watch.Id, new ServerError(ErrorKind.Compacted, $"the changes up to revision {oldest - 1} were compacted; {ReadAgain}"),
-                oldest),
+                watch.Source.Group.Reader.Staging.CanWatchFrom(oldest) ? oldest : watch.Newest.Revision),
         WatchEnd.OtherHistory =>
             new(watch.Id, ServerError.Precondition(
                 $"the table was replaced by one with a different history before start_revision; {ReadAgain}")),
@@ -147,8 +169,16 @@ internal sealed class WatchHub(ServedTables tables, Authorizer access, ServerOpt
         try
         {
             ITableReader reader = table.Group.Reader;
-            bool exists = revision > 0 && revision >= reader.Break.Revision && revision <= reader.Revision;
-            return exists && reader.ReadChain(revision) is { Found: true } read ? read.Chain : null;
+            long newest = reader.Revision;
+            if (revision == 0 || revision < reader.Break.Revision || revision > newest)
+                return null;
+            if (revision == newest)
+                return reader.ReadChain(revision) is { Found: true } read ? read.Chain : null;
+            // For a revision that a release has skipped, the changelog returns the next record.
+            return reader.OpenChanges(revision, ChangeParts.Effects).Read(1) is ChangelogRead.Records { Items: [var record, ..] }
+                && record.Revision == revision
+                ? ChangeCodec.ReadChain(record.Record)
+                : null;
         }
         catch (Exception e) when (e is ObjectDisposedException or ArgumentOutOfRangeException or StorageException or InvalidDataException)
         {
@@ -159,13 +189,19 @@ internal sealed class WatchHub(ServedTables tables, Authorizer access, ServerOpt
 
     // A client that has seen the replacement starts at a later revision, or names its incarnation.
     private ServedTable? ReplacedFor(WatchCommand.Create request) =>
-        tables.FindReplaced(request.Table) is { } replaced && request.Start.Revision <= replaced.Group.Reader.Revision + 1
+        tables.FindReplaced(request.Table) is { } replaced && request.Start.Revision <= alias.Serving(replaced).Group.Reader.Revision + 1
             && (request.Known ?? replaced.Incarnation) == replaced.Incarnation
             ? replaced
             : null;
 
-    private long LatestBreak(string name) =>
-        tables.Snapshot.Find(name) is { } table ? Math.Max(table.First, table.Group.Reader.Break.Revision) : 0;
+    private long LatestBreak(ServedTable watched)
+    {
+        if (tables.Snapshot.Find(watched.Name) is not { } table)
+            return 0;
+        // A draft or ring continues the history that it was copied from.
+        bool continues = table.Incarnation == watched.Incarnation && StagedName.IsCompanion(table.Name);
+        return Math.Max(continues ? 0 : table.First, alias.Serving(table).Group.Reader.Break.Revision);
+    }
 
     private bool MayHash(Call call, ServedTable table) => access.Allows(call, RequiredAccess.ReadAll(table.Name));
 

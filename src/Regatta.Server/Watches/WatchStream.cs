@@ -8,7 +8,8 @@ namespace Regatta.Server.Watches;
 /// Serves one client's stream, which can carry many watches. One loop reads the client's requests, another one sends one message at a time
 /// from any watch that has changes. Changes that the client has not received yet stay in the table's changelog and are not buffered.
 /// </summary>
-internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, Signal rulesChanged, TimeProvider time) : IDisposable
+internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, Signal rulesChanged, Signal ringsChanged, TimeProvider time)
+    : IDisposable
 {
     // Limits the unsent answers; when it is reached, no further requests are read.
     private const int MostAnswers = 16;
@@ -21,7 +22,7 @@ internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, 
     private readonly Dictionary<long, OpenWatch> _open = [];
     private readonly SemaphoreSlim _answers = new(MostAnswers);
 
-    // Bounded in practice: each watch is in it at most once, and the number of answers is limited.
+    // Bounded in practice: each watch is in it once, plus once per change of the rings, and the number of answers is limited.
     private readonly Channel<Work> _work = Channel.CreateUnbounded<Work>(new UnboundedChannelOptions { SingleReader = true });
 
     /// <summary>The stream's progress that is being established, and who waits for it; null: none.</summary>
@@ -32,7 +33,8 @@ internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, 
         using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         using ITimer progress = time.CreateTimer(_ => AskForProgress(), null, progressInterval, progressInterval);
         Task reading = ReadAsync(ending.Token);
-        Task revoking = EndForbiddenAsync(ending.Token);
+        Task revoking = OnEachChangeAsync(rulesChanged, Reauthorize, ending.Token);
+        Task moving = OnEachChangeAsync(ringsChanged, static watch => watch.Wake(), ending.Token);
         try
         {
             await WriteAsync(reading, ending.Token);
@@ -41,8 +43,8 @@ internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, 
         {
             await ending.CancelAsync();
             await reading.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            await revoking.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            CloseAll();
+            await Task.WhenAll(revoking, moving).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            CloseAll(byServer: cancellationToken.IsCancellationRequested && !call.Cancellation.IsCancellationRequested);
         }
     }
 
@@ -61,7 +63,7 @@ internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, 
                 case WatchCommand.Refuse refused:
                     await AnswerAsync(new WatchMessage.Ended(request.Id, refused.Error), cancellationToken);
                     break;
-                case WatchCommand.Cancel when Close(request.Id):
+                case WatchCommand.Cancel when Close(request.Id, byServer: false):
                     ServerError cancelled = new(ErrorKind.Cancelled, "the client has cancelled the watch");
                     await AnswerAsync(new WatchMessage.Ended(request.Id, cancelled), cancellationToken);
                     break;
@@ -81,17 +83,17 @@ internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, 
         }
     }
 
-    /// <summary>Ends watches that the rules no longer allow.</summary>
-    private async Task EndForbiddenAsync(CancellationToken cancellationToken)
+    /// <summary>Visits all watches whenever the signal is raised.</summary>
+    private async Task OnEachChangeAsync(Signal signal, Action<OpenWatch> visit, CancellationToken cancellationToken)
     {
         while (true)
         {
-            Task changed = rulesChanged.Next;
+            Task changed = signal.Next;
             OpenWatch[] begun;
             lock (_gate)
                 begun = [.. _open.Values.Where(static watch => watch.HasBegun)];
             foreach (OpenWatch watch in begun)
-                Reauthorize(watch);
+                visit(watch);
             await changed.WaitAsync(cancellationToken);
         }
     }
@@ -127,7 +129,7 @@ internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, 
         await AnswerAsync(
             new WatchMessage.Created(watch.Id, before, watch.Table.Incarnation, watch.HasHashes ? watch.Start.Chain : null),
             cancellationToken);
-        // Later changes of the rules are noticed by EndForbiddenAsync.
+        // Later changes of the rules or the ring are noticed by OnEachChangeAsync.
         watch.HasBegun = true;
         Reauthorize(watch);
         watch.Watch.Start();
@@ -154,7 +156,7 @@ internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, 
             }
             else if (work.Watch is { Forbidden: { } forbidden } refused)
             {
-                if (Close(refused.Id, refused))
+                if (Close(refused.Id, byServer: true, refused))
                     await client.SendAsync(new WatchMessage.Ended(refused.Id, forbidden), cancellationToken);
             }
             else if (work.Watch is { } watch && IsOpen(watch))
@@ -179,6 +181,14 @@ internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, 
         OpenWatch[] watches;
         lock (_gate)
             watches = [.. _open.Values];
+        // The watches must be in the same ring first. Each one that is leaving gets a turn before the next attempt.
+        if (watches.Where(static watch => watch.IsLeaving).ToList() is [_, ..] leaving)
+        {
+            leaving.ForEach(static watch => watch.Wake());
+            _work.Writer.TryWrite(new Work(null, null, answered));
+            return;
+        }
+
         if (ProgressBarrier.Begin(watches) is { } barrier)
             _progress = (barrier, answered);
         else
@@ -226,7 +236,7 @@ internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, 
     private long TakeNext(OpenWatch watch, out WatchMessage? message)
     {
         ProgressBarrier? barrier = _progress?.Barrier;
-        WatchItem? item = watch.Watch.Next(until: barrier?.Header.Revision ?? long.MaxValue);
+        WatchItem? item = watch.Next(barrier?.Header.Revision);
         if (item is WatchItem.Progress reached && reached.Revision >= barrier?.Header.Revision)
         {
             barrier.Arrive(watch);
@@ -262,7 +272,7 @@ internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, 
                     watch.Id, watch.Table.Header(progress.Revision), [], More: false, watch.HasHashes ? progress.Chain : null);
             case WatchItem.Ended { End: var end }:
                 // The client may have cancelled the watch meanwhile and created another one with the same id.
-                Close(watch.Id, watch);
+                Close(watch.Id, byServer: true, watch);
                 return hub.Ended(watch, end);
             default:
                 throw new InvalidOperationException($"{item.GetType().Name} is no message");
@@ -294,7 +304,7 @@ internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, 
     private bool IsOpen(OpenWatch watch) => Find(watch.Id) == watch;
 
     /// <param name="only">Close the watch only if it is this one; null: any watch with the id.</param>
-    private bool Close(long id, OpenWatch? only = null)
+    private bool Close(long id, bool byServer, OpenWatch? only = null)
     {
         OpenWatch? watch;
         lock (_gate)
@@ -304,17 +314,17 @@ internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, 
             _open.Remove(id);
         }
 
-        hub.Close(watch);
+        hub.Close(call, watch, byServer);
         return true;
     }
 
-    private void CloseAll()
+    private void CloseAll(bool byServer)
     {
         long[] ids;
         lock (_gate)
             ids = [.. _open.Keys];
         foreach (long id in ids)
-            Close(id);
+            Close(id, byServer);
     }
 
     private void AskForProgress()
@@ -322,7 +332,7 @@ internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, 
         lock (_gate)
         {
             foreach (OpenWatch watch in _open.Values.Where(static watch => watch.HasBegun && watch.Request.WantsProgress))
-                watch.Watch.AskForProgress();
+                watch.AskForProgress();
         }
     }
 
@@ -331,7 +341,7 @@ internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, 
         lock (_gate)
         {
             OpenWatch? watch = Find(id);
-            watch?.Watch.AskForProgress();
+            watch?.AskForProgress();
             return watch is not null;
         }
     }

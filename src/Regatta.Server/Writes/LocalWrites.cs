@@ -24,6 +24,8 @@ internal sealed class LocalWrites(
     {
         ServedTable table = leadership.Writable(tables.Get(name));
         await readOnly.ThrowIfReadOnlyAsync(table, deadline);
+        if (command is GrantLeaseCommand && StagedName.IsDraft(table.Name))
+            throw ServerError.Precondition("a draft cannot have leases; keep locks and expiring keys in another table").ToException();
         // The write may have waited for a forced promotion.
         sessions.ThrowIfGivenUp(call, name, seen);
         ITableReader reader = table.Group.Reader;

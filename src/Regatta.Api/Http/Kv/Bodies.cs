@@ -12,6 +12,9 @@ namespace Regatta.Api.Http.Kv;
 /// <summary>The result of a write.</summary>
 internal sealed record Written([property: Description("The table's revision after the write.")] long Revision);
 
+/// <summary>The result of accepting or rejecting a revision.</summary>
+internal sealed record Acknowledged([property: Description("The id of the release that the answer counts for; 0: none.")] long Release);
+
 /// <summary>A key in a listing or an event.</summary>
 internal sealed record Item(
     [property: Description("The key, if it is text.")] Utf8Text? Key,
@@ -73,6 +76,7 @@ internal sealed record Problem(
 /// <summary>The generated JSON serializer for the bodies of responses. The schemas in /openapi.json come from its metadata.</summary>
 [JsonSourceGenerationOptions(GenerationMode = JsonSourceGenerationMode.Metadata)]
 [JsonSerializable(typeof(Written))]
+[JsonSerializable(typeof(Acknowledged))]
 [JsonSerializable(typeof(Page))]
 [JsonSerializable(typeof(KeyEvent))]
 [JsonSerializable(typeof(Problem))]

@@ -10,6 +10,7 @@ using Regatta.Server.Conditional;
 using Regatta.Server.Leases;
 using Regatta.Server.Options;
 using Regatta.Server.Reads;
+using Regatta.Server.Releases.Feedback;
 using Regatta.Server.Watches;
 using Regatta.Server.Writes;
 
@@ -18,7 +19,8 @@ namespace Regatta.Api.Http.Kv;
 /// <summary>Translates the requests of the <see cref="Routes"/> to operations of the server, and the results to replies.</summary>
 internal sealed class KvHandlers(
     ReadPipeline reads, BlockingReads blocking, Listings listings, WritePipeline writes, ConditionalWrites conditional,
-    LeaseOperations leases, WatchHub watches, StalenessTrailers staleness, OpenStreams streams, ServerOptions options)
+    LeaseOperations leases, WatchHub watches, Acknowledgements acknowledgements, StalenessTrailers staleness, OpenStreams streams,
+    ServerOptions options)
 {
     private static readonly TimeSpan MaxWait = TimeSpan.FromMinutes(10);
     private static readonly TimeSpan MaxTtl = TimeSpan.FromDays(3650);
@@ -86,6 +88,19 @@ internal sealed class KvHandlers(
             Id: 1, request.Table, new WatchedKeys(keys, WithPrevious: false), from?.Start ?? default, WantsProgress: true,
             from?.Incarnation);
         return streams.RunAsync(request.Context, token => watches.RunAsync(request.Call, new EventStream(request.Http, watch), token));
+    }
+
+    public async Task<Reply> AcknowledgeAsync(KvRequest request)
+    {
+        Protocol.V1Ext.AcknowledgeRequest answer = new()
+        {
+            Table = request.Table.ToStringUtf8(),
+            Revision = request.Number(Parameter.ReadRevision, 1, long.MaxValue) ?? 0,
+            Application = request.Text(Parameter.Application) ?? "",
+            Rejected = request.Flag(Parameter.Rejected),
+            Reason = request.Text(Parameter.Reason) ?? "",
+        };
+        return new Reply(StatusCodes.Status200OK, new Acknowledged((await acknowledgements.AddAsync(request.Call, answer)).Release));
     }
 
     /// <summary>Every write returns a session token, so that a client needs no special request to start a session.</summary>

@@ -44,7 +44,7 @@ internal sealed class OpenApiDocument
         ("summary", route.Summary),
         ("tags", List("kv")),
         ("parameters", List(route.Parameters.Select(Input))),
-        ("requestBody", HttpMethods.IsPut(route.Verb) ? Map(("required", true), ("content", Content(typeof(byte[])))) : null),
+        ("requestBody", route.HasBody ? Map(("required", true), ("content", Content(typeof(byte[])))) : null),
         ("responses", Map(
             ("200", Response("Success.", route.Returns, route.ResponseHeaders)),
             ("304", route.Parameters.Contains(Parameter.IfNoneMatch) ? Response("Not modified.", null, route.ResponseHeaders) : null),

@@ -50,6 +50,16 @@ internal sealed record Parameter(Place In, string Name, Type Type, string Descri
 
     public static readonly Parameter After = Query<string>("after", "Start after this event id. The default is to start now.");
 
+    public static readonly Parameter ReadRevision =
+        Query<long>("revision", "The regatta-revision of the read, or the revision of the event.") with { IsRequired = true };
+
+    public static readonly Parameter Application =
+        Query<string>("application", "Identifies the instance, such as shop@host-3.") with { IsRequired = true };
+
+    public static readonly Parameter Rejected = Query<bool>("rejected", "The application cannot use what it has read.");
+
+    public static readonly Parameter Reason = Query<string>("reason", "Required for a rejection. It appears in the release's log.");
+
     public static readonly Parameter LastEventId = Header<string>("Last-Event-ID", "Resume after this event id. Overrides after.");
 
     public static readonly Parameter IfMatch = Header<string>("If-Match", "Fail with 412 unless the key has this ETag; * matches any.");
@@ -63,6 +73,9 @@ internal sealed record Parameter(Place In, string Name, Type Type, string Descri
 
     public static readonly Parameter Forward = Header<string>(
         SiteMetadata.Forward, "Send true to let the leader site answer if this site is too stale.");
+
+    public static readonly Parameter Observer = Header<string>(
+        SiteMetadata.Observer, "Send true if the end of this watch must not count against a staged release.");
 
     public static readonly Parameter Message = Header<string>(SiteMetadata.Message, "A percent-encoded note for the key's history.");
 

@@ -20,6 +20,8 @@ internal sealed record Route(string Name, string Verb, string Path, Type Returns
 
     public bool IsRead => HttpMethods.IsGet(Verb);
 
+    public bool HasBody => HttpMethods.IsPut(Verb) && Parameters.Contains(Key);
+
     public string[] Verbs => IsRead && Stream is null ? [Verb, HttpMethods.Head] : [Verb];
 
     public MethodType Type => Stream is null ? MethodType.Unary : MethodType.ServerStreaming;
@@ -71,8 +73,13 @@ internal static class Routes
         },
         new("WatchKeys", HttpMethods.Get, "/v1/watch/{table}", typeof(KeyEvent), "Stream changes as server-sent events.")
         {
-            Parameters = [Table, Prefix, WatchedKey, After, LastEventId],
+            Parameters = [Table, Prefix, WatchedKey, After, LastEventId, Observer],
             Stream = static (handlers, request) => handlers.WatchAsync(request),
+        },
+        new("Acknowledge", HttpMethods.Put, "/v1/acknowledge/{table}", typeof(Acknowledged), "Accept or reject a staged release.")
+        {
+            Parameters = [Table, ReadRevision, Application, Rejected, Reason],
+            Answer = static (handlers, request) => handlers.AcknowledgeAsync(request),
         },
     ];
 }

@@ -1,0 +1,33 @@
+using System.Diagnostics.Metrics;
+using Regatta.Server.Releases;
+using Regatta.Server.Releases.Steps;
+
+namespace Regatta.Node.Metrics;
+
+/// <summary>Defines the metrics of staged tables, as part of <see cref="NodeMetrics"/>.</summary>
+internal static class ReleaseGauges
+{
+    public static void AddTo(Meter meter, ReleaseHealth releases)
+    {
+        meter.CreateObservableGauge(
+            "regatta_release_rings", () => releases.All().Select(static one => new Measurement<int>(one.RingsReached, Table(one))), null,
+            "Number of rings that the release in progress has reached, or 0 if there is none. Leader site only.");
+        meter.CreateObservableGauge(
+            "regatta_release_blocked", () => releases.All().SelectMany(Blocked), null,
+            "1 if the release cannot advance for the given reason: no_verdict, interrupted or ring_not_updated. Leader site only.");
+        meter.CreateObservableGauge(
+            "regatta_release_aborted", () => releases.All().Select(static one => Flag(one.WasJustAborted, Table(one))), null,
+            "1 if the table's latest release was aborted within the last hour. Leader site only.");
+    }
+
+    private static IEnumerable<Measurement<int>> Blocked(ReleaseProgress release) =>
+    [
+        Flag(release.LacksEvidence, Table(release), new("reason", "no_verdict")),
+        Flag(release.IsInterrupted, Table(release), new("reason", "interrupted")),
+        Flag(release.LateRing is not null, Table(release), new("reason", "ring_not_updated")),
+    ];
+
+    private static Measurement<int> Flag(bool isSet, params KeyValuePair<string, object?>[] labels) => new(isSet ? 1 : 0, labels);
+
+    private static KeyValuePair<string, object?> Table(ReleaseProgress release) => new("table", release.Decision.Table);
+}

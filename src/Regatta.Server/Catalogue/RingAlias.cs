@@ -1,0 +1,82 @@
+using Google.Protobuf;
+using Microsoft.Extensions.Logging;
+using Regatta.Protocol.Peer;
+using Regatta.Server.Calls;
+using Regatta.Server.Options;
+using Regatta.Server.Releases.Steps;
+
+namespace Regatta.Server.Catalogue;
+
+/// <summary>
+/// Resolves a staged table to the ring of this site. Until the node has that ring, the staged table serves its readers itself. Lookups
+/// never wait, and allocate only after a change or while the ring is missing. Thread-safe.
+/// </summary>
+/// <remarks>See docs/design/decisions/0051-appendix.md.</remarks>
+internal sealed class RingAlias(
+    ServedTables served, StagedTables staged, ServerOptions options, TimeProvider time, ILogger<RingAlias> logger)
+{
+    // Neither the arrival of a ring nor a new plan raises a signal.
+    private static readonly TimeSpan Interval = TimeSpan.FromMilliseconds(100);
+
+    private (ServedTable Source, long Planned)[] _announced = [];
+
+    /// <summary>Raised soon after the source of any staged table has changed.</summary>
+    public Signal Changed { get; } = new();
+
+    /// <summary>This node's ring of a staged table; otherwise the table itself.</summary>
+    public ServedTable Serving(ServedTable table) => Resolve(table)?.Ring ?? table;
+
+    /// <summary>The header with the newest revision that the table's readers see.</summary>
+    public ReplyHeader Newest(ServedTable table) =>
+        Resolve(table) is { } choice ? table.Header(choice.Shown(choice.Source.Group.Reader.Revision)) : table.Header();
+
+    /// <returns>Null unless this is a staged table that has arrived.</returns>
+    public RingChoice? Resolve(ServedTable? table)
+    {
+        if (table?.Group.Reader.Staging is not { IsStaged: true, IsRing: false })
+            return null;
+        (TableSnapshot, long) now = (served.Snapshot, table.Group.Reader.Revision);
+        RingChoice? last = table.LastChoice;
+        if (last is { Ring.HasArrived: true } && last.MadeAt == now)
+            return last;
+        try
+        {
+            return table.LastChoice = table.HasArrived ? Choose(table, now) : null;
+        }
+        catch (ObjectDisposedException)
+        {
+            // The table is being deleted, or replaced by a snapshot.
+            return last;
+        }
+    }
+
+    /// <summary>Runs until it is cancelled.</summary>
+    public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(AnnounceAsync, [served.Published], time, logger, stopping);
+
+    private RingChoice? Choose(ServedTable table, (TableSnapshot Tables, long Revision) now)
+    {
+        // A backup that is restored under another name gets no rings.
+        if (staged.DecisionOf(table) is not { } decision || decision.Table != table.Name)
+            return null;
+        string name = decision.Plan.RingOf(options.ClusterName).Name;
+        RingTarget target = decision.Rings.First(one => one.Name == name);
+        ServedTable? ring = staged.FindRing(table, target);
+        RingChoice choice = new(table, ring, ByteString.CopyFromUtf8(StagedName.RingOf(table.Name, name)), target.Slot, decision.Planned);
+        ServedTable? current = now.Tables.Find(table.Name);
+        if (current == table)
+            return choice with { MadeAt = now };
+        // After a restore, the former table keeps its own ring until the new table arrives.
+        return current is { HasArrived: false } && ring?.Group.Reader.Staging.Fork < current.First ? choice : choice with { Ring = null };
+    }
+
+    private Task<TimeSpan> AnnounceAsync(CancellationToken stopping)
+    {
+        IReadOnlyList<ServedTable> tables = served.Snapshot.Tables;
+        (ServedTable, long)[] sources = [.. tables.Select(Resolve).OfType<RingChoice>().Select(static one => (one.Source, one.Planned))];
+        if (!sources.SequenceEqual(_announced))
+            Changed.Raise();
+        _announced = sources;
+        bool mayChange = sources.Length > 0 || tables.Any(static table => StagedName.IsCompanion(table.Name));
+        return Task.FromResult(mayChange ? Interval : Timeout.InfiniteTimeSpan);
+    }
+}

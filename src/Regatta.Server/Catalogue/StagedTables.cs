@@ -1,0 +1,53 @@
+using System.Runtime.CompilerServices;
+using Regatta.Protocol.Peer;
+using Regatta.Server.Releases.Steps;
+
+namespace Regatta.Server.Catalogue;
+
+/// <summary>Finds this node's staged tables and their rings, and reads their hidden records. Never waits. Thread-safe.</summary>
+internal sealed class StagedTables(ServedTables served)
+{
+    private readonly ConditionalWeakTable<ServedTable, Tuple<long, Decision?>> _decisions = [];
+
+    /// <summary>Without their rings.</summary>
+    public IEnumerable<ServedTable> All =>
+        served.Snapshot.Tables.Where(static table => table.Group.Reader.Staging is { IsStaged: true, IsRing: false } && table.HasArrived);
+
+    public static StagedView Open(ServedTable table) => new(table.Group.Reader, table.Incarnation);
+
+    public static ServerError NotStaged(string name) => ServerError.Precondition(StagedName.IsCompanion(name)
+        ? $"'{name}' is a draft or a ring; use the name '{StagedName.TableOf(name)}'"
+        : $"table '{name}' does not use staged releases; set them up with `regatta release init {name} --plan FILE`");
+
+    /// <param name="ring">Must have arrived.</param>
+    public static RingState StateOf(ServedTable ring)
+    {
+        using StagedView view = Open(ring);
+        return view.ReadRingState();
+    }
+
+    /// <summary>The table's latest decision; null if it is not staged. The result is shared and must not be changed.</summary>
+    public Decision? DecisionOf(ServedTable table)
+    {
+        if (!_decisions.TryGetValue(table, out Tuple<long, Decision?>? cached) || cached.Item1 != table.Group.Reader.Revision)
+        {
+            using StagedView view = Open(table);
+            _decisions.AddOrUpdate(table, cached = new(view.Keys.Revision, view.ReadDecision()));
+        }
+
+        return cached.Item2;
+    }
+
+    /// <summary>All tables that are named like rings of this one, including obsolete ones.</summary>
+    public IEnumerable<ServedTable> NamedAfter(ServedTable table) =>
+        served.Snapshot.Tables.Where(ring => StagedName.IsRing(ring.Name) && StagedName.TableOf(ring.Name) == table.Name);
+
+    /// <summary>Whether a table is a complete copy for this ring, not one left from an earlier plan or from before a restore.</summary>
+    public static bool Serves(ServedTable ring, ServedTable table, RingTarget target) =>
+        ring.HasArrived && ring.Group.Reader.Staging is var staging && staging.Slot == target.Slot
+            && staging.Since == table.Group.Reader.Staging.Since && staging.Fork >= table.First;
+
+    /// <returns>Null if this node has no table that <see cref="Serves"/> the ring.</returns>
+    public ServedTable? FindRing(ServedTable table, RingTarget target) =>
+        served.Snapshot.Find(StagedName.RingOf(table.Name, target.Name)) is { } ring && Serves(ring, table, target) ? ring : null;
+}

@@ -1,0 +1,114 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Releases.Steps;
+using Regatta.Server.Sites;
+using Regatta.Tables;
+
+namespace Regatta.Server.Releases;
+
+/// <summary>Commits the steps of releases, on any node of the leader site. Thread-safe.</summary>
+internal sealed partial class Decisions(
+    StagedTables staged, ServedTables served, SiteLeadership leadership, TableCatalogue catalogue, TableReconciler reconciler,
+    TimeProvider time, ILogger<Decisions> logger)
+{
+    /// <summary>Raised when this node has committed a decision.</summary>
+    public Signal Committed { get; } = new();
+
+    /// <summary>Commits one step. The rings follow later; see <see cref="RingUpdates"/>.</summary>
+    /// <param name="step">Takes the step, or throws. Runs again if another decision was committed first.</param>
+    /// <param name="stages">The table need not be staged yet.</param>
+    /// <exception cref="ServerException">The step was refused, or its outcome is unknown.</exception>
+    public async Task<Decision> CommitAsync(
+        ServedTable table, Actor actor, Func<NextDecision, Task> step, CallDeadline deadline, bool stages = false)
+    {
+        while (true)
+        {
+            await RecoverAsync(table, deadline);
+            using StagedView view = StagedTables.Open(table);
+            NextDecision next = new(view, actor);
+            if (!next.IsStaged && (!stages || StagedName.IsCompanion(table.Name)))
+                throw StagedTables.NotStaged(table.Name).ToException();
+            if (next.IsStaged && RingTables.IsBeingRemoved(table, next.Decision))
+                throw ServerError.Precondition($"staged releases are being removed from table '{table.Name}'").ToException();
+            if (next.NeedsRecovery)
+                continue;
+            await step(next);
+            if (await TryCommitAsync(table, next, deadline))
+                return next.Decision;
+        }
+    }
+
+    /// <summary>Waits for the latest decision. After a restore or a promotion, merges what the rings know into it.</summary>
+    public async Task RecoverAsync(ServedTable table, CallDeadline deadline)
+    {
+        await leadership.Writable(table).Group.BarrierBeforeWriteAsync(deadline);
+        while (staged.DecisionOf(table) is { } decision && decision.NeedsRecovery(table.Group.Reader)
+            && !RingTables.IsBeingRemoved(table, decision))
+        {
+            using StagedView view = StagedTables.Open(table);
+            NextDecision next = new(view, new Actor(Name: null, "the table was restored, or a site was promoted", time.GetUtcNow()));
+            if (next.NeedsRecovery)
+            {
+                await MergeRingsAsync(table, next, deadline);
+                await TryCommitAsync(table, next, deadline);
+            }
+        }
+    }
+
+    /// <summary>Waits until this node has opened all rings of the table that exist, and has their latest state.</summary>
+    public async Task<ServedTable[]> CatchUpOnRingsAsync(ServedTable table, CallDeadline deadline)
+    {
+        await catalogue.Group.BarrierBeforeWriteAsync(deadline);
+        await reconciler.WaitAsync(catalogue.Group.Reader.Revision, deadline.Token);
+        ServedTable[] rings = [.. staged.NamedAfter(table)];
+        foreach (ServedTable ring in rings)
+            await leadership.Writable(ring).Group.BarrierBeforeWriteAsync(deadline);
+        return rings;
+    }
+
+    private async Task MergeRingsAsync(ServedTable table, NextDecision next, CallDeadline deadline)
+    {
+        ServedTable[] all = await CatchUpOnRingsAsync(table, deadline);
+        Dictionary<string, StagedView> rings = [];
+        try
+        {
+            foreach (RingTarget target in next.Decision.Rings)
+            {
+                // It may be the only table that knows of an abort or a hotfix.
+                if (served.Snapshot.Faults.TryGetValue(StagedName.RingOf(table.Name, target.Name), out ServerError? fault))
+                    throw ServerError.Unavailable($"{fault.Message}; use another node, or delete that table").ToException();
+                if (staged.FindRing(table, target) is { } ring)
+                    rings.Add(target.Name, StagedTables.Open(ring));
+            }
+
+            IEnumerable<long> aborted = all.Where(ring => ring.Group.Reader.Staging.Since == next.Table.Staging.Since)
+                .SelectMany(static ring => StagedTables.StateOf(ring).Aborted);
+            next.Recover(rings, aborted, all.Append(table).Max(static one => one.Group.Reader.Revision));
+        }
+        finally
+        {
+            foreach (StagedView ring in rings.Values)
+                ring.Dispose();
+        }
+    }
+
+    private async Task<bool> TryCommitAsync(ServedTable table, NextDecision next, CallDeadline deadline)
+    {
+        ProposalOutcome outcome = await leadership.Writable(table).Group.ProposeAsync(next.ToCommand(), deadline.Token);
+        if (outcome.Result is not ReplicatedResult result)
+            throw Failures.Proposal(outcome, deadline);
+        if (!result.IsApplied)
+            return false;
+        foreach (ReleaseEvent entry in next.Events)
+            LogEvent(table.Name, entry.Kind, entry.Release, entry.Ring, entry.Message);
+        Committed.Raise();
+        return true;
+    }
+
+    [LoggerMessage(LogLevel.Information, "Release step in table {Table}: {Step} (release {Release}, ring '{Ring}') {Reason}")]
+    private partial void LogEvent(string table, ReleaseEvent.Types.Kind step, long release, string ring, string reason);
+}

@@ -1,0 +1,74 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Core.Queries;
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Reads;
+using Regatta.Server.Releases.Guards;
+using Regatta.Server.Releases.Steps;
+
+namespace Regatta.Server.Releases;
+
+/// <summary>The unreleased changes of a draft.</summary>
+/// <param name="Revision">The draft's revision.</param>
+/// <param name="Violations">The guards that they violate, as messages.</param>
+internal sealed record DraftChanges(long Revision, IReadOnlyList<ValueChange> Changes, IReadOnlyList<string> Violations);
+
+/// <summary>Compares a draft with the stable content. Reads both completely, so it needs no changelog. Thread-safe.</summary>
+internal sealed class DraftComparison(ServedTables served, ReadScheduler scheduler)
+{
+    // A release is one Raft entry and one replicated message.
+    private const int MostKeys = 100_000;
+    private const int MostBytes = 16 << 20;
+
+    private const int StepBytes = 1 << 20;
+
+    /// <param name="bytes">Of the keys with their old and new values.</param>
+    /// <exception cref="ServerException">That is too much for one release.</exception>
+    public static void ThrowIfTooLarge(int keys, long bytes)
+    {
+        if (keys > MostKeys || bytes > MostBytes)
+        {
+            throw ServerError.Precondition(
+                $"a release can change at most {MostKeys} keys, or {MostBytes >> 20} MiB of old and new values; release fewer at a time")
+                .ToException();
+        }
+    }
+
+    /// <returns>Null if the table has no draft: it is still being copied, or was not restored.</returns>
+    /// <exception cref="ServerException">This node cannot serve the draft.</exception>
+    public ServedTable? FindDraft(string table)
+    {
+        ByteString name = ByteString.CopyFromUtf8(StagedName.DraftOf(table));
+        return served.Find(name) is null && served.Snapshot.Fault(name.Span) is null ? null : served.Get(name);
+    }
+
+    /// <param name="decision">The one in <paramref name="table"/>.</param>
+    public async Task<DraftChanges> CompareAsync(StagedView table, Decision decision, CallDeadline deadline)
+    {
+        ServedTable draft = FindDraft(decision.Table) ?? throw ServerError.Precondition(
+            $"table '{StagedName.DraftOf(decision.Table)}' does not exist; restore it, or run `regatta release init` again").ToException();
+        await draft.Group.BarrierBeforeWriteAsync(deadline);
+        using ITableView view = draft.Group.Reader.OpenView();
+        List<ValueChange> changes = [];
+        long bytes = 0;
+        using ViewComparison comparison = new(table.Keys, view, (before, after) =>
+        {
+            changes.Add(ContentChanges.Of(before, after));
+            ThrowIfTooLarge(changes.Count, bytes += changes[^1].CalculateSize());
+        });
+        await scheduler.RunAsync(_ => comparison.Advance(StepBytes), isLarge: false, deadline.Token);
+        IEnumerable<string> violations = LostHotfixes(decision, changes, view, draft.Group.Reader.Break)
+            .Concat(GuardRules.Violations(decision.Plan, changes, (comparison.Keys, comparison.Bytes), deadline.Token));
+        return new DraftChanges(view.Revision, changes, GuardRules.Limited(violations));
+    }
+
+    /// <summary>A draft that lacks a hotfix, after a recovery or a full disk, would undo it without anyone meaning to.</summary>
+    private static IEnumerable<string> LostHotfixes(Decision decision, List<ValueChange> changes, ITableView draft, HistoryBreak jump) =>
+        decision.Hotfixes.Where(fix => (fix.MissedDraft || jump.MaySkip(fix.DraftRevision))
+                && changes.Exists(change => change.Key == fix.Key)
+                && !(draft.TryGetHeader(fix.Key.Span, out RecordHeader header) && header.ModRevision > fix.DraftRevision))
+            .Select(static fix => $"the draft lost the hotfix of {Excerpt.Quoted(fix.Key)}; write that key to the draft again");
+}

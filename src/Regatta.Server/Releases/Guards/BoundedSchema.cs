@@ -1,0 +1,189 @@
+using System.Text;
+using System.Text.Json;
+using System.Text.RegularExpressions;
+using System.Text.Unicode;
+using Json.Schema;
+
+namespace Regatta.Server.Releases.Guards;
+
+/// <summary>A JSON Schema that is safe to evaluate on a node: it fetches nothing, and its work is limited. Not thread-safe.</summary>
+/// <remarks>
+/// JsonSchema.Net has no limits of its own, and a stack overflow would end the process. So each keyword that can recurse or backtrack is
+/// replaced by a <see cref="Checkpoint"/>, which counts the work and then runs the original.
+/// </remarks>
+internal sealed class BoundedSchema
+{
+    // The library resolves references recursively, before any checkpoint exists.
+    private const int MostReferences = 256;
+    private const int MostSchemaDepth = 32;
+
+    private const int MostEvaluationDepth = 500;
+    private const int BaseSteps = 10_000;
+    private const int StepsPerByte = 2;
+
+    // To explain a mismatch, the library keeps a result for each part of the value.
+    private const int MostExplainedBytes = 256 << 10;
+
+    private static readonly TimeSpan PatternTimeout = TimeSpan.FromSeconds(1);
+    private static readonly Dialect[] Dialects = [Dialect.Draft202012, Dialect.Draft201909, Dialect.Draft07, Dialect.Draft06];
+    private static readonly EvaluationOptions Explaining = new() { OutputFormat = OutputFormat.Hierarchical };
+    private static readonly JsonDocumentOptions Strict = new() { AllowDuplicateProperties = false };
+
+    private readonly JsonSchema _schema;
+    private readonly Checkpoint _checkpoint = new();
+
+    /// <exception cref="FormatException">The schema is invalid or unsupported. The message says why.</exception>
+    public BoundedSchema(string text)
+    {
+        try
+        {
+            JsonElement root = JsonElement.Parse(text, Strict with { MaxDepth = MostSchemaDepth });
+            if (CountReferences(text) > MostReferences)
+                throw new FormatException($"it uses $ref more than {MostReferences} times");
+            _schema = JsonSchema.Build(root, Isolated(DialectOf(root)));
+            AddCheckpoints();
+        }
+        catch (Exception e) when (IsBadInput(e))
+        {
+            throw new FormatException(e.Message, e);
+        }
+    }
+
+    /// <summary>A value has exceeded the limits. Further values would probably take as long.</summary>
+    public bool HasGivenUp { get; private set; }
+
+    /// <returns>What is wrong with the value, which may quote parts of it; null if it matches.</returns>
+    public string? Problem(ReadOnlyMemory<byte> value, CancellationToken cancellationToken)
+    {
+        if (!Utf8.IsValid(value.Span))
+            return "it is not UTF-8 text";
+        try
+        {
+            using JsonDocument json = JsonDocument.Parse(value, Strict);
+            if (Evaluate(json, EvaluationOptions.Default).IsValid)
+                return null;
+            return value.Length > MostExplainedBytes ? "it is too large to show where" : Explain(Evaluate(json, Explaining));
+        }
+        catch (JsonException e)
+        {
+            return $"it is not valid JSON: {e.Message}";
+        }
+        catch (TimeoutException)
+        {
+            HasGivenUp = true;
+            return "checking it takes too long; simplify the schema's patterns and references";
+        }
+        catch (Exception e) when (IsBadInput(e))
+        {
+            return $"it cannot be checked: {e.Message}";
+        }
+
+        EvaluationResults Evaluate(JsonDocument json, EvaluationOptions options)
+        {
+            (_checkpoint.StepsLeft, _checkpoint.Cancellation) = (BaseSteps + (StepsPerByte * (long)value.Length), cancellationToken);
+            return _schema.Evaluate(json.RootElement, options);
+        }
+    }
+
+    // The library passes on whatever its parsers of numbers, URIs, pointers and patterns throw.
+    private static bool IsBadInput(Exception e) => e is not (OperationCanceledException or OutOfMemoryException);
+
+    private static BuildOptions Isolated(Dialect dialect) => new() { Dialect = dialect, SchemaRegistry = new(), DialectRegistry = new() };
+
+    private static Dialect DialectOf(JsonElement root) =>
+        root.ValueKind != JsonValueKind.Object || !root.TryGetProperty("$schema", out JsonElement id) ? Dialects[0]
+        : Array.Find(Dialects, dialect => dialect.Id == new Uri(id.ToString()))
+            ?? throw new FormatException("$schema must name draft 2020-12, 2019-09, 7 or 6");
+
+    private static int CountReferences(string text)
+    {
+        Utf8JsonReader reader = new(Encoding.UTF8.GetBytes(text));
+        int count = 0;
+        while (reader.Read())
+            count += reader.TokenType == JsonTokenType.PropertyName && reader.ValueTextEquals("$ref"u8) ? 1 : 0;
+        return count;
+    }
+
+    /// <summary>Describes the innermost failure. A failed <c>if</c> or <c>not</c> subschema is not one.</summary>
+    private static string Explain(EvaluationResults failed)
+    {
+        if (failed.Details?.Find(part => !part.IsValid
+            && part.EvaluationPath.ToString()[failed.EvaluationPath.ToString().Length..] is not ("/if" or "/not")) is { } inner)
+            return Explain(inner);
+        string reason = failed.Errors?.FirstOrDefault(static error => error.Key.Length > 0).Value ?? "the schema does not allow this";
+        return failed.InstanceLocation.SegmentCount == 0 ? reason : $"at {failed.InstanceLocation}: {reason}";
+    }
+
+    private static Regex WithTimeout(Regex pattern) => new(pattern.ToString(), pattern.Options & ~RegexOptions.Compiled, PatternTimeout);
+
+    private void AddCheckpoints()
+    {
+        BuildOptions options = Isolated(new Dialect(_checkpoint));
+        HashSet<JsonSchemaNode> seen = [];
+        Stack<JsonSchemaNode> pending = new([_schema.Root]);
+        while (pending.TryPop(out JsonSchemaNode? node))
+        {
+            if (!seen.Add(node))
+                continue;
+            for (int i = 0; i < node.Keywords.Length; i++)
+            {
+                KeywordData keyword = node.Keywords[i];
+                Array.ForEach(keyword.Subschemas, pending.Push);
+                if (!PrepareForCheckpoint(keyword))
+                    continue;
+                // Only the library can create a KeywordData.
+                node.Keywords[i] = JsonSchema.FromText($$"""{"{{_checkpoint.Name}}": true}""", options).Root.Keywords[0];
+                node.Keywords[i].Value = keyword;
+            }
+        }
+    }
+
+    /// <returns>False if the keyword needs no checkpoint.</returns>
+    private static bool PrepareForCheckpoint(KeywordData keyword)
+    {
+        switch (keyword.Handler.Name)
+        {
+            case "$dynamicRef" or "$recursiveRef":
+                throw new FormatException($"{keyword.Handler.Name} is not supported, only $ref");
+            // The meta-schemas in the global registry are shared, and must not get checkpoints.
+            case "$ref" when keyword.Subschemas is not [var target] || SchemaRegistry.Global.Get(target.BaseUri) is not null:
+                throw new FormatException($"$ref '{keyword.RawValue}' is not in this document, and other documents are never fetched");
+            case "$ref":
+                return true;
+            case "pattern":
+                keyword.Value = WithTimeout((Regex)keyword.Value!);
+                return true;
+            case "patternProperties":
+                keyword.Value = ((Dictionary<string, Regex>)keyword.Value!)
+                    .ToDictionary(static one => one.Key, static one => WithTimeout(one.Value));
+                return true;
+            default:
+                return false;
+        }
+    }
+
+    /// <summary>Evaluates the keyword in <see cref="KeywordData.Value"/>, unless a limit has been reached.</summary>
+    private sealed class Checkpoint : IKeywordHandler
+    {
+        public string Name => "checkpoint";
+
+        public long StepsLeft { get; set; }
+
+        public CancellationToken Cancellation { get; set; }
+
+        public object? ValidateKeywordValue(JsonElement value) => null;
+
+        public void BuildSubschemas(KeywordData keyword, BuildContext context)
+        {
+        }
+
+        public KeywordEvaluation Evaluate(KeywordData keyword, EvaluationContext context)
+        {
+            Cancellation.ThrowIfCancellationRequested();
+            if (--StepsLeft < 0 || context.EvaluationPath.SegmentCount > MostEvaluationDepth)
+                throw new TimeoutException();
+            KeywordData original = (KeywordData)keyword.Value!;
+            return original.Handler.Evaluate(original, context);
+        }
+    }
+}

@@ -1,0 +1,21 @@
+using Google.Protobuf;
+using Regatta.Server.Releases.Feedback;
+
+namespace Regatta.Server.Releases.Guards;
+
+/// <summary>Shortens user input for error messages, which must fit in a response header and are shown in terminals.</summary>
+internal static class Excerpt
+{
+    private const int NameLength = 80;
+
+    public static string Quoted(ByteString key) => Quoted(key.ToStringUtf8());
+
+    public static string Quoted(string name) => $"'{Of(name, NameLength)}'";
+
+    /// <summary>At most this many characters, on one line.</summary>
+    public static string Of(string text, int length)
+    {
+        string start = ShortText.Of(text, length);
+        return start.Length < text.Length ? start + "..." : start;
+    }
+}

@@ -1,0 +1,103 @@
+using Google.Protobuf;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Releases.Steps;
+using static Regatta.Server.Releases.Guards.Excerpt;
+
+namespace Regatta.Server.Releases.Guards;
+
+/// <summary>Checks the content of a release or hotfix against a valid plan. Violations are messages, and may quote values.</summary>
+internal static class GuardRules
+{
+    // Percentages mean little at this size: from "on" to "off" is 50%.
+    private const int FreeValueGrowth = 64;
+    private const int FreeTableGrowth = 4 << 10;
+
+    // Overridden violations are stored in the decision, and errors travel in headers.
+    private const int MostViolations = 20;
+    private const int MostInAnError = 3;
+    private const int ViolationLength = 250;
+
+    /// <summary>Evaluated lazily, so that the work ends with the last violation that is reported.</summary>
+    /// <param name="table">The number of keys before the changes, and their size with their values.</param>
+    public static IEnumerable<string> Violations(
+        ReleasePlan plan, IReadOnlyList<ValueChange> changes, (long Keys, long Bytes) table, CancellationToken cancellationToken) =>
+        plan.Guards is not { } guards ? []
+        : Deletions(guards, changes, table.Keys).Concat(Growth(guards, changes, table.Bytes))
+            .Concat(Mismatches(guards, changes, cancellationToken));
+
+    /// <summary>The first violations, followed by a note if there are more.</summary>
+    public static string[] Limited(IEnumerable<string> violations) => Limited(violations, MostViolations);
+
+    /// <summary>Each violation gets its own line, which keeps it out of the audit log.</summary>
+    public static ServerException Refusal(string summary, IEnumerable<string> violations) =>
+        ServerError.Precondition(string.Join("\n  ", Limited(violations, MostInAnError).Prepend(summary))).ToException();
+
+    /// <exception cref="ServerException">The plan does not allow this hotfix.</exception>
+    public static void CheckHotfix(ReleasePlan plan, IReadOnlyList<Hotfix> keys, CancellationToken cancellationToken)
+    {
+        if (keys.Count == 0)
+            throw ServerError.Invalid("the hotfix is empty; name at least one key").ToException();
+        if (keys.CountBy(static fix => fix.Key).FirstOrDefault(static key => key.Value > 1).Key is { } repeated)
+            throw ServerError.Invalid($"the hotfix names a key twice; remove one of them:\n  {Quoted(repeated)}").ToException();
+        if (plan.HotfixKeys.Count == 0)
+            throw Refusal("the plan allows no hotfixes; use a release, or add hotfix-keys to the plan", []);
+        if (keys.FirstOrDefault(fix => !plan.HotfixKeys.Any(prefix => fix.Key.Span.StartsWith(prefix.Span))) is { } outside)
+        {
+            throw Refusal(
+                "a hotfix can only change keys under the plan's hotfix-keys; use a release instead",
+                [$"{Quoted(outside.Key)} does not start with {string.Join(" or ", plan.HotfixKeys.Select(Quoted))}"]);
+        }
+
+        ValueChange[] changes = [.. keys.Select(static fix => ReleaseMessages.Change(fix.Key, before: null, fix.NewValue()))];
+        if (plan.Guards is { } guards && Limited(Mismatches(guards, changes, cancellationToken)) is [_, ..] violations)
+            throw Refusal("a guard refused the hotfix; correct the value", violations);
+    }
+
+    private static string[] Limited(IEnumerable<string> violations, int most) =>
+        [.. violations.Take(most + 1).Select((text, index) => index < most ? Of(text, ViolationLength) : "and more")];
+
+    private static IEnumerable<string> Deletions(ReleaseGuards guards, IReadOnlyList<ValueChange> changes, long keys)
+    {
+        long deleted = changes.Counts().Deleted;
+        if (guards.HasMaxDeletedPercent && Exceeds(deleted, keys, guards.MaxDeletedPercent))
+            yield return $"the release deletes {deleted} of {keys} keys; max-deleted is {guards.MaxDeletedPercent}%";
+    }
+
+    private static IEnumerable<string> Growth(ReleaseGuards guards, IReadOnlyList<ValueChange> changes, long bytes)
+    {
+        if (!guards.HasMaxGrowthPercent)
+            yield break;
+        uint percent = guards.MaxGrowthPercent;
+        long growth = changes.Sum(static change => Size(change.Key, change.NewValue()) - Size(change.Key, change.OldValue()));
+        if (bytes > 0 && growth > FreeTableGrowth && Exceeds(growth, bytes, percent))
+            yield return $"the table grows from {bytes} to {bytes + growth} bytes; max-growth is {percent}%";
+        foreach (ValueChange change in changes.Where(static change => change.HasBefore))
+        {
+            (int before, int after) = (change.Before.Length, change.After.Length);
+            if (after - before > FreeValueGrowth && Exceeds(after - before, before, percent))
+                yield return $"{Quoted(change.Key)} grows from {before} to {after} bytes; max-growth is {percent}%";
+        }
+
+        static long Size(ByteString key, ByteString? value) => value is null ? 0 : key.Length + value.Length;
+    }
+
+    private static IEnumerable<string> Mismatches(
+        ReleaseGuards guards, IReadOnlyList<ValueChange> changes, CancellationToken cancellationToken)
+    {
+        foreach (ValueSchema rule in guards.Schemas)
+        {
+            BoundedSchema? schema = null;
+            foreach (ValueChange change in changes.Where(change => change.HasAfter && change.Key.Span.StartsWith(rule.Prefix.Span)))
+            {
+                cancellationToken.ThrowIfCancellationRequested();
+                schema ??= new BoundedSchema(rule.Schema);
+                if (schema.Problem(change.After.Memory, cancellationToken) is { } problem)
+                    yield return $"{Quoted(change.Key)} does not match the schema for {Quoted(rule.Prefix)}: {problem}";
+                if (schema.HasGivenUp)
+                    break;
+            }
+        }
+    }
+
+    private static bool Exceeds(long part, long whole, uint percent) => part * 100 > (Int128)whole * percent;
+}

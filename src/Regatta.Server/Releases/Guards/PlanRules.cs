@@ -1,0 +1,126 @@
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Releases.Steps;
+using static Regatta.Server.Releases.Guards.Excerpt;
+
+namespace Regatta.Server.Releases.Guards;
+
+/// <summary>Validates release plans. Each problem reads "line N: what is wrong; what to do". Pure.</summary>
+internal static class PlanRules
+{
+    // While a plan is being replaced, its rings and the new ones all need a slot.
+    private const int MostRings = 15;
+
+    // Every decision repeats the plan.
+    private const int MostBytes = 128 << 10;
+
+    private const int MostChecks = 20;
+    private const int MostBakeDays = 365;
+    private const int DetailLength = 500;
+
+    /// <returns>The first problem; null if the plan is valid.</returns>
+    public static string? Problem(string table, ReleasePlan? plan)
+    {
+        if (plan is null)
+            return "the plan is missing; provide one with at least two rings";
+        if (plan.CalculateSize() > MostBytes)
+            return $"the plan and its schemas are larger than {MostBytes >> 10} KiB; shorten the schemas";
+        if (plan.Rings.Count < 2)
+            return At(plan.Rings.FirstOrDefault()?.Line, "a plan needs at least two rings; add one for the sites that go first");
+        if (plan.Rings.Count > MostRings)
+            return At(plan.Rings[MostRings].Line, $"a plan can have at most {MostRings} rings; merge some of them");
+        if (plan.Checks.Count > MostChecks)
+            return At(plan.Checks[MostChecks].Line, $"a plan can have at most {MostChecks} checks; combine some of them");
+        if (StagedName.DraftOf(table).Length > TableName.MaxLength)
+            return $"the draft's name would be longer than {TableName.MaxLength} characters; use a table with a shorter name";
+        return plan.Rings.Select((ring, index) => At(ring.Line, RingProblem(table, plan, index) ?? SitesProblem(plan, index)))
+            .Concat(plan.Checks.Select(static check => At(check.Line, CheckProblem(check))))
+            .Append(At(plan.Thresholds?.Line, ShareProblem("min-sites", plan.Thresholds?.MinSitesPercent)))
+            .Append(At(plan.Thresholds?.Line, ShareProblem("max-lost-watchers", plan.Thresholds?.MaxLostWatchersPercent)))
+            .Append(At(plan.Guards?.Line, ShareProblem("max-deleted", plan.Guards?.MaxDeletedPercent)))
+            .Concat(plan.Guards?.Schemas.Select(static schema => At(schema.Line, SchemaProblem(schema))) ?? [])
+            .FirstOrDefault(static problem => problem is not null);
+    }
+
+    /// <summary>Finds a ring that would test nothing. The last ring may be empty, because it also takes future sites.</summary>
+    public static string? EmptyRing(ReleasePlan plan, IReadOnlyCollection<string> sites) =>
+        plan.Rings.SkipLast(1).FirstOrDefault(ring => !sites.Any(site => plan.RingOf(site).Name == ring.Name)) is { } empty
+            ? At(empty.Line, $"ring '{empty.Name}' matches no known site; start the site first, or use one of: "
+                + Of(string.Join(", ", sites.Distinct().Order(StringComparer.Ordinal)), DetailLength))
+            : null;
+
+    private static string? At(uint? line, string? problem) => problem is not null && line > 0 ? $"line {line}: {problem}" : problem;
+
+    private static string? RingProblem(string table, ReleasePlan plan, int index) => plan.Rings[index] switch
+    {
+        { Name: "" } => "a ring has no name; add one, such as 'canary'",
+        { Name: StagedName.Draft } => $"the name '{StagedName.Draft}' is reserved; choose another name for the ring",
+        { Name: var name } when StagedName.RingOf(table, name).Length > TableName.MaxLength =>
+            $"the ring name {Quoted(name)} is too long; use at most {TableName.MaxLength - table.Length - 1} characters",
+        { Name: var name } when TableName.Problem(name) is not null =>
+            $"{Quoted(name)} is not a valid ring name; use letters, digits, '.', '_' and '-', and start with a letter or digit",
+        { Name: var name } when plan.Rings.Take(index).Any(other => other.Name == name) => $"two rings are named '{name}'; rename one",
+        { Approve: true } when index == 0 => "the first ring cannot wait for approval, because a person starts the release; remove approve",
+        { BakeMs: > MostBakeDays * TimeSpan.MillisecondsPerDay } => $"the bake time is too long; use at most {MostBakeDays} days",
+        _ => null,
+    };
+
+    private static string? SitesProblem(ReleasePlan plan, int index)
+    {
+        RingPlan ring = plan.Rings[index];
+        if (index == plan.Rings.Count - 1)
+            return ring.Sites.Count == 0 ? null : $"the last ring, '{ring.Name}', gets all other sites; remove its list of sites";
+        if (ring.Sites.Count == 0)
+            return $"ring '{ring.Name}' has no sites; list them, or make it the last ring";
+        foreach (string site in ring.Sites)
+        {
+            if (site == "*")
+                return "'*' would leave no site for the last ring; use site names, or prefixes such as 'eu-*'";
+            if (site.Length == 0 || site.AsSpan(..^1).Contains('*'))
+                return $"{Quoted(site)} is not a valid site; use a site's name, or a prefix followed by *";
+            foreach (RingPlan earlier in plan.Rings.Take(index))
+            {
+                if (earlier.Sites.FirstOrDefault(other => Covers(other, site) || Covers(site, other)) is not { } clash)
+                    continue;
+                return clash == site
+                    ? $"site {Quoted(site)} is in two rings, '{earlier.Name}' and '{ring.Name}'; remove it from one"
+                    : $"{Quoted(site)} overlaps {Quoted(clash)} in ring '{earlier.Name}'; change one so that no site is in two rings";
+            }
+        }
+
+        return null;
+
+        // A prefix covers another pattern exactly if it matches that pattern's text.
+        static bool Covers(string pattern, string other) => ReleaseMessages.Matches(pattern, other);
+    }
+
+    // The messages do not quote the URL, which may contain a password.
+    private static string? CheckProblem(ReleaseCheck check) => check switch
+    {
+        { HasHttp: false, HasPrometheus: false } => "a check has no URL; add http or prometheus",
+        _ when !IsWebUrl(check.HasHttp ? check.Http : check.Prometheus) =>
+            "the check's URL is not valid; use the form http://HOST:PORT/PATH, or https",
+        { HasPrometheus: true } when string.IsNullOrWhiteSpace(check.Query) =>
+            "a Prometheus check has no query; add one that returns 1 to pass and 0 to fail",
+        { HasHttp: true, Query.Length: > 0 } => "an HTTP check takes no query; remove it, or use prometheus",
+        _ => null,
+    };
+
+    // Variables such as $ring may be part of the host name.
+    private static bool IsWebUrl(string url) =>
+        Uri.TryCreate(url.Replace('$', 'x'), UriKind.Absolute, out Uri? parsed) && parsed.Scheme is "http" or "https";
+
+    private static string? ShareProblem(string name, uint? percent) => percent > 100 ? $"{name} is {percent}%; use 0% to 100%" : null;
+
+    private static string? SchemaProblem(ValueSchema rule)
+    {
+        try
+        {
+            _ = new BoundedSchema(rule.Schema);
+            return null;
+        }
+        catch (FormatException e)
+        {
+            return $"the schema for {Quoted(rule.Prefix)} is not valid: {Of(e.Message, DetailLength).TrimEnd('.')}; correct the schema";
+        }
+    }
+}

@@ -1,0 +1,21 @@
+using System.Net.Http.Headers;
+using System.Text;
+using System.Text.RegularExpressions;
+
+namespace Regatta.Server.Releases.Judging;
+
+/// <summary>Handles the credentials in the URLs of checks. Pure.</summary>
+internal static partial class CheckUrls
+{
+    /// <summary>Hides the user information and the query string.</summary>
+    public static string Redact(string url) => Credentials().Replace(url, "***");
+
+    /// <returns>Null if the URL has no user information.</returns>
+    public static AuthenticationHeaderValue? Authorization(Uri url) => url.UserInfo.Length == 0
+        ? null
+        : new("Basic", Convert.ToBase64String(Encoding.UTF8.GetBytes(Uri.UnescapeDataString(url.UserInfo))));
+
+    // Uri cannot parse a host that contains a variable.
+    [GeneratedRegex(@"(?<=^[^/]*//)[^/?#]*(?=@)|(?<=\?).+", RegexOptions.Singleline)]
+    private static partial Regex Credentials();
+}

@@ -1,0 +1,99 @@
+using System.Globalization;
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.V1Ext;
+using Regatta.RaftLog;
+using Regatta.Server.Releases.Feedback;
+
+namespace Regatta.Server.Releases.Judging;
+
+/// <summary>Runs the HTTP and Prometheus checks of plans. Thread-safe.</summary>
+internal sealed class ReleaseChecks(TimeProvider time) : IDisposable
+{
+    private const int MostBodyBytes = 1 << 20;
+    private const int MostCharacters = 200;
+    private const string Reach = "make it reachable from every node of the leader site, or correct the plan and run `regatta release init`";
+
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(5);
+
+    // A redirect to a login page would pass, and a proxy's own 502 would fail. Connections expire so that DNS changes take effect.
+    private readonly HttpClient _http = new(new SocketsHttpHandler
+    {
+        AllowAutoRedirect = false,
+        UseProxy = false,
+        UseCookies = false,
+        PooledConnectionLifetime = TimeSpan.FromMinutes(1),
+    });
+
+    /// <summary>Runs every check for every ring. A check that fails or has no data still works.</summary>
+    /// <exception cref="ServerException">A check cannot be reached, or its answer cannot be used.</exception>
+    public async Task ThrowIfUnusableAsync(string table, ReleasePlan plan, long release, CancellationToken cancellationToken)
+    {
+        ReleaseCheck[] checks =
+            [.. plan.Checks.SelectMany(_ => plan.Rings, (check, ring) => Expand(check, table, ring.Name, release)).Distinct()];
+        CheckAnswer[] answers = await Task.WhenAll(checks.Select(check => AskAsync(check, cancellationToken)));
+        if (checks.Zip(answers).FirstOrDefault(static one => one.Second.Remedy is not null) is ({ } broken, { } answer))
+        {
+            string line = broken.Line > 0 ? $"line {broken.Line}: " : "";
+            throw ServerError.Precondition($"{line}the check {Describe(broken, answer)}; {answer.Remedy}").ToException();
+        }
+    }
+
+    /// <summary>Runs every check for the rings that have the release. Cancellation makes them unknown.</summary>
+    /// <param name="now">The date of the results.</param>
+    public Task<DatedEvidence[]> RunAsync(Decision decision, TimeSpan now, CancellationToken cancellationToken) => Task.WhenAll(
+        Verdicts.Reached(decision).SelectMany(_ => decision.Plan.Checks, async (ring, template) =>
+        {
+            ReleaseCheck check = Expand(template, decision.Table, ring.Name, decision.Release);
+            CheckAnswer answer = await AskAsync(check, cancellationToken);
+            return new DatedEvidence(
+                new() { Kind = Evidence.Types.Kind.Check, Ring = ring.Name, Verdict = answer.Verdict, Detail = Describe(check, answer) },
+                now);
+        }));
+
+    public void Dispose() => _http.Dispose();
+
+    private static ReleaseCheck Expand(ReleaseCheck check, string table, string ring, long release)
+    {
+        return check.HasHttp
+            ? new ReleaseCheck(check) { Http = Fill(check.Http) }
+            : new ReleaseCheck(check) { Prometheus = Fill(check.Prometheus), Query = Fill(check.Query) };
+
+        string Fill(string text) => text.Replace("$table", table, StringComparison.Ordinal).Replace("$ring", ring, StringComparison.Ordinal)
+            .Replace("$release", release.ToString(CultureInfo.InvariantCulture), StringComparison.Ordinal);
+    }
+
+    private static string Describe(ReleaseCheck check, CheckAnswer answer)
+    {
+        string name = check.HasHttp ? CheckUrls.Redact(check.Http) : $"`{check.Query}` at {CheckUrls.Redact(check.Prometheus)}";
+        return $"{ShortText.Of(name, MostCharacters)} {ShortText.Of(answer.Detail, MostCharacters)}";
+    }
+
+    private async Task<CheckAnswer> AskAsync(ReleaseCheck check, CancellationToken cancellationToken)
+    {
+        string url = check.HasHttp ? check.Http : $"{check.Prometheus.TrimEnd('/')}/api/v1/query?query={Uri.EscapeDataString(check.Query)}";
+        if (!Uri.TryCreate(url, UriKind.Absolute, out Uri? uri) || uri.Scheme is not ("http" or "https"))
+            return CheckAnswer.Unusable("has no valid URL", "use one like https://host:port/path");
+        using HttpRequestMessage request = new(HttpMethod.Get, uri) { Headers = { Authorization = CheckUrls.Authorization(uri) } };
+        using TimeLimit limit = new(Timeout, time, cancellationToken);
+        try
+        {
+            using HttpResponseMessage response = await _http.SendAsync(request, HttpCompletionOption.ResponseHeadersRead, limit.Token);
+            if (check.HasHttp)
+                return CheckAnswer.OfHttp((int)response.StatusCode);
+            await response.Content.LoadIntoBufferAsync(MostBodyBytes, limit.Token);
+            return CheckAnswer.OfPrometheus((int)response.StatusCode, await response.Content.ReadAsByteArrayAsync(limit.Token));
+        }
+        catch (HttpRequestException e) when (e.HttpRequestError == HttpRequestError.ConfigurationLimitExceeded && !check.HasHttp)
+        {
+            return CheckAnswer.Unusable($"returned more than {MostBodyBytes >> 20} MiB", "aggregate the result, for example with min()");
+        }
+        catch (Exception e) when (e is HttpRequestException or IOException)
+        {
+            return CheckAnswer.Unusable($"cannot be reached: {e.GetBaseException().Message}", Reach);
+        }
+        catch (OperationCanceledException)
+        {
+            return CheckAnswer.Unusable("did not answer in time", Reach);
+        }
+    }
+}

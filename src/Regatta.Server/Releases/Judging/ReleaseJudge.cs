@@ -1,0 +1,45 @@
+using Regatta.Protocol.Peer;
+using Regatta.Server.Health;
+
+namespace Regatta.Server.Releases.Judging;
+
+/// <summary>
+/// Gathers the evidence about one table's releases, for one term of one controller. Checks run in the background, so a slow one does not
+/// delay an abort by other evidence. Not thread-safe.
+/// </summary>
+internal sealed class ReleaseJudge(SiteReports reports, ReleaseChecks checks, TimeProvider time) : IAsyncDisposable
+{
+    private const ulong LongestCheckIntervalMs = 10_000;
+
+    private Task<DatedEvidence[]> _checking = Task.FromResult<DatedEvidence[]>([]);
+    private (long Release, string? Ring, TimeSpan Started) _round;
+    private DatedEvidence[] _results = [];
+    private Bake? _bake;
+
+    /// <summary>Does not wait for the network.</summary>
+    /// <param name="decision">Must have a release that is not interrupted.</param>
+    /// <param name="stopping">Also cancels the checks that this call starts.</param>
+    public async Task<Bake> JudgeAsync(Decision decision, CancellationToken stopping)
+    {
+        TimeSpan now = time.GetElapsedTime(0);
+        bool isIdle = _checking.IsCompleted;
+        if (_round.Release != decision.Release)
+            _results = [];
+        else if (isIdle)
+            _results = await _checking;
+        if (isIdle && AreChecksDue(decision, now))
+            (_round, _checking) = ((decision.Release, decision.Ring, now), checks.RunAsync(decision, now, stopping));
+
+        Assessment found = Verdicts.Of(decision, reports.LocalWithPositions().Sites, _results, now);
+        return _bake = Bake.Next(_bake, decision, found, now, time.GetUtcNow());
+    }
+
+    public async ValueTask DisposeAsync() => await _checking;
+
+    /// <summary>At least ten times per bake, if the controller asks that often.</summary>
+    private bool AreChecksDue(Decision decision, TimeSpan now)
+    {
+        ulong intervalMs = Math.Min(decision.Plan.Rings.First(ring => ring.Name == decision.Ring).BakeMs / 10, LongestCheckIntervalMs);
+        return (_round.Release, _round.Ring) != (decision.Release, decision.Ring) || (now - _round.Started).TotalMilliseconds >= intervalMs;
+    }
+}

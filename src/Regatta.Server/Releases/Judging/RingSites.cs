@@ -1,0 +1,46 @@
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Health;
+using Regatta.Server.Releases.Steps;
+
+namespace Regatta.Server.Releases.Judging;
+
+/// <summary>Finds the sites of a ring, and what they serve, in the sites' reports. Pure.</summary>
+internal static class RingSites
+{
+    /// <summary>By name. A site that the plan names and that has never reported gets an empty report, so it counts as silent.</summary>
+    public static SiteReport[] Of(ReleasePlan plan, string ring, IReadOnlyList<SiteReport> reports)
+    {
+        IEnumerable<SiteReport> missing = plan.Rings.SelectMany(static one => one.Sites).Where(static name => !name.EndsWith('*'))
+            .Except(reports.Select(static site => site.Name)).Select(static name => new SiteReport { Name = name });
+        IEnumerable<SiteReport> sites = reports.Concat(missing).Where(site => plan.RingOf(site.Name).Name == ring);
+        return [.. sites.OrderBy(static site => site.Name, StringComparer.Ordinal)];
+    }
+
+    public static RingStatus StatusOf(Decision decision, RingTarget ring, IReadOnlyList<SiteReport> reports) => new()
+    {
+        Name = ring.Name,
+        Release = ring.Release,
+        Sites = { Of(decision.Plan, ring.Name, reports).Select(site => Describe(site, decision, ring)) },
+    };
+
+    /// <summary>Whether all of the site's nodes that answered serve the ring's table with the ring's release.</summary>
+    public static bool HasRelease(SiteReport site, string table, RingTarget ring) => ServedBy(site, table) is { Length: > 0 } served
+        && served.All(one => one.Release == ring.Release && one.Source == StagedName.RingOf(table, ring.Name));
+
+    private static RingSite Describe(SiteReport site, Decision decision, RingTarget ring)
+    {
+        ServedRelease[] served = ServedBy(site, decision.Table);
+        return new RingSite
+        {
+            Name = site.Name,
+            // After an abort, this shows the bad release for as long as any node has it.
+            Release = served.Select(static one => one.Release).DefaultIfEmpty().Max(),
+            IsCurrent = HasRelease(site, decision.Table, ring) && served.All(one => one.Hotfix >= decision.Hotfixes.LatestId()),
+            IsSilent = Diagnosis.IsSilent(site),
+        };
+    }
+
+    private static ServedRelease[] ServedBy(SiteReport site, string table) =>
+        [.. site.Feedback.Select(static one => one.Served).Where(served => served?.Table == table)];
+}

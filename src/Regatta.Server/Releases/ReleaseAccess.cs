@@ -1,0 +1,67 @@
+using Regatta.Core;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Releases.Judging;
+
+namespace Regatta.Server.Releases;
+
+/// <summary>Decides who may move a table's releases, and how much of their status each caller sees. Thread-safe.</summary>
+internal sealed class ReleaseAccess(Authorizer access)
+{
+    private const string Hidden = "(hidden: requires the right to read the whole table)";
+
+    private static readonly AccessRights[] StatusRights = [AccessRights.Read, AccessRights.Release, AccessRights.Hotfix];
+
+    public void AuthorizeStep(Call call, string table) =>
+        access.Authorize(call, new RequiredAccess(AccessRights.Release, table, RequiredAccess.AllKeys));
+
+    public void AuthorizeHotfix(Call call, HotfixRequest request) => access.Authorize(call, request.Keys
+        .Select(fix => new RequiredAccess(AccessRights.Hotfix, request.Table, KeyRange.Single(fix.Key.Memory)))
+        .DefaultIfEmpty(RequiredAccess.Any(AccessRights.Hotfix, request.Table)));
+
+    public void AuthorizeDiff(Call call, string table) => access.Authorize(call, RequiredAccess.ReadAll(table));
+
+    /// <summary>Only a refusal is audited, because the call changes nothing.</summary>
+    public void AuthorizeStatus(Call call, string table)
+    {
+        AccessRights right = StatusRights.FirstOrDefault(one => access.Allows(call, RequiredAccess.Any(one, table)), AccessRights.Read);
+        if (access.Refusal(call, [RequiredAccess.Any(right, table)]) is { } refusal)
+            throw refusal.ToException();
+    }
+
+    public string NameOf(Call call) => access.CallerOf(call).Name;
+
+    public bool SeesValues(Call call, string table) => access.Allows(call, RequiredAccess.ReadAll(table));
+
+    /// <summary>A copy without credentials, and without anything that may quote a value that the caller cannot read.</summary>
+    public ReleaseStatus Redact(Call call, ReleaseStatus status)
+    {
+        ReleaseStatus shown = status.Clone();
+        foreach (ReleaseCheck check in shown.Plan.Checks)
+        {
+            if (check.HasHttp)
+                check.Http = CheckUrls.Redact(check.Http);
+            else
+                check.Prometheus = CheckUrls.Redact(check.Prometheus);
+        }
+
+        if (SeesValues(call, status.Table))
+            return shown;
+        shown.Hotfixes.Clear();
+        shown.Hotfixes.AddRange(status.Hotfixes.Where(fix =>
+            access.Allows(call, new RequiredAccess(AccessRights.Read, status.Table, KeyRange.Single(fix.Key.Memory)))));
+        foreach (Release release in shown.Releases.Where(static release => release.Overridden.Count > 0))
+        {
+            release.Overridden.Clear();
+            release.Overridden.Add(Hidden);
+        }
+
+        // An application's reason for a rejection also becomes the reason for the abort.
+        foreach (Evidence evidence in shown.Judgement?.Evidence.Where(static one => one.Kind == Evidence.Types.Kind.Applications) ?? [])
+            evidence.Detail = Hidden;
+        foreach (ReleaseEvent entry in shown.Log.Where(static one => one is { HasAuthor: false, Kind: ReleaseEvent.Types.Kind.Aborted }))
+            entry.Message = Hidden;
+        return shown;
+    }
+}

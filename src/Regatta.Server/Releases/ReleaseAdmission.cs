@@ -1,0 +1,60 @@
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Health;
+using Regatta.Server.Members;
+using Regatta.Server.Options;
+using Regatta.Server.Releases.Guards;
+using Regatta.Tables.Hosting;
+
+namespace Regatta.Server.Releases;
+
+/// <summary>Refuses a plan or a release that the site could not carry out, before anything is written. Thread-safe.</summary>
+internal sealed class ReleaseAdmission(
+    Authorizer access, ServedTables served, TableAdmission tables, SiteReports reports, SiteNodes nodes, IGroupHost groups,
+    ServerOptions options, TimeProvider time)
+{
+    // A site that has just started reports within about two seconds.
+    private static readonly TimeSpan NewSiteWait = TimeSpan.FromSeconds(4);
+    private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(100);
+
+    private readonly FeatureCheck _support = new(nodes, FeatureLevel.Releases, "staged releases");
+
+    /// <summary>Init and Remove create and delete tables, so the rules of the Tables API apply.</summary>
+    public void AuthorizeSetup(Call call, string table)
+    {
+        access.Authorize(call, RequiredAccess.Admin(table));
+        access.CheckTablesToken(call);
+        if (!options.TablesEnabled)
+            throw ServerError.Precondition("this node does not create or delete tables; use one with tables.enabled").ToException();
+    }
+
+    /// <param name="plan">Must be valid according to <see cref="PlanRules.Problem"/>.</param>
+    public async Task AdmitPlanAsync(string table, ReleasePlan plan, CallDeadline deadline)
+    {
+        await _support.EnsureAsync(deadline.Token);
+        ThrowIfDiskIsLow();
+        // Obsolete rings are deleted before new ones are created.
+        int existing = served.Snapshot.Tables.Count(one => StagedName.IsCompanion(one.Name) && StagedName.TableOf(one.Name) == table);
+        int more = plan.Rings.Count + 1 - existing;
+        if (more > 0 && await tables.ShortageAsync(more, deadline.Token) is { } shortage)
+            throw ServerError.Precondition($"there is no room for the plan's tables ({more} more): {shortage}").ToException();
+
+        long began = time.GetTimestamp();
+        while (PlanRules.EmptyRing(plan, [.. reports.Local().Sites.Select(static site => site.Name)]) is { } problem)
+        {
+            if (time.GetElapsedTime(began) > NewSiteWait || deadline.Token.IsCancellationRequested)
+                throw ServerError.Invalid(problem).ToException();
+            await Task.WhenAll(reports.RefreshAsync(deadline.Token), Task.Delay(PollInterval, time, deadline.Token))
+                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+    }
+
+    /// <summary>Steps of releases may use the disk's reserve, which must be kept for aborts and hotfixes.</summary>
+    public void ThrowIfDiskIsLow()
+    {
+        if (groups.DiskShortage is { } shortage)
+            throw new ServerException(ErrorKind.DiskFull, $"disk space is low: {shortage}; nothing was started, free some space first");
+    }
+}

@@ -1,0 +1,122 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.V1Ext;
+using Regatta.RaftLog;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Health;
+using Regatta.Server.Options;
+using Regatta.Server.Releases.Judging;
+using Regatta.Server.Releases.Steps;
+using Regatta.Server.Sites;
+
+namespace Regatta.Server.Releases;
+
+/// <summary>
+/// Drives the releases of the staged tables that this node leads: recovers after a history break, updates rings that a caller left
+/// behind, and passes or aborts by the evidence. Each table has its own loop. Safety does not depend on there being only one controller.
+/// </summary>
+internal sealed partial class ReleaseController(
+    StagedTables staged, ServedTables served, Decisions decisions, RingUpdates rings, SiteReports reports, ReleaseChecks checks,
+    SiteLeadership leadership, CallDeadlines deadlines, ServerOptions options, TimeProvider time, ILogger<ReleaseController> logger)
+{
+    private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan StepInterval = TimeSpan.FromMilliseconds(500);
+    private static readonly TimeSpan StepTimeout = TimeSpan.FromMinutes(5);
+
+    private readonly Dictionary<ServedTable, Task> _loops = [];
+
+    /// <summary>Runs until it is cancelled.</summary>
+    public async Task RunAsync(CancellationToken stopping)
+    {
+        await WorkLoop.RunAsync(SuperviseAsync, [served.Published], time, logger, stopping);
+        await Task.WhenAll(_loops.Values).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+    }
+
+    private async Task<TimeSpan> SuperviseAsync(CancellationToken stopping)
+    {
+        KeyValuePair<ServedTable, Task>[] ended = [.. _loops.Where(static loop => loop.Value.IsCompleted)];
+        foreach ((ServedTable table, _) in ended)
+            _loops.Remove(table);
+        foreach (ServedTable table in staged.All.Where(table => Leads(table) && !_loops.ContainsKey(table)))
+            _loops.Add(table, Task.Run(() => DriveAsync(table, stopping), CancellationToken.None));
+        // On every node, so that each can say which sites have a release without waiting for the others.
+        if (staged.All.Any())
+            await reports.RefreshAsync(stopping);
+        await Task.WhenAll([.. ended.Select(static loop => loop.Value), .. staged.All.Select(table => AssistAsync(table, stopping))]);
+        return Interval;
+    }
+
+    /// <summary>The leader of a ring updates it, too: the controller's own copy of that ring may be damaged.</summary>
+    private async Task AssistAsync(ServedTable table, CancellationToken stopping)
+    {
+        if (Leads(table) || !leadership.Accepts(table) || staged.DecisionOf(table) is not { } decision
+            || decision.Rings.All(ring => staged.FindRing(table, ring)?.Group.LeaderNodeId != options.RaftNodeId))
+            return;
+        using TimeLimit limit = new(Interval, time, stopping);
+        await rings.TryUpdateOverdueAsync(table, decision, limit.Token);
+    }
+
+    private bool Leads(ServedTable table) => served.Snapshot.Find(table.Name) == table && table.Group.Reader.Staging.IsStaged
+        && table.Group.LeaderNodeId == options.RaftNodeId && leadership.Accepts(table);
+
+    /// <summary>Ends with the Raft term: this node may have missed evidence since, so the next loop restarts the bake.</summary>
+    private async Task DriveAsync(ServedTable table, CancellationToken stopping)
+    {
+        long term = table.Group.Term;
+        await using ReleaseJudge judge = new(reports, checks, time);
+        while (Leads(table) && table.Group.Term == term)
+        {
+            try
+            {
+                await StepAsync(table, judge, stopping);
+            }
+            catch (Exception e) when (e is ServerException or ObjectDisposedException)
+            {
+                LogFailed(table.Name, e.Message);
+            }
+
+            await Task.Delay(StepInterval, time, stopping);
+        }
+    }
+
+    private async Task StepAsync(ServedTable table, ReleaseJudge judge, CancellationToken stopping)
+    {
+        using TimeLimit limit = new(StepTimeout, time, stopping);
+        using CallDeadline deadline = deadlines.StartUnlimited(limit.Token);
+        if (staged.DecisionOf(table)?.NeedsRecovery(table.Group.Reader) == true)
+            await decisions.RecoverAsync(table, deadline);
+        if (staged.DecisionOf(table) is not { } decision || RingTables.IsBeingRemoved(table, decision))
+            return;
+        if (decision is { Release: not 0, Phase: not ReleasePhase.Interrupted }
+            && await judge.JudgeAsync(decision, stopping) is { Step: not BakeStep.None } bake
+            && (bake.Step != BakeStep.Pass || rings.Agrees(table, decision, decision.Rings.First(ring => ring.Name == decision.Ring))))
+        {
+            decision = await CommitAsync(table, decision, bake, deadline);
+            if (bake.Step is BakeStep.Pass or BakeStep.Abort)
+                await rings.TryUpdateAllAsync(table, decision, deadline.Token);
+        }
+
+        await rings.TryUpdateOverdueAsync(table, decision, deadline.Token);
+    }
+
+    private Task<Decision> CommitAsync(ServedTable table, Decision judged, Bake bake, CallDeadline deadline)
+    {
+        return decisions.CommitAsync(table, new Actor(Name: null, bake.Reason, time.GetUtcNow()), TakeStepAsync, deadline);
+
+        Task TakeStepAsync(NextDecision next)
+        {
+            if (next.Table.ReadDecision()?.Mark != judged.Mark)
+                throw new ServerException(ErrorKind.Aborted, "another step was committed while the release was being judged");
+            next.Judge(bake.Judgement);
+            if (bake.Step == BakeStep.Pass)
+                next.Pass();
+            else if (bake.Step == BakeStep.Abort)
+                next.Abort();
+            return Task.CompletedTask;
+        }
+    }
+
+    [LoggerMessage(LogLevel.Information, "Release step in table {Table} failed; the node tries again: {Reason}")]
+    private partial void LogFailed(string table, string reason);
+}

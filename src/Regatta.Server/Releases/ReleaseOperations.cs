@@ -1,0 +1,232 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Protocol.Channels;
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.V1Ext;
+using Regatta.RaftLog;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Releases.Guards;
+using Regatta.Server.Releases.Judging;
+using Regatta.Server.Releases.Steps;
+using Regatta.Server.Sites;
+using Regatta.Tables;
+
+namespace Regatta.Server.Releases;
+
+/// <summary>The calls that change a staged table: authorize, route, commit a decision, and update the rings. Thread-safe.</summary>
+internal sealed class ReleaseOperations(
+    ReleaseAccess access, ReleaseRouter router, ServedTables served, StagedTables staged, Decisions decisions, RingUpdates rings,
+    DraftComparison drafts, ReleaseQueries queries, SiteLeadership leadership, ReleaseAdmission admission, ReleaseChecks checks,
+    TimeProvider time)
+{
+    private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(20);
+
+    public Task<ReleaseStatus> InitAsync(Call call, InitReleasesRequest request)
+    {
+        admission.AuthorizeSetup(call, request.Table);
+        return PlanRules.Problem(request.Table, request.Plan) is { } problem
+            ? throw ServerError.Invalid(problem).ToException()
+            : router.RunAsync(call, request.Table, request, (table, deadline) => InitHereAsync(call, table, request.Plan, deadline));
+    }
+
+    public Task<RemoveReleasesResponse> RemoveAsync(Call call, RemoveReleasesRequest request)
+    {
+        admission.AuthorizeSetup(call, request.Table);
+        return router.RunAsync(call, request.Table, request, async (table, deadline) =>
+        {
+            await decisions.CommitAsync(table, ActorOf(call), BeginAsync, deadline);
+            await WaitAsync(() => !table.Group.Reader.Staging.IsStaged && !staged.NamedAfter(table).Any(), table, deadline);
+            return new RemoveReleasesResponse();
+
+            async Task BeginAsync(NextDecision next)
+            {
+                next.BeginRemoval();
+                if (!request.DiscardDraft && drafts.FindDraft(table.Name) is not null
+                    && (await drafts.CompareAsync(next.Table, next.Decision, deadline)).Changes.Count > 0)
+                    throw ServerError.Precondition("the draft has unreleased changes; release them, or use --discard-draft").ToException();
+            }
+        });
+    }
+
+    public Task<ReleaseStatus> StartAsync(Call call, StartReleaseRequest request) =>
+        DecideAsync(call, request.Table, request, async (_, next, deadline) =>
+        {
+            next.RequireIdle();
+            admission.ThrowIfDiskIsLow();
+            DraftChanges draft = await drafts.CompareAsync(next.Table, next.Decision, deadline);
+            if (request.DraftRevision != 0 && request.DraftRevision != draft.Revision)
+                throw Conflict("the draft has changed since you reviewed it; nothing was released");
+            if (draft.Changes.Count == 0)
+                throw ServerError.Precondition($"nothing to release; write to '{StagedName.DraftOf(request.Table)}' first").ToException();
+            if (draft.Violations.Count > 0 && !request.OverrideGuards)
+            {
+                throw GuardRules.Refusal(
+                    "a guard refused the release; correct the draft, or use --override-guards",
+                    access.SeesValues(call, request.Table) ? draft.Violations : ["details require the right to read the whole table"]);
+            }
+
+            await checks.ThrowIfUnusableAsync(request.Table, next.Decision.Plan, next.Decision.Stable, deadline.Token);
+            next.Start(new Release { DraftRevision = draft.Revision, Overridden = { draft.Violations } }, draft.Changes);
+        });
+
+    public Task<ReleaseStatus> RollbackAsync(Call call, RollbackRequest request) =>
+        DecideAsync(call, request.Table, request, (_, next, _) =>
+        {
+            next.RequireIdle();
+            admission.ThrowIfDiskIsLow();
+            (long id, List<ValueChange> changes) = ContentChanges.OfRollback(next.Table, next.Decision, request.To);
+            if (changes.Count == 0)
+                throw ServerError.Precondition($"the table already has the content of release {id}, apart from hotfixes").ToException();
+            DraftComparison.ThrowIfTooLarge(changes.Count, changes.Sum(static change => (long)change.CalculateSize()));
+            next.Start(new Release { RollbackTo = id }, changes);
+            return Task.CompletedTask;
+        });
+
+    public Task<ReleaseStatus> PromoteAsync(Call call, ReleaseStepRequest request) =>
+        DecideAsync(call, request.Table, request, async (table, next, deadline) =>
+        {
+            ThrowIfMovedOn(request, next.Decision);
+            if (next.Decision.Rings.FirstOrDefault(ring => ring.Name == next.Decision.Ring) is { } current)
+            {
+                await rings.TryUpdateAllAsync(table, next.Decision, deadline.Token);
+                if (!rings.Agrees(table, next.Decision, current))
+                    throw ServerError.Unavailable($"ring '{current.Name}' does not have the release yet; try again").ToException();
+            }
+
+            next.Pass();
+        });
+
+    public Task<ReleaseStatus> PauseAsync(Call call, ReleaseStepRequest request) => StepAsync(call, request, static next => next.Pause());
+
+    public Task<ReleaseStatus> ResumeAsync(Call call, ReleaseStepRequest request) => StepAsync(call, request, static next => next.Resume());
+
+    public Task<ReleaseStatus> AbortAsync(Call call, ReleaseStepRequest request) => StepAsync(call, request, static next => next.Abort());
+
+    public Task<ReleaseStatus> HotfixAsync(Call call, HotfixRequest request) =>
+        DecideAsync(call, request.Table, request, async (table, next, deadline) =>
+        {
+            TxnCommand write = new([], [.. request.Keys.Select(static fix => StagedView.Write(fix.Key, fix.NewValue()))], []);
+            Validation.ThrowOnForm(ByteString.CopyFromUtf8(table.Name), write);
+            Validation.ThrowOnLimits(write, table.Limits);
+            next.RequireRoomFor(request.Keys);
+            GuardRules.CheckHotfix(next.Decision.Plan, request.Keys, deadline.Token);
+            // The draft first, so that every release that starts after the hotfix contains it.
+            (long revision, bool isMissed) = await WriteDraftAsync(next.Decision, write with { Origin = ActorOf(call).Origin }, deadline);
+            next.Hotfix(request.Keys.Select(fix => new Hotfix(fix) { MissedDraft = isMissed }), revision);
+        });
+
+    private static ServerException Conflict(string message) => new(ErrorKind.Aborted, message, WriteOutcome.NotApplied);
+
+    private async Task<ReleaseStatus> InitHereAsync(Call call, ServedTable table, ReleasePlan plan, CallDeadline deadline)
+    {
+        await admission.AdmitPlanAsync(table.Name, plan, deadline);
+        await checks.ThrowIfUnusableAsync(table.Name, plan, staged.DecisionOf(table)?.Stable ?? 0, deadline.Token);
+        // Clients may still be writing. If they reach the chosen revision first, the next attempt leaves them more room.
+        long room = 0;
+        Decision decision = await FindSamePlanAsync(table, plan, deadline)
+            ?? await decisions.CommitAsync(table, ActorOf(call), PlanAsync, deadline, stages: true);
+        await WaitAsync(() => served.Snapshot.Find(StagedName.DraftOf(table.Name)) is { HasArrived: true }, table, deadline);
+        await rings.CompleteAsync(table, decision, deadline);
+        return access.Redact(call, queries.StatusOf(table, decision));
+
+        async Task PlanAsync(NextDecision next)
+        {
+            ServedTable[] existing = await decisions.CatchUpOnRingsAsync(table, deadline);
+            if (!next.IsStaged && ObjectionToStaging(table) is { } objection)
+                throw ServerError.Precondition(objection).ToException();
+            next.SetPlan(table.Name, plan, existing.Append(table).Max(static one => one.Group.Reader.Revision) + room);
+            room = (room * 2) + 1024;
+        }
+    }
+
+    /// <summary>
+    /// A repeated init only waits. Another decision would give readers a revision that the rings being copied do not have, which ends
+    /// their sessions and watches. After a restore, it is needed to create a missing draft.
+    /// </summary>
+    private async Task<Decision?> FindSamePlanAsync(ServedTable table, ReleasePlan plan, CallDeadline deadline)
+    {
+        await decisions.RecoverAsync(table, deadline);
+        return staged.DecisionOf(table) is { Phase: ReleasePhase.Idle } known && known.Planned > table.First && known.Plan.Equals(plan)
+            ? known
+            : null;
+    }
+
+    /// <summary>Low disk space must not stop a hotfix. The draft then misses it, and a guard refuses a release that undoes it.</summary>
+    private async Task<(long Revision, bool IsMissed)> WriteDraftAsync(Decision decision, TxnCommand write, CallDeadline deadline)
+    {
+        // A draft that is being copied, or is restored later, has only keys that are older than this decision.
+        if (drafts.FindDraft(decision.Table) is not { } draft)
+            return (decision.Mark, true);
+        ProposalOutcome outcome = await leadership.Writable(draft).Group.ProposeAsync(write, deadline.Token);
+        if (outcome.Failure != GroupFailure.DiskFull)
+            return outcome.Result is TxnResult written ? (written.Revision, false) : throw Failures.Proposal(outcome, deadline);
+        await draft.Group.BarrierBeforeWriteAsync(deadline);
+        return (draft.Group.Reader.Revision, true);
+    }
+
+    private static string AuditDetail(ReleaseEvent step, Decision decision) => step switch
+    {
+        { Kind: ReleaseEvent.Types.Kind.Hotfixed } => $"hotfix {decision.Mark}",
+        { Kind: ReleaseEvent.Types.Kind.Started } when decision.Find(step.Release)!.Overridden.Count > 0 =>
+            $"release {step.Release}, ring {step.Ring}, guards overridden",
+        { Ring: "" } => $"release {step.Release}",
+        _ => $"release {step.Release}, ring {step.Ring}",
+    };
+
+    private static void ThrowIfMovedOn(ReleaseStepRequest request, Decision decision)
+    {
+        if ((request.Release != 0 && request.Release != decision.Release) || (request.Ring.Length > 0 && request.Ring != decision.Ring))
+            throw Conflict($"the release has moved on, and nothing was changed; see `regatta release status {decision.Table}`");
+    }
+
+    private string? ObjectionToStaging(ServedTable table) =>
+        table.IsReadOnly ? $"table '{table.Name}' is being imported; run `regatta import finish` first"
+        : table.Group.Reader.ReadLeases(withKeys: false).Count > 0
+            ? $"table '{table.Name}' has leases, and a staged table cannot; move locks and expiring keys to another table"
+        : drafts.FindDraft(table.Name) is { } draft ? $"table '{draft.Name}' is left from an earlier setup; delete it first"
+        : null;
+
+    private Actor ActorOf(Call call) => new(access.NameOf(call), call.Message, time.GetUtcNow());
+
+    private Task<ReleaseStatus> StepAsync(Call call, ReleaseStepRequest request, Action<NextDecision> step) =>
+        DecideAsync(call, request.Table, request, (_, next, _) =>
+        {
+            ThrowIfMovedOn(request, next.Decision);
+            step(next);
+            return Task.CompletedTask;
+        });
+
+    private Task<ReleaseStatus> DecideAsync(
+        Call call, string name, IMessage request, Func<ServedTable, NextDecision, CallDeadline, Task> step)
+    {
+        if (request is HotfixRequest hotfix)
+            access.AuthorizeHotfix(call, hotfix);
+        else
+            access.AuthorizeStep(call, name);
+        return router.RunAsync(call, name, request, async (table, deadline) =>
+        {
+            Decision decision = await decisions.CommitAsync(table, ActorOf(call), TakeAsync, deadline);
+            await rings.CompleteAsync(table, decision, deadline);
+            return access.Redact(call, queries.StatusOf(table, decision));
+
+            async Task TakeAsync(NextDecision next)
+            {
+                await step(table, next, deadline);
+                // Before the commit, whose outcome may remain unknown.
+                call.AuditDetail = AuditDetail(next.Events[0], next.Decision);
+            }
+        });
+    }
+
+    /// <summary>Waits for <see cref="RingTables"/>, which may run on another node.</summary>
+    private async Task WaitAsync(Func<bool> isDone, ServedTable table, CallDeadline deadline)
+    {
+        while (!isDone())
+        {
+            await Task.Delay(PollInterval, time, deadline.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            if (deadline.Token.IsCancellationRequested)
+                throw deadline.Expired($"the site will finish this; see `regatta release status {table.Name}`", WriteOutcome.Applied);
+        }
+    }
+}

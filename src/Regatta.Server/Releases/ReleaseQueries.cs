@@ -1,0 +1,107 @@
+using Google.Protobuf;
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Health;
+using Regatta.Server.Releases.Judging;
+using Regatta.Server.Releases.Steps;
+
+namespace Regatta.Server.Releases;
+
+/// <summary>Answers questions about a staged table from this site's copy, except those about its draft. Thread-safe.</summary>
+internal sealed class ReleaseQueries(
+    ReleaseAccess access, ReleaseRouter router, ServedTables served, StagedTables staged, DraftComparison drafts, SiteReports reports,
+    CallDeadlines deadlines)
+{
+    private const int PageBytes = 1 << 20;
+
+    public async Task<ReleaseStatus> StatusAsync(Call call, string name)
+    {
+        access.AuthorizeStatus(call, name);
+        using CallDeadline deadline = deadlines.Start(call);
+        ServedTable table = await OpenAsync(name, deadline);
+        return access.Redact(call, StatusOf(table, staged.DecisionOf(table) ?? throw StagedTables.NotStaged(name).ToException()));
+    }
+
+    public ReleaseStatus StatusOf(ServedTable table, Decision decision)
+    {
+        bool awaitsRecovery = decision.Release != 0 && decision.NeedsRecovery(table.Group.Reader);
+        IReadOnlyList<SiteReport> sites = reports.LocalWithPositions().Sites;
+        return new ReleaseStatus
+        {
+            Table = table.Name,
+            Revision = decision.Mark,
+            Plan = decision.Plan,
+            Phase = awaitsRecovery ? ReleasePhase.Interrupted : decision.Phase,
+            Stable = decision.Stable,
+            Release = decision.Release,
+            Ring = awaitsRecovery ? "" : decision.Ring,
+            Judgement = awaitsRecovery ? null : decision.Judgement,
+            Rings = { decision.Rings.Select(ring => RingSites.StatusOf(decision, ring, sites)) },
+            Releases = { decision.Releases },
+            Hotfixes = { decision.Hotfixes },
+            Log = { decision.Log },
+        };
+    }
+
+    public async Task<ReleaseDiff> DiffAsync(Call call, ReleaseDiffRequest request)
+    {
+        access.AuthorizeDiff(call, request.Table);
+        // A person reviews this before Start, so it must show the draft that the leader site would release.
+        if (request.SubjectCase == ReleaseDiffRequest.SubjectOneofCase.None)
+            return await router.RunAsync(call, request.Table, request, (_, routed) => DiffHereAsync(request, routed));
+        using CallDeadline deadline = deadlines.Start(call);
+        return await DiffHereAsync(request, deadline);
+    }
+
+    private async Task<ReleaseDiff> DiffHereAsync(ReleaseDiffRequest request, CallDeadline deadline)
+    {
+        using StagedView view = StagedTables.Open(await OpenAsync(request.Table, deadline));
+        Decision decision = view.ReadDecision() ?? throw StagedTables.NotStaged(request.Table).ToException();
+        if (request.HasRollbackTo)
+            return Page(ContentChanges.OfRollback(view, decision, request.RollbackTo).Changes, request);
+        if (request.HasRelease)
+        {
+            return decision.Find(request.Release) is not null
+                ? Page(view.ReadChanges(request.Release), request)
+                : throw ServerError.NotFound($"release {request.Release} does not exist, or is no longer kept").ToException();
+        }
+
+        try
+        {
+            DraftChanges draft = await drafts.CompareAsync(view, decision, deadline);
+            ReleaseDiff page = Page(draft.Changes, request);
+            page.DraftRevision = draft.Revision;
+            page.Violations.AddRange(draft.Violations);
+            return page;
+        }
+        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
+        {
+            throw deadline.Expired("the draft could not be compared in time; set a later deadline");
+        }
+    }
+
+    private static ReleaseDiff Page(IReadOnlyList<ValueChange> changes, ReleaseDiffRequest request)
+    {
+        ReleaseDiff page = new() { Counts = changes.Counts() };
+        long bytes = 0;
+        foreach (ValueChange change in changes.SkipWhile(change => change.Key.Span.SequenceCompareTo(request.AfterKey.Span) <= 0))
+        {
+            bytes += change.CalculateSize();
+            page.More = page.Changes.Count > 0 && (bytes > PageBytes || page.Changes.Count == request.Limit);
+            if (page.More)
+                break;
+            page.Changes.Add(change);
+        }
+
+        return page;
+    }
+
+    private async Task<ServedTable> OpenAsync(string name, CallDeadline deadline)
+    {
+        ServedTable table = served.Get(ByteString.CopyFromUtf8(name));
+        await table.Group.BarrierAsync(deadline);
+        return table;
+    }
+}

@@ -1,0 +1,78 @@
+using Google.Protobuf;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Routing;
+
+namespace Regatta.Server.Releases;
+
+/// <summary>Runs an authorized call of the Releases service at the leader site, forwarding it if necessary. Thread-safe.</summary>
+internal sealed class ReleaseRouter(
+    Router router, IForwarder leaderSite, Sessions sessions, Authorizer access, ServedTables served, StagedTables staged, RingUpdates rings,
+    TimeProvider time)
+{
+    // The step has succeeded by then, so slow replication must not turn it into an error.
+    private static readonly TimeSpan ArrivalWait = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(5);
+
+    /// <param name="request">Forwarded if this is a follower site.</param>
+    /// <param name="run">Called if this is the leader site.</param>
+    public async Task<T> RunAsync<T>(Call call, string name, IMessage request, Func<ServedTable, CallDeadline, Task<T>> run)
+        where T : IMessage
+    {
+        ByteString table = ByteString.CopyFromUtf8(name);
+        Validation.ThrowIfEmpty(table);
+        // A follower site's token names the history that it follows.
+        if (call.IsFromSite)
+            await sessions.BeginAsync(call, table);
+        return await router.RunAsync(call, table, HereAsync, ThereAsync);
+
+        async ValueTask<T> HereAsync(CallDeadline deadline)
+        {
+            try
+            {
+                return await run(served.Get(table), deadline);
+            }
+            catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
+            {
+                throw Failures.GivenUp(deadline);
+            }
+        }
+
+        async Task<T> ThereAsync(CallDeadline deadline)
+        {
+            ForwardedCall forwarded =
+                router.Prepare(call, table) with { IgnoresSession = true, TablesToken = access.HasRules ? null : call.BearerToken };
+            if (forwarded.IsToGoRegatta)
+                throw ServerError.Precondition("the leader site runs Go Regatta, which has no releases; promote this site").ToException();
+            IMessage reply = await leaderSite.ReleaseAsync(forwarded, request, deadline);
+            long began = time.GetTimestamp();
+            while (!Shows(name, reply) && time.GetElapsedTime(began) < ArrivalWait && !deadline.Token.IsCancellationRequested)
+                await Task.Delay(PollInterval, time, deadline.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            return (T)reply;
+        }
+    }
+
+    /// <summary>Whether this node has applied the step that the leader site replied to.</summary>
+    private bool Shows(string name, IMessage reply)
+    {
+        try
+        {
+            ServedTable? table = served.Snapshot.Find(name);
+            return reply switch
+            {
+                ReleaseStatus status => table is not null && staged.DecisionOf(table) is { } decision && decision.Mark >= status.Revision
+                    && decision.Rings.All(ring => rings.Agrees(table, decision, ring))
+                    && served.Snapshot.Find(StagedName.DraftOf(name)) is not { HasArrived: false },
+                RemoveReleasesResponse => table is not { Group.Reader.Staging.IsStaged: true },
+                _ => true,
+            };
+        }
+        catch (ObjectDisposedException)
+        {
+            // A snapshot is replacing the table.
+            return false;
+        }
+    }
+}

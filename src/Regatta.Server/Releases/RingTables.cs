@@ -1,0 +1,145 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Backups;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Server.Releases.Steps;
+using Regatta.Server.Sites;
+using Regatta.Storage;
+using Regatta.Tables;
+using Regatta.Tables.Hosting;
+using Regatta.Tables.Snapshots;
+
+namespace Regatta.Server.Releases;
+
+/// <summary>
+/// Creates and deletes drafts and rings so that they match the decisions of the tables that this node leads. Each pass compares states,
+/// so it also finishes the work of a node that has crashed, and rebuilds the rings of a restored table.
+/// </summary>
+internal sealed partial class RingTables(
+    StagedTables staged, ServedTables served, Decisions decisions, TableCatalogue catalogue, TableRestores restores, IGroupHost groups,
+    HistoryBreaks breaks, SiteLeadership leadership, CallDeadlines deadlines, ServerOptions options, TimeProvider time,
+    ILogger<RingTables> logger)
+{
+    private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
+
+    public static bool IsBeingRemoved(ServedTable table, Decision decision) =>
+        decision.Phase == ReleasePhase.Removing || decision.Table != table.Name;
+
+    /// <summary>Runs until it is cancelled.</summary>
+    public Task RunAsync(CancellationToken stopping) =>
+        WorkLoop.RunAsync(PassAsync, [served.Published, decisions.Committed], time, logger, stopping);
+
+    private async Task<TimeSpan> PassAsync(CancellationToken stopping)
+    {
+        TableSnapshot tables = served.Snapshot;
+        IEnumerable<ServedTable> withRings = tables.Tables.Where(static table => StagedName.IsRing(table.Name))
+            .Select(ring => tables.Find(StagedName.TableOf(ring.Name))).OfType<ServedTable>();
+        foreach (ServedTable table in staged.All.Union(withRings)
+            .Where(table => table.Group.LeaderNodeId == options.RaftNodeId && leadership.Accepts(table)))
+        {
+            using CallDeadline deadline = deadlines.StartUnlimited(stopping);
+            try
+            {
+                while (NextTask(table, deadline) is not null)
+                {
+                    // The tables first: a ring that exists by now was planned in a decision that the barrier then shows.
+                    await decisions.CatchUpOnRingsAsync(table, deadline);
+                    await decisions.RecoverAsync(table, deadline);
+                    await (NextTask(table, deadline)?.Invoke() ?? Task.CompletedTask);
+                }
+            }
+            catch (Exception e)
+                when (e is ServerException or StorageException or IOException or TimeoutException or ObjectDisposedException)
+            {
+                stopping.ThrowIfCancellationRequested();
+                LogFailed(table.Name, e.Message);
+                // A failed copy changes the catalogue, which would start the next pass at once.
+                await Task.Delay(Interval, time, stopping);
+            }
+        }
+
+        return Interval;
+    }
+
+    private Func<Task>? NextTask(ServedTable table, CallDeadline deadline)
+    {
+        if (catalogue.Find(table.Name)?.Number != table.Incarnation.Number)
+            return null;
+        Decision? decision = staged.DecisionOf(table);
+        if (decision is not null && IsBeingRemoved(table, decision))
+            return () => UnstageAsync(table, decision, deadline);
+        if (staged.NamedAfter(table).FirstOrDefault(ring => !IsPlanned(ring)) is { } obsolete)
+            return () => DeleteAsync(obsolete, deadline);
+        // After a restore, the draft comes from the backup, too. If it does not, `release init` creates it.
+        if (decision?.Planned > table.First && catalogue.Find(StagedName.DraftOf(table.Name)) is null)
+            return () => CopyAsync(table, StagedName.Draft, slot: 0, deadline.Token);
+        return decision?.Rings.FirstOrDefault(ring => catalogue.Find(StagedName.RingOf(table.Name, ring.Name)) is null) is { } missing
+            ? () => CopyAsync(table, missing.Name, missing.Slot, deadline.Token)
+            : null;
+
+        bool IsPlanned(ServedTable ring) => decision?.Rings.Any(target => staged.FindRing(table, target) == ring) == true;
+    }
+
+    /// <param name="slot">0 for the draft.</param>
+    private async Task CopyAsync(ServedTable table, string ring, int slot, CancellationToken cancellationToken)
+    {
+        string name = StagedName.RingOf(table.Name, ring);
+        await using TableCopy copy = await groups.CopyAsync(table.Group.GroupId, table.Group.Reader.Revision, cancellationToken);
+        AppliedState copied = copy.Manifest.Applied;
+        long first = (table.Group.Reader.Staging with { Slot = slot }).After(copied.Revision);
+        await restores.CreateAsync(
+            new NewTable(name, first, Import: null, FillAsync, present => Task.FromResult(present is null ? null : Exists())),
+            cancellationToken);
+        LogCreated(name, copied.Revision);
+
+        ServerError Exists() => new(ErrorKind.AlreadyExists, $"table '{name}' exists already");
+
+        async Task FillAsync(CatalogueRestore hidden, ITableGroup group)
+        {
+            await restores.InstallFilesAsync(group, copy.Manifest, copy.ReadAsync, cancellationToken);
+            ReleaseCommand command;
+            using (StagedView view = new(group.Reader, new Incarnation(catalogue.History, hidden.Number)))
+            {
+                if (!view.Staging.IsStaged)
+                    throw StagedTables.NotStaged(table.Name).ToException();
+                command = slot == 0 ? RingCommands.Unstage(view) : RingCommands.Fork(view, slot);
+            }
+
+            await TableRestores.ReachAsync(group, first, () => group.ProposeAsync(command, cancellationToken).AsTask(), cancellationToken);
+        }
+    }
+
+    private async Task UnstageAsync(ServedTable table, Decision decision, CallDeadline deadline)
+    {
+        if (decision.Table == table.Name && served.Snapshot.Find(StagedName.DraftOf(table.Name)) is { } draft)
+            await DeleteAsync(draft, deadline);
+        // The table is about to use all revision numbers again. A ring may still take one more command.
+        long used = staged.NamedAfter(table).Select(static ring => ring.Group.Reader.Revision).Append(decision.Mark).Max();
+        await breaks.EnsureAboveAsync(table, (ulong)(used + Staging.Stride), deadline);
+        using StagedView view = StagedTables.Open(table);
+        if (view.ReadDecision()?.Mark == decision.Mark)
+            ThrowIfFailed(await table.Group.ProposeAsync(RingCommands.Unstage(view), deadline.Token), deadline);
+    }
+
+    private async Task DeleteAsync(ServedTable table, CallDeadline deadline)
+    {
+        if (catalogue.Find(table.Name) is { } entry && entry.Number == table.Incarnation.Number)
+            ThrowIfFailed(await catalogue.DeleteAsync(entry, table.Group.Reader.Revision, deadline.Token), deadline);
+    }
+
+    private static void ThrowIfFailed(in ProposalOutcome outcome, CallDeadline deadline)
+    {
+        if (outcome.Result is null or NotLeadingResult)
+            throw Failures.Proposal(outcome, deadline);
+    }
+
+    [LoggerMessage(LogLevel.Information, "Table {Table} created as a copy of its staged table at revision {Revision}")]
+    private partial void LogCreated(string table, long revision);
+
+    [LoggerMessage(LogLevel.Warning, "The draft and rings of table {Table} do not match its plan yet; the node tries again: {Reason}")]
+    private partial void LogFailed(string table, string reason);
+}

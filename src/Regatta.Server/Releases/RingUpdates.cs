@@ -1,0 +1,98 @@
+using System.Runtime.CompilerServices;
+using Regatta.Core;
+using Regatta.Protocol.Channels;
+using Regatta.Protocol.Peer;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Releases.Steps;
+using Regatta.Server.Sites;
+
+namespace Regatta.Server.Releases;
+
+/// <summary>Brings the rings of a staged table into agreement with its decision, on any node of the leader site. Thread-safe.</summary>
+internal sealed class RingUpdates(StagedTables staged, SiteLeadership leadership, TimeProvider time)
+{
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(20);
+    private static readonly TimeSpan HeadStart = TimeSpan.FromSeconds(2);
+
+    /// <summary>For each ring: a revision at which it disagreed, and the timestamp when this node first noticed.</summary>
+    private readonly ConditionalWeakTable<ServedTable, Tuple<long, long>> _lagging = [];
+
+    /// <summary>Returns once every ring exists and has recorded this decision or a later one.</summary>
+    /// <exception cref="ServerException">The deadline passed first. The controller finishes the work.</exception>
+    public async Task CompleteAsync(ServedTable table, Decision decision, CallDeadline deadline)
+    {
+        await Task.WhenAll(decision.Rings.Select(async target =>
+        {
+            while (!Agrees(table, decision, target))
+            {
+                if (deadline.Token.IsCancellationRequested)
+                {
+                    throw deadline.Expired(
+                        $"the step is recorded, but ring '{target.Name}' does not have it yet; see `regatta release status {table.Name}`",
+                        WriteOutcome.Applied);
+                }
+
+                if (!await TryUpdateAsync(table, target.Name, deadline.Token))
+                    await Task.Delay(RetryDelay, time, deadline.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            }
+        }));
+    }
+
+    /// <summary>Makes one attempt for each ring that exists and disagrees.</summary>
+    public Task TryUpdateAllAsync(ServedTable table, Decision decision, CancellationToken cancellationToken) => Task.WhenAll(
+        decision.Rings.Where(ring => !Agrees(table, decision, ring)).Select(ring => TryUpdateAsync(table, ring.Name, cancellationToken)));
+
+    /// <summary>As <see cref="TryUpdateAllAsync"/>, but gives the node that took the step a head start, to avoid doing it twice.</summary>
+    public Task TryUpdateOverdueAsync(ServedTable table, Decision decision, CancellationToken cancellationToken) => Task.WhenAll(
+        decision.Rings.Where(ring => IsOverdue(table, decision, ring)).Select(ring => TryUpdateAsync(table, ring.Name, cancellationToken)));
+
+    /// <summary>By this node's copy of the ring.</summary>
+    public bool Agrees(ServedTable table, Decision decision, RingTarget target)
+    {
+        try
+        {
+            // After a forced promotion, a higher mark no longer implies that the ring knows the decision.
+            return staged.FindRing(table, target) is { } ring && RingCommands.Agrees(StagedTables.StateOf(ring), decision, target)
+                && ring.Group.Reader.Epoch == table.Group.Reader.Epoch && table.Group.Reader.Break.Revision == decision.HistoryBreak;
+        }
+        catch (ObjectDisposedException)
+        {
+            return false;
+        }
+    }
+
+    private bool IsOverdue(ServedTable table, Decision decision, RingTarget target)
+    {
+        if (staged.FindRing(table, target) is not { Group.Reader.Revision: var revision } ring || Agrees(table, decision, target))
+            return false;
+        if (!_lagging.TryGetValue(ring, out Tuple<long, long>? noticed) || noticed.Item1 != revision)
+            _lagging.AddOrUpdate(ring, noticed = new(revision, time.GetTimestamp()));
+        return time.GetElapsedTime(noticed.Item2) >= HeadStart;
+    }
+
+    /// <returns>Whether a command was applied.</returns>
+    private async Task<bool> TryUpdateAsync(ServedTable table, string name, CancellationToken cancellationToken)
+    {
+        try
+        {
+            return Prepare(table, name) is ({ } ring, { } command)
+                && (await ring.Group.ProposeAsync(command, cancellationToken)).Result is ReplicatedResult { IsApplied: true };
+        }
+        catch (ObjectDisposedException)
+        {
+            // One of the tables is being replaced by a snapshot.
+            return false;
+        }
+    }
+
+    private (ServedTable? Ring, ReleaseCommand? Command) Prepare(ServedTable table, string name)
+    {
+        using StagedView view = StagedTables.Open(table);
+        if (view.ReadDecision() is not { } decision || decision.Rings.FirstOrDefault(one => one.Name == name) is not { } target
+            || staged.FindRing(table, target) is not { } ring || !leadership.Accepts(ring))
+            return default;
+        using StagedView held = StagedTables.Open(ring);
+        return (ring, RingCommands.Update(view, decision, target, held, time.GetUtcNow()));
+    }
+}

@@ -1,0 +1,10 @@
+using Regatta.Core;
+
+namespace Regatta.Server.Releases.Steps;
+
+/// <summary>Who takes a step of a release, when and why.</summary>
+/// <param name="Name">The caller's name; null if Regatta acts by itself.</param>
+internal sealed record Actor(string? Name, string Message, DateTimeOffset Time)
+{
+    public CommandOrigin Origin => new(Name ?? "", Time.ToUnixTimeMilliseconds()) { Message = Message };
+}

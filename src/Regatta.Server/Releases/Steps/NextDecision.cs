@@ -1,0 +1,269 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.V1Ext;
+using EventKind = Regatta.Protocol.V1Ext.ReleaseEvent.Types.Kind;
+using State = Regatta.Protocol.V1Ext.Release.Types.State;
+
+namespace Regatta.Server.Releases.Steps;
+
+/// <summary>
+/// The state machine of releases. Takes a step from the decision in a view of a staged table, and yields the command that commits it by
+/// compare-and-swap. Has no clock and proposes nothing, so simulations run the same code. Not thread-safe.
+/// </summary>
+/// <remarks>
+/// Invariant: the staged table's keys are the stable release with all hotfixes. A step that is not allowed in the current phase throws a
+/// <see cref="ServerException"/>. The model is tla/StagedRelease.tla.
+/// </remarks>
+internal sealed partial class NextDecision
+{
+    private const int KeptCompleted = 10;
+    private const int KeptAborted = 3;
+    private const int KeptEntries = 100;
+
+    // Every decision and every command to a ring repeats all hotfixes.
+    private const int MostHotfixBytes = 256 << 10;
+
+    private readonly Actor _actor;
+    private readonly Dictionary<long, ReadOnlyMemory<byte>> _changeRecords = [];
+    private readonly List<TxnOp> _writes = [];
+
+    public NextDecision(StagedView table, Actor actor)
+    {
+        (Table, _actor) = (table, actor);
+        Decision = table.ReadDecision() ?? new Decision { HistoryBreak = table.Break };
+        Decision.Mark = table.Staging.After(table.Keys.Revision);
+    }
+
+    public StagedView Table { get; }
+
+    /// <summary>The decision, with the steps taken so far.</summary>
+    public Decision Decision { get; }
+
+    /// <summary>What those steps have added to the log.</summary>
+    public List<ReleaseEvent> Events { get; } = [];
+
+    public bool IsStaged => Decision.Plan is not null;
+
+    /// <summary>Stages the table, or replaces its plan.</summary>
+    /// <param name="above">
+    /// The mark will be higher. Must be at least every ring's revision, so that a slot that is used again repeats no revision.
+    /// </param>
+    public void SetPlan(string table, ReleasePlan plan, long above)
+    {
+        RequireIdle();
+        Decision.Planned = Decision.Mark = Math.Max(Decision.Mark, Table.Staging.After(above));
+        if (!IsStaged)
+            Decision.Stable = Add(NewRelease(new Release { State = State.Completed }), []);
+        RingTarget[] former = [.. Decision.Rings];
+        Queue<int> free = new(Enumerable.Range(1, (Staging.Stride / 2) - 1).Except(former.Select(static ring => ring.Slot)));
+        (Decision.Table, Decision.Plan) = (table, plan);
+        Decision.Rings.Clear();
+        Decision.Rings.AddRange(plan.Rings.Select(ring => former.FirstOrDefault(known => known.Name == ring.Name)
+            ?? new RingTarget { Name = ring.Name, Slot = free.Dequeue(), Release = Decision.Stable }));
+        Log(EventKind.Planned);
+    }
+
+    public void BeginRemoval()
+    {
+        RequireIdle();
+        Decision.Phase = ReleasePhase.Removing;
+    }
+
+    /// <param name="source">Says where the content comes from. The other fields are filled in.</param>
+    /// <param name="changes">Against <see cref="Table"/>, in key order.</param>
+    public void Start(Release source, IReadOnlyList<ValueChange> changes)
+    {
+        RequireIdle();
+        (Decision.Release, Decision.Epoch) = (Add(NewRelease(source), changes), Table.Epoch.Number);
+        Enter(0);
+        Log(EventKind.Started);
+    }
+
+    public void Judge(Judgement judgement)
+    {
+        RequireRunning();
+        Decision.Judgement = judgement;
+    }
+
+    /// <summary>Moves on from the current ring, which must hold the release. Only a person can skip a pause or an approval.</summary>
+    public void Pass()
+    {
+        RequireRunning();
+        bool isPerson = _actor.Name is not null;
+        if (!isPerson && Decision.Phase != ReleasePhase.Baking)
+            throw Refusal("is waiting for a person");
+        Log(isPerson ? EventKind.Promoted : EventKind.Passed);
+        int next = RingIndex + 1;
+        if (next == Decision.Rings.Count)
+            Complete();
+        else if (Decision.Plan.Rings[next].Approve && !isPerson)
+            Decision.Phase = ReleasePhase.AwaitingApproval;
+        else
+            Enter(next);
+    }
+
+    public void Pause()
+    {
+        RequireRunning();
+        Decision.Phase = ReleasePhase.Paused;
+        Log(EventKind.Paused);
+    }
+
+    public void Resume()
+    {
+        RequireRelease();
+        if (Decision.Phase is not (ReleasePhase.Paused or ReleasePhase.Interrupted))
+            throw Refusal("is not paused");
+        Enter(Decision.Phase == ReleasePhase.Paused ? RingIndex : 0);
+        Log(EventKind.Resumed);
+    }
+
+    public void Abort()
+    {
+        RequireRelease();
+        Log(EventKind.Aborted);
+        // After a recovery, rings can hold different unfinished releases.
+        MarkAborted([.. Decision.Releases.Where(static one => one.State == State.InProgress).Select(static one => one.Id)]);
+        End();
+    }
+
+    /// <param name="draftRevision">The revision at which the draft got the keys.</param>
+    public void Hotfix(IEnumerable<Hotfix> keys, long draftRevision)
+    {
+        foreach (Hotfix key in keys)
+            Override(new Hotfix(key) { Id = Decision.Mark, DraftRevision = draftRevision });
+        Log(EventKind.Hotfixed);
+    }
+
+    /// <summary>Call this before writing a hotfix to the draft.</summary>
+    public void RequireRoomFor(IEnumerable<Hotfix> keys)
+    {
+        if (keys.UnionBy(Decision.Hotfixes, static fix => fix.Key).Sum(static fix => (long)fix.CalculateSize()) > MostHotfixBytes)
+            throw ServerError.Precondition($"a table's hotfixes are limited to {MostHotfixBytes >> 10} KiB; use a release").ToException();
+    }
+
+    public void RequireIdle()
+    {
+        if (Decision.Release != 0)
+            throw Refusal($"is still in progress; wait for it, or run `regatta release abort {Decision.Table}`");
+    }
+
+    public ReleaseCommand ToCommand()
+    {
+        Prune();
+        ReleaseCommand command = Table.Command(
+            Decision.Mark, Table.Staging.IsStaged ? Table.Staging : new Staging(Slot: 0, Since: Decision.Mark, Fork: 0),
+            [StagedView.RecordOf(Decision), .. _changeRecords.Select(static record => new HiddenRecord(record.Key, record.Value))]);
+        return command with { Operations = [.. _writes], Origin = _actor.Origin };
+    }
+
+    private int RingIndex => Decision.Rings.TakeWhile(ring => ring.Name != Decision.Ring).Count();
+
+    private Release NewRelease(Release source) =>
+        new(source) { Id = Decision.Mark, Author = _actor.Name ?? "", Message = _actor.Message, StartedMs = _actor.Origin.Time };
+
+    private long Add(Release release, IReadOnlyList<ValueChange> changes)
+    {
+        Decision.Releases.Insert(Decision.Releases.Count(kept => kept.Id < release.Id), new Release(release) { Counts = changes.Counts() });
+        _changeRecords[release.Id] = new ReleaseChanges { Changes = { changes } }.ToByteArray();
+        return release.Id;
+    }
+
+    private void Enter(int ring)
+    {
+        Decision.Rings[ring].Release = Decision.Release;
+        (Decision.Phase, Decision.Ring, Decision.Judgement) = (ReleasePhase.Baking, Decision.Rings[ring].Name, null);
+    }
+
+    private void Complete()
+    {
+        ValueChange[] changes = [.. Decision.Effective(Table, Decision.Release)];
+        _writes.AddRange(changes.Select(static change => StagedView.Write(change.Key, change.NewValue())));
+        HashSet<ByteString> changed = [.. changes.Select(static change => change.Key)];
+        RemoveAll(Decision.Hotfixes, fix => changed.Contains(fix.Key));
+        Decision.Find(Decision.Release)!.State = State.Completed;
+        Forget(static superseded => superseded.State == State.InProgress);
+        (Decision.Stable, Decision.Ring, Decision.Judgement) = (Decision.Release, "", null);
+        Log(EventKind.Completed);
+        End();
+    }
+
+    private void End() => (Decision.Phase, Decision.Release, Decision.Ring) = (ReleasePhase.Idle, 0, "");
+
+    private void MarkAborted(long[] releases)
+    {
+        long[] all = [.. Decision.Aborted.Union(releases).Order().TakeLast(KeptEntries)];
+        Decision.Aborted.Clear();
+        Decision.Aborted.AddRange(all);
+        foreach (long release in releases)
+            Decision.Find(release)?.State = State.Aborted;
+        foreach (RingTarget ring in Decision.Rings.Where(ring => releases.Contains(ring.Release)))
+            ring.Release = Decision.Stable;
+    }
+
+    private void Override(Hotfix hotfix)
+    {
+        RemoveAll(Decision.Hotfixes, earlier => earlier.Key == hotfix.Key);
+        Decision.Hotfixes.Add(hotfix);
+        _writes.Add(StagedView.Write(hotfix.Key, hotfix.NewValue()));
+    }
+
+    private void Log(EventKind kind)
+    {
+        ReleaseEvent entry =
+            new() { Kind = kind, TimeMs = _actor.Origin.Time, Release = Decision.Release, Ring = Decision.Ring, Message = _actor.Message };
+        if (_actor.Name is { } name)
+            entry.Author = name;
+        Events.Add(entry);
+        Decision.Log.Add(entry);
+        if (Decision.Log.Count > KeptEntries)
+            Decision.Log.RemoveAt(0);
+    }
+
+    /// <summary>If a release is kept, so are all later completed ones. <see cref="RingCommands"/> and rollbacks rely on that.</summary>
+    private void Prune()
+    {
+        long oldest = Decision.Completed().TakeLast(KeptCompleted).First().Id;
+        Release[] surplus = [.. Decision.Releases.Where(static release => release.State == State.Aborted).SkipLast(KeptAborted)];
+        Forget(release => release.Id < oldest || surplus.Contains(release));
+        // Every release that can still be rolled back to contains these.
+        RemoveAll(Decision.Hotfixes, fix => fix.Id < oldest);
+    }
+
+    private void Forget(Func<Release, bool> isObsolete)
+    {
+        foreach (Release release in Decision.Releases.Where(isObsolete))
+            _changeRecords[release.Id] = default;
+        RemoveAll(Decision.Releases, isObsolete);
+    }
+
+    private static void RemoveAll<T>(IList<T> items, Func<T, bool> matches)
+    {
+        for (int i = items.Count - 1; i >= 0; i--)
+        {
+            if (matches(items[i]))
+                items.RemoveAt(i);
+        }
+    }
+
+    private void RequireRelease()
+    {
+        if (Decision.Release == 0)
+        {
+            throw ServerError.Precondition(
+                $"table '{Decision.Table}' has no release in progress; `regatta release log {Decision.Table}` shows how the last one ended")
+                .ToException();
+        }
+    }
+
+    private void RequireRunning()
+    {
+        RequireRelease();
+        if (Decision.Phase == ReleasePhase.Interrupted)
+            throw Refusal($"was interrupted by a restore or promotion; run `regatta release resume {Decision.Table}`, or abort it");
+    }
+
+    private ServerException Refusal(string state) =>
+        ServerError.Precondition($"release {Decision.Release} of table '{Decision.Table}' {state}").ToException();
+}

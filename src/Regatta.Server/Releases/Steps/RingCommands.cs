@@ -1,0 +1,109 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.V1Ext;
+
+namespace Regatta.Server.Releases.Steps;
+
+/// <summary>
+/// Makes the commands that bring a ring into agreement with a decision. Any number of nodes may propose them at any time, even for an
+/// outdated decision. Pure.
+/// </summary>
+internal static class RingCommands
+{
+    /// <summary>Whether a ring has what this decision or a later one asks of it. Recording an abort is what fences a ring.</summary>
+    public static bool Agrees(RingState ring, Decision decision, RingTarget target) => ring.Mark >= decision.Mark
+        || (ring.Release.Id == target.Release && ring.Aborted.Equals(decision.Aborted) && ring.Hotfixes.Equals(decision.Hotfixes));
+
+    /// <param name="decision">The one in <paramref name="table"/>.</param>
+    /// <returns>Null if the ring agrees, or if a promotion or a recovery has to finish first.</returns>
+    public static ReleaseCommand? Update(StagedView table, Decision decision, RingTarget target, StagedView ring, DateTimeOffset now)
+    {
+        RingState held = ring.ReadRingState();
+        if (Agrees(held, decision, target) || decision.HistoryBreak != table.Break || ring.Epoch != table.Epoch)
+            return null;
+
+        long revision = ring.Staging.After(ring.Keys.Revision);
+        RingState state = StateOf(decision, target.Release, decision.Mark);
+        state.Since = held.Release.Id == target.Release ? held.Since : revision;
+        return ring.Command(revision, ring.Staging, [StagedView.RecordOf(state)]) with
+        {
+            Operations = [.. Writes(table, decision, target.Release, ring, held)
+                .OrderBy(static one => one.Key.Memory, KeyComparer.Instance).Select(static one => StagedView.Write(one.Key, one.Value))],
+            // A recovery can take a release back before it is aborted. The abort would then find nothing to retract.
+            Retracts = decision.Aborted.Contains(held.Release.Id) || held.Release.Id > target.Release,
+            Origin = CauseOf(decision, target, held, now).Origin,
+        };
+    }
+
+    /// <summary>The first command of a ring, which begins as a copy of the staged table and so holds the stable release.</summary>
+    public static ReleaseCommand Fork(StagedView copy, int slot)
+    {
+        Decision decision = copy.ReadDecision()!;
+        Staging staging = copy.Staging with { Slot = slot, Fork = copy.Keys.Revision };
+        // The copied decision may still have to be applied, but no earlier one.
+        RingState state = StateOf(decision, decision.Stable, decision.Mark - 1);
+        return copy.Command(staging.After(copy.Keys.Revision), staging, [StagedView.RecordOf(state), .. DeleteChanges(decision)]);
+    }
+
+    /// <summary>Turns a staged table, or a copy of it or of a ring, into an ordinary table.</summary>
+    public static ReleaseCommand Unstage(StagedView table) => table.Command(
+        table.Staging.After(table.Keys.Revision), default, [StagedView.RecordOf(null), .. DeleteChanges(table.ReadDecision())]);
+
+    private static IEnumerable<HiddenRecord> DeleteChanges(Decision? decision) =>
+        decision?.Releases.Select(static release => new HiddenRecord(release.Id, default)) ?? [];
+
+    private static RingState StateOf(Decision decision, long release, long mark) =>
+        new() { Mark = mark, Release = decision.Find(release), Aborted = { decision.Aborted }, Hotfixes = { decision.Hotfixes } };
+
+    private static IEnumerable<(ByteString Key, ByteString? Value)> Writes(
+        StagedView table, Decision decision, long target, StagedView ring, RingState held)
+    {
+        HashSet<ByteString> hotfixed = [.. held.Hotfixes.Concat(decision.Hotfixes).Select(static fix => fix.Key)];
+        HashSet<ByteString> overridden = [.. decision.Hotfixes.Where(fix => fix.Id > target).Select(static fix => fix.Key)];
+        Lazy<Dictionary<ByteString, ValueChange>> released =
+            new(() => target == decision.Stable ? [] : table.ReadChanges(target).ToDictionary(static change => change.Key));
+
+        // In the three usual cases, only hotfixed keys are looked up. In a large table, each lookup reads a block.
+        if (held.Release.Id == target)
+            return LookUp(hotfixed.Except(held.Hotfixes.Intersect(decision.Hotfixes).Select(static fix => fix.Key)));
+        if (held.Release.Id == decision.Stable)
+            return Recorded(released.Value.Values, ReleaseMessages.NewValue);
+        if (target == decision.Stable && decision.Find(held.Release.Id)?.Id > target)
+            return Recorded(table.ReadChanges(held.Release.Id), ReleaseMessages.OldValue);
+        return LookUp(hotfixed.Union(released.Value.Keys).Union(UnlikeStable(table, decision, ring, held).Select(static one => one.Key)));
+
+        IEnumerable<(ByteString, ByteString?)> Recorded(IEnumerable<ValueChange> changes, Func<ValueChange, ByteString?> value) =>
+            changes.Where(change => !hotfixed.Contains(change.Key)).Select(change => (change.Key, value(change))).Concat(LookUp(hotfixed));
+
+        IEnumerable<(ByteString, ByteString?)> LookUp(IEnumerable<ByteString> keys) =>
+            keys.Select(key => (Key: key, Value: Wanted(key))).Where(write => write.Value != ring.Get(write.Key));
+
+        ByteString? Wanted(ByteString key) =>
+            !overridden.Contains(key) && released.Value.TryGetValue(key, out ValueChange? change) ? change.NewValue() : table.Get(key);
+    }
+
+    /// <summary>Covers all keys in which the ring can differ from the staged table, apart from hotfixes.</summary>
+    private static IEnumerable<ValueChange> UnlikeStable(StagedView table, Decision decision, StagedView ring, RingState held)
+    {
+        if (decision.Find(held.Release.Id) is not { } known)
+            return ContentChanges.Between(table.Keys, ring.Keys);
+        IEnumerable<Release> since = decision.Completed().Where(release => release.Id > known.Id);
+        return (known.State == Release.Types.State.Completed ? since : since.Append(known)).SelectMany(one => table.ReadChanges(one.Id));
+    }
+
+    /// <summary>For <c>regatta kv history</c>.</summary>
+    private static Actor CauseOf(Decision decision, RingTarget target, RingState held, DateTimeOffset now)
+    {
+        if (held.Release.Id < target.Release && decision.Find(target.Release) is { } release)
+            return new Actor(release.Author, Titled($"release {release.Id}", release.Message), now);
+        (ReleaseEvent.Types.Kind kind, string title) = held.Release.Id == target.Release
+            ? (ReleaseEvent.Types.Kind.Hotfixed, "hotfix")
+            : (ReleaseEvent.Types.Kind.Aborted, $"abort of release {held.Release.Id}");
+        ReleaseEvent? cause = decision.Log.LastOrDefault(entry => entry.Kind == kind);
+        // Regatta's own reason may quote any value, and the reader of one key can see that key's history.
+        return new Actor(cause?.Author, Titled(title, cause is { HasAuthor: true } ? cause.Message : ""), now);
+
+        static string Titled(string title, string message) => message.Length == 0 ? title : $"{title}: {message}";
+    }
+}

@@ -1,0 +1,25 @@
+namespace Regatta.Server;
+
+/// <summary>The names of a staged table's companions: <c>TABLE@draft</c>, and <c>TABLE@RING</c> for each ring.</summary>
+internal static class StagedName
+{
+    public const string Draft = "draft";
+
+    private const char Separator = '@';
+
+    public static string DraftOf(string table) => RingOf(table, Draft);
+
+    public static string RingOf(string table, string ring) => table + Separator + ring;
+
+    /// <summary>The staged table of a draft or ring. Any other name is returned unchanged.</summary>
+    public static string TableOf(string name) => name.IndexOf(Separator, StringComparison.Ordinal) is >= 0 and var at ? name[..at] : name;
+
+    public static bool IsCompanion(string name) => name.Contains(Separator, StringComparison.Ordinal);
+
+    public static bool IsDraft(string name) => IsCompanion(name) && name == DraftOf(TableOf(name));
+
+    public static bool IsRing(string name) => IsCompanion(name) && !IsDraft(name);
+
+    /// <summary>As <see cref="TableName.Problem"/>, but also allows a draft.</summary>
+    public static string? Problem(string name) => TableName.Problem(IsDraft(name) ? TableOf(name) : name);
+}
