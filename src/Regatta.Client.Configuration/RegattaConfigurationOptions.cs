@@ -29,6 +29,9 @@ public sealed class RegattaConfigurationOptions
     /// <summary>Start without values if there is no copy and no site answers in time; they are added when one does.</summary>
     public bool IsOptional { get; set; }
 
+    /// <summary>The name under which this instance accepts or rejects staged releases. The default is <c>PROGRAM@HOST</c>.</summary>
+    public string Application { get; set; } = $"{AppDomain.CurrentDomain.FriendlyName}@{Environment.MachineName}";
+
     /// <summary>Called on a background thread when a problem appears, changes or goes away. Its exceptions are ignored.</summary>
     public Action<RegattaConfigurationStatus>? ProblemChanged { get; set; }
 

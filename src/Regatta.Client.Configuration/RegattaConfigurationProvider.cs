@@ -25,6 +25,7 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
     private bool _isLoaded;
 
     // Only FollowAsync uses these.
+    private readonly Acknowledger _acknowledger = new(options);
     private TimeSpan? _staleness;
     private ConfigurationCopy? _saved;
     private (Dictionary<string, string?> Values, string Reason)? _refused;
@@ -107,7 +108,7 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
                 pairs[pair.Key.ToStringUtf8()] = pair.Value.ToStringUtf8();
         }
 
-        Publish(pairs, revision, watermark.TimeOf(revision));
+        await UpdateAsync(watermark.TimeOf(revision), isNew: true);
         CreateWatch request =
             new() { Table = Table, Key = Keys.First, RangeEnd = Keys.AfterLast, StartRevision = revision + 1, Progress = true };
         await foreach (WatchResponse message in client.Kv.WatchAsync(request, stopping))
@@ -126,7 +127,18 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
             DateTimeOffset? currentAt = watermark.TimeOf(revision) ?? Status.CurrentAt;
             if (message.Events.Count == 0)
                 watermark = await ReadWatermarkAsync(client, stopping);
-            Publish(pairs, revision, watermark.TimeOf(revision) ?? currentAt);
+            await UpdateAsync(watermark.TimeOf(revision) ?? currentAt, isNew: message.Events.Count > 0);
+        }
+
+        // A release that changes only other keys is not to blame for settings that were invalid before.
+        async Task UpdateAsync(DateTimeOffset? currentAt, bool isNew)
+        {
+            string? rejection = TryPublish(pairs, revision, currentAt);
+            if (isNew)
+                _acknowledger.Note(revision, rejection);
+            string? failure = await _acknowledger.SendAsync(client, stopping);
+            if (rejection is not null)
+                Report($"newer settings were rejected: {rejection}" + (failure is null ? "" : $" (could not tell the site: {failure})"));
         }
     }
 
@@ -139,19 +151,18 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
         return new Watermark(answer.Header.Revision, asked - _staleness);
     }
 
-    private void Publish(SortedDictionary<string, string> pairs, ulong revision, DateTimeOffset? currentAt)
+    /// <returns>Why the settings were rejected; null if they are in use.</returns>
+    private string? TryPublish(SortedDictionary<string, string> pairs, ulong revision, DateTimeOffset? currentAt)
     {
         RegattaConfigurationStatus next = new(options.Table, (long)revision, currentAt, Problem: null);
         if (TryApply(pairs, next) is { } reason)
-        {
-            Report($"newer settings were rejected: {reason}");
-            return;
-        }
+            return reason;
 
         Status = next with { Problem = Save(new ConfigurationCopy(options.Table, options.Prefix, next.Revision, currentAt, new(Data))) };
         Report(Status.Problem);
         if (!_stopping.IsCancellationRequested)
             _hasRead.Set();
+        return null;
     }
 
     /// <returns>Why the last good settings stay in use; null if the new ones were accepted.</returns>

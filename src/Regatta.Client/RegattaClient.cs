@@ -1,7 +1,7 @@
 namespace Regatta.Client;
 
 /// <summary>
-/// A client for a site's KV, Tables, Cluster, Site, Access, Backup, History, Import and Leases services. Requests and replies are the
+/// A client for all of a site's services, such as KV, Tables, Leases, Backup, History and Releases. Requests and replies are the
 /// protocol's own messages; this adds failover, deadlines, a single exception type and bulk writes. Opens connections on demand.
 /// Thread-safe.
 /// </summary>
@@ -22,6 +22,7 @@ public sealed class RegattaClient : IDisposable
         Backups = new BackupCalls(_runner);
         History = new HistoryCalls(_runner);
         Imports = new ImportCalls(_runner);
+        Releases = new ReleaseCalls(_runner);
         Leases = new LeaseCalls(_runner, Kv, options.Clock);
     }
 
@@ -40,6 +41,8 @@ public sealed class RegattaClient : IDisposable
     public HistoryCalls History { get; }
 
     public ImportCalls Imports { get; }
+
+    public ReleaseCalls Releases { get; }
 
     public LeaseCalls Leases { get; }
 
