@@ -4,6 +4,7 @@ using System.CommandLine.Parsing;
 using Regatta.Cli.Commands;
 using Regatta.Cli.Commands.Files;
 using Regatta.Cli.Commands.Kv;
+using Regatta.Cli.Commands.Releases;
 using Regatta.Cli.Completion;
 using Regatta.Cli.Dev;
 using Regatta.Cli.Docs;
@@ -72,6 +73,7 @@ internal static class CommandLine
             DiffCommand.Create(common),
             ExportCommand.Create(common),
             SyncCommand.Create(common),
+            ReleaseCommands.Create(common),
             LeaseCommands.Create(common),
             LockCommand.Create(common),
             TableCommands.Create(common),

@@ -57,6 +57,20 @@ let private steps =
       "apply", LeaderSite, "{dir}/exported --table table-{format} --yes"
       "diff", LeaderSite, "{dir}/exported --prefix elsewhere"
       "sync", LeaderSite, "{dir}/synced --once"
+      "release init", LeaderSite, "table-{format} --plan {dir}/plan.yaml"
+      "kv put", LeaderSite, "new 1 --table table-{format}@draft"
+      "release diff", LeaderSite, "table-{format}"
+      "release start", LeaderSite, "table-{format} --yes"
+      "release status", LeaderSite, "table-{format}"
+      "release pause", LeaderSite, "table-{format}"
+      "release resume", LeaderSite, "table-{format}"
+      "release promote", LeaderSite, "table-{format}"
+      "release promote", LeaderSite, "table-{format} --from world"
+      "release rollback", LeaderSite, "table-{format} --yes"
+      "release abort", LeaderSite, "table-{format}"
+      "release hotfix", LeaderSite, "table-{format} kill/all on"
+      "release log", LeaderSite, "table-{format}"
+      "release remove", LeaderSite, "table-{format} --yes"
       "table hash", LeaderSite, ""
       "table adopt", Fake, "default --yes"
       "lease grant", LeaderSite, "1h"
@@ -183,6 +197,8 @@ let private everyCommand (directory: string) =
         use! fake = FakeSite.start ()
         fake.State.Nodes <- [ [ SiteNode(NodeId = 1UL, Address = "host-1:8445", State = SiteNode.Types.State.Member) ] ]
         File.WriteAllText(Path.Combine(directory, "txn"), "compares:\nexists(\"key\")\nsuccess:\nget key\nput other 1\n")
+        let plan = "rings: [{ name: canary, sites: [site-1], bake: 1h }, { name: world, bake: 1h }]\nhotfix-keys: [kill/]"
+        File.WriteAllText(Path.Combine(directory, "plan.yaml"), plan)
         let endpoints = Map [ LeaderSite, nodes[0]; FollowerSite, nodes[1]; Fake, fake.Endpoint; Nowhere, "127.0.0.1:1" ]
         let stopped = lazy (dev.Stop())
         let node = Regex.Match(dev.Announced, "^data: +(.*)$", RegexOptions.Multiline).Groups[1].Value

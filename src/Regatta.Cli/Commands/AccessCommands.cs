@@ -13,6 +13,9 @@ internal static class AccessCommands
     private const string Read = "read";
     private const string Write = "write";
     private const string Admin = "admin";
+    private const string Release = "release";
+    private const string Hotfix = "hotfix";
+    private const string Reject = "reject";
     private const string Follow = "follow";
     private const string Forward = "forward";
     private const string Promote = "promote";
@@ -34,10 +37,11 @@ internal static class AccessCommands
         Positional<string> who = new("WHO",
             "The common name in a client certificate, or the owner of a token. Use group:NAME to match a certificate's organization, or "
                 + "'*' to match everyone.");
-        Positional<string> tables = new("TABLES", "A table name, a name prefix followed by *, or '*' for all tables.");
+        Positional<string> tables = new("TABLES",
+            "A table name, a name prefix followed by *, or '*' for all tables. Use TABLE@draft for only the draft of a staged table.");
         Positional<string> rights = new("RIGHTS",
-            "Comma-separated list of rights. Clients can have read, write and admin (which includes both). A site's nodes can have follow, "
-                + "forward and promote, on '*' only.");
+            "Comma-separated list of rights. Clients can have read, write, release, hotfix, reject, and admin (which includes them all). "
+                + "A site's nodes can have follow, forward and promote, on '*' only.");
         ValueOption<string?> prefix = new("--prefix", "PREFIX", "Limit the rule to keys with this prefix.");
         Command command = new(name, description) { who, tables };
         if (needsRights)
@@ -68,12 +72,16 @@ internal static class AccessCommands
                 Read => rule.Read = true,
                 Write => rule.Write = true,
                 Admin => rule.Admin = true,
+                Release => rule.Release = true,
+                Hotfix => rule.Hotfix = true,
+                Reject => rule.Reject = true,
                 Follow => rule.Follow = true,
                 Forward => rule.Forward = true,
                 Promote => rule.Promote = true,
                 _ => throw CommandException.Usage(
                     $"\"{right}\" is no right",
-                    $"use {Read}, {Write}, {Admin}, {Follow}, {Forward} or {Promote}, or a comma-separated list of them"),
+                    $"use {Read}, {Write}, {Admin}, {Release}, {Hotfix}, {Reject}, {Follow}, {Forward} or {Promote}, "
+                        + "or a comma-separated list of them"),
             };
         }
     }
@@ -81,6 +89,7 @@ internal static class AccessCommands
     private static string Rights(AccessRule rule) => string.Join(',', new[]
     {
         rule.Read ? Read : null, rule.Write ? Write : null, rule.Admin ? Admin : null,
+        rule.Release ? Release : null, rule.Hotfix ? Hotfix : null, rule.Reject ? Reject : null,
         rule.Follow ? Follow : null, rule.Forward ? Forward : null, rule.Promote ? Promote : null,
     }.OfType<string>());
 

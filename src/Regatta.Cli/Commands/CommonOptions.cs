@@ -81,7 +81,7 @@ internal sealed class CommonOptions(CommandContext context)
 
     /// <summary>For the commands that write keys.</summary>
     public ValueOption<string?> Message { get; } = new(
-        "--message", "TEXT", "Describe the change, like a commit message. `regatta kv history` shows it.")
+        "--message", "TEXT", "Describe the change, like a commit message. `regatta kv history` or `regatta release log` shows it.")
     { Aliases = { "-m" } };
 
     public void AddConnection(Command command)

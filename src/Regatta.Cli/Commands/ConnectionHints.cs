@@ -15,7 +15,7 @@ internal sealed class ConnectionHints(ParseResult parsed, CommonOptions common, 
 
     /// <summary>Quotes a word for a shell. Other sites choose their addresses, so they must not be able to end the command.</summary>
     public static string Quoted(string word) =>
-        word.Length > 0 && word.All(static letter => char.IsAsciiLetterOrDigit(letter) || "-_.,:/".Contains(letter))
+        word.Length > 0 && word.All(static letter => char.IsAsciiLetterOrDigit(letter) || "-_.,:/@".Contains(letter))
             ? word
             : $"'{word.Replace("'", "'\"'\"'", StringComparison.Ordinal)}'";
 

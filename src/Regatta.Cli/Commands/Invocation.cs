@@ -45,6 +45,11 @@ internal sealed class Invocation(ParseResult parsed, CommonOptions common, Comma
     public Task PrintFieldsAsync(params (string Name, object? Value)[] fields) =>
         context.PrintAsync(output => Records.WriteOne(output, Format(), fields));
 
+    /// <summary>Starts the next screen of a command that repeats. Without a terminal, prints an empty line.</summary>
+    public Task ClearScreenAsync() => Format(OutputFormat.Table) == OutputFormat.Table
+        ? context.PrintLineAsync(context.OutputIsTerminal ? "\e[H\e[2J" : "")
+        : Task.CompletedTask;
+
     /// <summary>Prints a problem on standard error; the command goes on.</summary>
     public void Warn(string message, string hint = "") => ErrorReport.Write(context.Error, message, hint);
 

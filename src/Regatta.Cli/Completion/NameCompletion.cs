@@ -32,9 +32,13 @@ internal sealed class NameCompletion(RootCommand root, ParserConfiguration parse
 
         using Invocation run = new(parsed, common, context);
         RegattaClient client = run.Client;
+        // The `release` commands take the table as an argument, and accept neither drafts nor rings.
+        string? staged = parsed.CommandResult.Children.OfType<ArgumentResult>()
+            .FirstOrDefault(static one => one.Argument.Name == "TABLE")?.Tokens is [var first] ? first.Value : null;
         IEnumerable<string> names = IsTable(symbol)
             ? (await client.Tables.ListAsync(token)).Tables.Select(static table => table.Name)
-            : await KvListCommand.ListAsync(client, run.TableBytes, ByteString.CopyFromUtf8(typed), token)
+                .Where(name => staged is null || !name.Contains('@', StringComparison.Ordinal))
+            : await KvListCommand.ListAsync(client, ByteString.CopyFromUtf8(staged ?? run.Table), ByteString.CopyFromUtf8(typed), token)
                 .Take(MostNames).Select(static key => key.ToStringUtf8()).ToListAsync(token);
         foreach (string name in names.Where(name => name.StartsWith(typed, StringComparison.Ordinal) && IsSafe(name)))
             await context.PrintLineAsync(name);
@@ -55,6 +59,6 @@ internal sealed class NameCompletion(RootCommand root, ParserConfiguration parse
         or OptionResult { Option.HelpName: "KEY" or "PREFIX" };
 
     private static bool IsTable(SymbolResult symbol) => symbol
-        is OptionResult { Option.Name: "--table" } or OptionResult { Option.HelpName: "TABLE" }
+        is OptionResult { Option.Name: "--table" } or OptionResult { Option.HelpName: "TABLE" } or ArgumentResult { Argument.Name: "TABLE" }
         or ArgumentResult { Parent: CommandResult { Command.Name: not "create", Parent: CommandResult { Command.Name: "table" } } };
 }

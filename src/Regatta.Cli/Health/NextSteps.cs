@@ -28,6 +28,7 @@ internal sealed class NextSteps(ConnectionHints connection)
             Kind.Backup => ("Check backup.storage and the node's log", "node config"),
             Kind.SurplusWrites => ("Review the writes before you delete their directory", "site surplus"),
             Kind.LostWrites => ("Delete their directory when you no longer need it, then", "status"),
+            Kind.ReleaseStuck => ("See what it is waiting for", $"release status {ConnectionHints.Quoted(finding.Table)}"),
             Kind.NotPermitted => ("Use another identity, or ask an administrator", "access grant --help"),
             _ => ("Check again", CheckAgain),
         };

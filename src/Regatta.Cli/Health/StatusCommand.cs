@@ -12,8 +12,6 @@ namespace Regatta.Cli.Health;
 /// <summary><c>regatta status</c>: says whether all sites are healthy, and what to do if they are not.</summary>
 internal sealed class StatusCommand(Invocation run, NextSteps steps, bool showsAll)
 {
-    private const string ClearScreen = "\e[H\e[2J";
-
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(250);
 
     public static Command Create(CommonOptions common)
@@ -86,21 +84,17 @@ internal sealed class StatusCommand(Invocation run, NextSteps steps, bool showsA
             try
             {
                 HealthResponse health = await run.Client.Site.HealthAsync(token);
-                await ClearAsync();
+                await run.ClearScreenAsync();
                 await PrintAsync(health);
             }
             catch (RegattaException e) when (IsUnanswered(e))
             {
                 // The last verdict no longer holds.
-                await ClearAsync();
+                await run.ClearScreenAsync();
                 run.Warn(e.Message);
             }
         }
     }
-
-    private Task ClearAsync() => run.Format(OutputFormat.Table) == OutputFormat.Table
-        ? run.Context.PrintLineAsync(run.Context.OutputIsTerminal ? ClearScreen : "")
-        : Task.CompletedTask;
 
     private Task PrintAsync(HealthResponse health)
     {

@@ -18,7 +18,10 @@ internal static class Duration
         : throw CommandException.Usage($"{option}: \"{text}\" is not a duration from 1ms to 24h", "use a value such as 500ms, 5s or 1m");
 
     /// <summary>More than 0 and at most a day.</summary>
-    public static bool TryParse(string text, out TimeSpan value)
+    public static bool TryParse(string text, out TimeSpan value) =>
+        TryParse(text, TimeSpan.FromMilliseconds(1), TimeSpan.FromDays(1), out value);
+
+    public static bool TryParse(string text, TimeSpan least, TimeSpan most, out TimeSpan value)
     {
         value = default;
         foreach ((string suffix, double seconds) in Units)
@@ -28,7 +31,7 @@ internal static class Duration
             ReadOnlySpan<char> digits = text.AsSpan(0, text.Length - suffix.Length);
             if (!double.TryParse(digits, NumberStyles.AllowDecimalPoint, CultureInfo.InvariantCulture, out double number))
                 continue;
-            if (number * seconds is < 0.001 or > 86_400)
+            if (!(number * seconds >= least.TotalSeconds && number * seconds <= most.TotalSeconds))
                 return false;
             value = TimeSpan.FromSeconds(number * seconds);
             return true;

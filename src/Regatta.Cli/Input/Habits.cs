@@ -16,6 +16,10 @@ internal static class Habits
             "use --prefix for all keys that begin with KEY",
         ("regatta site promote", [not '-', ..]) =>
             "select the site to promote with --context or --endpoints; `regatta context list` shows your contexts",
+        ("regatta apply", "--override-guards") => "apply to TABLE@draft, then run `regatta release start TABLE --override-guards`",
+        ("regatta release", "approve") => "use `regatta release promote TABLE`",
+        ("regatta release", "cancel" or "stop" or "undo") =>
+            "`regatta release abort TABLE` takes back a release in progress, and `regatta release rollback TABLE` a completed one",
         _ => null,
     };
 }

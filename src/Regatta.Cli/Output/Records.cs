@@ -70,6 +70,9 @@ internal static class Records
         return format == OutputFormat.Table && text?.Length > ShownValue ? text[..ShownValue] + "..." : text;
     }
 
+    public static string TimeText(DateTimeOffset time) =>
+        time.UtcDateTime.ToString("yyyy-MM-dd'T'HH:mm:ss'Z'", CultureInfo.InvariantCulture);
+
     private static void WriteJsonLine(OutputSink output, Action<Utf8JsonWriter> write)
     {
         using (Utf8JsonWriter writer = new(output, Json))

@@ -18,7 +18,7 @@ internal static class ExitCode
     [
         (Ok, "Success."),
         (Failed, "The request was rejected or failed, and nothing was written. For a node: it stopped after a failure. "
-            + "For `diff`: there are differences."),
+            + "For `diff`: there are differences. For `release status --watch`: the release was aborted."),
         (Usage, "The command line, configuration or input is invalid. Nothing was written. `diff` also uses it for a rejected request."),
         (NotFound, "`kv get` or `export` found no matching keys."),
         (Unreachable, "No node was reachable or responded in time. Nothing was changed."),

@@ -2,7 +2,11 @@ namespace Regatta.Cli.Settings;
 
 /// <summary>An element of a parsed YAML or JSON configuration file: a scalar, a list or a map.</summary>
 /// <param name="Place">Where the value is written, for error messages: the file, and the line if known.</param>
-internal abstract record ConfigNode(string Place);
+internal abstract record ConfigNode(string Place)
+{
+    /// <summary>The line in <see cref="Place"/>; 0 if unknown.</summary>
+    public long Line { get; init; }
+}
 
 /// <summary>A single value in a configuration file, as opposed to a list or map.</summary>
 /// <param name="Place">Where the value is written, for error messages: the file, and the line if known.</param>

@@ -42,39 +42,49 @@ internal static class ConfigSyntax
         _ => new ConfigScalar(place, element.GetRawText()),
     };
 
-    private static ConfigNode ReadYaml(string path, string text)
+    /// <exception cref="FormatException">The text is not YAML; the message contains the position.</exception>
+    public static ConfigNode ReadYaml(string path, string text)
     {
+        Parser parser = new(new StringReader(text));
         try
         {
             YamlStream stream = [];
-            stream.Load(new StringReader(text));
-            return stream.Documents.Count switch
+            stream.Load(parser);
+            return stream.Documents switch
             {
-                0 => new ConfigMap(path, []),
-                1 => OfYaml(path, stream.Documents[0].RootNode),
+                [] => new ConfigMap(path, []),
+                [{ RootNode: var root }] => OfYaml(path, root, root.Start),
                 _ => throw new FormatException($"{path} has several documents; only one is allowed"),
             };
         }
         catch (YamlException e)
         {
-            throw new FormatException($"{path}, line {e.Start.Line}: this is not YAML: {e.InnerException?.Message ?? e.Message}", e);
+            string hint = e.Message.StartsWith("Duplicate key", StringComparison.Ordinal) ? "; remove one of them" : "";
+            throw new FormatException($"{path}, line {e.Start.Line}: this is not YAML: {e.InnerException?.Message ?? e.Message}{hint}", e);
+        }
+        catch (InvalidOperationException e)
+        {
+            // YamlDotNet reports some unclosed brackets this way, without a position.
+            throw new FormatException($"{path}, line {parser.Current?.End.Line ?? 1}: this is not YAML; check for a missing ] or }}", e);
         }
     }
 
-    private static ConfigNode OfYaml(string path, YamlNode node)
+    /// <param name="start">For a value in a map, the position of its key.</param>
+    private static ConfigNode OfYaml(string path, YamlNode node, Mark start)
     {
-        string place = $"{path}, line {node.Start.Line}";
-        return node switch
+        string place = $"{path}, line {start.Line}";
+        ConfigNode read = node switch
         {
             _ when !RuntimeHelpers.TryEnsureSufficientExecutionStack() =>
                 throw new FormatException($"{place}: an anchor contains itself, or the nesting is too deep"),
             YamlMappingNode map => new ConfigMap(
-                place, [.. map.Children.Select(entry => KeyValuePair.Create(KeyOf(path, entry.Key), OfYaml(path, entry.Value)))]),
-            YamlSequenceNode list => new ConfigList(place, [.. list.Children.Select(item => OfYaml(path, item))]),
+                place, [.. map.Children.Select(one => KeyValuePair.Create(KeyOf(path, one.Key), OfYaml(path, one.Value, one.Key.Start)))]),
+            YamlSequenceNode list => new ConfigList(place, [.. list.Children.Select(item => OfYaml(path, item, item.Start))]),
             YamlScalarNode { Style: ScalarStyle.Plain, Value: "" or "~" or "null" or null } => new ConfigScalar(place, null),
             YamlScalarNode scalar => new ConfigScalar(place, scalar.Value),
             _ => throw new FormatException($"{place}: only values, lists and maps can be read"),
         };
+        return read with { Line = start.Line };
     }
 
     private static string KeyOf(string path, YamlNode key) =>

@@ -2,12 +2,14 @@ using System.CommandLine;
 using System.Globalization;
 using System.Text.RegularExpressions;
 using Google.Protobuf;
+using Regatta.Cli.Commands.Releases;
 using Regatta.Cli.Files;
 using Regatta.Cli.Input;
 using Regatta.Cli.Running;
 using Regatta.Client;
 using Regatta.Core.Admission;
 using Regatta.Protocol.V1;
+using Regatta.Protocol.V1Ext;
 using StatusCode = Grpc.Core.StatusCode;
 
 namespace Regatta.Cli.Commands.Files;
@@ -22,11 +24,14 @@ internal static partial class ApplyCommand
         Positional<string> path = new("PATH", "A directory with one file per key, or a YAML or JSON file with many keys.");
         Flag prune = new("--prune", "Also delete the keys under the prefix that PATH does not define. Keys with a lease are kept.");
         Flag noValidate = new("--no-validate", "Store the .json, .yaml and .yml files of a directory even if they do not parse.");
+        Flag release = new("--release",
+            "For a table with staged releases: write to its draft, and start a release. Writes nothing if a release is in progress, "
+                + "or if the draft has unreleased changes to other keys.");
         Command command = new("apply",
             "Make keys match files. Shows a plan, asks for confirmation, and writes all changes as one revision. "
                 + "Writes nothing if the keys have changed since the plan. With --output, the plan omits values.")
         {
-            path, prune, noValidate, common.Message,
+            path, prune, noValidate, release, common.Message,
         };
         Confirmation confirmation = new(command);
         FolderOptions options = new(command, common);
@@ -35,32 +40,44 @@ internal static partial class ApplyCommand
             // With an explicit session, the write fails if the table is replaced after the plan. Compares alone could still hold.
             Session session = Session.Begin();
             using RegattaClient client = new(run.Connection with { Session = session });
-            KeyFolder folder = options.Folder(run);
+            StagedTable staged = StagedTable.OfDraft(run) ?? new(run, run.Table);
+            ReleaseStatus? status = run.Get(release) ? await staged.RequireIdleAsync(token) : null;
+            KeyFolder folder = options.Folder(run) with { Table = ByteString.CopyFromUtf8(status is null ? run.Table : staged.Draft) };
             // A lagging site could report "no changes" by mistake, and no write would follow to detect that.
             FilePlan plan = await FilePlan.CreateAsync(client, run.Get(path), folder, run.Get(prune), Consistency.Global, token);
             ThrowIfUnsafe(plan, run.Get(path));
             if (!run.Get(noValidate) && Directory.Exists(run.Get(path)))
                 ThrowIfMalformed(plan, run.Get(path));
             ApplyTransaction transaction = new(plan.Seen, plan.SourceKeys, plan.Changes, run.Get(prune));
-            ChangeReport report = new(run, folder, plan.Changes);
-            List<string> lines = [.. plan.Notes, $"{plan.Seen}: {report.Summary}"];
             if (ExceedsDefaultLimits(plan, transaction))
-                lines.Add($"warning: this change ({Size(plan, transaction)}) is too large for nodes with the default limits");
-            bool hasChanges = plan.Changes.Length > 0;
-            if (!await report.ConfirmAsync(confirmation, lines, ask: hasChanges, token))
-                return;
+                plan.Notes.Add($"warning: this change ({Size(plan, transaction)}) is too large for nodes with the default limits");
+            await (status is null
+                ? ApplyAsync()
+                : new FileRelease(run, staged, plan, run.Get(prune)).RunAsync(confirmation, status, CommitAsync, token));
 
-            string planned = session.Token;
-            try
+            async Task ApplyAsync()
             {
-                ulong revision = hasChanges ? await WriteAsync(client, folder, transaction, token) : plan.Seen.Revision;
+                ChangeReport report = new(run, folder, plan.Changes);
+                bool hasChanges = plan.Changes.Length > 0;
+                if (!await report.ConfirmAsync(confirmation, [.. plan.Notes, $"{plan.Seen}: {report.Summary}"], ask: hasChanges, token))
+                    return;
+                ulong revision = await CommitAsync();
                 await report.PrintResultAsync(revision);
                 if (hasChanges)
                     await SuggestUndoAsync(run, client, revision, token);
             }
-            catch (RegattaException e) when (Explain(e, plan, transaction, sessionWasReset: session.Token != planned) is { } explained)
+
+            async Task<ulong> CommitAsync()
             {
-                throw explained;
+                string planned = session.Token;
+                try
+                {
+                    return plan.Changes.Length > 0 ? await WriteAsync(client, folder, transaction, token) : plan.Seen.Revision;
+                }
+                catch (RegattaException e) when (Explain(e, plan, transaction, sessionWasReset: session.Token != planned) is { } explained)
+                {
+                    throw explained;
+                }
             }
         });
     }
@@ -103,6 +120,8 @@ internal static partial class ApplyCommand
 
         await run.Context.Error.WriteLineAsync("to undo this and all later changes to the table: "
             + $"regatta table revert {ConnectionHints.Quoted(run.Table)} --to {revision - 1}{leaderSite ?? run.Hints.Here}");
+        if (StagedTable.OfDraft(run) is { } staged)
+            await run.Context.Error.WriteLineAsync($"readers of {staged.Name} see no change until you run: {staged.Command("start")}");
     }
 
     private static async Task<ulong> WriteAsync(
@@ -150,6 +169,8 @@ internal static partial class ApplyCommand
                 $"{plan.Seen.Folder.Describe(plan.Changes[int.Parse(match.Groups["index"].Value, CultureInfo.InvariantCulture)].Key)}: "
                     + $"the {match.Groups["problem"]}; nothing was written",
                 $"make it smaller, or raise limits.max-{match.Groups["part"]}-bytes on the nodes"),
+            _ when Says("uses staged releases") => new CommandException(
+                ExitCode.Failed, e.Message, "nothing was written; add --release to do both in one step"),
             _ when Says("compares or operations") => TooLarge($"{Split}, or raise limits.max-txn-operations on the nodes"),
             _ when Says("message exceeds") => TooLarge($"{Split}, or raise limits.max-request-bytes on the nodes"),
             _ when Says("compares and ranges read") => TooLarge($"there is too much under the prefix to check for conflicts; {Split}"),

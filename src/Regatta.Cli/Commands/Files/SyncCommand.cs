@@ -14,7 +14,7 @@ internal static class SyncCommand
         Positional<string> directory = new("DIR", "Directory to keep up to date. Must be new or empty the first time.");
         ValueOption<string?> exec = new("--exec", "COMMAND",
             "Shell command to run after the files have changed. Retried until it succeeds, even across restarts. "
-                + "REGATTA_SYNC_DIR and REGATTA_SYNC_REVISION are set for it.");
+                + "REGATTA_SYNC_DIR and REGATTA_SYNC_REVISION are set for it. If it fails, a staged release is rejected.");
         ValueOption<string> timeout = new("--exec-timeout", "DURATION", "Kill the command after this time.", defaultValue: "1m");
         Flag once = new("--once", "Update the directory once and exit. Fail instead of retrying.");
         Command command = new("sync",

@@ -4,6 +4,7 @@ using Regatta.Cli.Files;
 using Regatta.Cli.Running;
 using Regatta.Client;
 using Regatta.Protocol.V1;
+using Regatta.Protocol.V1Ext;
 using Regatta.Storage;
 
 namespace Regatta.Cli.Commands.Files;
@@ -51,7 +52,7 @@ internal sealed class SyncLoop : IDisposable
     public async Task RunOnceAsync(CancellationToken token)
     {
         await UpdateAsync(token);
-        await RunHookAsync(token);
+        await RunHookAsync(acknowledges: true, token);
     }
 
     public async Task RunAsync(CancellationToken token)
@@ -61,15 +62,27 @@ internal sealed class SyncLoop : IDisposable
         {
             bool isUpdated = await TryAsync("keeping the current files", UpdateAsync(token), token);
             _isAnnounced &= isUpdated;
-            // A hook that is pending from before a crash does not need the site.
-            bool isHookDone = await TryAsync("will retry", RunHookAsync(token), token);
-            if (isUpdated && isHookDone && await TryAsync("watch ended", WaitForChangeAsync(token), token))
+            // The watch stays open while the hook runs. Otherwise a staged release would take a slow hook for a crash.
+            using CancellationTokenSource watching = CancellationTokenSource.CreateLinkedTokenSource(token);
+            Task changed = isUpdated ? WaitForChangeAsync(watching.Token) : Task.CompletedTask;
+            try
             {
-                pause = FirstPause;
-                continue;
+                // A hook that is pending from before a crash does not need the site.
+                bool isHookDone = await TryAsync("will retry", RunHookAsync(isUpdated, token), token);
+                if (isUpdated && isHookDone && await TryAsync("watch ended", changed, token))
+                {
+                    pause = FirstPause;
+                    continue;
+                }
+
+                await Task.Delay(pause, _run.Context.Clock, token);
+            }
+            finally
+            {
+                await watching.CancelAsync();
+                await changed.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             }
 
-            await Task.Delay(pause, _run.Context.Clock, token);
             pause = 2 * pause < LongestPause ? 2 * pause : LongestPause;
         }
     }
@@ -118,12 +131,44 @@ internal sealed class SyncLoop : IDisposable
         ? _run.PrintFieldsAsync(("revision", revision), ("keys", files))
         : _run.Context.PrintLineAsync($"synced {KeyCount.Of(files)} at revision {revision}");
 
-    private async Task RunHookAsync(CancellationToken token)
+    private async Task RunHookAsync(bool acknowledges, CancellationToken token)
     {
         if (_hook is null || _directory.LoadState() is not { ExecPending: true } state)
             return;
-        await _hook.RunAsync(_directory.Root, state.Revision, token);
+        try
+        {
+            await _hook.RunAsync(_directory.Root, state.Revision, token);
+        }
+        catch (CommandException e) when (acknowledges)
+        {
+            await TryAsync("could not report the failure", AcknowledgeAsync(state.Revision, e.Message, token), token);
+            throw;
+        }
+
         _directory.SaveState(state with { ExecPending = false });
+        if (acknowledges)
+            await AcknowledgeAsync(state.Revision, rejection: null, token);
+    }
+
+    /// <summary>Reports the hook's result as evidence for a staged release.</summary>
+    private async Task AcknowledgeAsync(ulong revision, string? rejection, CancellationToken token)
+    {
+        AcknowledgeRequest answer = new()
+        {
+            Table = _run.Table,
+            Revision = (long)revision,
+            Application = $"sync@{Environment.MachineName}:{_directory.Root}",
+            Rejected = rejection is not null,
+            Reason = rejection ?? "",
+        };
+        try
+        {
+            await _client.Releases.AcknowledgeAsync(answer, token);
+        }
+        catch (RegattaException e) when (rejection is null || revision == 0 || e.Status == StatusCode.Unimplemented)
+        {
+            // No release waits for an acceptance. A table that was never written has no releases, and neither has an older node.
+        }
     }
 
     private async Task WaitForChangeAsync(CancellationToken token)

@@ -1,5 +1,4 @@
 using System.CommandLine;
-using System.Globalization;
 using Regatta.Cli.Input;
 using Regatta.Cli.Output;
 using Regatta.Cli.Running;
@@ -40,9 +39,7 @@ internal static class KvHistoryCommand
     private static object?[] Row(KeyChange change, OutputFormat format) =>
     [
         change.Revision,
-        change.TimeMs > 0
-            ? DateTimeOffset.FromUnixTimeMilliseconds(change.TimeMs).ToString("yyyy-MM-dd'T'HH:mm:ss'Z'", CultureInfo.InvariantCulture)
-            : null,
+        change.TimeMs > 0 ? Records.TimeText(DateTimeOffset.FromUnixTimeMilliseconds(change.TimeMs)) : null,
         change.Author.Length > 0 ? change.Author : null,
         change.Kv is null ? "delete" : "put",
         Records.ValueText(change.Kv?.Value, format),

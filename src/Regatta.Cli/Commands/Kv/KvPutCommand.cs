@@ -62,7 +62,8 @@ internal static class KvPutCommand
         return new WriteReply(reply.Header, null, reply.PrevKv is { } pair ? [pair] : []);
     }
 
-    private static async Task<ByteString> ValueAsync(
+    /// <summary>Reads a VALUE argument: the text itself, - for standard input, or @FILE.</summary>
+    public static async Task<ByteString> ValueAsync(
         string text, bool literal, bool escaped, CommandContext context, CancellationToken token)
     {
         if (!literal && text == "-")

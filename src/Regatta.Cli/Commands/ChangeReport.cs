@@ -1,7 +1,7 @@
 using System.Text;
 using Regatta.Cli.Files;
 
-namespace Regatta.Cli.Commands.Files;
+namespace Regatta.Cli.Commands;
 
 /// <summary>Prints a list of changes: as a diff by default, and without values if --output is given.</summary>
 internal sealed class ChangeReport(Invocation run, KeyFolder folder, IReadOnlyList<Change> changes)
@@ -24,10 +24,11 @@ internal sealed class ChangeReport(Invocation run, KeyFolder folder, IReadOnlyLi
         {
             await PrintAsync();
         }
-        else if (ask)
+        else
         {
             await run.Context.Error.WriteAsync(Text(run.Context.ErrorIsTerminal));
-            return await confirmation.ConfirmAsync(run, plan, "yes", token);
+            if (ask)
+                return await confirmation.ConfirmAsync(run, plan, "yes", token);
         }
 
         Confirmation.Show(run, plan);

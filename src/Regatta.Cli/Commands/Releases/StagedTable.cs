@@ -1,0 +1,110 @@
+using Google.Protobuf;
+using Regatta.Cli.Files;
+using Regatta.Cli.Input;
+using Regatta.Cli.Output;
+using Regatta.Cli.Running;
+using Regatta.Client;
+using Regatta.Protocol.V1Ext;
+
+namespace Regatta.Cli.Commands.Releases;
+
+/// <summary>All pages of a <see cref="ReleaseDiff"/>.</summary>
+internal sealed record ReleaseChanges(IReadOnlyList<Change> Changes, long DraftRevision, IReadOnlyList<string> Violations);
+
+/// <summary>The staged table that a command works on: the calls and hints that several commands share.</summary>
+internal sealed class StagedTable(Invocation run, string name)
+{
+    private const string DraftSuffix = "@draft";
+
+    /// <summary>The server reads the table and its draft completely to compare them.</summary>
+    private static readonly TimeSpan CompareTimeout = TimeSpan.FromMinutes(1);
+
+    public string Name => name;
+
+    public string Draft => name + DraftSuffix;
+
+    public KeyFolder Keys => new(ByteString.CopyFromUtf8(name), ByteString.Empty);
+
+    public string ResetDraftCommand =>
+        $"regatta table revert {ConnectionHints.Quoted(Draft)} --like {ConnectionHints.Quoted(name)}{run.Hints.Here}";
+
+    public static Positional<string> MakeArgument() => new("TABLE", "Name of the table, without @draft.");
+
+    /// <returns>Null if --table does not name a draft.</returns>
+    public static StagedTable? OfDraft(Invocation run) =>
+        run.Table.EndsWith(DraftSuffix, StringComparison.Ordinal) ? new(run, run.Table[..^DraftSuffix.Length]) : null;
+
+    /// <summary>A <c>regatta release</c> command for this table that the user can paste.</summary>
+    public string Command(string verb, params string[] options) =>
+        string.Join(' ', ["regatta release", verb, .. options.Prepend(name).Select(ConnectionHints.Quoted)]) + run.Hints.Here;
+
+    public Task<ReleaseStatus> StatusAsync(CancellationToken token) =>
+        run.Client.Releases.StatusAsync(new ReleaseStatusRequest { Table = name }, token);
+
+    /// <exception cref="CommandException">A release is in progress.</exception>
+    public async Task<ReleaseStatus> RequireIdleAsync(CancellationToken token)
+    {
+        ReleaseStatus status = await StatusAsync(token);
+        return status.Release == 0 ? status : throw new CommandException(
+            ExitCode.Failed, $"release {status.Release} of table {name} is still in progress; nothing was changed",
+            $"wait for it with `{Command("status", "--watch")}`, or run `{Command("abort")}`");
+    }
+
+    /// <param name="subject">Selects a release or a rollback. An empty request selects the draft.</param>
+    public async Task<ReleaseChanges> DiffAsync(ReleaseDiffRequest subject, CancellationToken token)
+    {
+        using RegattaClient client = PatientClient.Of(run, CompareTimeout);
+        List<ReleaseDiff> pages = [];
+        do
+        {
+            ByteString after = pages is [.., var last] ? last.Changes[^1].Key : ByteString.Empty;
+            pages.Add(await client.Releases.DiffAsync(new ReleaseDiffRequest(subject) { Table = name, AfterKey = after }, token));
+            if (pages[^1].DraftRevision != pages[0].DraftRevision)
+                throw DraftIsChanging();
+        }
+        while (pages[^1].More);
+
+        IEnumerable<Change> changes = pages.SelectMany(static page => page.Changes)
+            .Select(static one => new Change(one.Key, one.HasBefore ? one.Before : null, one.HasAfter ? one.After : null));
+        return new ReleaseChanges([.. changes], pages[0].DraftRevision, [.. pages[0].Violations.Select(FileTree.Printable)]);
+    }
+
+    public CommandException DraftIsChanging() => new(ExitCode.Failed, $"{Draft} changed while it was being read", "run the command again");
+
+    /// <summary>Shows a release that is about to start, and asks for confirmation if <paramref name="ask"/> is set.</summary>
+    /// <returns>False for a dry run.</returns>
+    public Task<bool> ReviewAsync(
+        Confirmation confirmation, ReleaseStatus status, IReadOnlyList<Change> changes, IEnumerable<string> notes, bool ask,
+        CancellationToken token)
+    {
+        ChangeReport report = new(run, Keys, changes);
+        string[] plan =
+        [
+            $"table {name}: {report.Summary}",
+            "rings: " + string.Join(", then ", status.Plan.Rings.Select(static ring => ring.Name)),
+            .. status.Hotfixes.Select(static fix => fix.Key).Intersect(changes.Select(static change => change.Key))
+                .Select(key => $"warning: this replaces the hotfix of {Keys.Describe(key)}"),
+            .. notes,
+        ];
+        return report.ConfirmAsync(confirmation, plan, ask, token);
+    }
+
+    /// <param name="draftRevision">The revision that the user has reviewed.</param>
+    public async Task<ReleaseStatus> StartAsync(long draftRevision, bool overrideGuards, CancellationToken token)
+    {
+        using RegattaClient client = PatientClient.Of(run, CompareTimeout);
+        return await client.Releases.StartAsync(
+            new StartReleaseRequest { Table = name, DraftRevision = draftRevision, OverrideGuards = overrideGuards }, token);
+    }
+
+    public Task PrintAsync(ReleaseStatus status)
+    {
+        ReleaseView view = new(status, this, run.Context.Clock.GetUtcNow());
+        return run.Format(OutputFormat.Table) switch
+        {
+            OutputFormat.Table => run.Context.PrintAsync(view.WriteScreen),
+            OutputFormat.Simple => run.PrintFieldsAsync(view.Fields),
+            _ => run.PrintFieldsAsync(view.Document),
+        };
+    }
+}

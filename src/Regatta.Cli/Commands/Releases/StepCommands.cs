@@ -1,0 +1,92 @@
+using System.CommandLine;
+using Regatta.Cli.Commands.Kv;
+using Regatta.Cli.Input;
+using Regatta.Cli.Running;
+using Regatta.Client;
+using Regatta.Protocol.V1Ext;
+
+namespace Regatta.Cli.Commands.Releases;
+
+/// <summary>The <c>regatta release</c> commands that act at once. They may be needed in an emergency, so none of them asks.</summary>
+internal static class StepCommands
+{
+    private delegate Task<ReleaseStatus> StepCall(ReleaseStepRequest request, CancellationToken token);
+
+    public static Command Pause(CommonOptions common) => Step(
+        common, "pause", "Keep the release in its current ring. Failing evidence still aborts it.", static calls => calls.PauseAsync);
+
+    public static Command Resume(CommonOptions common) => Step(
+        common, "resume", "Continue a paused release, and restart its bake time. An interrupted release continues at the first ring.",
+        static calls => calls.ResumeAsync);
+
+    public static Command Abort(CommonOptions common) => Step(
+        common, "abort", "Take the release back in every ring. Does not ask for confirmation, and does not change the draft.",
+        static calls => calls.AbortAsync);
+
+    public static Command Promote(CommonOptions common)
+    {
+        Positional<string> name = StagedTable.MakeArgument();
+        ValueOption<long?> release = MakeReleaseOption();
+        ValueOption<string?> from = new("--from", "RING", "Fail unless the release is in this ring. Makes the command safe to repeat.");
+        Command command = new("promote",
+            "Move the release to the next ring, or complete it if it is in the last one. Gives the approval that a ring may need, "
+                + "and skips any remaining bake time.") { name, release, from, common.Message };
+        return common.Runs(command, async (run, token) =>
+        {
+            StagedTable table = new(run, run.Get(name));
+            ReleaseStatus seen = await table.StatusAsync(token);
+            ReleaseStepRequest step =
+                new() { Table = table.Name, Release = run.Get(release) ?? seen.Release, Ring = run.Get(from) ?? seen.Ring };
+            // To the server, an empty field would mean "any".
+            if (step.Release == 0 || step.Ring.Length == 0)
+                throw new CommandException(ExitCode.Failed, "there is no running release to promote", $"see `{table.Command("status")}`");
+            try
+            {
+                await table.PrintAsync(await run.Client.Releases.PromoteAsync(step, token));
+            }
+            catch (RegattaException e) when (e.Kind == FailureKind.OutcomeUnknown)
+            {
+                string retry = table.Command("promote", release.Name, $"{step.Release}", from.Name, step.Ring);
+                throw new CommandException(ExitCode.OutcomeUnknown, e.Message, $"to retry without skipping a ring, run `{retry}`");
+            }
+        });
+    }
+
+    public static Command Hotfix(CommonOptions common)
+    {
+        Positional<string> name = StagedTable.MakeArgument();
+        Positional<string> key = new("KEY", "A key under one of the plan's hotfix-keys.");
+        Positional<string?> value = new("VALUE", "The value. Use - to read it from standard input, or @FILE to read it from a file.")
+        {
+            Arity = ArgumentArity.ZeroOrOne,
+        };
+        Flag delete = new("--delete", "Delete the key.");
+        Flag escaped = BytesArgument.MakeEscapedOption();
+        Command command = new("hotfix",
+            "Write a key to the draft and all rings at once, even during a release. It survives aborts and rollbacks, "
+                + "until a later release changes it.") { name, key, value, delete, escaped, common.Message };
+        return common.Runs(command, async (run, token) =>
+        {
+            if (run.Get(delete) == run.Get(value) is not null)
+                throw CommandException.Usage("specify either VALUE or --delete");
+            StagedTable table = new(run, run.Get(name));
+            Hotfix hotfix = new() { Key = BytesArgument.Parse(run.Get(key), "KEY", run.Get(escaped)) };
+            if (run.Get(value) is { } text)
+                hotfix.Value = await KvPutCommand.ValueAsync(text, literal: false, run.Get(escaped), run.Context, token);
+            await table.PrintAsync(await run.Client.Releases.HotfixAsync(new() { Table = table.Name, Keys = { hotfix } }, token));
+        });
+    }
+
+    private static ValueOption<long?> MakeReleaseOption() => new("--release", "ID", "Fail unless this is the release in progress.");
+
+    private static Command Step(CommonOptions common, string verb, string description, Func<ReleaseCalls, StepCall> call)
+    {
+        Positional<string> name = StagedTable.MakeArgument();
+        ValueOption<long?> release = MakeReleaseOption();
+        return common.Runs(new Command(verb, description) { name, release, common.Message }, async (run, token) =>
+        {
+            StagedTable table = new(run, run.Get(name));
+            await table.PrintAsync(await call(run.Client.Releases)(new() { Table = table.Name, Release = run.Get(release) ?? 0 }, token));
+        });
+    }
+}
