@@ -4,13 +4,15 @@ import { chromium } from 'playwright-core'
 
 const [url, seconds, directory] = process.argv.slice(2)
 
-async function kv(method, table, key, value, message) {
-  const headers = { 'content-type': 'application/json', ...(message && { 'regatta-message': encodeURIComponent(message) }) }
-  const body = JSON.stringify({ table: btoa(table), key: btoa(key), value: value && btoa(value) })
-  const reply = await fetch(`${url}regatta.v1.KV/${method}`, { method: 'POST', headers, body })
+async function call(method, request, message) {
+  const headers = { 'content-type': 'application/json', 'connect-timeout-ms': 60_000, ...(message && { 'regatta-message': encodeURIComponent(message) }) }
+  const reply = await fetch(`${url}regatta.${method}`, { method: 'POST', headers, body: JSON.stringify(request) })
   const text = await reply.text()
   if (!reply.ok) throw new Error(text)
 }
+
+const kv = (method, table, key, value, message) =>
+  call(`v1.KV/${method}`, { table: btoa(table), key: btoa(key), value: value && btoa(value) }, message)
 
 const payments = (timeoutMs, attempts) => JSON.stringify({
   endpoint: 'https://pay.example.com/v2', timeoutMs, retry: { attempts, backoffMs: 200 }, currencies: ['EUR', 'USD', 'SGD'], strongAuth: true,
@@ -44,4 +46,14 @@ await page.screenshot({ path: `${directory}/console.png`, fullPage: true })
 await page.goto(`${url}#/tables/config/key/checkout/payments.json`)
 await page.getByText('is confirmed at 3 of 3 sites').waitFor()
 await page.screenshot({ path: `${directory}/console-editor.png`, fullPage: true })
+
+const rings = [
+  { name: 'canary', sites: ['singapore'], bakeMs: 600_000 }, { name: 'america', sites: ['virginia'], bakeMs: 1_800_000 }, { name: 'world', approve: true },
+]
+await call('v1ext.Releases/Init', { table: 'config', plan: { rings } })
+await kv('Put', 'config@draft', 'checkout/limits.yaml', 'cart:\n  items: 100\nrequestsPerMinute: 900\n')
+await call('v1ext.Releases/Start', { table: 'config' }, 'Raise the rate limit')
+await page.goto(`${url}#/releases/config`)
+for (const text of ['is baking', '900']) await page.getByText(text).first().waitFor()
+await page.screenshot({ path: `${directory}/console-release.png`, fullPage: true })
 await browser.close()

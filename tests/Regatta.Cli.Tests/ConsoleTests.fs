@@ -11,7 +11,7 @@ open Launched
 let all =
     testList
         "console"
-        [ testCaseTask "browses, edits and reverts keys under the access rules, shows sites and graphs, and is accessible" (fun () ->
+        [ testCaseTask "browses, edits and reverts keys under the access rules, shows sites and releases, and is accessible" (fun () ->
               Machine.needsCommand "the console in a browser" "chromium"
               Machine.needsCommand "the console in a browser" "npm"
 
@@ -52,6 +52,7 @@ let all =
                       let sites = leader.Announced.Split('\n') |> Array.find (fun line -> line.StartsWith "sites: ")
                       let! follower = start "follower" "south" [ "--replication.leader-address"; "http://" + sites.Substring(6).Trim() ]
 
+                      uses [ "releases" ] leader
                       uses [ "browse"; "edit"; "formats"; "overview" ] follower
                       let! _ = leader.Stop()
 

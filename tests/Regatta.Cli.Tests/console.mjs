@@ -9,14 +9,14 @@ const browser = await chromium.launch({ executablePath: '/usr/bin/chromium', arg
 const page = await browser.newPage()
 page.setDefaultTimeout(60_000)
 const errors = []
-page.on('console', message => message.type() === 'error' && !/status of 40[013]/.test(message.text()) && errors.push(message.text()))
+page.on('console', message => message.type() === 'error' && !/status of 40[0139]/.test(message.text()) && errors.push(message.text()))
 page.on('pageerror', error => errors.push(error.stack))
 
 const table = btoa('default')
 let rootToken
 
 async function api(method, request) {
-  const headers = { 'content-type': 'application/json', ...(rootToken && { authorization: `Bearer ${rootToken}` }) }
+  const headers = { 'content-type': 'application/json', 'connect-timeout-ms': 60_000, ...(rootToken && { authorization: `Bearer ${rootToken}` }) }
   const reply = await fetch(`${url}regatta.${method}`, { method: 'POST', headers, body: JSON.stringify(request) })
   const body = await reply.json()
   assert.ok(reply.ok, body.message)
@@ -219,6 +219,56 @@ const steps = {
     await link('Nodes').click()
     await page.getByRole('rowheader', { name: '1 (' }).waitFor()
     await accessible('nodes')
+  },
+
+  async releases() {
+    const release = (method, request) => api(`v1ext.Releases/${method}`, { table: 'flags', ...request })
+    const ring = name => page.getByRole('list', { name: 'Rings' }).getByRole('listitem').filter({ hasText: name })
+    await api('v1.Tables/Create', { name: 'flags' })
+    await put('limit', 'ten', { table: btoa('flags') })
+    await release('Init', { plan: { rings: [{ name: 'canary', sites: ['north'], bakeMs: 3_600_000 }, { name: 'world', approve: true }] } })
+    await page.goto(`${url}#/tables`)
+    await link('Releases').waitFor()
+    assert.deepEqual(await page.getByRole('table').getByRole('link').allInnerTexts(), ['default', 'flags', 'Releases'])
+
+    await link('flags').click()
+    await link('limit').click()
+    await link('Edit in the draft').click()
+    await see('This is a draft')
+    await append(' thousand')
+    await save()
+    await link('View releases').click()
+    await see('No changes.')
+    await click('Draft')
+    await see('ten thousand')
+
+    const { release: first } = await release('Start')
+    await ring('canary').getByText(`New release ${first}`).waitFor()
+    await ring('world').getByText('Stable release').waitFor()
+    await ring('world').getByText('south').waitFor()
+    await see('is baking in ring canary')
+    await page.getByRole('row', { name: 'Sites canary Pass' }).waitFor()
+    await see('ten thousand')
+    await accessible('a release')
+
+    // The dialog stays open while another release starts.
+    await click('Abort release')
+    await release('Abort')
+    const { release: second } = await release('Start')
+    await see(`New release ${second}`)
+    await click('Abort')
+    await see('the release has moved on')
+    await confirm('Cancel')
+
+    await click('Abort release')
+    await page.getByLabel('Reason').fill('<b>too high')
+    await confirm('Abort')
+    await see(`Release ${second} was aborted: <b>too high`)
+    await page.getByRole('region', { name: 'Log' }).getByText('<b>too high').waitFor()
+    await ring('canary').getByText('Stable release').waitFor()
+    await page.goto('about:blank')
+    await release('Remove', { discardDraft: true })
+    await api('v1.Tables/Delete', { name: 'flags' })
   },
 
   async rules() {

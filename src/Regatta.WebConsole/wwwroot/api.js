@@ -14,6 +14,9 @@ export const useToken = token => sessionStorage.setItem(tokenKey, token)
 
 export const hasToken = () => !!sessionStorage.getItem(tokenKey)
 
+/** The headers that describe a write, like a commit message. */
+export const withMessage = text => text ? { 'regatta-message': encodeURIComponent(text) } : {}
+
 export async function call(method, request = {}, signal, headers) {
   const reply = await post(method, 'application/json', JSON.stringify(request), signal, headers)
   const body = await reply.json()
@@ -27,7 +30,8 @@ export async function* stream(method, request, signal) {
   const frame = new Uint8Array(5 + json.length)
   new DataView(frame.buffer).setUint32(1, json.length)
   frame.set(json, 5)
-  const reply = await post(method, 'application/connect+json', frame, signal)
+  // Closing a tab must not count as a lost watcher, which could abort a release.
+  const reply = await post(method, 'application/connect+json', frame, signal, { 'regatta-observer': 'true' })
   if (!reply.ok) throw new ApiError(await reply.json())
   let rest = new Uint8Array()
   for (const reader = reply.body.getReader(); ;) {

@@ -6,6 +6,7 @@ import { shown } from './bytes.js'
 import { keys } from './keys.js'
 import { nodes } from './nodes.js'
 import { button, element, modal, notice, write } from './page.js'
+import { releases } from './releases.js'
 import { currentRoute } from './routes.js'
 import { sites } from './sites.js'
 import { tables } from './tables.js'
@@ -19,6 +20,7 @@ let page, pageName, polling
 function show() {
   const route = currentRoute()
   const [title, create] = route.section === 'nodes' ? ['Nodes', nodes]
+    : route.section === 'releases' && route.table ? [`Releases of ${route.table}`, releases]
     : route.section !== 'tables' ? ['Sites', sites]
     : route.table ? [route.table, keys] : ['Tables', tables]
   if (pageName !== `${route.section}/${route.table}`) {

@@ -3,6 +3,7 @@
 import { button, element } from './page.js'
 import { difference } from './review.js'
 import { rollout } from './rollout.js'
+import { time } from './text.js'
 
 const mostChanges = 100
 
@@ -14,7 +15,7 @@ export function keyHistory(table, key, onRevert) {
   function entry(change, previous, isLatest) {
     const { revision, record, message, author, timeMs } = change
     const action = !record ? 'Deleted' : record.version === '1' ? 'Created' : 'Changed'
-    const facts = [author, timeMs && new Date(Number(timeMs)).toLocaleString([], { dateStyle: 'medium', timeStyle: 'short' })]
+    const facts = [author, timeMs && time(timeMs)]
     const sites = rollout(table)
     const details = element('details', { open: isLatest }, element('summary', {},
       element('strong', {}, `Revision ${revision}`), element('span', { class: 'grow' }, message ? `${action}: ${message}` : action),
@@ -25,7 +26,8 @@ export function keyHistory(table, key, onRevert) {
       details.append(
         element('p', { class: 'soft', hidden: !!previous || action === 'Created' }, 'The previous value is no longer in the history.'),
         view.node,
-        element('div', { class: 'bar apart' }, sites.node, isLatest || !record ? '' : button('Revert to this revision', () => onRevert(change))))
+        element('div', { class: 'bar apart' }, sites.node,
+          isLatest || !record || !onRevert ? '' : button('Revert to this revision', () => onRevert(change))))
       sites.refresh(revision)
     }, { once: true })
     return { node: element('li', {}, details), refresh: signal => details.open && sites.refresh(revision, signal), close: () => view?.close() }

@@ -6,6 +6,7 @@ import { button, element, notice, write } from './page.js'
 import { leasedKey, review } from './review.js'
 import { rollout } from './rollout.js'
 import { linkTo } from './routes.js'
+import { draftOf } from './staging.js'
 import { size } from './text.js'
 import { valueField } from './value.js'
 
@@ -16,16 +17,18 @@ const describe = record => record
     + (record.lease ? ` · lease ${BigInt(record.lease).toString(16)}` : '')
   : 'This key does not exist. Enter a value to create it, or restore it from its history.'
 
-export async function keyPane(table, key) {
+/** @param isReleased The key is in a staged table or a ring, so it is edited in the draft. */
+export async function keyPane(table, key, isReleased) {
   const field = await valueField(() => key, () => setDirty(true))
-  const history = keyHistory(table, key, revert)
+  const history = keyHistory(table, key, !isReleased && revert)
   const sites = rollout(table)
   const facts = element('p', { class: 'soft' })
   const caution = notice('late')
   const remove = button('Delete', () => change({ verb: 'Delete', base: latest, value: null }), 'bad')
+  const action = isReleased ? element('a', { class: 'button', href: linkTo(draftOf(table.name), 'key', key) }, 'Edit in the draft') : remove
   const discard = button('Discard changes', () => edit(latest))
   const save = saveButton(() => change({ verb: 'Save', base, value: field.bytes(), warning: field.problem() }))
-  const value = element('div', {}, sites.node, caution.node, field.node, element('div', { class: 'bar end' }, discard, save))
+  const value = element('div', {}, sites.node, caution.node, field.node, element('div', { class: 'bar end', hidden: isReleased }, discard, save))
   const tabs = [button('Value', () => select(0)), button('History', () => select(1))]
   const body = element('div', { hidden: true }, element('div', { class: 'tabs' }, ...tabs), value, history.node)
 
@@ -47,10 +50,10 @@ export async function keyPane(table, key) {
 
   function edit(record) {
     base = latest = record
-    field.show(record?.value ?? '', !!record?.lease)
+    field.show(record?.value ?? '', isReleased || !!record?.lease)
     setDirty(false)
     caution.show(record?.lease && leasedKey)
-    write(facts, describe(record))
+    write(facts, isReleased && !record ? 'This key does not exist.' : describe(record))
     remove.hidden = sites.node.hidden = !record
     body.hidden = false
   }
@@ -88,7 +91,7 @@ export async function keyPane(table, key) {
   remove.hidden = true
   select(0)
   return {
-    content: [element('div', { class: 'title' }, element('div', {}, element('h2', { class: 'mono' }, shown(key)), facts), remove), body],
+    content: [element('div', { class: 'title' }, element('div', {}, element('h2', { class: 'mono' }, shown(key)), facts), action), body],
     refresh,
     isDirty: () => isDirty,
     close: () => [field, history].forEach(part => part.close()),

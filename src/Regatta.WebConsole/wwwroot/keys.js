@@ -5,8 +5,10 @@ import { folderPane } from './folder.js'
 import { keyPane, newKeyPane } from './key.js'
 import { listing } from './listing.js'
 import { element } from './page.js'
-import { linkTo } from './routes.js'
+import { linkTo, linkToReleases } from './routes.js'
+import { draftOf, isStaged, tableOf } from './staging.js'
 import { openTable } from './store.js'
+import { allTables } from './tables.js'
 
 function breadcrumbs(table, folder) {
   let path = ''
@@ -21,19 +23,30 @@ export function keys(name) {
   const entries = listing(table)
   const details = element('section', { class: 'card pane', 'aria-label': 'Details' })
   const browser = element('div', { class: 'browser' }, entries.node, details)
+  const staging = element('p', { class: 'notice soft', hidden: true },
+    name === draftOf(name) ? 'This is a draft. Readers see your changes once they are released. ' : 'This table changes only through releases. ',
+    element('a', { href: linkToReleases(tableOf(name)) }, 'View releases'))
   let opening, pane
+
+  // The table that takes the edits. If the user cannot list tables, the error of a refused save names the draft.
+  const editing = allTables(AbortSignal.timeout(3000)).catch(() => []).then(tables => {
+    staging.hidden = !isStaged(name, new Set(tables.map(one => one.name)))
+    return staging.hidden ? table : openTable(draftOf(name))
+  })
 
   function navigate({ view, path }) {
     const key = view === 'key' && path ? path : undefined
     const folder = key ? folderOf(key) : path
     headline.replaceChildren(...breadcrumbs(name, folder))
-    create.href = linkTo(name, 'new', folder)
     browser.classList.toggle('editing', !!key || view === 'new')
     entries.open(folder, key)
     pane?.close()
     pane = undefined
     details.replaceChildren()
-    opening = key ? keyPane(table, key) : view === 'new' ? newKeyPane(table, folder) : folderPane(table, folder)
+    opening = editing.then(target => {
+      create.href = linkTo(target.name, 'new', folder)
+      return key ? keyPane(table, key, target.name !== name) : view === 'new' ? newKeyPane(target, folder) : folderPane(table, folder)
+    })
   }
 
   async function refreshPane(signal) {
@@ -48,7 +61,7 @@ export function keys(name) {
   }
 
   return {
-    content: [element('div', { class: 'title' }, headline, create), browser],
+    content: [element('div', { class: 'title' }, headline, create), staging, browser],
     navigate,
     refresh: signal => Promise.all([entries.refresh(signal), refreshPane(signal)]),
     interval: 1500,

@@ -7,6 +7,9 @@ import { size } from './text.js'
 
 export const leasedKey = 'This key has a lease, so it cannot be edited here: saving it would stop it from expiring.'
 
+// 340 characters are at most 1,020 bytes; the limit is 1,024.
+export const messageInput = (placeholder, value) => element('input', { value, maxlength: 340, autofocus: true, placeholder })
+
 /** Shows how two values differ. A missing value means that the key does not exist. */
 export async function difference(before, after) {
   const [old, next] = [before, after].map(value => editable(value ?? ''))
@@ -29,8 +32,7 @@ export async function review(table, { verb, key, base, value, warning, message =
   const problem = notice('bad')
   const area = element('div')
   const lease = element('p', { class: 'notice late' }, leasedKey)
-  // 340 characters are at most 1,020 bytes; the limit is 1,024.
-  const text = element('input', { value: message, maxlength: 340, autofocus: true, placeholder: 'Why are you making this change?' })
+  const text = messageInput('Why are you making this change?', message)
   const cancel = button('Cancel', () => dialog.close())
   const submit = element('button', { class: value === null ? 'danger' : 'primary' }, warning ? `${verb} anyway` : verb)
   let view, saved

@@ -1,4 +1,4 @@
-// The console's addresses: #/, #/nodes, #/tables, and #/tables/TABLE/VIEW/PATH, where VIEW is folder, key or new.
+// The console's addresses: #/, #/nodes, #/tables, #/releases/TABLE, and #/tables/TABLE/VIEW/PATH, where VIEW is folder, key or new.
 
 import { encode, hex, shown } from './bytes.js'
 
@@ -7,6 +7,8 @@ const escaped = bytes => bytes.replace(/[^\w./~-]/g, byte => `%${hex(byte).toUpp
 const unescaped = text => encode(text).replace(/%([\da-f]{2})/gi, (_, digits) => String.fromCharCode(parseInt(digits, 16)))
 
 export const linkTo = (table, view, path) => `#/tables/${encodeURIComponent(table)}${view ? `/${view}/${escaped(path)}` : ''}`
+
+export const linkToReleases = table => `#/releases/${encodeURIComponent(table)}`
 
 export function currentRoute() {
   const [section, table = '', view, ...path] = location.hash.slice(2).split('/')

@@ -1,6 +1,6 @@
 // One table, as the pages use it. Keys and values are byte strings (see bytes.js).
 
-import { call, stream } from './api.js'
+import { call, stream, withMessage } from './api.js'
 import { encode, endOf } from './bytes.js'
 
 const recordOf = kv => kv ? { ...kv, key: atob(kv.key), value: atob(kv.value ?? '') } : null
@@ -35,7 +35,7 @@ export function openTable(name) {
         compare: [{ key, target: 'MOD', modRevision: base?.modRevision ?? 0 }],
         success: [change, { requestRange: { key } }],
         failure: [{ requestRange: { key } }],
-      }, AbortSignal.timeout(30_000), message ? { 'regatta-message': encodeURIComponent(message) } : {})
+      }, AbortSignal.timeout(30_000), withMessage(message))
       return { succeeded, record: recordOf(responses.at(-1).responseRange.kvs?.[0]) }
     },
 

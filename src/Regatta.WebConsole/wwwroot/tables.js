@@ -1,10 +1,21 @@
-// All tables of this site.
+// All tables of this site. A staged table's draft and rings are on its release page.
 
 import { call } from './api.js'
 import { forbidden } from './nodes.js'
 import { element, searchBox, table, write } from './page.js'
-import { linkTo } from './routes.js'
+import { linkTo, linkToReleases } from './routes.js'
+import { isStaged, tableOf } from './staging.js'
 import { count, duration, size } from './text.js'
+
+export async function allTables(signal) {
+  const status = await call('regatta.v1.Cluster/Status', {}, signal).catch(forbidden)
+  return status
+    ? Object.entries(status.tables ?? {}).map(([name, state]) => ({ name, ...state }))
+    : ((await call('regatta.v1.Tables/List', {}, signal)).tables ?? []).map(({ name }) => ({ name, isListed: true }))
+}
+
+const links = one => element('div', { class: 'bar' }, element('a', { href: linkTo(one.name) }, one.name),
+  one.isStaged ? element('a', { class: 'badge', href: linkToReleases(one.name) }, 'Releases') : '')
 
 export function tables() {
   const headline = element('h1', {}, 'Tables')
@@ -15,15 +26,14 @@ export function tables() {
   const show = () => {
     const found = all.filter(one => one.name.includes(filter.value))
     write(more, filter.value ? `${count(found.length, 'table')} of ${all.length}.` : `${count(all.length, 'table')} at this site.`)
-    rows.show(found, one => one.name, one => [
-      element('a', { href: linkTo(one.name) }, one.name), one.revision ?? (one.isListed ? '' : 0), one.isListed ? '' : size(one.dbSize), one.leader === '0' ? 'none' : one.leader ?? '',
+    rows.show(found, one => `${one.name} ${one.isStaged}`, one => [
+      links(one), one.revision ?? (one.isListed ? '' : 0), one.isListed ? '' : size(one.dbSize), one.leader === '0' ? 'none' : one.leader ?? '',
       one.following?.stalenessMs === undefined ? '' : duration(Number(one.following.stalenessMs))])
   }
   const refresh = async signal => {
-    const status = await call('regatta.v1.Cluster/Status', {}, signal).catch(forbidden)
-    all = status
-      ? Object.entries(status.tables ?? {}).map(([name, state]) => ({ name, ...state }))
-      : ((await call('regatta.v1.Tables/List', {}, signal)).tables ?? []).map(({ name }) => ({ name, isListed: true }))
+    const found = await allTables(signal)
+    const names = new Set(found.map(one => one.name))
+    all = found.map(one => ({ ...one, isStaged: isStaged(one.name, names) })).filter(one => !one.isStaged || one.name === tableOf(one.name))
     all.sort((a, b) => a.name < b.name ? -1 : 1)
     show()
   }

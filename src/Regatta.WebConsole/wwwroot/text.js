@@ -18,6 +18,8 @@ export function duration(milliseconds) {
   return seconds < 172800 ? `${Math.round(seconds / 3600)} h` : `${Math.round(seconds / 86400)} days`
 }
 
+export const time = milliseconds => new Date(Number(milliseconds)).toLocaleString([], { dateStyle: 'medium', timeStyle: 'short' })
+
 export function size(bytes) {
   const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB']
   let unit = 0

@@ -1,0 +1,124 @@
+// The releases of a staged table: rings, evidence, changes, the log, and a button to abort.
+
+import { call, withMessage } from './api.js'
+import { changeList } from './changes.js'
+import { button, element, list, modal, notice, table, write } from './page.js'
+import { messageInput } from './review.js'
+import { linkTo } from './routes.js'
+import { draftOf } from './staging.js'
+import { duration, time } from './text.js'
+
+const word = name => name[0] + name.slice(1).toLowerCase()
+const badge = (color, text) => element('span', { class: `badge ${color}` }, text)
+const section = (title, ...content) => element('section', { class: 'release' }, element('h2', {}, title), ...content)
+
+/** @returns A color, and the end of a sentence about the release. */
+function progress({ table, phase, ring, plan, judgement, log }, release) {
+  const at = plan.rings.findIndex(one => one.name === ring)
+  const run = verb => `To continue, run: regatta release ${verb} ${table}`
+  switch (phase) {
+    case 'RELEASE_PHASE_BAKING': {
+      if (judgement?.verdict !== 'RELEASE_VERDICT_PASS') return ['late', `is in ring ${ring}, waiting for evidence.`]
+      const left = Number(plan.rings[at].bakeMs ?? 0) - Math.max(0, Date.now() - judgement.sinceMs)
+      return ['good', `is baking in ring ${ring}, ${duration(Math.max(0, left))} left.`]
+    }
+    case 'RELEASE_PHASE_AWAITING_APPROVAL': return ['late', `needs approval to enter ring ${plan.rings[at + 1].name}. ${run('promote')}`]
+    case 'RELEASE_PHASE_PAUSED': return ['late', `is paused in ring ${ring}. ${run('resume')}`]
+    case 'RELEASE_PHASE_INTERRUPTED': return ['late', `was interrupted by a restore or a change of leader site. ${run('resume')}`]
+  }
+  const reason = log.findLast(entry => entry.kind === 'ABORTED' && entry.release === release.id)?.message
+  return release.state === 'ABORTED' ? ['bad', `was aborted${reason ? `: ${reason}` : '.'}`] : ['good', 'is complete.']
+}
+
+const siteBadge = ({ name, release, isCurrent, isSilent }) =>
+  isSilent ? badge('bad', `${name}: not reporting${release ? `, last had release ${release}` : ''}`)
+  : isCurrent ? badge('good', name) : badge('late', `${name}: pending`)
+
+const ringCard = ({ name, release, isNew, isJudged, bakeMs, approve, sites = [] }) =>
+  element('li', { class: 'card', 'aria-current': isJudged && 'step' },
+    element('div', { class: 'bar apart' }, element('h3', {}, name), `${isNew ? 'New' : 'Stable'} release ${release}`),
+    element('p', { class: 'soft small' }, bakeMs ? `Bakes for ${duration(Number(bakeMs))}` : 'No bake time', approve ? ' · needs approval' : ''),
+    element('div', { class: 'bar' }, ...sites.map(siteBadge), sites.length ? '' : 'No sites have reported.'))
+
+const verdicts = { RELEASE_VERDICT_PASS: ['good', 'Pass'], RELEASE_VERDICT_FAIL: ['bad', 'Fail'] }
+
+// Without a field, the value is the first of its enum.
+const evidenceRow = ({ kind = 'SITES', ring = '', verdict, detail = '' }) =>
+  [word(kind), ring, badge(...verdicts[verdict] ?? ['late', 'Unknown']), detail]
+
+const logRow = ({ kind = 'PLANNED', timeMs, release = '', ring = '', author = '(automatic)', message = '' }) =>
+  [word(kind), release, ring, time(timeMs), author, message]
+
+/** Names the release, so that a dialog that was left open cannot abort the next one. */
+function confirmAbort(table, release) {
+  const problem = notice('bad')
+  const reason = messageInput('What went wrong?')
+  const submit = element('button', { class: 'danger' }, 'Abort')
+  async function abort() {
+    submit.disabled = true
+    await call('regatta.v1ext.Releases/Abort', { table, release }, AbortSignal.timeout(30_000), withMessage(reason.value.trim()))
+      .then(() => dialog.close(), error => problem.show(error.message))
+    submit.disabled = false
+  }
+  const dialog = modal(`Abort release ${release}`, abort, problem.node,
+    element('p', {}, 'Every ring returns to the last completed release. Hotfixes stay, and the draft keeps its changes.'),
+    element('label', {}, 'Reason (optional)', reason),
+    element('div', { class: 'bar end' }, button('Cancel', () => dialog.close()), submit))
+}
+
+export function releases(name) {
+  const facts = element('p', { class: 'soft' })
+  const summary = element('p')
+  const overridden = notice('late')
+  const abort = element('button', { class: 'danger', hidden: true, onclick: () => confirmAbort(name, latest) }, 'Abort release')
+  const rings = element('ol', { class: 'rings', 'aria-label': 'Rings' })
+  const evidence = table('Evidence', [['Source'], ['Ring', 'wide'], ['Verdict'], ['Detail']])
+  const evidenceSection = section('Evidence', evidence.whole)
+  const log = table('Log', [['Event'], ['Release'], ['Ring', 'wide'], ['Time', 'wide'], ['Author', 'wide'], ['Message']])
+  const changes = changeList(name)
+  const tabs = [button('This release', () => select(0)), button('Draft', () => select(1))]
+  let latest
+
+  // Not polled: comparing the draft reads the whole table.
+  function select(index) {
+    tabs.forEach((tab, at) => tab.setAttribute('aria-pressed', at === index))
+    changes.load(index === 0 ? latest : undefined)
+  }
+
+  async function refresh(signal) {
+    const status = await call('regatta.v1ext.Releases/Status', { table: name }, signal)
+    const release = status.releases.find(one => one.id === status.release) ?? status.releases.at(-1)
+    const [color, text] = progress(status, release)
+    summary.className = `notice ${color}`
+    write(summary, `Release ${release.id} ${text}`)
+    write(facts, [release.message, release.author, time(release.startedMs)].filter(Boolean).join(' · '))
+    overridden.show(release.overridden && `Guards were overridden: ${release.overridden.join('; ')}`)
+    abort.hidden = !status.release
+    evidenceSection.hidden = !status.judgement?.evidence
+
+    // An item's content is its key, so it is redrawn only when it changes.
+    const content = item => JSON.stringify(item)
+    const cards = status.rings.map((ring, at) =>
+      ({ ...status.plan.rings[at], ...ring, sites: ring.sites, isNew: ring.release !== status.stable, isJudged: ring.name === status.ring }))
+    list(rings, cards, content, ring => ({ node: ringCard(ring), update() {} }))
+    evidence.show(status.judgement?.evidence ?? [], content, evidenceRow)
+    log.show(status.log.toReversed(), content, logRow)
+    if (latest !== release.id) {
+      latest = release.id
+      select(0)
+    }
+  }
+
+  return {
+    content: [
+      element('div', { class: 'title bar' },
+        element('div', {}, element('h1', {}, 'Releases of ', element('a', { href: linkTo(name) }, name)), facts),
+        element('div', { class: 'bar' }, element('a', { class: 'button', href: linkTo(draftOf(name)) }, 'Edit the draft'), abort)),
+      summary, overridden.node, section('Rings', rings), evidenceSection,
+      section('Changes', element('div', { class: 'card pane' }, element('div', { class: 'tabs' }, ...tabs), changes.node)),
+      section('Log', log.whole)],
+    refresh,
+    interval: 1000,
+    close: changes.close,
+  }
+}
