@@ -150,3 +150,27 @@ groups:
             Once it expires, clients and other nodes will refuse to connect. Replace the certificate files. The node reloads them
             automatically.
           runbook: docs/how-to/security.md#renew-certificates
+
+      - alert: RegattaReleaseStuck
+        # min: a single node that lags sees an outdated release.
+        expr: min by (site, table, reason) (regatta_release_blocked{job="regatta"}) > 0
+        for: 10m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The release of table {{ $labels.table }} is stuck: {{ $labels.reason }}"
+          description: >-
+            Until this is resolved, sites may serve different content, and later changes have to wait. Run
+            `regatta release status {{ $labels.table }}` to see what the release is waiting for.
+          runbook: docs/how-to/monitoring.md#a-release-is-stuck
+
+      - alert: RegattaReleaseAborted
+        expr: max by (site, table) (regatta_release_aborted{job="regatta"}) > 0
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The latest release of table {{ $labels.table }} was aborted"
+          description: >-
+            Reachable sites are back on the previous content, but the draft still has the change. Run
+            `regatta release log {{ $labels.table }}` to see why, and correct the draft before the next release.
+          runbook: docs/how-to/monitoring.md#a-release-was-aborted

@@ -47,6 +47,13 @@ let private withEverything (scratch: Scratch) (ports: Ports) =
     let secured (argument: string) = argument.Replace("http://", "https://", StringComparison.Ordinal)
     Rounds.ready { start with Arguments = List.map secured start.Arguments }
 
+/// Staged tables have metrics of their own.
+let private stageTable (scratch: Scratch) (port: int) =
+    File.WriteAllText(scratch.Sub "plan.yaml", "rings: [{ name: canary, sites: [eu] }, { name: world }]")
+
+    for command in [ [ "table"; "create"; "flags" ]; [ "release"; "init"; "flags"; "--plan"; scratch.Sub "plan.yaml" ] ] do
+        Machine.must "dotnet" (Build.regatta :: command @ [ "--endpoints"; $"127.0.0.1:{port}" ]) |> ignore
+
 /// One row per metric of the nodes, with its labels.
 let private reference (texts: string list) =
     let row (family: Match) =
@@ -124,8 +131,9 @@ let private monitored =
             Machine.needsCommand "monitoring" "prometheus"
             use scratch = new Scratch()
             use ports = Ports.Take()
-            let! dev, clients = DocumentTests.startDev scratch "regatta dev --sites 2"
+            let! dev, clients = DocumentTests.startDev scratch "regatta dev --sites eu,us"
             use _ = dev
+            stageTable scratch clients["8443"]
             let! other = withEverything scratch ports
             use _ = other
 

@@ -78,3 +78,20 @@ tests:
       - expr: count by (site) (ALERTS{alertname="RegattaRevocationPending", alertstate="firing"})
         eval_time: 3m
         exp_samples: [{ labels: '{site="has one"}', value: 1 }]
+
+  - interval: 1m
+    input_series:
+      - { series: 'regatta_release_blocked{job="regatta", table="stuck", reason="no_verdict", instance="1"}', values: "1x12" }
+      - { series: 'regatta_release_blocked{job="regatta", table="stuck", reason="interrupted", instance="1"}', values: "0x12" }
+      - { series: 'regatta_release_blocked{job="regatta", table="slow", reason="no_verdict", instance="1"}', values: "1x5 0 1x5" }
+      - { series: 'regatta_release_blocked{job="regatta", table="one node lags", reason="no_verdict", instance="1"}', values: "0x12" }
+      - { series: 'regatta_release_blocked{job="regatta", table="one node lags", reason="no_verdict", instance="2"}', values: "1x12" }
+      - { series: 'regatta_release_aborted{job="regatta", table="aborted", instance="1"}', values: "0x11 1" }
+      - { series: 'regatta_release_aborted{job="regatta", table="released again", instance="1"}', values: "1x11 0" }
+    promql_expr_test:
+      - expr: count by (table) (ALERTS{alertname="RegattaReleaseStuck", alertstate="firing"})
+        eval_time: 12m
+        exp_samples: [{ labels: '{table="stuck"}', value: 1 }]
+      - expr: count by (table) (ALERTS{alertname="RegattaReleaseAborted", alertstate="firing"})
+        eval_time: 12m
+        exp_samples: [{ labels: '{table="aborted"}', value: 1 }]
