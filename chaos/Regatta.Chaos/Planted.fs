@@ -39,12 +39,20 @@ module Planted =
           "revert-changes-nothing", 33, "commands"
           "revocation-given-up", 33, "tokens" ]
 
+    /// The bugs in staged releases, each with the check that must fail.
+    let ofReleases: (string * string) list =
+        [ "alias-serves-first-ring", "in order"; "abort-skips-ring", "contained"; "foreign-revision-watched", "nodes" ]
+
+    let known = List.map fst (all @ ofReleases) @ [ for name, _, _ in ofOperators -> name ]
+
+    let selectOfReleases (names: string list) = ofReleases |> List.filter (fun (name, _) -> names = [ "all" ] || List.contains name names)
+
     let selectOfOperators (names: string list) =
         ofOperators |> List.filter (fun (name, _, _) -> names = [ "all" ] || List.contains name names)
 
     /// Selects bugs of `all` by name. The name `all` selects all of them.
     let select (names: string list) : Result<(string * string) list, string> =
-        let unknown = names |> List.except (List.map fst all @ [ for name, _, _ in ofOperators -> name ])
+        let unknown = names |> List.except known
 
         match names, unknown with
         | [ "all" ], _ -> Ok all

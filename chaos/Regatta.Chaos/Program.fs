@@ -201,7 +201,7 @@ let private plantedCommand () =
 
                     found.IsSome
 
-            let findInSequence (name: string, seed: int, check: string) =
+            let findWith (name: string) (search: Operators.Sequences.SequenceOptions -> string option) =
                 match nodes.Build(Some name) with
                 | Error why ->
                     printfn $"%-28s{name} NOT BUILT: {why}"
@@ -212,14 +212,29 @@ let private plantedCommand () =
                           Output = Path.Combine(arguments.GetRequiredValue output, name)
                           Say = say (not (arguments.GetRequiredValue verbose)) }
 
-                    let _, reasons = (Operators.Sequences.play options seed).GetAwaiter().GetResult()
-                    let found = reasons |> List.tryFind _.StartsWith($"{check} (", StringComparison.Ordinal)
-                    printfn "%-28s %s" name (found |> Option.map ((+) $"found with seed {seed}: ") |> Option.defaultValue "NOT FOUND")
+                    let found = search options
+                    printfn "%-28s %s" name (defaultArg found "NOT FOUND")
                     found.IsSome
+
+            let findInSequence (name: string, seed: int, check: string) =
+                findWith name (fun options ->
+                    let _, reasons = (Operators.Sequences.play options seed).GetAwaiter().GetResult()
+
+                    reasons
+                    |> List.tryFind _.StartsWith($"{check} (", StringComparison.Ordinal)
+                    |> Option.map ((+) $"found with seed {seed}: "))
+
+            let findInReleases (name: string, check: string) =
+                findWith name (fun options ->
+                    seq { 1..5 }
+                    |> Seq.collect (Operators.Sequences.Tally.from >> Releases.ReleaseRuns.playUntilFailure options 1 stopping.Token)
+                    |> Seq.collect _.Violations
+                    |> Seq.tryPick (fun (failed, found) -> if failed = check then Some $"found by {check}: {found}" else None))
 
             let isControlled = control ()
             let ofOperators = Planted.selectOfOperators (split (arguments.GetRequiredValue names))
-            let outcomes = List.map find wanted @ List.map findInSequence ofOperators
+            let ofReleases = Planted.selectOfReleases (split (arguments.GetRequiredValue names))
+            let outcomes = List.map find wanted @ List.map findInSequence ofOperators @ List.map findInReleases ofReleases
             let found = outcomes |> List.filter id |> List.length
             let without = if isControlled then "passed" else "did NOT pass"
             printfn $"{found} of {outcomes.Length} planted bugs were found; the run without a bug {without}"
@@ -263,18 +278,17 @@ let private alertsCommand () =
 
     command
 
-let private operatorsCommand () =
-    let sequences = option "--sequences" "how many sequences must pass" 1
-    let seed = option "--seed" "the seed of the first sequence; the others have the next numbers" 1
-    let output = option "--output" "the directory for the accounts of sequences that have not passed" "chaos-report/operators"
+/// A command that plays one scenario for each seed. `noun` is what it calls them.
+let private seededCommand (name: string) (noun: string) (description: string) playMany =
+    let count = option $"--{noun}" $"how many {noun} must pass" 1
+    let seed = option "--seed" $"the first seed; later {noun} take the next numbers" 1
+    let output = option "--output" $"the directory for the accounts of {noun} that have not passed" $"chaos-report/{name}"
     let regatta = option "--regatta" "the regatta.dll of another build, for nodes and commands" ""
     let planted = option "--planted" "a bug of docs/design/planted-bugs.md that the nodes are built with" ""
     let verbose = option "--verbose" "say what happens" false
+    let command = Command(name, description)
 
-    let command =
-        Command("operators", "Runs random sequences of operators' commands at three sites, and checks what clients see.")
-
-    for each in [ sequences :> Option; seed; output; regatta; planted; verbose ] do
+    for each in [ count :> Option; seed; output; regatta; planted; verbose ] do
         command.Options.Add each
 
     command.SetAction(fun (arguments: ParseResult) ->
@@ -286,10 +300,17 @@ let private operatorsCommand () =
                   Output = arguments.GetRequiredValue output
                   Say = say (not (arguments.GetRequiredValue verbose)) }
 
-            Operators.Sequences.playMany options (arguments.GetRequiredValue seed) (arguments.GetRequiredValue sequences) stopping.Token
-            |> exitCode))
+            playMany options (arguments.GetRequiredValue seed) (arguments.GetRequiredValue count) stopping.Token |> exitCode))
 
     command
+
+let private operatorsCommand () =
+    let description = "Runs random sequences of operators' commands at three sites, and checks what clients see."
+    seededCommand "operators" "sequences" description Operators.Sequences.playMany
+
+let private releasesCommand () =
+    let description = "Runs staged releases at three sites under faults, and checks what the readers of each ring see."
+    seededCommand "releases" "runs" description Releases.ReleaseRuns.playMany
 
 let private listCommand () =
     let command = Command("list", "Shows all faults and workloads.")
@@ -341,6 +362,7 @@ let main arguments =
     root.Subcommands.Add(plantedCommand ())
     root.Subcommands.Add(alertsCommand ())
     root.Subcommands.Add(operatorsCommand ())
+    root.Subcommands.Add(releasesCommand ())
     root.Subcommands.Add(listCommand ())
     root.Subcommands.Add(reportCommand ())
     root.Parse(arguments).Invoke()

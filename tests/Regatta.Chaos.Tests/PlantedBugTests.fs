@@ -21,14 +21,13 @@ let tests =
 
           testCase "every bug of the nodes has a patch, faults that exist, and a row in docs/design/planted-bugs.md" (fun () ->
               let names = patches "chaos/planted-bugs.d" |> List.map _.Name.Replace(".patch", "")
-              let bugs = List.map fst Planted.all @ [ for name, _, _ in Planted.ofOperators -> name ]
-              Expect.equal (List.sort bugs) (List.sort names) "names of bugs and of patches"
+              Expect.equal (List.sort Planted.known) (List.sort names) "names of bugs and of patches"
               let page = File.ReadAllText(path "docs/design/planted-bugs.md")
 
               for name, nemeses in Planted.all do
                   Expect.isOk (Nemeses.select (List.ofArray (nemeses.Split ','))) name
 
-              for name in bugs do
+              for name in Planted.known do
                   Expect.stringContains page $"| `{name}` |" "docs/design/planted-bugs.md")
 
           testCase "planted bugs are selected by name, or all; an unknown name is refused" (fun () ->

@@ -12,5 +12,6 @@ let main argv =
               Regatta.Chaos.Tests.FaultTests.tests
               Regatta.Chaos.Tests.CheckTests.tests
               Regatta.Chaos.Tests.OperatorTests.tests
+              Regatta.Chaos.Tests.ReleaseTests.tests
               Regatta.Chaos.Tests.PlantedBugTests.tests ])
         argv

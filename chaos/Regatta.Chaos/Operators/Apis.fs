@@ -37,6 +37,13 @@ module internal Calls =
     /// Short: a client that waits for a site that is cut off sees nothing meanwhile.
     let options token = within 2.0 token
 
+    let listing (reply: V1.RangeResponse) =
+        { Revision = int64 reply.Header.Revision
+          Content = Map [ for pair in reply.Kvs -> pair.Key.ToStringUtf8(), pair.Value.ToStringUtf8() ] }
+
+    let applied (listing: Listing) ((revision, key, value): Change) =
+        { Revision = revision; Content = listing.Content.Change(key, fun _ -> value) }
+
     /// None if the call failed or its connection broke.
     let attempt (call: unit -> Task<'a>) : Task<'a option> =
         task {
@@ -64,8 +71,7 @@ type V1Table(endpoint: Endpoint, table: string, token: string) =
         task {
             let request = V1.RangeRequest(Table = name, Key = Calls.first, RangeEnd = Calls.afterLast, Consistency = consistency)
             let! reply = kv.RangeAsync(request, Calls.options token).ResponseAsync
-            let content = Map [ for pair in reply.Kvs -> pair.Key.ToStringUtf8(), pair.Value.ToStringUtf8() ]
-            return { Revision = int64 reply.Header.Revision; Content = content }
+            return Calls.listing reply
         }
 
     interface ITableClient with

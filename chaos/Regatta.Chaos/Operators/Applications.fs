@@ -12,10 +12,8 @@ type Cache(name: string, table: string, history: History) =
     let mutable copy: Listing option = None
 
     let apply (by: string) (changes: Change list) =
-        let after (listing: Listing) (revision, key, value) = { Revision = revision; Content = listing.Content.Change(key, fun _ -> value) }
-
         if not changes.IsEmpty then
-            copy <- Some(List.fold after copy.Value changes)
+            copy <- Some(List.fold Calls.applied copy.Value changes)
             history.Add(by, history.Now, Cached(table, copy.Value))
 
     member _.Name = name

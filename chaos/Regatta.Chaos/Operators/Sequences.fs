@@ -152,6 +152,18 @@ module Tally =
         elif tally.Passed >= max wanted 1 then Passed
         else Void
 
+    /// Prints the totals and how to continue, and returns the verdict.
+    let conclude (command: string) (noun: string) (options: SequenceOptions) (seed: int) (wanted: int) (tally: Tally) =
+        printfn $"{tally.Passed} {noun} passed, {tally.FailedSeeds.Length} failed, {tally.NextSeed - seed - tally.Counted} void"
+
+        if not tally.FailedSeeds.IsEmpty then
+            printfn $"""failed seeds: {String.Join(", ", tally.FailedSeeds)}; see {Path.GetFullPath options.Output}"""
+
+        if tally.Counted < wanted then
+            printfn $"continue with: {command} --seed {tally.NextSeed} --{noun} {wanted - tally.Counted}"
+
+        verdict wanted tally
+
 /// Runs sequences from a seed on, and prints a line for each. When it is stopped, it ends the present one and says how to continue.
 let playMany (options: SequenceOptions) (seed: int) (wanted: int) (stop: CancellationToken) : Verdict =
     let mutable tally = Tally.from seed
@@ -167,12 +179,4 @@ let playMany (options: SequenceOptions) (seed: int) (wanted: int) (stop: Cancell
 
         tally <- Tally.add tally verdict
 
-    printfn $"{tally.Passed} sequences passed, {tally.FailedSeeds.Length} failed, {tally.NextSeed - seed - tally.Counted} void"
-
-    if not tally.FailedSeeds.IsEmpty then
-        printfn $"""failed seeds: {String.Join(", ", tally.FailedSeeds)}; see {Path.GetFullPath options.Output}"""
-
-    if tally.Counted < wanted then
-        printfn $"continue with: operators --seed {tally.NextSeed} --sequences {wanted - tally.Counted}"
-
-    Tally.verdict wanted tally
+    Tally.conclude "operators" "sequences" options seed wanted tally

@@ -85,10 +85,12 @@ module Steps =
           one draw [ Adopt Follower; Together(Adopt Follower, Adopt Third); Together(Adopt Follower, Kill Follower) ]
           one draw [ Backup Third; Revert Leader; Restore Leader; Promote Follower ] ]
 
+    /// Hashes the seed, because neighbouring seeds give Random similar first numbers.
+    let randomOf (seed: int) = Random(BitConverter.ToInt32(Security.Cryptography.SHA256.HashData(BitConverter.GetBytes seed), 0))
+
     /// The episodes of a seed. The first one begins with a backup, so that there is one to restore.
     let ofSeed (seed: int) : Step list list =
-        // Neighbouring seeds give Random similar first numbers.
-        let draw = Random(BitConverter.ToInt32(Security.Cryptography.SHA256.HashData(BitConverter.GetBytes seed), 0))
+        let draw = randomOf seed
         let episode () = one draw [ disaster; disaster; fetch; mixture; mixture ] draw
         [ Backup Leader :: episode (); episode (); if draw.Next 5 = 0 then rollBack draw ]
 

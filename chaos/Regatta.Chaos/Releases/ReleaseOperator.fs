@@ -1,0 +1,182 @@
+namespace Regatta.Chaos.Releases
+
+open System
+open System.Threading.Tasks
+open Grpc.Core
+open Regatta.Chaos
+open Regatta.Chaos.Operators
+open Regatta.Protocol
+open Regatta.Protocol.V1Ext
+
+/// Takes steps at any node of the leader site, and records them. Each call names its release and ring, or its draft revision, so that it
+/// has only one possible effect, even if it arrives late. Not thread-safe.
+type ReleaseOperator(context: ReleaseContext, draw: Random) =
+    let sites, recorder = context.Sites, context.Recorder
+    let mutable counter = 0
+    let mutable isInitialized = false
+    let mutable stable = ReleaseChecks.initial
+    let anyNode () = Nemesis.one draw sites.LeaderNodes
+    let api (node: Place) = StagedTable.releases sites node
+
+    let next () =
+        counter <- counter + 1
+        counter
+
+    let plan =
+        // The caches end their watches all the time, which must not abort a release.
+        let plan = ReleasePlan(Thresholds = ReleaseThresholds(MaxLostWatchersPercent = 100u))
+        plan.HotfixKeys.Add(Calls.bytes Flags.hotfixKey)
+
+        for index, name in List.indexed Flags.rings do
+            let ring = RingPlan(Name = name, BakeMs = (if index = 0 then uint64 recorder.Bake.TotalMilliseconds else 3_600_000UL))
+            if index < 2 then ring.Sites.Add(Place.siteName (List.findIndex ((=) index) context.Rings))
+            plan.Rings.Add ring
+
+        plan
+
+    /// Stages the table while a client writes to it.
+    let init (node: Place) : Task =
+        task {
+            let staging = (api node).InitAsync(InitReleasesRequest(Table = Flags.table, Plan = plan), Calls.within 8.0 "").ResponseAsync
+            let writer: ITableClient = V1Table(sites.Endpoint node, Flags.table, "")
+            let mutable isWritable = true
+
+            while isWritable && not staging.IsCompleted do
+                let! written = Calls.attempt (fun () -> writer.Put(Flags.busyKey, string recorder.Now))
+                isWritable <- written.IsSome
+
+            let! _ = staging
+            isInitialized <- true
+        }
+
+    let bake (node: Place) : Task =
+        task {
+            let limit = recorder.Now + 3_000_000L
+            let mutable isBaking = true
+
+            while isBaking && recorder.Now < limit do
+                do! Patience.pause ()
+                let! status = StagedTable.status sites node
+                isBaking <- status |> Option.exists (fun status -> status.Ring = Flags.rings.Head)
+        }
+
+    let rollbackTargets (status: ReleaseStatus) =
+        [ for release in status.Releases do
+              let isOther = (StagedTable.identify status release.Id).Version <> stable.Version
+              if isOther && release.State = V1Ext.Release.Types.State.Completed then release.Id ]
+
+    /// The step itself if it is possible now, or else one that leads towards it.
+    let rec towards (step: ReleaseStep) (status: ReleaseStatus) =
+        match step, status.Phase with
+        | (ReleaseStep.Init | ReleaseStep.Draft | ReleaseStep.Hotfix), _ -> step
+        | ReleaseStep.Rollback, _ when (rollbackTargets status).IsEmpty -> towards ReleaseStep.Promote status
+        | ReleaseStep.Rollback, ReleasePhase.Idle -> step
+        | _, ReleasePhase.Idle -> ReleaseStep.Start
+        | (ReleaseStep.Start | ReleaseStep.Rollback | ReleaseStep.Abort), _ -> ReleaseStep.Abort
+        | _, ReleasePhase.Interrupted
+        | _, ReleasePhase.Paused -> ReleaseStep.Resume
+        | ReleaseStep.Resume, _ -> ReleaseStep.Pause
+        | ReleaseStep.Bake, _ when status.Ring <> Flags.rings.Head -> ReleaseStep.Abort
+        | _ -> step
+
+    /// What to record for a step, and its call.
+    let callOf
+        (step: ReleaseStep)
+        (status: ReleaseStatus)
+        (number: int)
+        (draftRevision: int64)
+        : Act option * (Place -> CallOptions -> Task) =
+        let release = StagedTable.identify status status.Release
+        let ring = Flags.rings |> List.tryFindIndex ((=) status.Ring) |> Option.defaultValue 0
+        let current = ReleaseStepRequest(Table = Flags.table, Release = status.Release, Ring = status.Ring)
+
+        let rpc (act: Act) (call: V1Ext.Releases.ReleasesClient -> CallOptions -> AsyncUnaryCall<ReleaseStatus>) =
+            Some act, (fun node options -> (call (api node) options).ResponseAsync :> Task)
+
+        match step with
+        | ReleaseStep.Init -> None, (fun node _ -> init node)
+        | ReleaseStep.Bake -> None, (fun node _ -> bake node)
+        | ReleaseStep.Draft -> None, (fun node _ -> StagedTable.write sites node Flags.draft number :> Task)
+        | ReleaseStep.Promote -> rpc (Admitted(release, ring + 1)) (fun api options -> api.PromoteAsync(current, options))
+        | ReleaseStep.Pause -> rpc (Paused(release, ring)) (fun api options -> api.PauseAsync(current, options))
+        | ReleaseStep.Resume -> rpc (Resumed release) (fun api options -> api.ResumeAsync(current, options))
+        | ReleaseStep.Abort -> rpc (Aborted release) (fun api options -> api.AbortAsync(current, options))
+        | ReleaseStep.Start ->
+            // A guard objects if a forced promotion took a hotfix from the draft.
+            let request = StartReleaseRequest(Table = Flags.table, DraftRevision = draftRevision, OverrideGuards = true)
+            rpc (Admitted({ Number = number; Version = number }, 0)) (fun api options -> api.StartAsync(request, options))
+        | ReleaseStep.Rollback ->
+            let request = RollbackRequest(Table = Flags.table, To = Nemesis.one draw (rollbackTargets status))
+            let earlier = StagedTable.identify status request.To
+            rpc (Admitted({ earlier with Number = number }, 0)) (fun api options -> api.RollbackAsync(request, options))
+        | ReleaseStep.Hotfix ->
+            let request = HotfixRequest(Table = Flags.table)
+            request.Keys.Add(Hotfix(Key = Calls.bytes Flags.hotfixKey, Value = Calls.bytes (string number)))
+            rpc (Hotfixed number) (fun api options -> api.HotfixAsync(request, options))
+
+    let send (step: ReleaseStep) (act: Act option, call: Place -> CallOptions -> Task) () =
+        task {
+            let node, began, options = anyNode (), recorder.Now, Calls.options ""
+            let details = act |> Option.map (sprintf " (%0A)") |> Option.defaultValue ""
+            let say (outcome: string) = sites.Journal.Say $"{step}{details} on {Place.name node}: {outcome}"
+
+            match act with
+            | Some(Admitted(release, 0)) -> (nonNull options.Headers).Add("regatta-message", StagedTable.message release)
+            | _ -> ()
+
+            try
+                do! call node options
+                act |> Option.iter (fun act -> recorder.Did(act, began, true))
+                say "done"
+                return true
+            with :? RpcException as e ->
+                // Even a refused hotfix may have reached the draft.
+                let isRefused =
+                    step <> ReleaseStep.Hotfix && List.contains e.StatusCode [ StatusCode.Aborted; StatusCode.FailedPrecondition ]
+
+                if not isRefused then act |> Option.iter (fun act -> recorder.Did(act, began, false))
+                say $"{e.StatusCode}: {e.Status.Detail}"
+                // A forced promotion can lose Init and keep the draft.
+                if e.Status.Detail.Contains "left from an earlier setup" then do! StagedTable.delete sites Flags.draft
+                return false
+        }
+
+    /// Takes the steps that lead to the wanted one, and returns its call. None if one of them fails.
+    let rec prepare (wanted: ReleaseStep) : Task<(unit -> Task<bool>) option> =
+        task {
+            let node, began = anyNode (), recorder.Now
+            let! found = StagedTable.status sites node
+            let status = found |> Option.defaultWith ReleaseStatus
+
+            if StagedTable.identify status status.Stable <> stable then
+                stable <- StagedTable.identify status status.Stable
+                recorder.Did(Completed stable, began, true)
+
+            let step = if isInitialized && found.IsSome then towards wanted status else ReleaseStep.Init
+            if step <> ReleaseStep.Init then do! StagedTable.rings context node :> Task
+            let number = next ()
+            let! revision = if step = ReleaseStep.Start then StagedTable.write sites node Flags.draft number else Task.FromResult 0L
+            let call = send step (callOf step status number revision)
+
+            if step = wanted then
+                return Some call
+            else
+                let! isDone = call ()
+                return! if isDone then prepare wanted else Task.FromResult None
+        }
+
+    /// Makes a step possible. The result takes it once, and returns whether it was acknowledged.
+    member _.Prepare(step: ReleaseStep) = sites.Until($"a state that allows {step}", fun () -> prepare step)
+
+    /// Repeats a step until it is acknowledged, and gives the readers a moment to see it.
+    member operator.Take(step: ReleaseStep) =
+        let attempt () =
+            task {
+                let! call = operator.Prepare step
+                let! isDone = call ()
+                let! _ = Calls.attempt (fun () -> StagedTable.rings context (anyNode ()))
+                do! Task.Delay(Nemesis.between draw 0.0 0.1, TimeProvider.System)
+                return if isDone then Some() else None
+            }
+
+        sites.Until($"an acknowledgement of {step}", attempt)
