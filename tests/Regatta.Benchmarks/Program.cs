@@ -10,6 +10,7 @@ return args switch
     ["watch", .. var rest] => await WatchBenchmark.RunAsync(rest),
     ["compare", .. var rest] => await Comparison.RunAsync(rest),
     ["soak", .. var rest] => await SoakRun.RunAsync(rest),
+    ["release", .. var rest] => await ReleaseBenchmark.RunAsync(rest),
     _ => Usage(),
 };
 
@@ -30,6 +31,8 @@ static int Usage()
         {CompareOptions.Usage}
 
         {SoakRun.Usage}
+
+        {ReleaseBenchmark.Usage}
         """);
     return 2;
 }

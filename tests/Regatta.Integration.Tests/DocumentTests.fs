@@ -242,6 +242,15 @@ let private threeRegions =
         "docs/tutorials/three-regions.md"
         []
 
+let private stagedRelease =
+    withDev
+        "the commands of docs/tutorials/staged-release.md release a good change, and a bad one is taken back automatically"
+        "docs/tutorials/staged-release.md"
+        []
+
+let private releases =
+    withExampleNodes "the commands of docs/how-to/releases.md release, hotfix, roll back and restore a table" "docs/how-to/releases.md"
+
 let private safeToPaste =
     testCase "README.md and the tutorials do not kill by job, remove with a wildcard or loop without a limit" (fun () ->
         let risky = Regex @"\b(kill|wait)\b.*(%|\bjobs\b)|\brm\b.*[*?]|\b(until|while)\b"
@@ -281,6 +290,8 @@ let tests =
           Tier.medium files
           safeToPaste
           Tier.medium threeRegions
+          Tier.medium stagedRelease
+          Tier.long releases
           Tier.medium leaderSiteLost
           yield! List.map Tier.medium [ readme; quickstart; security; operations; undo; etcd; import; backups; restore; leakedKey ]
           yield! List.map Tier.medium nodeEmergencies

@@ -42,6 +42,8 @@ type Prometheus private (running: Process, http: HttpClient, ports: Ports) =
             return prometheus
         }
 
+    member _.Address = string http.BaseAddress
+
     member private _.IsReady() : Task<bool> =
         task {
             try

@@ -40,6 +40,7 @@ async function main() {
   }
   stop.abort()
   expect(deleted.join(), `${binary.key},${path.key}`)
+  expect((await api.acknowledge({ path: { table }, query: { revision: second.revision, application: 'check' } })).data?.release, 0)
   await api.putKey({ path: { table, key: 'done' }, body: new Blob([]) })
 }
 

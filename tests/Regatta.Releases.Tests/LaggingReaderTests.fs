@@ -1,0 +1,97 @@
+/// Readers at a follower site that is cut off, or does not have its ring yet.
+module Regatta.Releases.Tests.LaggingReaderTests
+
+open System
+open System.IO
+open System.Threading.Tasks
+open Expecto
+open Grpc.Core
+open Regatta.Protocol
+open Regatta.Recovery.Tests
+open Regatta.Releases.Tests.Reading
+open Regatta.Testing
+
+let private bothInCanary () = planOf [ "canary", [ "lab"; "edge" ]; "world", [] ]
+
+let private reconnect (leader: Node) = leader.Link.LeadTo(Some leader.Ports.Replication)
+
+let private lateNews =
+    drill "a site that has not heard of init waits for revisions of its own ring, and then refuses those of another" (fun fleet ->
+        task {
+            let! lab, edge = twoSites fleet
+            lab.Link.Close()
+            do! lab.Init(bothInCanary ())
+            do! lab.Release("a", "2")
+            let session = Session()
+            do! session.Reads(lab, "2")
+            let reading = session.Reads(edge, "2")
+            let! released = revisionAt lab
+            use! own = watch edge (released + 1L)
+            // The next ring's revisions are two higher.
+            use! foreign = watch edge (released + 2L)
+            reconnect lab
+            do! reading
+            let! _ = foreign.IsCompacted()
+            do! lab.Hotfix("kill/x", "on")
+            do! own.Sees [ "kill/x=on" ]
+        })
+
+let private missingRing =
+    drill "without its ring, a site serves the stable release, but no longer as up to date once a release has started" (fun fleet ->
+        task {
+            let! lab, edge = twoSites fleet
+            use! watcher = watch edge 0L
+            // A ring arrives as a snapshot, and this file blocks the directory for snapshots.
+            let obstacle = Path.Combine(edge.Data, "snapshots")
+            if Directory.Exists obstacle then Directory.Delete(obstacle, true)
+            File.WriteAllText(obstacle, "")
+            do! lab.Init(bothInCanary ())
+            let! planned = revisionAt lab
+            let strict = [ globally (); V1.RangeRequest(Linearizable = true); V1.RangeRequest(MaxStalenessMs = 60_000UL) ]
+            do! edge.Reaches planned
+            do! Task.WhenAll [| for request in strict -> Session().Reads(edge, "1", request) |]
+            do! lab.Release("a", "2")
+            do! edge.Reaches(planned + 1L)
+            do! Session().Reads(edge, "1")
+
+            for request in strict do
+                try
+                    do! Session().Reads(edge, "no answer", request, TimeSpan.FromMilliseconds 300.)
+                with :? RpcException as e ->
+                    Expect.contains [ StatusCode.Unavailable; StatusCode.DeadlineExceeded ] e.StatusCode "the status"
+
+            let waiting = Session().Reads(edge, "2", globally ())
+            File.Delete obstacle
+            do! waiting
+            do! watcher.Sees [ "a=2" ]
+        })
+
+let private missedRelease (megabytes: int) (needsSnapshot: bool) =
+    drill $"a site that is cut off during an aborted release of {megabytes} MiB never shows it" (fun fleet ->
+        task {
+            let! lab, edge = twoSites fleet
+            do! lab.Init(bothInCanary ())
+            do! lab.Hotfix("kill/x", "on")
+            use! watcher = relist edge
+            lab.Link.Close()
+
+            // The release fills a message, so the retraction comes in another.
+            for key in 1 .. 2 * megabytes do
+                do! lab.Draft($"large/{key}", String('x', 512 <<< 10))
+
+            do! lab.Release("a", "bad")
+            do! lab.Abort()
+            do! edge.Has("default", "a=1 kill/x=on")
+            let! retraction = revisionAt lab
+            let first = Session().Reads(edge, "1", V1.RangeRequest(MinRevision = uint64 retraction - 64UL))
+            reconnect lab
+            do! first
+
+            // A snapshot ends the stream, as it does for any table.
+            if not needsSnapshot then
+                let! compacted = watcher.IsCompacted()
+                Expect.equal compacted retraction "the compact revision"
+        })
+
+let tests =
+    testList "readers that lag" (List.map Tier.medium [ lateNews; missingRing; missedRelease 2 false; missedRelease 5 true ])

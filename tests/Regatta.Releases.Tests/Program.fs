@@ -1,0 +1,21 @@
+module Program
+
+open Expecto
+open Regatta.Releases.Tests
+open Regatta.Testing
+
+let private steps = [ StepTests.tests; Tier.medium RecoveryTests.tests ]
+
+let private readers = [ ReaderTests.tests; LaggingReaderTests.tests ]
+
+let private evidence = [ VerdictTests.tests; EvidenceTests.tests; OutageTests.tests ]
+
+let private guards =
+    [ PlanRuleTests.tests; GuardTests.tests; RightsTests.tests; ForwardingTests.tests; ProgressTests.tests ]
+
+let private commands = [ PlanFileTests.tests; CommandTests.tests ]
+
+let private simulation = [ Simulation.SimulationTests.tests ]
+
+[<EntryPoint>]
+let main argv = TestEntry.run (testList "releases" (steps @ readers @ evidence @ guards @ commands @ simulation)) argv

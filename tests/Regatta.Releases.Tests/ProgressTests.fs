@@ -1,0 +1,77 @@
+/// What metrics and `regatta status` say about releases.
+module Regatta.Releases.Tests.ProgressTests
+
+open System
+open System.Net.Http
+open Expecto
+open Regatta.Protocol.Peer
+open Regatta.Protocol.V1Ext
+open Regatta.Recovery.Tests
+open Regatta.Server.Releases.Steps
+open Regatta.Testing
+
+/// Some minutes after the latest step.
+let private progress (decision: Decision) (lateRing: string option) (minutes: int) =
+    decision.Log.Add(ReleaseEvent())
+    ReleaseProgress(decision, Option.toObj lateRing, DateTimeOffset.UnixEpoch.AddMinutes(float minutes))
+
+let private findings =
+    let baking verdict since =
+        let judgement = Judgement(Verdict = verdict, SinceMs = since * 60_000L)
+        Decision(Plan = twoRings (), Ring = "canary", Phase = ReleasePhase.Baking, Judgement = judgement)
+
+    [ "a long bake is not stuck", baking ReleaseVerdict.Pass 0L, None, 69, "^$"
+      "a ring that does not pass after its bake time is stuck", baking ReleaseVerdict.Pass 0L, None, 71, "no verdict"
+      "a paused release is not stuck", Decision(Phase = ReleasePhase.Paused), None, 600, "^$"
+      "a verdict that just became unknown is not stuck", baking ReleaseVerdict.Unknown 595L, None, 600, "^$"
+      "a verdict that stays unknown is stuck", baking ReleaseVerdict.Unknown 0L, None, 11, "no verdict"
+      "a release that is never judged is stuck", Decision(Phase = ReleasePhase.Baking), None, 11, "no verdict"
+      "a ring that is being updated is not stuck", Decision(), Some "world", 1, "^$"
+      "a ring that stays out of date is stuck", Decision(), Some "world", 11, "ring 'world' has not applied" ]
+    |> List.map (fun (name, decision, late, minutes, pattern) ->
+        testCase name (fun () ->
+            match (progress decision late minutes).Finding() with
+            | null -> Expect.isMatch "" pattern "no finding"
+            | finding -> Expect.isMatch finding.Message pattern "the finding"))
+
+let private abortNotice =
+    testCase "an abort is reported for an hour" (fun () ->
+        let decision = Decision()
+        decision.Releases.Add(Release(State = Release.Types.State.Aborted))
+        decision.Log.Add(ReleaseEvent(Kind = ReleaseEvent.Types.Kind.Aborted))
+        Expect.equal [ for minutes in [ 59; 61 ] -> (progress decision None minutes).WasJustAborted ] [ true; false ] "reported")
+
+let private hasMetric (node: Node) (pattern: string) =
+    task {
+        use http = new HttpClient(new HttpClientHandler(UseProxy = false))
+        let! text = http.GetStringAsync $"http://127.0.0.1:{node.Ports.Rest}/metrics"
+        Expect.isMatch text $"(?m)^regatta_release_{pattern}" "the metrics"
+    }
+
+let private observed =
+    drill "metrics show an aborted and an interrupted release, and regatta status asks for a person" (fun fleet ->
+        task {
+            let! leader = StepTests.staged fleet
+            let! node = fleet.Follower(leader, named "standby")
+            do! node.Release("a", "2")
+            do! hasMetric leader "rings.*default.*} 1"
+            do! node.Abort()
+            do! hasMetric leader "rings.*} 0"
+            do! hasMetric leader "aborted.*} 1"
+            do! node.StartRelease()
+            do! hasMetric leader "aborted.*} 0"
+            do! hasMetric leader "blocked.*interrupted.*} 0"
+            do! leader.Stop()
+            do! succeeds (node.Run "site promote --force --yes")
+
+            do!
+                until "regatta status reports the release" (fun () ->
+                    task {
+                        let! status = node.Run "status -o simple"
+                        return status.Output.Contains "was interrupted" && status.Output.Contains "regatta release status default"
+                    })
+
+            do! hasMetric node "blocked.*interrupted.*} 1"
+        })
+
+let tests = testList "progress" (findings @ [ abortNotice; Tier.medium observed ])
