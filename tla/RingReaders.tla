@@ -1,5 +1,5 @@
 ----------------------------- MODULE RingReaders -----------------------------
-(* G9 for readers: two ring tables under one name, a follower site of the first ring that lags, and a client that keeps a cache by list
+(* G10 for readers: two ring tables under one name, a follower site of the first ring that lags, and a client that keeps a cache by list
    and watch, moves between all three, and knows nothing but revisions. Decision 0050; StagedRelease covers how the rings get their
    commands. Assumed, and checked in HistoryBreaks: a history break is above all earlier revisions. *)
 EXTENDS Naturals, Sequences, FiniteSets

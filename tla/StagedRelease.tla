@@ -1,5 +1,5 @@
 ---------------------------- MODULE StagedRelease ----------------------------
-(* G9 at the leader site: a release moves through the rings in order, and an abort stops it. Decision 0050; RingReaders covers follower
+(* G10 at the leader site: a release moves through the rings in order, and an abort stops it. Decision 0050; RingReaders covers follower
    sites and watches.
 
    Every step of a release is first committed in the draft table, as a decision that says what each ring should hold. A controller reads a

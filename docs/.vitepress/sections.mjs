@@ -6,12 +6,15 @@ export const sections = {
   'Tutorials': {
     'README.md': 'What Regatta is',
     'docs/tutorials/three-regions.md': 'Three regions in five minutes',
+    'docs/tutorials/staged-release.md': 'Stop a bad change',
     'docs/tutorials/developer.md': 'Build an application',
     'docs/tutorials/quickstart.md': 'Run your own nodes',
     'docs/examples/readme.md': 'Examples',
   },
   'How-to guides': {
     'docs/how-to/files.md': 'Configuration as files',
+    'docs/how-to/releases.md': 'Staged releases',
+    'docs/how-to/release-evidence.md': 'Catch a bad release',
     'docs/how-to/dotnet.md': '.NET',
     'docs/how-to/http.md': 'HTTP and curl',
     'docs/how-to/etcd.md': 'etcd clients',
@@ -42,6 +45,7 @@ export const sections = {
     'docs/reference/guarantees.md': 'Guarantees',
     'docs/reference/cli.md': 'Commands',
     'docs/reference/options.md': 'Node options',
+    'docs/reference/release-plan.md': 'Release plans',
     'docs/reference/api-errors.md': 'Status codes and limits',
     'docs/reference/metrics.md': 'Metrics',
     'docs/reference/etcd-test-suites.md': 'etcd and Kubernetes test suites',
