@@ -158,4 +158,5 @@ let private busy =
             do! node.Has("default@draft", content)
         })
 
-let tests = testList "steps" [ ringByRing; hotfixes; Tier.medium (testList "by hand" [ tenReleases; undo; repeated; leases; busy ]) ]
+let tests =
+    testList "steps" [ ringByRing; hotfixes; Tier.medium (testList "by hand" [ tenReleases; undo; repeated; leases; busy ]) ]
