@@ -1,0 +1,19 @@
+module Program
+
+open Expecto
+open Regatta.Testing
+
+let private stream: Test list = []
+
+let private relays: Test list = []
+
+let private placement: Test list = []
+
+let private joining: Test list = []
+
+let private reports: Test list = []
+
+let private quotas: Test list = []
+
+[<EntryPoint>]
+let main argv = TestEntry.run (testList "fleet" (stream @ relays @ placement @ joining @ reports @ quotas)) argv
