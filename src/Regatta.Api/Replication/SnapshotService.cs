@@ -41,7 +41,8 @@ internal sealed class SnapshotService(TableFeeds feeds, OpenStreams streams) : S
         byte method = (byte)Math.Min(request.Call, byte.MaxValue);
         FilesResponse reply = new();
         await streams.RunAsync(context, async token => reply.Reply = WireBytes.Bytes(await feeds.FilesAsync(
-            request.Table, asked, CommandMessages.Id(request.Fetch), method, request.Request.Memory, request.ForPromotion, token)));
+            GrpcCall.Of(context), request.Table, asked, CommandMessages.Id(request.Fetch), method, request.Request.Memory,
+            request.ForPromotion, token)));
         return reply;
     }
 }

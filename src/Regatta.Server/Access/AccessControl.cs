@@ -36,6 +36,7 @@ internal sealed partial class AccessControl(
     /// </summary>
     public ServerError? PromotionObjection(Caller site) => Policy is var policy && policy != AccessPolicy.Pending
         ? policy.Objection(site, RequiredAccess.OfSite(AccessRights.Promote))
+            ?? (site.IsKnown ? AccessPolicy.Objection(policy.LimitOf(site), RequiredAccess.OfSite(AccessRights.Promote)) : null)
         : null;
 
     /// <summary>Reads the rules; call it once before calls are served.</summary>
@@ -113,7 +114,8 @@ internal sealed partial class AccessControl(
     private void Publish(AccessPolicy policy)
     {
         bool isSame = policy.Rules.SequenceEqual(_policy.Rules) && policy.Tokens.Count == _policy.Tokens.Count
-            && policy.Tokens.All(token => _policy.Tokens.GetValueOrDefault(token.Key) == token.Value);
+            && policy.Tokens.All(token => _policy.Tokens.GetValueOrDefault(token.Key) == token.Value)
+            && policy.Placements.Count == _policy.Placements.Count && policy.Placements.All(_policy.Placements.Contains);
         Volatile.Write(ref _policy, policy);
         if (isSame)
             return;

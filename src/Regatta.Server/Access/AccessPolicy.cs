@@ -11,7 +11,7 @@ namespace Regatta.Server.Access;
 /// connect may do everything. Immutable and thread-safe.
 /// </summary>
 /// <param name="Tokens">Maps the hash of each bearer token to the name of its owner.</param>
-internal sealed record AccessPolicy(long Revision, ImmutableArray<AccessRule> Rules, FrozenDictionary<string, string> Tokens)
+internal sealed partial record AccessPolicy(long Revision, ImmutableArray<AccessRule> Rules, FrozenDictionary<string, string> Tokens)
 {
     public static readonly ServerError NotReceived =
         new(ErrorKind.Unavailable,

@@ -7,6 +7,7 @@ using System.Text.Json;
 using System.Text.Json.Serialization;
 using Google.Protobuf;
 using Regatta.Core;
+using Regatta.Server.Catalogue;
 using AccessCopy = Regatta.Protocol.V1Ext.AccessCopy;
 
 namespace Regatta.Server.Access;
@@ -44,6 +45,10 @@ internal sealed record TokenRecord(int Format, string Who, DateTimeOffset Create
     public override string ToString() => string.Create(CultureInfo.InvariantCulture, $"the token of {Who} from {Created:u}");
 }
 
+/// <summary>A <see cref="Placement"/> as it is stored, at <c>access/site/WHO</c>.</summary>
+/// <param name="Format">Version of this record; 1.</param>
+internal sealed record PlacementRecord(int Format, string Who, ImmutableArray<string> Only) : AccessRecord(Format, Who);
+
 /// <summary>
 /// Encodes and reads the access rules and tokens in the catalogue (the system table that is replicated to all sites). The keys are
 /// <c>access/rule/HASH</c> and <c>access/token/HASH</c>: hashes, because names and prefixes may have any length.
@@ -51,6 +56,7 @@ internal sealed record TokenRecord(int Format, string Who, DateTimeOffset Create
 [JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, RespectRequiredConstructorParameters = true)]
 [JsonSerializable(typeof(RuleRecord))]
 [JsonSerializable(typeof(TokenRecord))]
+[JsonSerializable(typeof(PlacementRecord))]
 internal sealed partial class AccessRecords : JsonSerializerContext
 {
     private const int CurrentFormat = 1;
@@ -59,6 +65,7 @@ internal sealed partial class AccessRecords : JsonSerializerContext
     private static readonly byte[] RulesEnd = "access/rule0"u8.ToArray();
     private static readonly byte[] Tokens = "access/token/"u8.ToArray();
     private static readonly byte[] TokensEnd = "access/token0"u8.ToArray();
+    private static readonly byte[] Placements = "access/site/"u8.ToArray();
 
     /// <summary>Written with every change of the rules, so that two changes at the same time cannot lock everybody out together.</summary>
     public static byte[] VersionKey { get; } = "access/version"u8.ToArray();
@@ -68,6 +75,30 @@ internal sealed partial class AccessRecords : JsonSerializerContext
 
     /// <param name="tokenHash">As <see cref="HashOf"/>.</param>
     public static byte[] KeyOfToken(string tokenHash) => [.. Tokens, .. Encoding.ASCII.GetBytes(tokenHash)];
+
+    public static byte[] KeyOfPlacement(string sites) => [.. Placements, .. Encoding.UTF8.GetBytes(sites)];
+
+    /// <summary>The write that sets a placement. It needs <c>FeatureLevel.Fleet</c>: older nodes would not enforce it.</summary>
+    public static TxnOp.Put Put(Placement placement) => new(
+        KeyOfPlacement(placement.Sites), Encode(new PlacementRecord(CurrentFormat, placement.Sites, placement.Tables)),
+        WantPrevious: false);
+
+    /// <exception cref="InvalidDataException">This version cannot read it.</exception>
+    public static Placement DecodePlacement(ReadOnlySpan<byte> json)
+    {
+        PlacementRecord record = Decode(json, Default.PlacementRecord);
+        return new Placement(record.Who, record.Only);
+    }
+
+    /// <exception cref="InvalidDataException">This version cannot read a record.</exception>
+    public static ImmutableDictionary<string, Placement> ReadPlacements(ITableView view)
+    {
+        List<Placement> found = [];
+        using ITableCursor cursor = view.Scan(KeyRange.WithPrefix(Placements));
+        while (cursor.MoveNext())
+            found.Add(DecodePlacement(cursor.Value));
+        return found.ToImmutableDictionary(static placement => placement.Sites);
+    }
 
     /// <summary>Tokens are random and long, so a plain hash protects them.</summary>
     public static string HashOf(string token) => Hash(Encoding.UTF8.GetBytes(token));
@@ -108,6 +139,7 @@ internal sealed partial class AccessRecords : JsonSerializerContext
         return new AccessPolicy(view.Revision, rules.DrainToImmutable(), tokens.ToFrozenDictionary())
         {
             PendingRevocations = pending.DrainToImmutable(),
+            Placements = ReadPlacements(view),
         };
 
         T Noted<T>(T record)

@@ -3,6 +3,7 @@ using System.Text;
 using Google.Protobuf;
 using Regatta.Core;
 using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
 
 namespace Regatta.Server.Access;
@@ -24,7 +25,7 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
     public bool HasRules => !control.Policy.IsOpen;
 
     /// <summary>There are neither rules nor an audit log, so a call needs no check.</summary>
-    private bool IsIdle => audit is null && control.Policy.IsOpen;
+    private bool IsIdle => audit is null && control.Policy.AllowsAll;
 
     /// <summary>Who calls, also while there are no rules.</summary>
     public Caller CallerOf(Call call) => !call.IsFromSite && call.BearerToken is { } token ? control.OwnerOf(token) : call.Identity;
@@ -100,11 +101,12 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
     public ServerError? Refusal(Call call, IEnumerable<RequiredAccess> required, string? subject = null)
     {
         AccessPolicy policy = control.Policy;
-        if (policy.IsOpen)
+        if (policy.AllowsAll)
             return null;
-        Caller caller = CallerOf(call);
+        (Caller caller, Placement? limit) = (CallerOf(call), policy.LimitOf(call));
         ServerError? refusal = (call.IsFromSite ? WithRightsOfSite(required) : required)
-            .Select(access => Objection(policy, call, caller, access)).FirstOrDefault(static objection => objection is not null);
+            .Select(access => Objection(policy, call, caller, access) ?? AccessPolicy.Objection(limit, access))
+            .FirstOrDefault(static objection => objection is not null);
         if (refusal is not null)
             audit?.AddRefused(Entry(call, required, subject).With(refusal));
         return refusal;
@@ -112,7 +114,13 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
 
     /// <summary>Whether the caller has this right. Records nothing.</summary>
     public bool Allows(Call call, RequiredAccess access) =>
-        control.Policy is not { IsOpen: false } policy || Objection(policy, call, CallerOf(call), access) is null;
+        control.Policy is not { AllowsAll: false } policy
+        || (Objection(policy, call, CallerOf(call), access) ?? AccessPolicy.Objection(policy.LimitOf(call), access)) is null;
+
+    /// <summary>
+    /// Tells which tables the calling site may have as of now, to filter a reply that is about many. Ask again after <see cref="Changed"/>.
+    /// </summary>
+    public Func<string, bool> TablesOf(Call call) => control.Policy.LimitOf(call) is { } limit ? limit.Covers : static _ => true;
 
     /// <summary>Checks the token of the option <c>tables.token</c>, which applies while there are no rules.</summary>
     public void CheckTablesToken(Call call)

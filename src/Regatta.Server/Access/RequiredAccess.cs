@@ -22,6 +22,9 @@ internal readonly record struct RequiredAccess(AccessRights Right, string Table,
     /// <param name="right">One of <see cref="AccessRights.OfSites"/>.</param>
     public static RequiredAccess OfSite(AccessRights right) => new(right, AccessRule.AllTables, AllKeys);
 
+    /// <summary>For a site: to get anything of a table.</summary>
+    public static RequiredAccess Replicate(string table) => new(AccessRights.Follow, table, AllKeys);
+
     public static RequiredAccess Admin(string table) => new(AccessRights.Admin, table, AllKeys);
 
     /// <summary>To read a whole table, or all tables.</summary>
@@ -57,6 +60,7 @@ internal readonly record struct RequiredAccess(AccessRights Right, string Table,
         string right = Right switch
         {
             AccessRights.Admin => "administer",
+            AccessRights.Follow => "replicate",
             AccessRights.Release => "release changes to",
             AccessRights.Reject => "reject releases of",
             _ => AccessRule.Text(Right),
@@ -64,7 +68,7 @@ internal readonly record struct RequiredAccess(AccessRights Right, string Table,
         // A name may be as long as a request, and this becomes a header.
         string table = Table.Length > TableName.MaxLength ? Table[..TableName.MaxLength] + "..." : Table;
         return Table == AccessRule.AllTables ? $"{right} all tables"
-            : Right is AccessRights.Admin or AccessRights.Release or AccessRights.Reject ? $"{right} table '{table}'"
+            : Right is AccessRights.Admin or AccessRights.Follow or AccessRights.Release or AccessRights.Reject ? $"{right} table '{table}'"
             : Lease != 0 ? $"{right} all keys of lease {Lease:x} in table '{table}'"
             : $"{right} these keys of table '{table}'";
     }

@@ -17,6 +17,9 @@ internal sealed record Caller(string Name, ImmutableArray<string> Groups)
     /// <summary>Why a token or certificate does not identify the caller; null: none was sent, or it does.</summary>
     public string? Problem { get; private init; }
 
+    /// <summary>It has a certificate that is also for servers, as the nodes of a site do.</summary>
+    public bool IsServer { get; private init; }
+
     public bool IsKnown => Name.Length > 0 || !Groups.IsEmpty;
 
     /// <summary>Sent a token that identifies nobody.</summary>
@@ -30,7 +33,13 @@ internal sealed record Caller(string Name, ImmutableArray<string> Groups)
 
     /// <summary>Whom a valid certificate names.</summary>
     public static Caller Of(X509Certificate2 certificate) =>
-        Of(CertificateNames.CommonName(certificate), CertificateNames.Organizations(certificate));
+        Of(CertificateNames.CommonName(certificate), CertificateNames.Organizations(certificate)) with
+        {
+            IsServer = CertificateNames.IsForServers(certificate),
+        };
+
+    /// <summary>A site of which only the name is known.</summary>
+    public static Caller OfSiteName(string name) => new(name, [name]);
 
     /// <summary>The site whose node has this valid certificate. A client's certificate names no site.</summary>
     public static Caller OfSite(X509Certificate2? certificate) => certificate is not null && CertificateNames.IsForServers(certificate)

@@ -39,7 +39,7 @@ internal sealed class TableFeeds(
         Call call, ByteString name, FeedPosition position, bool follows, bool isForPromotion,
         [EnumeratorCancellation] CancellationToken cancellationToken)
     {
-        Action reauthorize = access.AuthorizeStream(call);
+        Action reauthorize = access.AuthorizeStream(call, Needed(name));
         ServedTable table = isForPromotion ? FindForPromotion(name) : await FindCurrentAsync(call, name);
         ChangeFeed feed = new(table.Group, table.Incarnation, (int)options.ReplicationMessageBytes, time);
         await foreach (FeedItem item in feed.ReadAsync(position, follows, cancellationToken))
@@ -64,7 +64,7 @@ internal sealed class TableFeeds(
     public async Task SnapshotAsync(
         Call call, ByteString name, Func<ReadOnlyMemory<byte>, CancellationToken, Task> send, CancellationToken cancellationToken)
     {
-        Action reauthorize = access.AuthorizeStream(call);
+        Action reauthorize = access.AuthorizeStream(call, Needed(name));
         await SendAsync(await FindCurrentAsync(call, name), isBackup: false, reauthorize, send, cancellationToken);
     }
 
@@ -79,6 +79,9 @@ internal sealed class TableFeeds(
             await table.Group.BarrierAsync(deadline);
         await SendAsync(table, isBackup: true, reauthorize, send, cancellationToken);
     }
+
+    /// <summary>Every site gets the catalogue. A table needs a placement that covers it.</summary>
+    private static RequiredAccess[] Needed(ByteString name) => name == CatalogueName ? [] : [RequiredAccess.Replicate(name.ToStringUtf8())];
 
     private async Task SendAsync(
         ServedTable table, bool isBackup, Action reauthorize, Func<ReadOnlyMemory<byte>, CancellationToken, Task> send,
@@ -112,9 +115,10 @@ internal sealed class TableFeeds(
     /// <summary>Answers one request of a follower site that fetches a table's files.</summary>
     /// <param name="fetch">Identifies the transfer in all its requests.</param>
     public async Task<ReadOnlyMemory<byte>> FilesAsync(
-        ByteString name, Incarnation asked, Guid fetch, byte method, ReadOnlyMemory<byte> request, bool isForPromotion,
+        Call call, ByteString name, Incarnation asked, Guid fetch, byte method, ReadOnlyMemory<byte> request, bool isForPromotion,
         CancellationToken cancellationToken)
     {
+        access.Authorize(call, Needed(name));
         ServedTable table = isForPromotion ? FindForPromotion(name) : Find(name);
         if (asked != table.Incarnation)
             throw ServerError.Precondition($"the table's incarnation here is {table.Incarnation}, not {asked}").ToException();

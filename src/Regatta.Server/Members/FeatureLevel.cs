@@ -28,6 +28,9 @@ internal static class FeatureLevel
     /// <summary>Staged releases.</summary>
     public const int Releases = 7;
 
+    /// <summary>Tables per site, join tokens and quotas.</summary>
+    public const int Fleet = 8;
+
     /// <summary>Of this version. Versions that do not know the question have 0.</summary>
-    public const int Current = Releases;
+    public const int Current = Fleet;
 }

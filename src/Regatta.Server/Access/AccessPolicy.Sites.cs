@@ -1,0 +1,67 @@
+using System.Collections.Immutable;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+
+namespace Regatta.Server.Access;
+
+// Decides which tables a site may have. See docs/design/decisions/0056.
+internal sealed partial record AccessPolicy
+{
+    /// <summary>By <see cref="Placement.Sites"/>.</summary>
+    public ImmutableDictionary<string, Placement> Placements { get; init; } = ImmutableDictionary<string, Placement>.Empty;
+
+    /// <summary>There are neither rules nor placements.</summary>
+    public bool AllowsAll => IsOpen && Placements.IsEmpty;
+
+    /// <summary>
+    /// The placement that limits a site: the most specific one that matches a group or the name in its certificate. Null: the site may have
+    /// all tables, as it always may with the right <c>promote</c>.
+    /// </summary>
+    public Placement? LimitOf(Caller site)
+    {
+        if (Placements.IsEmpty)
+            return null;
+        Placement? best = site.Groups.Append(site.Name).Select(PlacementOf).OfType<Placement>()
+            .MaxBy(static one => (one.IsForgotten, !one.Sites.EndsWith('*'), one.Sites.Length));
+        return best is { IsForgotten: false } && (best.Tables.Contains(AccessRule.AllTables) || Grants(site, AccessRights.Promote))
+            ? null
+            : best;
+    }
+
+    /// <summary>The placement that limits a call. A site's certificate is limited at every port, whichever token comes with it.</summary>
+    public Placement? LimitOf(Call call)
+    {
+        if (Placements.IsEmpty)
+            return null;
+        if (call.IsFromSite)
+            return call.Site is { } site ? LimitOf(site) : null;
+        return call.Identity is { IsServer: true } node && LimitOf(node) is { } limit
+            && (limit.IsForgotten || Grants(node, AccessRights.Follow)) ? limit : null;
+    }
+
+    public bool MayHave(Caller site, string table) => LimitOf(site)?.Covers(table) ?? true;
+
+    public bool IsForgotten(string site) => Placements.GetValueOrDefault(site) is { IsForgotten: true };
+
+    /// <summary>Why a site's placement forbids something, whatever the rules say; null: it does not.</summary>
+    public static ServerError? Objection(Placement? limit, RequiredAccess access)
+    {
+        bool isOfNoTable = access is { Right: AccessRights.Follow or AccessRights.Forward, Table: AccessRule.AllTables };
+        if (limit is null || (isOfNoTable ? !limit.IsForgotten : limit.Covers(access.Table)))
+            return null;
+        string what = limit.IsForgotten ? "connect" : access.Right == AccessRights.Promote ? "lead" : access.ToString();
+        return new ServerError(
+            ErrorKind.PermissionDenied, $"the site may not {what}: {limit}; an administrator can change that with `regatta site set`");
+    }
+
+    /// <summary>Whether a rule gives a site this right.</summary>
+    public bool Grants(Caller site, AccessRights right) => Rules.Any(rule => rule.Rights.HasFlag(right) && rule.Concerns(site));
+
+    private Placement? PlacementOf(string name)
+    {
+        Placement? found = Placements.GetValueOrDefault(name);
+        for (int length = name.Length; found is null && length >= 0; length--)
+            found = Placements.GetValueOrDefault(name[..length] + '*');
+        return found;
+    }
+}

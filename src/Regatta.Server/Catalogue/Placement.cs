@@ -1,0 +1,38 @@
+using System.Collections.Immutable;
+
+namespace Regatta.Server.Catalogue;
+
+/// <summary>Limits some sites to some tables. A pattern is a name, or a prefix followed by *. Immutable.</summary>
+/// <param name="Sites">A pattern for the names of sites.</param>
+/// <param name="Tables">Patterns for tables. A staged table includes its draft and rings. Empty: the site was forgotten.</param>
+internal sealed record Placement(string Sites, ImmutableArray<string> Tables)
+{
+    private const int MostPatterns = 100;
+
+    public bool IsForgotten => Tables.IsEmpty;
+
+    public static bool Matches(string pattern, string name) =>
+        pattern.EndsWith('*') ? name.AsSpan().StartsWith(pattern.AsSpan(0, pattern.Length - 1)) : pattern == name;
+
+    public bool Covers(string table) => Tables.Any(pattern => Matches(pattern, StagedName.TableOf(table)));
+
+    /// <summary>Why an operator cannot set this; null: it is valid.</summary>
+    public string? Problem()
+    {
+        if (Sites.Length is 0 or > TableName.MaxLength || Sites[..^1].Contains('*', StringComparison.Ordinal)
+            || Sites.Any(static one => char.IsControl(one) || one is ',' or ':'))
+            return "sites must be one site's name, a prefix followed by *, or *";
+        if (Tables.Length is 0 or > MostPatterns)
+            return $"tables must be 1 to {MostPatterns} names or prefixes";
+        return Tables.Where(static pattern => pattern != "*")
+            .Select(static pattern => TableName.Problem(pattern.EndsWith('*') ? pattern[..^1] : pattern))
+            .FirstOrDefault(static problem => problem is not null);
+    }
+
+    public bool Equals(Placement? other) => other is not null && Sites == other.Sites && Tables.SequenceEqual(other.Tables);
+
+    public override int GetHashCode() => Sites.GetHashCode(StringComparison.Ordinal);
+
+    /// <summary>For error messages and the audit log.</summary>
+    public override string ToString() => IsForgotten ? $"site '{Sites}' was forgotten" : $"'{Sites}' has only {string.Join(',', Tables)}";
+}
