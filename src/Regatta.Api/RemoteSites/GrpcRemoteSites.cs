@@ -24,10 +24,12 @@ namespace Regatta.Api.RemoteSites;
 /// The gRPC client for replication between sites: pulls changes and snapshots from the leader site, reports to it, and gossips with other
 /// sites. Thread-safe.
 /// </summary>
-/// <param name="endpoints">The gRPC channels to the nodes of the leader site.</param>
+/// <param name="endpoints">The gRPC channels to the nodes of the upstream.</param>
+/// <param name="leaderSite">Those to the nodes of the leader site.</param>
 /// <param name="certificates">The TLS certificates for connections to https:// addresses.</param>
 internal sealed partial class GrpcRemoteSites(
-    ChannelSet endpoints, CertificateStore certificates, ServerOptions options, TimeProvider time) : IRemoteSites, IDisposable
+    ChannelSet endpoints, ChannelSet leaderSite, CertificateStore certificates, ServerOptions options, TimeProvider time)
+    : IRemoteSites, IDisposable
 {
     private const int GossipBytes = 1 << 20;
     private static readonly TimeSpan AnswerTimeout = TimeSpan.FromSeconds(5);
@@ -40,9 +42,15 @@ internal sealed partial class GrpcRemoteSites(
 
     private CallInvoker Current => endpoints.Current.Invoker;
 
-    public ImmutableArray<Uri> LeaderAddresses => endpoints.Addresses;
+    public ImmutableArray<Uri> LeaderAddresses => leaderSite.Addresses;
 
-    public void Redirect(ImmutableArray<Uri> addresses) => endpoints.Redirect(addresses, (int)options.RaftNodeId);
+    public ImmutableArray<Uri> UpstreamAddresses => endpoints.Addresses;
+
+    public void Redirect(ImmutableArray<Uri> addresses)
+    {
+        endpoints.Redirect(addresses, (int)options.RaftNodeId);
+        leaderSite.Redirect(addresses, (int)options.RaftNodeId);
+    }
 
     public void UseNextNode() => endpoints.Leave(endpoints.Current);
 
@@ -76,7 +84,7 @@ internal sealed partial class GrpcRemoteSites(
         try
         {
             await CallAsync(
-                endpoints, node => new Metadata.MetadataClient(node).BreakAsync(request, call),
+                leaderSite, node => new Metadata.MetadataClient(node).BreakAsync(request, call),
                 static e => e.StatusCode is StatusCode.Unavailable or StatusCode.DeadlineExceeded, cancellationToken);
             return true;
         }
@@ -103,12 +111,12 @@ internal sealed partial class GrpcRemoteSites(
         cancellationToken);
 
     public Task AppointAsync(AppointRequest request, CallDeadline deadline) => CallAsync(
-        endpoints,
+        leaderSite,
         node => new Metadata.MetadataClient(node).AppointAsync(request, deadline: deadline.Until, cancellationToken: deadline.Token),
         static e => e.StatusCode == StatusCode.Unavailable, deadline.Token);
 
     public Task<RevokeResponse> RevokeAsync(RevokeRequest request, CancellationToken cancellationToken) => CallAsync(
-        endpoints, node => new Metadata.MetadataClient(node).RevokeAsync(request, cancellationToken: cancellationToken),
+        leaderSite, node => new Metadata.MetadataClient(node).RevokeAsync(request, cancellationToken: cancellationToken),
         static e => e.StatusCode != StatusCode.Unimplemented, cancellationToken);
 
     public Task<Meeting> GossipAsync(Uri node, Meeting own, CancellationToken cancellationToken)
@@ -173,7 +181,7 @@ internal sealed partial class GrpcRemoteSites(
             {
                 ChannelSet channel = LeaderSiteEndpoints.Open(
                     [node], (int)options.ReplicationMaxReceiveBytes, first: 0, isPatient: false, certificates, options, time);
-                _sources[node] = source = new GrpcRemoteSites(channel, certificates, options, time) { IsForPromotion = true };
+                _sources[node] = source = new GrpcRemoteSites(channel, channel, certificates, options, time) { IsForPromotion = true };
             }
 
             return source;

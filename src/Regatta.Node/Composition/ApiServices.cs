@@ -24,10 +24,13 @@ internal static class ApiServices
         .AddSingleton(parts => parts.Create<ClusterService>(() => OptionCatalog.Effective(options)
             .Select(static option => new OptionValue(option.Key, OptionCatalog.Find(option.Key)!.Type, option.Value))))
         .AddAll(typeof(EtcdServices), typeof(EtcdForwardedService), typeof(LogService), typeof(SnapshotService), typeof(MetadataService))
-        .AddSingleton(parts =>
-            GroupHosting.LeaderSiteChannels(options, parts.Get<NodeCertificates>(), followsGoRegatta, parts.Get<TimeProvider>()))
-        .AddSingleton<IRemoteSites>(static parts => parts.Create<GrpcRemoteSites>(parts.Get<NodeCertificates>().LeaderSite))
-        .AddSingleton<LeaderSiteCalls>()
+        .AddSingleton(parts => new SiteChannels(
+            GroupHosting.LeaderSiteChannels(options, parts.Get<NodeCertificates>(), followsGoRegatta, parts.Get<TimeProvider>()),
+            GroupHosting.LeaderSiteChannels(options, parts.Get<NodeCertificates>(), followsGoRegatta, parts.Get<TimeProvider>())))
+        .AddSingleton<IRemoteSites>(parts => new GrpcRemoteSites(
+            parts.Get<SiteChannels>().Upstream, parts.Get<SiteChannels>().LeaderSite, parts.Get<NodeCertificates>().LeaderSite, options,
+            parts.Get<TimeProvider>()))
+        .AddSingleton(static parts => new LeaderSiteCalls(parts.Get<SiteChannels>().LeaderSite))
         .AddSingleton<IForwarder, GrpcForwarder>()
         .AddSingleton<GrpcPorts>()
         .AddHostedService(static parts => parts.Get<GrpcPorts>());

@@ -37,7 +37,7 @@ internal static class GroupHosting
         if (options.Role == NodeRole.Leader)
             return Guid.NewGuid();
         using ChannelSet endpoints = LeaderSiteChannels(options, certificates, isGo: false, time);
-        using GrpcRemoteSites sites = new(endpoints, certificates.LeaderSite, options, time);
+        using GrpcRemoteSites sites = new(endpoints, endpoints, certificates.LeaderSite, options, time);
         return await new LeaderSiteHistory(sites, progress, time, loggers.CreateLogger<LeaderSiteHistory>()).AskAsync(cancellationToken);
     }
 

@@ -116,7 +116,7 @@ internal sealed class SiteFollower
         if (Targets().FirstOrDefault(target => target.Name == table) is not { } target)
             return false;
         using TimeLimit limit = new(ReachTimeout, _time, cancellationToken);
-        for (int tries = 0; tries < _sites.LeaderAddresses.Length; tries++)
+        for (int tries = 0; tries < _sites.UpstreamAddresses.Length; tries++)
         {
             try
             {

@@ -15,6 +15,9 @@ internal interface IRemoteSites : ILeaderSite
     /// <summary>Replication URLs of the leader site's nodes; empty: not known.</summary>
     ImmutableArray<Uri> LeaderAddresses { get; }
 
+    /// <summary>Those of the upstream, which sends changes, watermarks and snapshots, and takes reports; empty: not known.</summary>
+    ImmutableArray<Uri> UpstreamAddresses { get; }
+
     /// <summary>The node in use of a leader site that runs Go Regatta. After a failure this is its next node.</summary>
     IGoNode GoNode { get; }
 
