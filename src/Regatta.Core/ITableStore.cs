@@ -66,6 +66,12 @@ public interface ITableReader
     /// <summary>Grows whenever there is another lease, or one less; 0: there has been none since the store was opened.</summary>
     long LeaseChanges => 0;
 
+    /// <summary>The counter of the last <see cref="StartCounting"/>; null if there was none since the store was opened.</summary>
+    SizeCounter? Size => null;
+
+    /// <summary>Opens a view, and adds the growth of every write after it to the counter. Replaces an earlier counter.</summary>
+    ITableView StartCounting(SizeCounter counter) => throw new NotSupportedException("This store does not count its size.");
+
     /// <summary>
     /// The chain hash at a visible revision: from the state if it is the newest one, otherwise from the changelog. A revision that a
     /// history break has skipped gets the hash of the break, so it differs from that of any table that has the revision.
@@ -108,6 +114,9 @@ public readonly record struct ChainRead(bool Found, ChainHash Chain, long Oldest
 /// <summary>A write batch: ordered writes that the table's store applies atomically. Not thread-safe.</summary>
 public interface ITableBatch : IDisposable
 {
+    /// <summary>The writer adds how much the batch changes the table's size. Null: the size is not counted.</summary>
+    SizeCounter? Growth => null;
+
     void Put(ReadOnlySpan<byte> key, in RecordHeader header, ReadOnlySpan<byte> value);
 
     void Delete(ReadOnlySpan<byte> key);

@@ -316,6 +316,7 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
 
     private KeyRecord? Put(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, bool wantPrevious, long lease = 0)
     {
+        Batch.Growth?.Add(SizeCounter.Of(key.Span, value.Span) - SizeOf(key.Span));
         KeyRecord? previous = wantPrevious ? Find(key) : null;
         RecordHeader header = view.Put(key, value, lease, out RecordHeader replaced);
         Batch.Put(key.Span, header, value.Span);
@@ -346,6 +347,7 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
 
     private DeletedRecords DeleteKey(ReadOnlyMemory<byte> key, bool wantPrevious)
     {
+        Batch.Growth?.Add(-SizeOf(key.Span));
         KeyRecord? previous = wantPrevious ? Find(key) : null;
         if (!view.Delete(key, out RecordHeader replaced))
             return new DeletedRecords(0, []);
@@ -384,6 +386,7 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
                 _changes.Removed(cursor.Key, cursor.Header.ModRevision, Batch, Revision);
                 if (cursor.Header.ModRevision < _savesBefore)
                     _changes.Save(cursor.Key, cursor.Header, cursor.Value, Batch, Revision);
+                Batch.Growth?.Add(-SizeCounter.Of(cursor.Key, cursor.Value));
                 previous?.Add(RecordCopy.Of(cursor.Key, cursor.Header, cursor.Value));
             }
         }
@@ -411,6 +414,9 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
         if (replaced != 0 && replaced < _savesBefore && view.TryGetReplaced(key, out RecordHeader header, out ReadOnlyMemory<byte> value))
             _changes.Save(key, header, value.Span, Batch, Revision);
     }
+
+    private long SizeOf(ReadOnlySpan<byte> key) =>
+        view.TryGet(key, out _, out ReadOnlyMemory<byte> value) ? SizeCounter.Of(key, value.Span) : 0;
 
     private KeyRecord? Find(ReadOnlyMemory<byte> key) => view.TryGet(key.Span, out RecordHeader header, out ReadOnlyMemory<byte> value)
         ? new KeyRecord(key.ToArray(), header, value)

@@ -19,6 +19,8 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
     private byte[] _scratch = new byte[4096];
     private bool _inUse;
 
+    public SizeCounter? Growth { get; internal set; }
+
     /// <summary>The native batch.</summary>
     internal nint Handle { get; } = rocksdb_writebatch_create();
 

@@ -29,6 +29,7 @@ public sealed class TableStore : ITableStore, IDisposable
     private readonly Lock _writing = new();
     private TableBatch? _shelf;
     private volatile PublishedState _applied;
+    private volatile SizeCounter? _size;
 
     // The revision that readers see. _pending is set before a write starts, _published after it is done. Both only increase: published <=
     // pending.
@@ -75,6 +76,8 @@ public sealed class TableStore : ITableStore, IDisposable
     public Staging Staging => _applied.State.Staging;
 
     public long LeaseChanges => Volatile.Read(ref _leaseChanges);
+
+    public SizeCounter? Size => _size;
 
     public IReadOnlyList<RevisionTime> Times => _changelog.Times;
 
@@ -220,6 +223,7 @@ public sealed class TableStore : ITableStore, IDisposable
         _database.AddReference();
         TableBatch batch = Interlocked.Exchange(ref _shelf, null) ?? new TableBatch(_database, GiveBack);
         batch.Begin();
+        batch.Growth = _size is { IsStopped: false } ? new SizeCounter() : null;
         return batch;
     }
 
@@ -238,6 +242,8 @@ public sealed class TableStore : ITableStore, IDisposable
             _durability.Write(own);
             _changelog.Written(own, next.Revision, mark);
             if (own.HasLeaseChanges) Interlocked.Increment(ref _leaseChanges);
+            if (own.Growth is { } growth) _size?.Add(growth.Bytes);
+            else _size?.Invalidate();
             Interlocked.Add(ref _deletions, own.Deletions);
             _applied = new PublishedState(next);
             Volatile.Write(ref _published, next.Revision);
@@ -289,6 +295,15 @@ public sealed class TableStore : ITableStore, IDisposable
         {
             view.Dispose();
             throw;
+        }
+    }
+
+    public ITableView StartCounting(SizeCounter counter)
+    {
+        lock (_writing)
+        {
+            _size = counter;
+            return OpenView();
         }
     }
 

@@ -40,6 +40,10 @@ internal sealed class ReplaceableStore(TableStore first, Func<bool> isDiskLow) :
 
     public long LeaseChanges => _current.LeaseChanges;
 
+    public SizeCounter? Size => _current.Size;
+
+    public ITableView StartCounting(SizeCounter counter) => Use(store => store.StartCounting(counter));
+
     public ITableBatch NewBatch() => _current.NewBatch();
 
     public void Write(ITableBatch batch, in AppliedState next) => _current.Write(batch, next);

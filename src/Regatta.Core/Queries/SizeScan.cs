@@ -1,0 +1,21 @@
+namespace Regatta.Core.Queries;
+
+/// <summary>Adds the records of a view to a <see cref="SizeCounter"/>, in time slices.</summary>
+public static class SizeScan
+{
+    /// <param name="units">About the nanoseconds to read for.</param>
+    /// <returns>True: the cursor is at its end, or the counter has become invalid.</returns>
+    public static bool Advance(ITableCursor cursor, SizeCounter counter, long units)
+    {
+        ArgumentNullException.ThrowIfNull(cursor);
+        ArgumentNullException.ThrowIfNull(counter);
+        for (ScanWork work = new(units); !work.IsUsedUp; work.Examine(cursor.Key.Length, cursor.Value.Length))
+        {
+            if (counter.IsInvalid || !cursor.MoveNext())
+                return true;
+            counter.Add(SizeCounter.Of(cursor.Key, cursor.Value));
+        }
+
+        return false;
+    }
+}
