@@ -92,6 +92,10 @@ public sealed record BackedUpCatalogue(ulong Revision, ImmutableArray<string> Ru
     /// <summary>Number of the catalogue's site epoch; 0 also if it was not recorded.</summary>
     public ulong Epoch { get; init; }
 
+    /// <summary>A <see cref="QuotaList"/> as JSON; null: the site had no quotas.</summary>
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
+    public string? Quotas { get; init; }
+
     public AccessCopy Access() => new() { Rules = { Rules }, Tokens = { Tokens.ToDictionary() } };
 }
 

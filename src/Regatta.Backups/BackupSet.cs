@@ -304,7 +304,11 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
             return BackupManifest.Of(created, source.Node, [.. copied], catalogue: null);
         // After the tables: the rules must not be older than the data that they protect.
         AccessCopy access = (await RetriedAsync(() => source.CopyCatalogueAsync(token), token)).Access ?? new AccessCopy();
-        BackedUpCatalogue catalogue = new(listed.Revision, [.. access.Rules], access.Tokens.ToDictionary()) { Epoch = listed.Epoch };
+        BackedUpCatalogue catalogue = new(listed.Revision, [.. access.Rules], access.Tokens.ToDictionary())
+        {
+            Epoch = listed.Epoch,
+            Quotas = listed.Quotas?.ToString(),
+        };
         return BackupManifest.Of(created, source.Node, [.. copied], catalogue);
     }
 

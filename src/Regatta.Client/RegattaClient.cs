@@ -19,6 +19,7 @@ public sealed class RegattaClient : IDisposable
         Cluster = new ClusterCalls(_runner);
         Site = new SiteCalls(_runner);
         Access = new AccessCalls(_runner);
+        Quotas = new QuotaCalls(_runner);
         Backups = new BackupCalls(_runner);
         History = new HistoryCalls(_runner);
         Imports = new ImportCalls(_runner);
@@ -35,6 +36,8 @@ public sealed class RegattaClient : IDisposable
     public SiteCalls Site { get; }
 
     public AccessCalls Access { get; }
+
+    public QuotaCalls Quotas { get; }
 
     public BackupCalls Backups { get; }
 

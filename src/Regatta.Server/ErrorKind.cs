@@ -64,4 +64,7 @@ internal enum ErrorKind
 
     /// <summary>The key is not in the state that a conditional request expects.</summary>
     ConditionFailed = 121,
+
+    /// <summary>The write does not fit into the table's size quota.</summary>
+    TableFull = 122,
 }

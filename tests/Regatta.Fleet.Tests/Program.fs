@@ -13,7 +13,7 @@ let private joining: Test list = []
 
 let private reports: Test list = []
 
-let private quotas: Test list = []
+let private quotas: Test list = [ Regatta.Fleet.Tests.QuotaRuleTests.tests; Regatta.Fleet.Tests.QuotaTests.tests ]
 
 [<EntryPoint>]
 let main argv = TestEntry.run (testList "fleet" (stream @ relays @ placement @ joining @ reports @ quotas)) argv

@@ -51,7 +51,10 @@ let private withEverything (scratch: Scratch) (ports: Ports) =
 let private stageTable (scratch: Scratch) (port: int) =
     File.WriteAllText(scratch.Sub "plan.yaml", "rings: [{ name: canary, sites: [eu] }, { name: world }]")
 
-    for command in [ [ "table"; "create"; "flags" ]; [ "release"; "init"; "flags"; "--plan"; scratch.Sub "plan.yaml" ] ] do
+    for command in
+        [ [ "table"; "create"; "flags" ]
+          [ "table"; "set"; "flags"; "--max-bytes"; "1GiB" ]
+          [ "release"; "init"; "flags"; "--plan"; scratch.Sub "plan.yaml" ] ] do
         Machine.must "dotnet" (Build.regatta :: command @ [ "--endpoints"; $"127.0.0.1:{port}" ]) |> ignore
 
 /// One row per metric of the nodes, with its labels.

@@ -99,6 +99,9 @@ let private least =
           "Import.Load", "admin"
           "Import.Apply", "admin"
           "Import.Finish", "admin"
+          "Quotas.SetSize", "admin"
+          "Quotas.SetRate", "admin"
+          "Quotas.List", ""
           "Releases.Init", "admin"
           "Releases.Remove", "admin"
           "Releases.Start", "release"
@@ -176,6 +179,7 @@ let private served =
       Regatta.Protocol.Maintenance.Maintenance.Descriptor
       History.Descriptor
       Import.Descriptor
+      Quotas.Descriptor
       Releases.Descriptor
       Leases.Descriptor
       Grpc.Health.V1.Health.Descriptor

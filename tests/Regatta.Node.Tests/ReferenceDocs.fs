@@ -44,7 +44,7 @@ module ReferenceDocs =
           "UNAUTHENTICATED, PERMISSION_DENIED", "A token is missing or wrong.", "no", "Send the token configured on the node."
           "UNIMPLEMENTED", "This node or its role does not support the call.", "no", "Use a node at the leader site."
           "RESOURCE_EXHAUSTED",
-          "The node reached a limit on size, memory, disk space or open calls. The message says which.",
+          "The call exceeds a quota, or a limit on size, memory, disk space or open calls. The message says which.",
           "no",
           "Send less, or try again later."
           "UNAVAILABLE", "This node cannot serve the call now.", "no, if the trailer says so", "Try another node."

@@ -104,6 +104,7 @@ let tests =
                             "regatta.v1ext.History"
                             "regatta.v1ext.Import"
                             "regatta.v1ext.Leases"
+                            "regatta.v1ext.Quotas"
                             "regatta.v1ext.Releases"
                             "regatta.v1ext.Site" ]
 

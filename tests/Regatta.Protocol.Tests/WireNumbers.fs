@@ -227,7 +227,16 @@ let private messages =
         "9 epoch uint64" ]
       "regatta.v1ext.CopyCatalogueRequest", []
       "regatta.v1ext.CatalogueCopy",
-      [ "1 revision uint64"; "2 tables repeated string"; "3 access regatta.v1ext.AccessCopy"; "4 epoch uint64" ]
+      [ "1 revision uint64"
+        "2 tables repeated string"
+        "3 access regatta.v1ext.AccessCopy"
+        "4 epoch uint64"
+        "160 quotas regatta.v1ext.QuotaList" ]
+      "regatta.v1ext.SizeQuota", [ "1 table string"; "2 max_bytes int64"; "3 used_bytes optional int64" ]
+      "regatta.v1ext.WriteRate", [ "1 who string"; "2 writes_per_second int64"; "3 bytes_per_second int64" ]
+      "regatta.v1ext.QuotaChanged", [ "1 revision uint64" ]
+      "regatta.v1ext.ListQuotasRequest", []
+      "regatta.v1ext.QuotaList", [ "1 sizes repeated regatta.v1ext.SizeQuota"; "2 rates repeated regatta.v1ext.WriteRate" ]
       "regatta.v1ext.AccessCopy", [ "1 rules repeated string"; "2 tokens map<string, string>" ]
       "regatta.v1ext.RestoreAccessRequest", [ "1 access regatta.v1ext.AccessCopy"; "2 dry_run bool" ]
       "regatta.v1ext.RestoreAccessResponse", [ "1 installed bool" ]
@@ -764,7 +773,8 @@ let private enums =
         "100 UNCHECKED"
         "101 NO_REPORT"
         "102 NOT_PERMITTED"
-        "14 RELEASE_STUCK" ]
+        "14 RELEASE_STUCK"
+        "15 QUOTA" ]
       "mvcc.v1.Compare.CompareResult", [ "0 EQUAL"; "1 GREATER"; "2 LESS"; "3 NOT_EQUAL" ]
       "mvcc.v1.Compare.CompareTarget", [ "0 VALUE"; "100 VERSION"; "101 CREATE"; "102 MOD" ]
       "mvcc.v1.Command.CommandType",
@@ -841,6 +851,10 @@ let private services =
       [ "Compare(regatta.v1ext.PastState) -> stream regatta.v1ext.CompareResponse"
         "Revert(regatta.v1ext.PastState) -> regatta.v1ext.RevertResponse"
         "Key(regatta.v1ext.KeyHistoryRequest) -> stream regatta.v1ext.KeyHistoryResponse" ]
+      "regatta.v1ext.Quotas",
+      [ "SetSize(regatta.v1ext.SizeQuota) -> regatta.v1ext.QuotaChanged"
+        "SetRate(regatta.v1ext.WriteRate) -> regatta.v1ext.QuotaChanged"
+        "List(regatta.v1ext.ListQuotasRequest) -> regatta.v1ext.QuotaList" ]
       "regatta.v1ext.Import",
       [ "Status(regatta.v1ext.ImportStatusRequest) -> regatta.v1ext.ImportStatus"
         "Load(stream regatta.v1ext.ImportLoadRequest) -> stream regatta.v1ext.ImportStatus"

@@ -17,6 +17,7 @@ internal static class EtcdErrors
         [ErrorKind.TooLarge] = new(StatusCode.InvalidArgument, "etcdserver: request is too large"),
         [ErrorKind.TooManyOperations] = new(StatusCode.InvalidArgument, "etcdserver: too many operations in txn request"),
         [ErrorKind.DiskFull] = new(StatusCode.ResourceExhausted, "etcdserver: mvcc: database space exceeded"),
+        [ErrorKind.TableFull] = new(StatusCode.ResourceExhausted, "etcdserver: mvcc: database space exceeded"),
         [ErrorKind.Overloaded] = new(StatusCode.ResourceExhausted, "etcdserver: too many requests"),
         // Not UNAVAILABLE, which means here that nothing was written. Clients of etcd look at the text.
         [ErrorKind.ProposalLost] = new(StatusCode.Unknown, "etcdserver: request timed out, possibly due to previous leader failure"),

@@ -18,7 +18,7 @@ namespace Regatta.Api.V1;
 internal sealed class V1Services(
     KvService kv, ClusterService cluster, SiteService site, AccessService access, BackupService backup, LeaseService leases,
     HistoryService history, ImportService import, MaintenanceService maintenance, TablesService tables, HealthService health,
-    ReleaseService releases, ServerOptions options)
+    ReleaseService releases, QuotaService quotas, ServerOptions options)
 {
     /// <summary>Adds them to a port. Reflection lists exactly these.</summary>
     public void AddTo(IServicePort port)
@@ -26,12 +26,13 @@ internal sealed class V1Services(
         List<ServiceDescriptor> descriptors =
         [
             KV.Descriptor, Cluster.Descriptor, Site.Descriptor, Access.Descriptor, Backup.Descriptor, Leases.Descriptor, History.Descriptor,
-            Import.Descriptor, Releases.Descriptor, Maintenance.Descriptor, Health.Descriptor,
+            Import.Descriptor, Releases.Descriptor, Quotas.Descriptor, Maintenance.Descriptor, Health.Descriptor,
         ];
         port.Add<KvService>(binder => KV.BindService(binder, kv));
         port.Add<ClusterService>(binder => Cluster.BindService(binder, cluster));
         port.Add<SiteService>(binder => Site.BindService(binder, site));
         port.Add<AccessService>(binder => Access.BindService(binder, access));
+        port.Add<QuotaService>(binder => Quotas.BindService(binder, quotas));
         port.Add<BackupService>(binder => Backup.BindService(binder, backup));
         port.Add<LeaseService>(binder => Leases.BindService(binder, leases));
         port.Add<HistoryService>(binder => History.BindService(binder, history));

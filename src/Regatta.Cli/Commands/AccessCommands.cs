@@ -30,6 +30,7 @@ internal static class AccessCommands
         Change("revoke", "Remove a rule and cancel any watches that depend on it.", needsRights: false, common),
         List(common),
         Token(common),
+        QuotaCommands.Rate(common),
     });
 
     private static Command Change(string name, string description, bool needsRights, CommonOptions common)

@@ -71,6 +71,8 @@ internal static class BackupRestoreCommand
             if (hasInstalled)
                 run.Warn($"the access rules and tokens of backup {rules!.Id} are installed", "run `regatta access list` to see them");
             await RestoreAsync(run, backups, backup, steps, run.Get(bump), hasInstalled, token);
+            if (names.Length == 0 && run.Get(name) is null)
+                await RestoredQuotas.InstallAsync(run, backup, token);
         });
     }
 

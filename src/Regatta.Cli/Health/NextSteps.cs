@@ -22,6 +22,7 @@ internal sealed class NextSteps(ConnectionHints connection)
             Kind.NodeUnreachable => ("Start, reconnect or replace the node", "node list"),
             Kind.NotReady or Kind.Lagging or Kind.LeaderSiteUnreachable => ("See the affected tables", "table status"),
             Kind.DiskLow => ("Add space, or find large tables and delete keys", "table status"),
+            Kind.Quota => ("Delete keys, or raise the quota", "table quotas"),
             Kind.Diverged => ("To take the leader site's data", $"table adopt {ConnectionHints.Quoted(finding.Table)} --dry-run"),
             Kind.Access => ("Review the rules", "access list"),
             Kind.Certificate => ("Replace the file; no restart is needed", "certs create --help"),

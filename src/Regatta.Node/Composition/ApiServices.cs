@@ -20,6 +20,7 @@ internal static class ApiServices
         .AddAll(typeof(CallGuard), typeof(OpenStreams), typeof(HealthService), typeof(StalenessTrailers), typeof(KvHandlers))
         .AddAll(typeof(V1Services), typeof(KvService), typeof(LeaseService), typeof(TablesService), typeof(SiteService))
         .AddAll(typeof(AccessService), typeof(BackupService), typeof(HistoryService), typeof(ImportService), typeof(MaintenanceService))
+        .AddSingleton<QuotaService>()
         .AddSingleton<ReleaseService>()
         .AddSingleton(parts => parts.Create<ClusterService>(() => OptionCatalog.Effective(options)
             .Select(static option => new OptionValue(option.Key, OptionCatalog.Find(option.Key)!.Type, option.Value))))

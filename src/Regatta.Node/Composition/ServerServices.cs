@@ -17,6 +17,7 @@ using Regatta.Server.Leases;
 using Regatta.Server.Members;
 using Regatta.Server.Monitoring;
 using Regatta.Server.Peers;
+using Regatta.Server.Quotas;
 using Regatta.Server.Reads;
 using Regatta.Server.Recovery;
 using Regatta.Server.Releases;
@@ -112,11 +113,13 @@ internal static class ServerServices
         .AddAll(typeof(Router), typeof(Sessions), typeof(CatchUp), typeof(FollowerHistoryCheck), typeof(HotKeys), typeof(Traffic))
         .AddAll(typeof(WritePipeline), typeof(LocalWrites), typeof(ForwardedWrites), typeof(GoWrites), typeof(WriteOrigins))
         .AddAll(typeof(ReadOnlyCheck), typeof(TableImports), typeof(ImportLoads))
+        .AddAll(typeof(QuotaCheck), typeof(QuotaCache), typeof(QuotaAdmin), typeof(TableSizes), typeof(WriteRates))
         .AddAll(typeof(ReadPipeline), typeof(LocalReads), typeof(SortedReads), typeof(TxnCost), typeof(WatchHub))
         .AddAll(typeof(Listings), typeof(BlockingReads), typeof(ConditionalWrites), typeof(RingAlias), typeof(RingReads))
         .AddAll(typeof(LeaseOperations), typeof(Lessor), typeof(WaitQueue), typeof(TableHistory), typeof(PastComparison))
         .AddSingleton(static _ => ReadScheduler.ForThisMachine())
         .AddLoop<RingAlias>(static alias => alias.RunAsync)
+        .AddLoop<TableSizes>(static sizes => sizes.RunAsync)
         .AddLoop<Lessor>(static lessor => lessor.RunAsync);
 
     private static IServiceCollection AddReleases(this IServiceCollection services) => services

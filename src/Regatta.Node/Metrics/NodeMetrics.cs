@@ -34,7 +34,7 @@ internal sealed class NodeMetrics
     /// <param name="backups">Null: the node makes none.</param>
     public NodeMetrics(IMeterFactory meters, ServedTables served, SiteLeadership leadership, Readiness readiness, StalenessGauge staleness,
         LocalReads reads, ClientConnections clients, NodeCertificates certificates, NodeOptions options, TimeProvider time,
-        AccessControl access, ReleaseHealth releases, BackupSchedule? backups = null)
+        AccessControl access, ReleaseHealth releases, QuotaMetrics quotas, BackupSchedule? backups = null)
     {
         _served = served;
         _statuses = new Reading<(ServedTable Table, GroupStatus Status)[]>(() => [.. Statuses()], time);
@@ -50,6 +50,7 @@ internal sealed class NodeMetrics
         Gauge("regatta_table_storage_disk_usage_bytes",
             "Size of the table's files and write buffers in bytes.", status => status.StoreBytes);
         Gauge("regatta_table_log_bytes", "Size of the table's Raft log in bytes.", status => status.LogBytes);
+        quotas.AddTo(meter);
         meter.CreateObservableGauge(
             "regatta_table_withheld",
             () => _statuses.Latest.Select(static one => Measure(one.Table, one.Table.Group.Withheld is null ? 0 : 1)),

@@ -3,7 +3,7 @@ using System.Globalization;
 namespace Regatta.Node.Options;
 
 /// <summary>Parses sizes such as 4096, 64KiB, 4MiB and 1GiB. Units are powers of 1,024 and case-insensitive.</summary>
-internal static class ByteSize
+public static class ByteSize
 {
     private static readonly (string Suffix, int Shift)[] Units = [("KIB", 10), ("MIB", 20), ("GIB", 30), ("TIB", 40), ("B", 0)];
 

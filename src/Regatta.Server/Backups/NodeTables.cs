@@ -5,6 +5,7 @@ using Regatta.Protocol.V1Ext;
 using Regatta.Server.Access;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
+using Regatta.Server.Quotas;
 using Regatta.Server.Staleness;
 using Regatta.Tables;
 using Regatta.Tables.Hosting;
@@ -47,6 +48,7 @@ internal sealed class NodeTables(
         // Rings are rebuilt from their staged table.
         Tables = { state.Tables.Select(static table => table.Name).Where(static name => !StagedName.IsRing(name)) },
         Access = AccessRecords.Copy(AccessRecords.Read(view)),
+        Quotas = QuotaRecords.Read(view) is { IsEmpty: false } quotas ? quotas.ToMessage() : null,
     };
 
     /// <summary>Copies a table, and records its staleness. Call it after a read barrier.</summary>

@@ -7,6 +7,7 @@ using Regatta.Server.FollowerSite;
 using Regatta.Server.Members;
 using Regatta.Server.Monitoring;
 using Regatta.Server.Options;
+using Regatta.Server.Quotas;
 using Regatta.Server.Releases.Feedback;
 using Regatta.Server.Sites;
 using static Regatta.Protocol.V1Ext.HealthFinding.Types;
@@ -24,7 +25,7 @@ internal sealed record CheckedSite(
 /// <summary>Checks the health of this site by asking all its nodes. Waits at most a second, and needs no majority. Thread-safe.</summary>
 internal sealed class SiteCheck(
     NodeCheck self, NodeChanges members, SiteFollowing following, SiteLeadership leadership, TableCatalogue catalogue, ServedTables served,
-    Readiness readiness, SiteRpc rpc, ServerOptions options, Func<IEnumerable<HealthFinding>> stuckReleases)
+    Readiness readiness, SiteRpc rpc, TableSizes sizes, ServerOptions options, Func<IEnumerable<HealthFinding>> stuckReleases)
 {
     private static readonly TimeSpan PeerTimeout = TimeSpan.FromSeconds(1);
 
@@ -40,6 +41,7 @@ internal sealed class SiteCheck(
         SiteReport report = Summarize(answers);
         List<HealthFinding> found = [.. OfSite(nodes, answers), .. OfNodes(answers), .. Findings.Of(Kind.DiskLow, readiness.LowDisks())];
         found.AddRange(stuckReleases());
+        found.AddRange(QuotaFindings.Of(sizes));
         // The report has other fields for unreachable nodes and for replication.
         report.Problems.AddRange(Findings.Ranked(found)
             .Where(static one => one.Kind is < Kind.Unchecked and not Kind.NodeUnreachable).Select(static one => one.Message));

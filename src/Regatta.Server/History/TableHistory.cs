@@ -6,6 +6,7 @@ using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Members;
+using Regatta.Server.Quotas;
 using Regatta.Server.Reads;
 using Regatta.Server.Sites;
 using Regatta.Server.Writes;
@@ -29,7 +30,7 @@ internal abstract record EarlierState
 /// <summary>Compares a table with an earlier state, reverts it to one, and lists the changes of a key. Thread-safe.</summary>
 internal sealed class TableHistory(
     Authorizer access, ServedTables tables, ISiteCalls site, SiteLeadership leadership, PastComparison comparison, ReadScheduler scheduler,
-    WriteOrigins origins, ReadOnlyCheck readOnly, RingAlias alias, CallDeadlines deadlines, TimeProvider time)
+    WriteOrigins origins, ReadOnlyCheck readOnly, QuotaCheck quotas, RingAlias alias, CallDeadlines deadlines, TimeProvider time)
 {
     private const int PageBytes = 1 << 20;
 
@@ -90,7 +91,9 @@ internal sealed class TableHistory(
         KeyDifference[] left = [.. found.Keys];
         while (left.Length > 0)
         {
-            ProposalOutcome outcome = await table.Group.ProposeAsync(origins.Sign(Command(left), call), deadline.Token);
+            TableCommand revert = origins.Sign(Command(left), call);
+            using IDisposable? room = await quotas.AdmitAsync(call, table, revert, deadline);
+            ProposalOutcome outcome = await table.Group.ProposeAsync(revert, deadline.Token);
             if (outcome.Result is not TxnResult written)
                 throw Failures.Proposal(outcome, deadline);
             if (written.Succeeded)

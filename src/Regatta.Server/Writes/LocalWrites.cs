@@ -6,6 +6,7 @@ using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Members;
 using Regatta.Server.Options;
+using Regatta.Server.Quotas;
 using Regatta.Server.Reads;
 using Regatta.Server.Routing;
 using Regatta.Server.Sites;
@@ -17,7 +18,7 @@ namespace Regatta.Server.Writes;
 /// <param name="features">Checks that the site's nodes are new enough to apply the commands of the etcd API.</param>
 internal sealed class LocalWrites(
     ServedTables tables, SiteLeadership leadership, FeatureCheck features, TxnCost cost, SortedReads sorted, WriteOrigins origins,
-    Sessions sessions, LeaseAccess leases, ReadOnlyCheck readOnly, ServerOptions options)
+    Sessions sessions, LeaseAccess leases, ReadOnlyCheck readOnly, QuotaCheck quotas, ServerOptions options)
 {
     /// <param name="seen">The revision that the call's session has seen; 0: none.</param>
     public async ValueTask<WriteResult> ProposeAsync(Call call, ByteString name, TableCommand command, long seen, CallDeadline deadline)
@@ -47,6 +48,7 @@ internal sealed class LocalWrites(
         if (replyBytes > IReplyMemory.Small && !call.Memory.TryTakeReply(replyBytes))
             await call.Memory.TakeReplyAsync(replyBytes, call.Cancellation);
 
+        using IDisposable? room = await quotas.AdmitAsync(call, table, command, deadline);
         ProposalOutcome outcome = await table.Group.ProposeAsync(origins.Sign(command, call), deadline.Token);
         CommandResult result = outcome.Result switch
         {

@@ -22,6 +22,7 @@ internal static class Problems
             { Kind: ErrorKind.ConditionFailed } => (StatusCodes.Status412PreconditionFailed, "condition_failed"),
             { Kind: ErrorKind.TooLarge } => (StatusCodes.Status413PayloadTooLarge, "too_large"),
             { Kind: ErrorKind.DiskFull } => (StatusCodes.Status507InsufficientStorage, "disk_full"),
+            { Kind: ErrorKind.TableFull } => (StatusCodes.Status507InsufficientStorage, "table_full"),
             { General: ErrorKind.FailedPrecondition } => (StatusCodes.Status409Conflict, "conflict"),
             _ => (HttpBodies.StatusOf(failure.StatusCode), JsonNamingPolicy.SnakeCaseLower.ConvertName($"{failure.StatusCode}")),
         };

@@ -1,0 +1,18 @@
+using Grpc.Core;
+using Regatta.Api.Transport;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Quotas;
+
+namespace Regatta.Api.V1;
+
+/// <summary>Implements the gRPC service regatta.v1ext.Quotas, which limits the size of tables and the write rate of clients.</summary>
+internal sealed class QuotaService(QuotaAdmin admin) : Quotas.QuotasBase
+{
+    public override Task<QuotaChanged> SetSize(SizeQuota request, ServerCallContext context) =>
+        admin.SetAsync(GrpcCall.Of(context), request);
+
+    public override Task<QuotaChanged> SetRate(WriteRate request, ServerCallContext context) =>
+        admin.SetAsync(GrpcCall.Of(context), request);
+
+    public override Task<QuotaList> List(ListQuotasRequest request, ServerCallContext context) => admin.ListAsync(GrpcCall.Of(context));
+}

@@ -1,0 +1,33 @@
+using Regatta.Backups;
+using Regatta.Client;
+using Regatta.Protocol.V1Ext;
+
+namespace Regatta.Cli.Commands;
+
+/// <summary>The last step of <c>regatta backup restore</c>: gives a site without quotas those of the backup.</summary>
+internal static class RestoredQuotas
+{
+    /// <summary>A failure is only a warning, because the tables have been restored.</summary>
+    public static async Task InstallAsync(Invocation run, StoredBackup backup, CancellationToken token)
+    {
+        if (backup.Manifest.Catalogue?.Quotas is not { } json)
+            return;
+        QuotaList saved = QuotaList.Parser.ParseJson(json);
+        try
+        {
+            if (await run.Client.Quotas.ListAsync(token) is not { Sizes.Count: 0, Rates.Count: 0 })
+                return;
+            foreach (SizeQuota quota in saved.Sizes.Where(quota => backup.Manifest.Tables.Any(table => table.Name == quota.Table)))
+                await run.Client.Quotas.SetSizeAsync(quota, token);
+            foreach (WriteRate rate in saved.Rates)
+                await run.Client.Quotas.SetRateAsync(rate, token);
+            run.Warn($"the quotas of backup {backup.Id} are installed", "see `regatta table quotas` and `regatta access rate list`");
+        }
+        catch (RegattaException e)
+        {
+            run.Warn(
+                $"not all quotas of backup {backup.Id} are installed: {e.Message}",
+                $"set them with `regatta table set` and `regatta access rate set`: {json}");
+        }
+    }
+}

@@ -1,0 +1,26 @@
+using Regatta.Protocol.V1Ext;
+
+namespace Regatta.Client;
+
+/// <summary>
+/// Client for the Quotas service: limits the size of tables and the write rate of identities. Throws the same exceptions as
+/// <see cref="KeyValueCalls"/>.
+/// </summary>
+public sealed class QuotaCalls
+{
+    private readonly CallRunner _runner;
+
+    internal QuotaCalls(CallRunner runner) => _runner = runner;
+
+    /// <summary>Replaces a table's size quota; a size of 0 removes it.</summary>
+    public Task<QuotaChanged> SetSizeAsync(SizeQuota quota, CancellationToken token) =>
+        _runner.WriteAsync((invoker, options) => new Quotas.QuotasClient(invoker).SetSizeAsync(quota, options), token);
+
+    /// <summary>Replaces an identity's write rate; a rate without limits removes it.</summary>
+    public Task<QuotaChanged> SetRateAsync(WriteRate rate, CancellationToken token) =>
+        _runner.WriteAsync((invoker, options) => new Quotas.QuotasClient(invoker).SetRateAsync(rate, options), token);
+
+    /// <summary>The quotas that the caller may see, sorted by name.</summary>
+    public Task<QuotaList> ListAsync(CancellationToken token) =>
+        _runner.ReadAsync((invoker, options) => new Quotas.QuotasClient(invoker).ListAsync(new(), options), token);
+}

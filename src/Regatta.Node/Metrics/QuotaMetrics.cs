@@ -1,0 +1,30 @@
+using System.Diagnostics.Metrics;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Quotas;
+
+namespace Regatta.Node.Metrics;
+
+/// <summary>Defines the metrics of quotas, as part of <see cref="NodeMetrics"/>.</summary>
+internal sealed class QuotaMetrics(TableSizes sizes, QuotaCheck check)
+{
+    public void AddTo(Meter meter)
+    {
+        meter.CreateObservableGauge(
+            "regatta_table_quota_bytes", () => Tables(static quota => quota.MaxBytes), null,
+            "Size quota of the table in bytes. Only for tables with a quota, at the leader site.");
+        meter.CreateObservableGauge(
+            "regatta_table_quota_used_bytes", () => Tables(static quota => quota.UsedBytes), null,
+            "Bytes that count against the table's size quota. Only for tables with a quota, at the leader site.");
+        meter.CreateObservableCounter(
+            "regatta_quota_refusals", Refusals, null, "Writes that this node refused, by the kind of quota: size or rate.");
+    }
+
+    private static Measurement<long> Measure(long value, string label, string text) =>
+        new(value, KeyValuePair.Create(label, (object?)text));
+
+    private IEnumerable<Measurement<long>> Tables(Func<SizeQuota, long> value) =>
+        sizes.Uses().Where(static quota => quota.HasUsedBytes).Select(quota => Measure(value(quota), "table", quota.Table));
+
+    private IEnumerable<Measurement<long>> Refusals() =>
+        [Measure(check.SizeRefusals, "quota", "size"), Measure(check.RateRefusals, "quota", "rate")];
+}
