@@ -426,6 +426,27 @@ let private messages =
         "6 request bytes"
         "7 for_promotion bool" ]
       "replication.v1.FilesResponse", [ "1 reply bytes" ]
+      "replication.v1.FollowRequest",
+      [ "1 max_message_bytes uint32"
+        "2 subscribe repeated replication.v1.Subscribe"
+        "3 credits repeated replication.v1.Credit"
+        "4 unsubscribe repeated uint64"
+        "5 probe uint64" ]
+      "replication.v1.Subscribe", [ "1 id uint64"; "2 from replication.v1.ReplicateRequest"; "3 credit uint32" ]
+      "replication.v1.Credit", [ "1 id uint64"; "2 bytes uint32" ]
+      "replication.v1.FollowResponse", [ "1 updates repeated replication.v1.TableUpdate"; "2 watermarks replication.v1.Watermarks" ]
+      "replication.v1.TableUpdate",
+      [ "1 id uint64"; "2 state replication.v1.ReplicateResponse"; "3 commands bytes"; "4 failure replication.v1.FollowFailure" ]
+      "replication.v1.FollowFailure", [ "1 code uint32"; "2 message string" ]
+      "replication.v1.Watermarks",
+      [ "1 probe uint64"
+        "2 received_us sint64"
+        "3 time_us sint64"
+        "4 changed repeated replication.v1.TableWatermark"
+        "5 withdrawn repeated uint64"
+        "6 history_id bytes"
+        "7 failure replication.v1.FollowFailure" ]
+      "replication.v1.TableWatermark", [ "1 incarnation uint64"; "2 revision uint64"; "3 chain_hash bytes"; "4 time_us optional sint64" ]
       "replication.v1.ReplicateRequest",
       [ "1 table bytes"
         "2 leader_index uint64"
@@ -885,7 +906,9 @@ let private services =
       "replication.v1.Snapshot",
       [ "Stream(replication.v1.SnapshotRequest) -> stream replication.v1.SnapshotChunk"
         "Files(replication.v1.FilesRequest) -> replication.v1.FilesResponse" ]
-      "replication.v1.Log", [ "Replicate(replication.v1.ReplicateRequest) -> stream replication.v1.ReplicateResponse" ]
+      "replication.v1.Log",
+      [ "Replicate(replication.v1.ReplicateRequest) -> stream replication.v1.ReplicateResponse"
+        "Follow(stream replication.v1.FollowRequest) -> stream replication.v1.FollowResponse" ]
       "maintenance.v1.Maintenance",
       [ "Backup(maintenance.v1.BackupRequest) -> stream replication.v1.SnapshotChunk"
         "Restore(stream maintenance.v1.RestoreMessage) -> maintenance.v1.RestoreResponse"

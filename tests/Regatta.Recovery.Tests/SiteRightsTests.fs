@@ -130,7 +130,7 @@ let private rights =
                       field "site", field "call", field "result" ]
 
             Expect.contains lines ("web", "Log.Replicate", "PermissionDenied") "a refused call"
-            Expect.contains lines ("standby", "Log.Replicate", "Admitted") "an allowed call"
+            Expect.contains lines ("standby", "Log.Follow", "Admitted") "an allowed call"
             Expect.equal (lines |> List.filter ((=) ("edge", "Metadata.Meet", "Admitted"))).Length 1 "lines for many calls of one kind"
 
             // The former leader site reaches only a site that may not sign, and that passes the announcement on.

@@ -43,7 +43,7 @@ internal sealed partial class GrpcRemoteSites
         }
 
         public IAsyncEnumerable<PulledItem> ChangesAsync(string table, FeedPosition position, CancellationToken cancellationToken) =>
-            sites.PullAsync(route, sites.Request(table, position), In(ChangesTimeout), cancellationToken);
+            sites.PullAsync(route, PullMessages.Request(table, position), In(ChangesTimeout), cancellationToken);
 
         public async IAsyncEnumerable<ReadOnlyMemory<byte>> SnapshotAsync(
             string table, [EnumeratorCancellation] CancellationToken cancellationToken)

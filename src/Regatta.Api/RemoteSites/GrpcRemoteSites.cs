@@ -2,17 +2,12 @@ using System.Collections.Immutable;
 using System.Runtime.CompilerServices;
 using Google.Protobuf;
 using Grpc.Core;
-using Regatta.Core;
-using Regatta.Core.Codecs;
 using Regatta.Protocol.Channels;
 using Regatta.Protocol.Replication;
 using Regatta.Protocol.V1Ext;
-using Regatta.RaftLog;
 using Regatta.Replication;
-using Regatta.Replication.Feed;
 using Regatta.Replication.Pull;
 using Regatta.Security;
-using Regatta.Server;
 using Regatta.Server.Calls;
 using Regatta.Server.Options;
 using Regatta.Server.Sites;
@@ -70,9 +65,6 @@ internal sealed partial class GrpcRemoteSites(
         }
     }
 
-    public IAsyncEnumerable<PulledItem> PullAsync(string table, FeedPosition position, CancellationToken cancellationToken) =>
-        PullAsync(endpoints.Current, Request(table, position), deadline: null, cancellationToken);
-
     public async Task<bool> BreakAsync(string table, Guid history, long above, CancellationToken cancellationToken)
     {
         // The promotion that follows makes the break.
@@ -96,14 +88,6 @@ internal sealed partial class GrpcRemoteSites(
         {
             throw new LeaderSiteException(LeaderSiteFailure.NoTable, e.Message, e);
         }
-    }
-
-    public async Task<ProbeResponse> ProbeAsync(ProbeRequest request, TimeSpan timeout, CancellationToken cancellationToken)
-    {
-        using TimeLimit limit = new(timeout, time, cancellationToken);
-        return await CallAsync(
-            endpoints, node => new Metadata.MetadataClient(node).ProbeAsync(request, cancellationToken: limit.Token), static _ => true,
-            cancellationToken);
     }
 
     public Task<SitesResponse> ReportAsync(SiteReport report, CancellationToken cancellationToken) => CallAsync(
@@ -157,6 +141,7 @@ internal sealed partial class GrpcRemoteSites(
 
     public void Dispose()
     {
+        _stream.Dispose();
         lock (_gossip)
         {
             foreach (ChannelSet channel in _gossip.Values)
@@ -215,7 +200,7 @@ internal sealed partial class GrpcRemoteSites(
         using AsyncServerStreamingCall<ReplicateResponse> call =
             new Log.LogClient(route.Invoker).Replicate(request, deadline: deadline, cancellationToken: cancellationToken);
         while (await MoveNextAsync(call, route, cancellationToken))
-            yield return Item(call.ResponseStream.Current);
+            yield return PullMessages.Item(call.ResponseStream.Current);
     }
 
     private async Task<bool> MoveNextAsync<T>(AsyncServerStreamingCall<T> call, ChannelRoute route, CancellationToken cancellationToken)
@@ -234,68 +219,13 @@ internal sealed partial class GrpcRemoteSites(
     {
         if (cancellationToken.IsCancellationRequested)
             return new OperationCanceledException(e.Message, e, cancellationToken);
-        LeaderSiteFailure failure = e.StatusCode switch
+        if (LeaderSiteEndpoints.IsFaultOfNode(e))
         {
-            StatusCode.NotFound => LeaderSiteFailure.NoTable,
-            StatusCode.InvalidArgument or StatusCode.FailedPrecondition or StatusCode.Unimplemented or StatusCode.ResourceExhausted
-                or StatusCode.DataLoss => LeaderSiteFailure.Refused,
-            _ => LeaderSiteFailure.Unreachable,
-        };
-        // Another node may have undamaged data.
-        if (failure == LeaderSiteFailure.Unreachable || e.StatusCode == StatusCode.DataLoss)
             endpoints.Leave(route);
-        return new LeaderSiteException(failure, LeaderSiteEndpoints.Describe(e, route.Address), e);
-    }
-
-    private ReplicateRequest Request(string table, FeedPosition position)
-    {
-        ReplicateRequest request = new() { Table = ByteString.CopyFromUtf8(table), LeaderIndex = (ulong)position.Next, Follow = true };
-        if (position.Incarnation is { } incarnation)
-        {
-            request.HistoryId = CommandMessages.Id(incarnation.History);
-            request.Incarnation = (ulong)incarnation.Number;
+            // It may come back with a newer version.
+            _olderNodes.TryRemove(route.Address, out _);
         }
 
-        request.ChainHash = WireBytes.Hash(position.Chain);
-        request.ForPromotion = IsForPromotion;
-        return request;
+        return LeaderSiteEndpoints.Failure(e, route.Address);
     }
-
-    private static PulledItem Item(ReplicateResponse message)
-    {
-        Incarnation? incarnation = message.HistoryId.Length == 16
-            ? new Incarnation(new Guid(message.HistoryId.Span, bigEndian: true), (long)message.Incarnation)
-            : null;
-        FeedItem item = message switch
-        {
-            { CommandsResponse: { } commands } => new FeedItem.Commands([.. commands.Commands.Select(Command)]),
-            { ErrorResponse.Error: ReplicateError.UseSnapshot } => new FeedItem.UseSnapshot(),
-            { ErrorResponse.Error: ReplicateError.LeaderBehind } => new FeedItem.LeaderBehind(),
-            { ErrorResponse.Error: ReplicateError.Diverged } => new FeedItem.Diverged(
-                incarnation ?? throw new InvalidDataException("the leader site reports a different history, but not which one")),
-            { ErrorResponse: { } error } =>
-                throw new InvalidDataException($"the leader site sent the unknown error {(int)error.Error}; it runs a newer version"),
-            _ => new FeedItem.End(),
-        };
-        return new PulledItem(item with { BytesBehind = (long)Math.Min(message.BehindBytes, long.MaxValue) }, Revision(message.LeaderIndex),
-            incarnation)
-        { Compacted = Revision(message.Compacted), IsStaged = message.Staged };
-    }
-
-    private static RevisedCommand Command(ReplicateCommand message)
-    {
-        TableCommand command = CommandMessages.Read(
-            message.Command ?? throw new InvalidDataException($"the leader site sent revision {message.LeaderIndex} without a command"));
-        if (message.Origin is { TimeMs: >= 0 } origin)
-            command = command with { Origin = new CommandOrigin(origin.Author, origin.TimeMs) { Message = origin.Message } };
-        return new RevisedCommand(Revision(message.LeaderIndex), command)
-        {
-            Trace = message.Trace.Length == TraceBytes.Length ? TraceBytes.Read(message.Trace.Span) : null,
-        };
-    }
-
-    private static long Revision(ulong index) =>
-        index <= long.MaxValue
-            ? (long)index
-            : throw new InvalidDataException($"the leader site sent revision {index}, which no table can have");
 }

@@ -1,6 +1,7 @@
 using System.Collections.Immutable;
 using Grpc.Core;
 using Regatta.Protocol.Channels;
+using Regatta.Replication.Pull;
 using Regatta.Security;
 using Regatta.Server.Options;
 
@@ -37,6 +38,12 @@ internal static class LeaderSiteEndpoints
             },
             first);
 
+    /// <summary>What a failed request for tables or their changes means for the puller.</summary>
+    public static LeaderSiteException Failure(RpcException e, Uri address) => new(KindOf(e), Describe(e, address), e);
+
+    /// <summary>Whether the next request should go to another node, which may also have undamaged data.</summary>
+    public static bool IsFaultOfNode(RpcException e) => KindOf(e) == LeaderSiteFailure.Unreachable || e.StatusCode == StatusCode.DataLoss;
+
     /// <summary>Describes the failure of a node for the operator.</summary>
     public static string Describe(RpcException e, Uri address)
     {
@@ -48,4 +55,12 @@ internal static class LeaderSiteEndpoints
             _ => $"the leader site's node at {address.Authority} answers {e.StatusCode} without a reason",
         };
     }
+
+    private static LeaderSiteFailure KindOf(RpcException e) => e.StatusCode switch
+    {
+        StatusCode.NotFound => LeaderSiteFailure.NoTable,
+        StatusCode.InvalidArgument or StatusCode.FailedPrecondition or StatusCode.Unimplemented or StatusCode.ResourceExhausted
+            or StatusCode.DataLoss => LeaderSiteFailure.Refused,
+        _ => LeaderSiteFailure.Unreachable,
+    };
 }

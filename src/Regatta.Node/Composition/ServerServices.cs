@@ -26,6 +26,7 @@ using Regatta.Server.Releases.Judging;
 using Regatta.Server.Routing;
 using Regatta.Server.Sites;
 using Regatta.Server.Staleness;
+using Regatta.Server.Streams;
 using Regatta.Server.Watches;
 using Regatta.Server.Writes;
 using Regatta.Storage.DataDirectory;
@@ -76,6 +77,7 @@ internal static class ServerServices
         .AddAll(typeof(EpochGossip), typeof(TableEpochs), typeof(SiteFollower), typeof(SiteFollowing), typeof(LeaderSiteSnapshots))
         .AddAll(typeof(TableFeeds), typeof(FollowerRequests), typeof(HistoryBreaks), typeof(TableArrivals), typeof(RevokingSnapshots))
         .AddAll(typeof(PeerProbe), typeof(LeaderSiteProbe), typeof(WatermarkCollector), typeof(FreshnessProbes))
+        .AddAll(typeof(FollowerStreams), typeof(SharedFeeds), typeof(WatermarkRounds))
         .AddAll(typeof(GoLeaderSite), typeof(GoCatalogue), typeof(Upstream))
         .AddSingleton(static parts => parts.Create<ProbeMessages>(parts.Get<TableCatalogue>().History))
         .AddSingleton(static parts =>

@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using System.Collections.Immutable;
 using System.Net;
 using System.Net.Security;
@@ -16,6 +17,7 @@ public sealed class ChannelSet : IDisposable
 {
     private readonly ChannelSettings _settings;
     private readonly List<Nodes> _former = [];
+    private readonly ConcurrentDictionary<Uri, ReadActivity> _activity = new();
     private volatile Nodes _nodes;
 
     /// <param name="addresses">
@@ -43,6 +45,8 @@ public sealed class ChannelSet : IDisposable
             return new ChannelRoute(index, nodes.Addresses[index], nodes.Channels[index].Value.CreateCallInvoker());
         }
     }
+
+    internal int? MaxReceiveBytes => _settings.MaxReceiveBytes;
 
     /// <summary>Uses other nodes for new calls. Calls under way continue.</summary>
     /// <param name="addresses">At least one.</param>
@@ -76,6 +80,8 @@ public sealed class ChannelSet : IDisposable
         }
     }
 
+    internal ReadActivity ActivityOf(Uri address) => _activity.GetOrAdd(address, static _ => new ReadActivity());
+
     private Nodes New(ImmutableArray<Uri> addresses, int first) =>
         new(addresses, [.. addresses.Select(address => new Lazy<GrpcChannel>(() => Open(address)))])
         {
@@ -85,21 +91,22 @@ public sealed class ChannelSet : IDisposable
     private GrpcChannel Open(Uri address) => GrpcChannel.ForAddress(address, new GrpcChannelOptions
     {
         HttpHandler = new UnsentRequests(address.Scheme == Uri.UriSchemeHttps
-            ? new CertificateRenewalHandler(_settings.Certificates, certificates => NewHandler(certificates.ForClient(address.IdnHost)))
-            : NewHandler(tls: null)),
+            ? new CertificateRenewalHandler(
+                _settings.Certificates, certificates => NewHandler(address, certificates.ForClient(address.IdnHost)))
+            : NewHandler(address, tls: null)),
         DisposeHttpClient = true,
         MaxReceiveMessageSize = _settings.MaxReceiveBytes,
         MaxSendMessageSize = null,
     });
 
-    private SocketsHttpHandler NewHandler(SslClientAuthenticationOptions? tls)
+    private SocketsHttpHandler NewHandler(Uri address, SslClientAuthenticationOptions? tls)
     {
         SocketsHttpHandler handler = new()
         {
             EnableMultipleHttp2Connections = true,
             KeepAlivePingDelay = _settings.PingDelay,
             KeepAlivePingTimeout = _settings.PingTimeout,
-            ConnectCallback = (context, token) => ConnectAsync(context.DnsEndPoint, token),
+            ConnectCallback = (context, token) => ConnectAsync(context.DnsEndPoint, ActivityOf(address), token),
             PlaintextStreamFilter = (context, token) =>
                 Http2PrefaceStream.OpenAsync(context.PlaintextStream, _settings.ConnectTimeout, _settings.Clock, token),
             UseProxy = false,
@@ -112,7 +119,7 @@ public sealed class ChannelSet : IDisposable
 
     // Do not use the handler's ConnectTimeout: it ends as a cancellation, which looks like a broken call. A SocketException shows that no
     // connection was established.
-    private async ValueTask<Stream> ConnectAsync(DnsEndPoint endpoint, CancellationToken token)
+    private async ValueTask<Stream> ConnectAsync(DnsEndPoint endpoint, ReadActivity activity, CancellationToken token)
     {
         using CancellationTokenSource timeout = new(_settings.ConnectTimeout, _settings.Clock);
         using CancellationTokenSource either = CancellationTokenSource.CreateLinkedTokenSource(token, timeout.Token);
@@ -120,7 +127,7 @@ public sealed class ChannelSet : IDisposable
         try
         {
             await socket.ConnectAsync(_settings.ConnectTo.GetValueOrDefault(endpoint, endpoint), either.Token).ConfigureAwait(false);
-            return new FirstReadTimeoutStream(socket, _settings.ConnectTimeout, _settings.Clock);
+            return new FirstReadTimeoutStream(socket, _settings.ConnectTimeout, activity, _settings.Clock);
         }
         catch (OperationCanceledException) when (timeout.IsCancellationRequested && !token.IsCancellationRequested)
         {

@@ -6,12 +6,19 @@ namespace Regatta.Protocol.Channels;
 /// A socket stream whose first read has a timeout, to detect a frozen server whose kernel still accepts connections. With TLS that read is
 /// part of the handshake, which has no timeout of its own.
 /// </summary>
-internal sealed class FirstReadTimeoutStream(Socket socket, TimeSpan limit, TimeProvider time) : NetworkStream(socket, ownsSocket: true)
+internal sealed class FirstReadTimeoutStream(Socket socket, TimeSpan limit, ReadActivity activity, TimeProvider time)
+    : NetworkStream(socket, ownsSocket: true)
 {
     private bool _isAnswered;
 
-    public override ValueTask<int> ReadAsync(Memory<byte> buffer, CancellationToken cancellationToken = default) =>
-        _isAnswered ? base.ReadAsync(buffer, cancellationToken) : FirstAsync(buffer, cancellationToken);
+    public override ValueTask<int> ReadAsync(Memory<byte> buffer, CancellationToken cancellationToken = default)
+    {
+        if (!_isAnswered)
+            return FirstAsync(buffer, cancellationToken);
+        // A read begins only after the previous one has completed.
+        activity.Count();
+        return base.ReadAsync(buffer, cancellationToken);
+    }
 
     private async ValueTask<int> FirstAsync(Memory<byte> buffer, CancellationToken cancellationToken)
     {

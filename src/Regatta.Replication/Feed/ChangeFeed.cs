@@ -1,5 +1,4 @@
 using System.Collections.Immutable;
-using System.Diagnostics.CodeAnalysis;
 using System.Runtime.CompilerServices;
 using Regatta.Core;
 using Regatta.Core.Changes;
@@ -36,60 +35,78 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
             yield break;
         }
 
-        long next = position.Next;
-        ChainHash? chain = ChainBefore(position);
-        Source? source = null;
         bool isTold = false;
         while (true)
         {
             cancellationToken.ThrowIfCancellationRequested();
-            source ??= Source.Open(group, next);
-            if (!source.TryRead(batchBytes, out ChangelogRead? read))
+            FeedItem? item = TryRead(ref position);
+            if (item is null)
             {
                 // The state was replaced by a snapshot, which this waits for; or the table was deleted.
-                source = null;
                 if ((await group.ReadBarrierAsync(cancellationToken).ConfigureAwait(false)).Failure == GroupFailure.Stopped)
                     throw new ObjectDisposedException($"group {group.GroupId}", "The table was deleted, or the node stops.");
-                continue;
             }
-
-            if (read is ChangelogRead.Records { Items: var records })
+            else if (item is FeedItem.Commands)
             {
-                // Go Regatta knows neither history breaks nor releases.
-                if (position.Incarnation is null
-                    && records.Any(static record => record.Part == 0 && ChangeCodec.ReadPrevious(record.Record.Span) is not null))
-                {
-                    yield return new FeedItem.UseSnapshot { BytesBehind = source.BytesLeft };
-                    yield break;
-                }
-
-                if (chain is { } before && !ChangeCodec.Continues(before, records[0].Revision, records[0].Record))
-                {
-                    yield return new FeedItem.Diverged(incarnation);
-                    yield break;
-                }
-
-                // The state may be replaced by one of another history at any time.
-                chain = position.Incarnation is null ? null : ChangeCodec.ReadChain(records.Last(static one => one.Part == 0).Record);
-                next = records[^1].Revision + 1;
-                yield return new FeedItem.Commands(Commands(records)) { BytesBehind = source.BytesLeft };
+                yield return item;
             }
-            else if (read is ChangelogRead.Compacted)
+            else if (item is not FeedItem.End || !follow)
             {
-                yield return new FeedItem.UseSnapshot { BytesBehind = source.BytesLeft };
+                yield return item;
                 yield break;
             }
-            else if (!follow)
-            {
-                yield return new FeedItem.End();
-                yield break;
-            }
-            else if (!isTold || !await WaitAsync(next, cancellationToken).ConfigureAwait(false))
+            else if (!isTold || !await WaitAsync(position.Next, cancellationToken).ConfigureAwait(false))
             {
                 isTold = true;
-                yield return new FeedItem.End();
+                yield return item;
             }
         }
+    }
+
+    /// <summary>Reads one item without waiting, and moves the position past it. Check the first one with <see cref="Refusal"/>.</summary>
+    /// <returns>Null: the table's store was closed during the read.</returns>
+    public FeedItem? TryRead(ref FeedPosition position)
+    {
+        IChangeReader source = group.Reader.OpenChanges(position.Next, ChangeParts.Origin);
+        ChangelogRead read;
+        try
+        {
+            read = source.Read(batchBytes);
+        }
+        catch (ObjectDisposedException)
+        {
+            return null;
+        }
+
+        if (read is not ChangelogRead.Records { Items: var records })
+            return read is ChangelogRead.Compacted ? new FeedItem.UseSnapshot { BytesBehind = source.BytesLeft } : new FeedItem.End();
+        // Go Regatta knows neither history breaks nor releases.
+        if (position.Incarnation is null
+            && records.Any(static record => record.Part == 0 && ChangeCodec.ReadPrevious(record.Record.Span) is not null))
+            return new FeedItem.UseSnapshot { BytesBehind = source.BytesLeft };
+        // The state may be replaced by one of another history at any time.
+        if (ChainBefore(position) is { } before && !ChangeCodec.Continues(before, records[0].Revision, records[0].Record))
+            return new FeedItem.Diverged(incarnation);
+        StoredChange last = records.Last(static one => one.Part == 0);
+        position = position with { Next = last.Revision + 1, Chain = ChangeCodec.ReadChain(last.Record) };
+        return new FeedItem.Commands(Commands(records)) { BytesBehind = source.BytesLeft };
+    }
+
+    /// <summary>Checks the position without reading the changelog.</summary>
+    public FeedItem? Refusal(FeedPosition position)
+    {
+        if (position.Incarnation is { } known && known != incarnation)
+            return new FeedItem.Diverged(incarnation);
+        long revision = group.Reader.Revision;
+        if (position.Next - 1 > revision)
+            return new FeedItem.LeaderBehind();
+        // Go Regatta compares no histories: the changes before a break may be those of another table than the one that it has.
+        if (position.Incarnation is null && position.Next <= group.Reader.Break.Revision)
+            return new FeedItem.UseSnapshot();
+        // At the newest revision there may be no further record for a long time that would show the difference.
+        bool isDivergent = ChainBefore(position) is { } chain && position.Next > 1
+            && group.Reader.ReadChain(position.Next - 1) is { Found: true } ours && ours.Chain != chain;
+        return isDivergent ? new FeedItem.Diverged(incarnation) : null;
     }
 
     private static ImmutableArray<RevisedCommand> Commands(ImmutableArray<StoredChange> records)
@@ -122,48 +139,6 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
         }
     }
 
-    /// <summary>Checks the position without reading the changelog.</summary>
-    private FeedItem? Refusal(FeedPosition position)
-    {
-        if (position.Incarnation is { } known && known != incarnation)
-            return new FeedItem.Diverged(incarnation);
-        long revision = group.Reader.Revision;
-        if (position.Next - 1 > revision)
-            return new FeedItem.LeaderBehind();
-        // Go Regatta compares no histories: the changes before a break may be those of another table than the one that it has.
-        if (position.Incarnation is null && position.Next <= group.Reader.Break.Revision)
-            return new FeedItem.UseSnapshot();
-        // At the newest revision there may be no further record for a long time that would show the difference.
-        bool isDivergent = ChainBefore(position) is { } chain && position.Next > 1
-            && group.Reader.ReadChain(position.Next - 1) is { Found: true } ours && ours.Chain != chain;
-        return isDivergent ? new FeedItem.Diverged(incarnation) : null;
-    }
-
     private ChainHash? ChainBefore(FeedPosition position) =>
         position.Incarnation is null ? null : position.Next == 1 ? ChainHash.Seed(incarnation) : position.Chain;
-
-    /// <summary>
-    /// A changelog reader that reports a closed store instead of throwing. Must be reopened after a snapshot replaces the store.
-    /// </summary>
-    private sealed class Source(IChangeReader reader)
-    {
-        public static Source Open(ITableGroup group, long next) => new(group.Reader.OpenChanges(next, ChangeParts.Origin));
-
-        public long BytesLeft => reader.BytesLeft;
-
-        /// <returns>False: the store was closed.</returns>
-        public bool TryRead(int maxBytes, [NotNullWhen(true)] out ChangelogRead? read)
-        {
-            try
-            {
-                read = reader.Read(maxBytes);
-                return true;
-            }
-            catch (ObjectDisposedException)
-            {
-                read = null;
-                return false;
-            }
-        }
-    }
 }

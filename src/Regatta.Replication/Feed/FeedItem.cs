@@ -19,8 +19,8 @@ public abstract record FeedItem
     public sealed record Commands(ImmutableArray<RevisedCommand> Items) : FeedItem;
 
     /// <summary>
-    /// Marks the current end of the changelog: the follower has caught up. A feed that waits for new revisions stays open and repeats this
-    /// as a heartbeat while idle; any other feed ends here.
+    /// Marks the current end of the changelog: the follower has caught up. A feed that waits for new revisions stays open and may repeat
+    /// this; any other feed ends here.
     /// </summary>
     public sealed record End : FeedItem;
 

@@ -120,6 +120,7 @@ public sealed partial class TablePuller(
         PulledHistory history = new(incarnation, group.Reader.Revision, options.LargestGap);
         using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         PullWindow window = new(group, options.WindowBytes, ending, cancellationToken);
+        (long compacted, Task compacting) = (0, Task.CompletedTask);
         try
         {
             await foreach (PulledItem item in site.PullAsync(name, Position(history.Revision), ending.Token).ConfigureAwait(false))
@@ -168,10 +169,8 @@ public sealed partial class TablePuller(
                     await window.AddAsync(batch, ending.Token).ConfigureAwait(false);
                 }
 
-                if (item.Compacted > group.Reader.Compacted && item.Compacted <= group.Reader.Revision
-                    && new CompactCommand(item.Compacted) is var compact
-                    && await FindOlderAsync(compact, ending.Token).ConfigureAwait(false) is null)
-                    await group.ProposeAsync(compact, ending.Token).ConfigureAwait(false);
+                if (item.Compacted > compacted)
+                    (compacted, compacting) = (item.Compacted, CompactAsync(compacting, item.Compacted, ending.Token));
             }
 
             return options.PollInterval;
@@ -184,6 +183,7 @@ public sealed partial class TablePuller(
         finally
         {
             await window.DrainAsync().ConfigureAwait(false);
+            await EndAsync(compacting, ending).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
     }
 

@@ -8,7 +8,6 @@ using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
 using Regatta.Server.Sites;
-using Regatta.Tables;
 using Regatta.Tables.Hosting;
 
 namespace Regatta.Server.LeaderSite;
@@ -29,6 +28,8 @@ internal sealed class TableFeeds(
 
     private readonly ServedTable _catalogue = new(LeaderSiteTables.Catalogue, catalogue.Incarnation, catalogue.Group, options.RaftNodeId);
 
+    public ServedTable Catalogue => _catalogue;
+
     /// <summary>The views of snapshots and backups. A slow follower costs one chunk and its view.</summary>
     public ViewLimit Snapshots { get; } = new((int)options.ReplicationMaxSnapshots, "Snapshot.Stream");
 
@@ -45,20 +46,39 @@ internal sealed class TableFeeds(
         await foreach (FeedItem item in feed.ReadAsync(position, follows, cancellationToken))
         {
             reauthorize();
-            FeedItem traced = item is FeedItem.Commands commands
-                ? commands with
-                {
-                    Items = [.. commands.Items.Select(one => one with { Trace = TracedWrites.Find(table.Incarnation, one.Revision) })],
-                }
-                : item;
-            // Compacted is read after the records, so no release is sent without a retraction that this node had by then.
-            yield return new PulledItem(traced, table.Group.Reader.Revision, table.Incarnation)
-            {
-                Compacted = table.Group.Reader.Compacted,
-                IsStaged = table.Group.Reader.Staging.IsStaged,
-            };
+            yield return WithState(item, table);
         }
     }
+
+    /// <summary>Call it after reading the item, so that no release is sent without a retraction that this node had by then.</summary>
+    public static PulledItem WithState(FeedItem item, ServedTable table) => new(item, table.Group.Reader.Revision, table.Incarnation)
+    {
+        Compacted = table.Group.Reader.Compacted,
+        IsStaged = table.Group.Reader.Staging.IsStaged,
+    };
+
+    /// <summary>Finds a table that this node may send to the caller.</summary>
+    /// <returns>With a check to call before each message, which throws if that is no longer so.</returns>
+    public (ServedTable Table, Action Check) Admit(Call call, ByteString name)
+    {
+        Action reauthorize = access.AuthorizeStream(call, Needed(name));
+        ServedTable table = Find(name);
+        return (table, Check);
+
+        void Check()
+        {
+            reauthorize();
+            if (Find(name) != table)
+                throw ServerError.TableClosed.ToException();
+        }
+    }
+
+    /// <summary>Why this node may send neither changes nor watermarks of a table; null: it may.</summary>
+    /// <remarks>A site that does not lead would pass on what the leader site may not have. Only its successor needs that.</remarks>
+    public ServerError? Refusal(ServedTable table) =>
+        table != _catalogue && (table.Group.Withheld is not null || !table.HasArrived) ? ServerError.TableClosed
+        : leadership.HasAppointed || (leadership.Leads && (table == _catalogue || leadership.HasBegun(table))) ? null
+        : ServerError.NotLeaderSite;
 
     /// <summary>Sends a table's whole content from one view, in the format of Go Regatta.</summary>
     public async Task SnapshotAsync(
@@ -150,12 +170,9 @@ internal sealed class TableFeeds(
     private ServedTable FindForPromotion(ByteString name) =>
         name == CatalogueName && tables.Closed is null ? _catalogue : tables.GetOpen(name);
 
-    // A site that does not lead would pass on what the leader site may not have. Only its successor still needs something of it.
     private ServedTable Find(ByteString name)
     {
         ServedTable table = name == CatalogueName && tables.Closed is null ? _catalogue : tables.Get(name);
-        return leadership.HasAppointed || (leadership.Leads && (table == _catalogue || leadership.HasBegun(table)))
-            ? table
-            : throw ServerError.NotLeaderSite.ToException();
+        return Refusal(table) is { } refusal ? throw refusal.ToException() : table;
     }
 }

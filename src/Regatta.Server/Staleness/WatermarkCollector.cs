@@ -24,6 +24,13 @@ internal sealed class WatermarkCollector(ServedTables tables, SiteLeadership lea
     private Task<IReadOnlyList<(ServedTable Table, FreshnessWatermark Watermark)>>? _led;
     private long _ledFrom;
 
+    /// <summary>Whether no collection has begun within this time.</summary>
+    public bool IsOlderThan(TimeSpan age)
+    {
+        lock (_gate)
+            return _began is not { } began || time.GetElapsedTime(began) > age;
+    }
+
     /// <summary>Updates the watermarks of all tables whose leaders answer.</summary>
     public Task RefreshAsync()
     {

@@ -1,0 +1,101 @@
+using Grpc.Core;
+using Regatta.Protocol.Channels;
+using Regatta.Protocol.Replication;
+
+namespace Regatta.Api.RemoteSites;
+
+// Sends and receives the messages, and ends a call that has stalled or is no longer needed.
+internal sealed partial class FollowCall
+{
+    private const int MostMergedRequests = 256;
+
+    // Silence is counted in ticks, not in time, so that a pause of this process is not blamed on the other node.
+    private const int StalledTicks = 5;
+    private const int ProbeTicks = 3;
+
+    // Longer than the timeout for connecting, which has the better error message.
+    private const int ConnectTicks = 8;
+
+    private static readonly TimeSpan Tick = TimeSpan.FromMilliseconds(500);
+
+    private int _ticksSinceProbe;
+    private volatile bool _isAnswered;
+
+    private async Task RunAsync(TimeSpan delay)
+    {
+        using CancellationTokenSource ending = new();
+        Task talking = TalkAsync(delay, ending.Token);
+        Task watching = WatchAsync(ending.Token);
+        await Task.WhenAny(_ended.Task, watching);
+        Dispose();
+        await ending.CancelAsync();
+        await Task.WhenAll(talking, watching).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+    }
+
+    private async Task TalkAsync(TimeSpan delay, CancellationToken ending)
+    {
+        Task sending = Task.CompletedTask;
+        try
+        {
+            await Task.Delay(delay, _time, ending);
+            using AsyncDuplexStreamingCall<FollowRequest, FollowResponse> call =
+                new Log.LogClient(_route.Invoker).Follow(cancellationToken: ending);
+            // If sending fails, receiving fails too, and has the call's status.
+            sending = SendAsync(call.RequestStream);
+            while (await call.ResponseStream.MoveNext(CancellationToken.None))
+            {
+                _isAnswered = true;
+                Deliver(call.ResponseStream.Current);
+            }
+
+            Fail(Broken("the node has ended the stream"));
+        }
+        catch (Exception e)
+        {
+            Fail(e as RpcException ?? Broken(e.Message));
+        }
+
+        await sending;
+    }
+
+    private async Task SendAsync(IClientStreamWriter<FollowRequest> stream)
+    {
+        while (await _requests.Reader.WaitToReadAsync())
+        {
+            FollowRequest all = new();
+            for (int count = 0; count < MostMergedRequests && _requests.Reader.TryRead(out FollowRequest? one); count++)
+                all.MergeFrom(one);
+            await stream.WriteAsync(all);
+        }
+    }
+
+    private async Task WatchAsync(CancellationToken ending)
+    {
+        ReadActivity activity = _upstream.ActivityOf(Address);
+        long reads = activity.Reads;
+        for (int silentTicks = 0; silentTicks < (_isAnswered ? StalledTicks : ConnectTicks);)
+        {
+            await Task.Delay(Tick, _time, ending);
+            if (!_upstream.Addresses.Contains(Address) || (_subscriptions.IsEmpty && _upstream.Current.Address != Address))
+            {
+                End(Broken("this node follows another one now"));
+                return;
+            }
+
+            if (Interlocked.Increment(ref _ticksSinceProbe) >= ProbeTicks)
+                Probe(answer: null);
+            // Any byte counts: on a slow link the answer to a probe may wait long for a large revision or a snapshot.
+            long now = activity.Reads;
+            (reads, silentTicks) = (now, now == reads ? silentTicks + 1 : 0);
+        }
+
+        Fail(Broken("the node has stopped answering"));
+    }
+
+    private void Fail(RpcException cause)
+    {
+        if (!HasEnded && LeaderSiteEndpoints.IsFaultOfNode(cause))
+            _upstream.Leave(_route);
+        End(cause);
+    }
+}

@@ -1,0 +1,151 @@
+using System.Collections.Concurrent;
+using System.Runtime.CompilerServices;
+using System.Threading.Channels;
+using Grpc.Core;
+using Regatta.Protocol.Channels;
+using Regatta.Protocol.Replication;
+using Regatta.Replication.Pull;
+
+namespace Regatta.Api.RemoteSites;
+
+/// <summary>One call of <c>Log.Follow</c> to one node. When it ends, all its subscriptions and probes fail. Thread-safe.</summary>
+internal sealed partial class FollowCall : IDisposable
+{
+    /// <summary>Bytes of one table that may be under way or wait for its puller. This bounds the queue of each subscription.</summary>
+    private const uint WindowBytes = 2 << 20;
+
+    private readonly ChannelSet _upstream;
+    private readonly ChannelRoute _route;
+    private readonly TimeProvider _time;
+    private readonly Channel<FollowRequest> _requests = Channel.CreateUnbounded<FollowRequest>(new() { SingleReader = true });
+    private readonly ConcurrentDictionary<ulong, ChannelWriter<TableUpdate>> _subscriptions = new();
+    private readonly ConcurrentDictionary<ulong, TaskCompletionSource<ProbeResponse?>> _probes = new();
+    private readonly TaskCompletionSource<RpcException> _ended = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly ReceivedWatermarks _watermarks = new();
+    private readonly Lock _probeOrder = new();
+    private ulong _lastSubscription;
+    private ulong _lastProbe;
+
+    /// <param name="delay">How long to wait before connecting. Requests queue meanwhile.</param>
+    public FollowCall(ChannelSet upstream, ChannelRoute route, TimeSpan delay, TimeProvider time)
+    {
+        (_upstream, _route, _time) = (upstream, route, time);
+        Send(new FollowRequest { MaxMessageBytes = (uint)(upstream.MaxReceiveBytes ?? 0) });
+        Running = Task.Run(() => RunAsync(delay));
+    }
+
+    public Uri Address => _route.Address;
+
+    public bool HasEnded => _ended.Task.IsCompleted;
+
+    /// <summary>Completes soon after the call has ended, and never fails.</summary>
+    public Task Running { get; }
+
+    /// <inheritdoc cref="FollowClient.PullAsync"/>
+    public async IAsyncEnumerable<PulledItem> PullAsync(ReplicateRequest from, [EnumeratorCancellation] CancellationToken cancellationToken)
+    {
+        ulong id = Interlocked.Increment(ref _lastSubscription);
+        Channel<TableUpdate> updates = Channel.CreateUnbounded<TableUpdate>(new() { SingleReader = true });
+        _subscriptions[id] = updates.Writer;
+        try
+        {
+            if (!Send(new FollowRequest { Subscribe = { new Subscribe { Id = id, From = from, Credit = WindowBytes } } }))
+                updates.Writer.TryComplete();
+            uint used = 0;
+            while (await updates.Reader.WaitToReadAsync(cancellationToken) && updates.Reader.TryRead(out TableUpdate? update))
+            {
+                if (update.Failure is { } failure)
+                    throw Failed(failure);
+                used += (uint)update.CalculateSize();
+                if (used >= WindowBytes / 4)
+                {
+                    Send(new FollowRequest { Credits = { new Credit { Id = id, Bytes = used } } });
+                    used = 0;
+                }
+
+                yield return PullMessages.Item(update);
+                if (update.State.ErrorResponse is not null)
+                    yield break;
+            }
+
+            throw LeaderSiteEndpoints.Failure(await _ended.Task, Address);
+        }
+        finally
+        {
+            _subscriptions.TryRemove(id, out _);
+            Send(new FollowRequest { Unsubscribe = { id } });
+        }
+    }
+
+    /// <inheritdoc cref="FollowClient.ProbeAsync"/>
+    public async Task<ProbeResponse> ProbeAsync(CancellationToken cancellationToken)
+    {
+        TaskCompletionSource<ProbeResponse?> answer = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        ulong number = Probe(answer);
+        try
+        {
+            return await answer.Task.WaitAsync(cancellationToken) ?? throw LeaderSiteEndpoints.Failure(await _ended.Task, Address);
+        }
+        finally
+        {
+            _probes.TryRemove(number, out _);
+        }
+    }
+
+    public void Dispose() => End(Broken("this node has closed it"));
+
+    private static RpcException Broken(string cause) => new(new Status(StatusCode.Unavailable, cause, new IOException(cause)));
+
+    /// <returns>False: the call has ended.</returns>
+    private bool Send(FollowRequest request) => _requests.Writer.TryWrite(request);
+
+    private ulong Probe(TaskCompletionSource<ProbeResponse?>? answer)
+    {
+        lock (_probeOrder)
+        {
+            ulong number = ++_lastProbe;
+            if (answer is not null)
+                _probes[number] = answer;
+            if (!Send(new FollowRequest { Probe = number }))
+                answer?.TrySetResult(null);
+            Volatile.Write(ref _ticksSinceProbe, 0);
+            return number;
+        }
+    }
+
+    private void Deliver(FollowResponse message)
+    {
+        foreach (TableUpdate update in message.Updates)
+            _subscriptions.GetValueOrDefault(update.Id)?.TryWrite(update);
+        if (message.Watermarks is not { } delta)
+            return;
+        _watermarks.Apply(delta);
+        // G5: an answer counts only for probes that were made before the one that it echoes was sent.
+        foreach ((_, TaskCompletionSource<ProbeResponse?> answer) in _probes.Where(probe => probe.Key <= delta.Probe))
+        {
+            if (delta.Failure is { } failure)
+                answer.TrySetException(Failed(failure));
+            else
+                answer.TrySetResult(_watermarks.All());
+        }
+    }
+
+    private LeaderSiteException Failed(FollowFailure failure)
+    {
+        RpcException status = new(new Status((StatusCode)failure.Code, failure.Message));
+        if (LeaderSiteEndpoints.IsFaultOfNode(status))
+            _upstream.Leave(_route);
+        return LeaderSiteEndpoints.Failure(status, Address);
+    }
+
+    private void End(RpcException cause)
+    {
+        _ended.TrySetResult(cause);
+        // First: a subscription or probe that the loops below miss finds that it cannot be sent.
+        _requests.Writer.TryComplete();
+        foreach (ChannelWriter<TableUpdate> updates in _subscriptions.Values)
+            updates.TryComplete();
+        foreach (TaskCompletionSource<ProbeResponse?> answer in _probes.Values)
+            answer.TrySetResult(null);
+    }
+}

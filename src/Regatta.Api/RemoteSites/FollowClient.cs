@@ -1,0 +1,56 @@
+using Regatta.Protocol.Channels;
+using Regatta.Protocol.Replication;
+using Regatta.Replication.Feed;
+using Regatta.Replication.Pull;
+
+namespace Regatta.Api.RemoteSites;
+
+/// <summary>
+/// The client of <c>Log.Follow</c>: carries the changes and watermarks of all tables on one stream, which it opens on demand. Thread-safe.
+/// </summary>
+/// <remarks>
+/// If one table fails at a node, later requests go to the next node, but the other tables stay. So there can be one stream for each node
+/// of the upstream site.
+/// </remarks>
+/// <param name="upstream">The nodes to follow. Streams to nodes that it no longer lists end within half a second.</param>
+internal sealed class FollowClient(ChannelSet upstream, TimeProvider time) : IDisposable
+{
+    /// <summary>Spreads the reconnects of all sites that have lost the same node.</summary>
+    private static readonly TimeSpan MostJitter = TimeSpan.FromMilliseconds(250);
+
+    private readonly Lock _gate = new();
+    private readonly List<FollowCall> _calls = [];
+    private bool _isDisposed;
+
+    /// <inheritdoc cref="ILeaderSite.PullAsync"/>
+    public IAsyncEnumerable<PulledItem> PullAsync(string table, FeedPosition position, CancellationToken cancellationToken) =>
+        Current().PullAsync(PullMessages.Request(table, position), cancellationToken);
+
+    /// <summary>The watermarks of all tables. Their ages count from before this call.</summary>
+    /// <exception cref="LeaderSiteException">The stream has broken, or the node serves no followers now.</exception>
+    public Task<ProbeResponse> ProbeAsync(CancellationToken cancellationToken) => Current().ProbeAsync(cancellationToken);
+
+    public void Dispose()
+    {
+        lock (_gate)
+        {
+            _isDisposed = true;
+            _calls.ForEach(static call => call.Dispose());
+        }
+    }
+
+    private FollowCall Current()
+    {
+        lock (_gate)
+        {
+            ObjectDisposedException.ThrowIf(_isDisposed, this);
+            ChannelRoute route = upstream.Current;
+            if (_calls.Find(call => call.Address == route.Address && !call.HasEnded) is { } open)
+                return open;
+            TimeSpan jitter = _calls.Count == 0 ? TimeSpan.Zero : MostJitter * Random.Shared.NextDouble();
+            _calls.RemoveAll(static call => call.Running.IsCompleted);
+            _calls.Add(new FollowCall(upstream, route, jitter, time));
+            return _calls[^1];
+        }
+    }
+}

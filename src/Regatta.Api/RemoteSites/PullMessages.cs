@@ -1,0 +1,80 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Core.Codecs;
+using Regatta.Protocol.Replication;
+using Regatta.Replication;
+using Regatta.Replication.Feed;
+using Regatta.Replication.Pull;
+using Regatta.Server;
+
+namespace Regatta.Api.RemoteSites;
+
+/// <summary>Writes the requests of <c>Log.Replicate</c> and <c>Log.Follow</c>, and reads their responses.</summary>
+internal static class PullMessages
+{
+    public static ReplicateRequest Request(string table, FeedPosition position)
+    {
+        ReplicateRequest request = new() { Table = ByteString.CopyFromUtf8(table), LeaderIndex = (ulong)position.Next, Follow = true };
+        if (position.Incarnation is { } incarnation)
+        {
+            request.HistoryId = CommandMessages.Id(incarnation.History);
+            request.Incarnation = (ulong)incarnation.Number;
+        }
+
+        request.ChainHash = WireBytes.Hash(position.Chain);
+        return request;
+    }
+
+    public static PulledItem Item(TableUpdate update)
+    {
+        ReplicateResponse message = update.State ?? throw new InvalidDataException("the leader site sent an update without a state");
+        try
+        {
+            if (!update.Commands.IsEmpty)
+                message.CommandsResponse = ReplicateCommandsResponse.Parser.ParseFrom(update.Commands);
+            return Item(message);
+        }
+        catch (InvalidProtocolBufferException e)
+        {
+            throw new InvalidDataException($"the leader site sent changes that cannot be read: {e.Message}", e);
+        }
+    }
+
+    public static PulledItem Item(ReplicateResponse message)
+    {
+        Incarnation? incarnation = message.HistoryId.Length == 16
+            ? new Incarnation(new Guid(message.HistoryId.Span, bigEndian: true), (long)message.Incarnation)
+            : null;
+        FeedItem item = message switch
+        {
+            { CommandsResponse: { } commands } => new FeedItem.Commands([.. commands.Commands.Select(Command)]),
+            { ErrorResponse.Error: ReplicateError.UseSnapshot } => new FeedItem.UseSnapshot(),
+            { ErrorResponse.Error: ReplicateError.LeaderBehind } => new FeedItem.LeaderBehind(),
+            { ErrorResponse.Error: ReplicateError.Diverged } => new FeedItem.Diverged(
+                incarnation ?? throw new InvalidDataException("the leader site reports a different history, but not which one")),
+            { ErrorResponse: { } error } =>
+                throw new InvalidDataException($"the leader site sent the unknown error {(int)error.Error}; it runs a newer version"),
+            _ => new FeedItem.End(),
+        };
+        return new PulledItem(item with { BytesBehind = (long)Math.Min(message.BehindBytes, long.MaxValue) }, Revision(message.LeaderIndex),
+            incarnation)
+        { Compacted = Revision(message.Compacted), IsStaged = message.Staged };
+    }
+
+    private static RevisedCommand Command(ReplicateCommand message)
+    {
+        TableCommand command = CommandMessages.Read(
+            message.Command ?? throw new InvalidDataException($"the leader site sent revision {message.LeaderIndex} without a command"));
+        if (message.Origin is { TimeMs: >= 0 } origin)
+            command = command with { Origin = new CommandOrigin(origin.Author, origin.TimeMs) { Message = origin.Message } };
+        return new RevisedCommand(Revision(message.LeaderIndex), command)
+        {
+            Trace = message.Trace.Length == TraceBytes.Length ? TraceBytes.Read(message.Trace.Span) : null,
+        };
+    }
+
+    private static long Revision(ulong index) =>
+        index <= long.MaxValue
+            ? (long)index
+            : throw new InvalidDataException($"the leader site sent revision {index}, which no table can have");
+}

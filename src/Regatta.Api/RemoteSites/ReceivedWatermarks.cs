@@ -1,0 +1,41 @@
+using Google.Protobuf;
+using Regatta.Protocol.Replication;
+
+namespace Regatta.Api.RemoteSites;
+
+/// <summary>Adds up the deltas of one stream to the watermarks of all tables. Not thread-safe.</summary>
+internal sealed class ReceivedWatermarks
+{
+    private readonly Dictionary<ulong, TableWatermark> _tables = [];
+    private ByteString _history = ByteString.Empty;
+    private Watermarks _last = new();
+
+    public void Apply(Watermarks delta)
+    {
+        _last = delta;
+        if (!delta.HistoryId.IsEmpty)
+            _history = delta.HistoryId;
+        foreach (ulong incarnation in delta.Withdrawn)
+            _tables.Remove(incarnation);
+        foreach (TableWatermark table in delta.Changed)
+            _tables[table.Incarnation] = table;
+    }
+
+    /// <summary>With the ages that they had when the probe of the last delta arrived.</summary>
+    public ProbeResponse All()
+    {
+        ProbeResponse all = new() { HistoryId = _history };
+        foreach (TableWatermark table in _tables.Values)
+        {
+            all.Tables.Add(new ProbedTable
+            {
+                Incarnation = table.Incarnation,
+                Revision = table.Revision,
+                ChainHash = table.ChainHash,
+                AgeUs = (ulong)Math.Max(0, _last.ReceivedUs - (table.HasTimeUs ? table.TimeUs : _last.TimeUs)),
+            });
+        }
+
+        return all;
+    }
+}
