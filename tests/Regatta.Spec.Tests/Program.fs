@@ -27,5 +27,8 @@ let main argv =
               SiteReplicationTests.tests
               StagedReleaseTests.tests
               RingReadersTests.tests
+              SiteRelaysTests.tests
+              RelayWatermarksTests.tests
+              RelayCyclesTests.tests
               HistoryCheckerTests.tests ])
         argv
