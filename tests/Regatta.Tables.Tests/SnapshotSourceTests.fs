@@ -188,6 +188,28 @@ let private limits =
                   Expect.equal (serving.OnDisk, serving.Source.Open) (3, 3) "three"
               }
 
+          taskCase "other sites get snapshots in the order of their requests, also after a retry, and hold up no node of this site"
+          <| fun () ->
+              task {
+                  use serving = new ServingNode(4, SnapshotSourceOptions(MaxOpen = 1))
+                  let! first = openNow serving -1L 1L
+                  let early = openAt serving -2L 2L 0L
+                  serving.Time.Advance(TimeSpan.FromSeconds 31.)
+                  let! refused = early
+                  Expect.equal (status refused) SnapshotOpenStatus.Busy "after the longest wait"
+                  let late = openNow serving -3L 3L
+                  let again, sameTable = openNow serving -4L 2L, openNow serving -5L 2L
+                  let! _ = openNow serving 2L 4L
+                  do! close serving -1L 1L first.Id
+                  let! second = again
+                  let! shared = sameTable
+                  Expect.equal (shared.Id, late.IsCompleted) (second.Id, false) "one snapshot, for the table that was asked for first"
+                  do! close serving -4L 2L second.Id
+                  do! close serving -5L 2L second.Id
+                  let! _ = late
+                  Expect.equal serving.Checkpoints 4 "checkpoints"
+              }
+
           taskCase "a snapshot that is not read for 60 s is deleted, and one that is read is kept"
           <| fun () ->
               task {

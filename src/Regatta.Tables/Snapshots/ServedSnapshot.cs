@@ -3,6 +3,14 @@ using Regatta.Storage;
 
 namespace Regatta.Tables.Snapshots;
 
+/// <summary>Each kind of reader has its own limit, so that none can keep another from its snapshots.</summary>
+internal enum SnapshotReader
+{
+    Node,
+    OtherSite,
+    Backup,
+}
+
 /// <summary>
 /// A snapshot on this node's disk that other nodes are downloading. The lock of <see cref="SnapshotSource"/> guards its readers and
 /// timestamps.
@@ -19,8 +27,8 @@ internal sealed class ServedSnapshot(Guid id, long group, UInt128 staged, string
     /// <summary>Nodes that have opened it and not closed it. A set, not a count, because requests may be repeated.</summary>
     public HashSet<long> Users { get; } = [];
 
-    /// <summary>It was created for a backup, and counts towards that limit.</summary>
-    public bool IsForBackup { get; init; }
+    /// <summary>For whom it was created. It counts towards that limit.</summary>
+    public SnapshotReader Reader { get; init; }
 
     /// <summary>Reads under way.</summary>
     public int Reading { get; set; }

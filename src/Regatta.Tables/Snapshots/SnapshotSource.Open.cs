@@ -1,3 +1,5 @@
+using Regatta.RaftLog;
+
 namespace Regatta.Tables.Snapshots;
 
 // Selects or creates the snapshot for a request.
@@ -5,13 +7,47 @@ internal sealed partial class SnapshotSource
 {
     private async Task<byte[]> OpenAsync(long node, long group, SnapshotOpenRequest request, CancellationToken cancellationToken)
     {
+        byte[]? reply = await (node < 0
+            ? OpenInTurnAsync(node, group, request, cancellationToken)
+            : TryOpenAsync(node, group, request, place: null, cancellationToken)).ConfigureAwait(false);
+        return reply ?? new SnapshotOpenReply(SnapshotOpenStatus.Busy, null).Encode();
+    }
+
+    /// <summary>There may be hundreds of other sites. If they all retried at random, some would wait without bound.</summary>
+    private async Task<byte[]?> OpenInTurnAsync(long node, long group, SnapshotOpenRequest request, CancellationToken cancellationToken)
+    {
+        using TimeLimit limit = new(options.QueueTimeout, time, cancellationToken, _stopping.Token);
+        SnapshotQueue.Place place = _queue.Enter(group);
+        try
+        {
+            while (!limit.Token.IsCancellationRequested)
+            {
+                Task moved = _queue.Moved;
+                if (await TryOpenAsync(node, group, request, place, cancellationToken).ConfigureAwait(false) is { } reply)
+                    return reply;
+                await moved.WaitAsync(limit.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            }
+
+            return null;
+        }
+        finally
+        {
+            _queue.Leave(place);
+        }
+    }
+
+    /// <returns>Null: no further snapshot may be created for this request now.</returns>
+    private async Task<byte[]?> TryOpenAsync(
+        long node, long group, SnapshotOpenRequest request, SnapshotQueue.Place? place, CancellationToken cancellationToken)
+    {
         SnapshotOrigin origin = find(group, request.Staged)
             ?? throw new InvalidOperationException(request.Staged == 0
                 ? $"Group {group} is not on this node."
                 : $"Group {group} has no staged snapshot {request.Staged:x} on this node.");
         if (!request.IsMetBy(origin.Applied()))
             return new SnapshotOpenReply(SnapshotOpenStatus.Behind, null).Encode();
-        bool isForBackup = node >= FirstBackupReader;
+        SnapshotReader reader =
+            node switch { < 0 => SnapshotReader.OtherSite, < FirstBackupReader => SnapshotReader.Node, _ => SnapshotReader.Backup };
         while (true)
         {
             ServedSnapshot? snapshot;
@@ -20,12 +56,13 @@ internal sealed partial class SnapshotSource
             lock (_gate)
             {
                 ObjectDisposedException.ThrowIf(_stopping.IsCancellationRequested, this);
-                snapshot = Shareable(group, request, IsFull(isForBackup));
+                int before = place is null ? 0 : _queue.Before(place);
+                snapshot = Shareable(group, request, isFull: Free(reader) <= before);
                 // A node that opens a new snapshot no longer reads its previous one.
                 Leave(node, group, request.Staged, snapshot, unused);
-                if (snapshot is null && !IsFull(isForBackup))
+                if (snapshot is null && Free(reader) > before)
                 {
-                    snapshot = Begin(group, request.Staged, origin, isForBackup);
+                    snapshot = Begin(group, request.Staged, origin, reader);
                     isNew = true;
                 }
 
@@ -33,12 +70,14 @@ internal sealed partial class SnapshotSource
                 {
                     snapshot.Users.Add(node);
                     snapshot.UsedAt = time.GetTimestamp();
+                    if (place is not null)
+                        _queue.Serve(place);
                 }
             }
 
             await RemoveAsync(unused).ConfigureAwait(false);
             if (snapshot is null)
-                return new SnapshotOpenReply(SnapshotOpenStatus.Busy, null).Encode();
+                return null;
             // After a timeout the caller's next request finds it ready.
             SnapshotManifest manifest = await snapshot.Making.WaitAsync(cancellationToken).ConfigureAwait(false);
             if (request.IsMetBy(manifest.Applied))
@@ -58,8 +97,8 @@ internal sealed partial class SnapshotSource
             snapshot.Manifest is not { } manifest
             || (least.IsMetBy(manifest.Applied) && (isFull || time.GetElapsedTime(snapshot.MadeAt) < options.ShareAge)));
 
-    private bool IsFull(bool isForBackup) =>
-        _open.Values.Count(snapshot => snapshot.IsForBackup == isForBackup) >= (isForBackup ? options.MaxOpenForBackups : options.MaxOpen);
+    private int Free(SnapshotReader reader) => (reader == SnapshotReader.Backup ? options.MaxOpenForBackups : options.MaxOpen)
+        - _open.Values.Count(snapshot => snapshot.Reader == reader);
 
     private void Leave(long node, long group, UInt128 staged, ServedSnapshot? except, List<ServedSnapshot> unused)
     {
@@ -68,10 +107,10 @@ internal sealed partial class SnapshotSource
             Leave(node, snapshot, unused);
     }
 
-    private ServedSnapshot Begin(long group, UInt128 staged, SnapshotOrigin origin, bool isForBackup)
+    private ServedSnapshot Begin(long group, UInt128 staged, SnapshotOrigin origin, SnapshotReader reader)
     {
         Guid id = Guid.NewGuid();
-        ServedSnapshot snapshot = new(id, group, staged, Path.Combine(scratch, $"snapshot-{id:N}")) { IsForBackup = isForBackup };
+        ServedSnapshot snapshot = new(id, group, staged, Path.Combine(scratch, $"snapshot-{id:N}")) { Reader = reader };
         _open.Add(id, snapshot);
         CancellationToken stop = _stopping.Token;
         snapshot.Making = Task.Run(() => Make(snapshot, origin, stop), CancellationToken.None);

@@ -23,6 +23,7 @@ internal sealed partial class SnapshotSource(
 
     private readonly Lock _gate = new();
     private readonly Dictionary<Guid, ServedSnapshot> _open = [];
+    private readonly SnapshotQueue _queue = new(time);
     private readonly ByteRate _rate = new(options.BytesPerSecond, SnapshotReadRequest.MaxCount, time);
     private readonly CancellationTokenSource _stopping = new();
 
@@ -152,6 +153,7 @@ internal sealed partial class SnapshotSource(
 
     private void Delete(ServedSnapshot snapshot)
     {
+        _queue.Move();
         try
         {
             snapshot.Delete();

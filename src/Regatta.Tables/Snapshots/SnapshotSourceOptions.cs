@@ -9,11 +9,14 @@ internal sealed record SnapshotSourceOptions
     /// <summary>Unread snapshots are deleted after this time, because their files use disk space.</summary>
     public TimeSpan IdleTimeout { get; init; } = TimeSpan.FromSeconds(60);
 
-    /// <summary>Maximum number of snapshots of all groups, for other nodes and sites.</summary>
+    /// <summary>Maximum number of snapshots of all groups, for the other nodes of this site. Other sites get as many.</summary>
     public int MaxOpen { get; init; } = 3;
 
-    /// <summary>The same for backups. They are counted apart, so that neither kind can keep the other from its snapshots.</summary>
+    /// <summary>The same for backups.</summary>
     public int MaxOpenForBackups { get; init; } = 32;
+
+    /// <summary>How long a request of another site waits for its turn. Below <see cref="SnapshotFetchOptions.CallTimeout"/>.</summary>
+    public TimeSpan QueueTimeout { get; init; } = TimeSpan.FromSeconds(30);
 
     /// <summary>Bytes of files per second over all snapshots; 0: unlimited.</summary>
     public long BytesPerSecond { get; init; }
