@@ -3,7 +3,10 @@ module Program
 open Expecto
 open Regatta.Testing
 
-let private stream: Test list = []
+let private stream: Test list =
+    [ Regatta.Fleet.Tests.WatermarkTests.tests
+      Regatta.Fleet.Tests.StreamTests.tests
+      Regatta.Fleet.Tests.StreamFaultTests.tests ]
 
 let private relays: Test list = []
 

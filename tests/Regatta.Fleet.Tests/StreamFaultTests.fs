@@ -1,0 +1,118 @@
+/// Log.Follow on links that stall or are slow, and with nodes that lack it.
+module Regatta.Fleet.Tests.StreamFaultTests
+
+open System
+open System.Collections.Concurrent
+open System.Collections.Immutable
+open System.Diagnostics
+open System.Net
+open System.Threading
+open System.Threading.Tasks
+open Expecto
+open Regatta.Api.RemoteSites
+open Regatta.Fleet.Tests.StreamParts
+open Regatta.Protocol
+open Regatta.Recovery.Tests
+open Regatta.Testing
+open Regatta.Testing.Nodes
+
+let private failure (running: Task) =
+    task {
+        try
+            do! running
+            return "no failure"
+        with :? Regatta.Replication.Pull.LeaderSiteException as e ->
+            return e.Message
+    }
+
+let private moves =
+    drill "a stream leaves a node that has stalled, and one that is no longer the upstream" (fun fleet ->
+        task {
+            let! leader = leaderWith 2 fleet
+            let! first = beginnings leader
+            use port = Channels.to' leader.Ports.Replication None
+            use client = new FollowClient(port, TimeProvider.System)
+            let direct, linked = port.Current.Address, Uri leader.Link.Address
+            let pull () = pullUpTo client "t1" first["t1"] 1L
+
+            let redirected = failure (pull ())
+            port.Redirect(ImmutableArray.Create<Uri> linked, 0)
+            let! reason = redirected
+            Expect.stringContains reason "follows another one" "after a change of the upstream"
+
+            port.Redirect(ImmutableArray.Create<Uri>(linked, direct), 0)
+            let! _ = client.ProbeAsync CancellationToken.None
+            leader.Link.Delay(TimeSpan.FromHours 1.)
+            let! reason = failure (pull ())
+            Expect.stringContains reason "stopped answering" "on a stalled link"
+
+            do! putBytes leader "t1" 1
+            let! revisions = pull ()
+            Expect.equal revisions [ 1L ] "from the next node"
+        })
+
+let private lateAnswer =
+    drill "the late answer to an earlier probe does not count for a later one" (fun fleet ->
+        task {
+            let! leader = leaderWith 1 fleet
+            use port = Channels.to' (Uri leader.Link.Address).Port None
+            use client = new FollowClient(port, TimeProvider.System)
+            let! _ = client.ProbeAsync CancellationToken.None
+            leader.Link.Delay(TimeSpan.FromMilliseconds 600.)
+            let before = leader.Link.Carried
+            let earlier = client.ProbeAsync CancellationToken.None
+            // The frame of an answer has more bytes than that of a ping.
+            do! until "the answer is under way" (fun () -> Task.FromResult(leader.Link.Carried > before + 17L))
+
+            let! revision = leader.Put("a", "1")
+            let since = Stopwatch.StartNew()
+            do! Task.Delay(TimeSpan.FromMilliseconds 300., TimeProvider.System)
+            let leastAge = uint64 since.Elapsed.TotalMicroseconds
+            let! later = client.ProbeAsync CancellationToken.None
+            let! _ = earlier
+            let table = Seq.exactlyOne later.Tables
+            Expect.isTrue (int64 table.Revision = revision || table.AgeUs >= leastAge) $"{table} has the write, or is older than it"
+        })
+
+let private slowLink =
+    drill "a revision that takes five seconds on a slow link does not end the stream" (fun fleet ->
+        task {
+            let! leader = leaderWith 2 fleet
+            let! first = beginnings leader
+            do! putBytes leader "t1" 200_000
+            use listener = new Sockets.TcpListener(IPAddress.Loopback, 0)
+            listener.Start()
+            trickle listener leader |> ignore
+            use port = Channels.to' (listener.LocalEndpoint :?> IPEndPoint).Port None
+            use client = new FollowClient(port, TimeProvider.System)
+            let! revisions = pullUpTo client "t1" first["t1"] 1L
+            Expect.equal revisions [ 1L ] "revisions"
+        })
+
+let private olderVersion =
+    drill "a site gets changes and watermarks from a node that lacks Log.Follow" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let paths = ConcurrentQueue<string>()
+            use http = new Http.HttpClient(new Http.HttpClientHandler(UseProxy = false))
+            use proxy = withoutFollow leader http paths :> IAsyncDisposable
+            let application = proxy :?> Microsoft.AspNetCore.Builder.WebApplication
+            do! application.StartAsync()
+            leader.Link.LeadTo(Some (Uri(Seq.head application.Urls)).Port)
+            let! follower = fleet.Follower leader
+            let! revision = leader.Put("a", "1")
+            do! follower.Reaches revision
+
+            let knowsStaleness () =
+                task {
+                    use read = V1.KV.KVClient(follower.V1).RangeAsync(V1.RangeRequest(Table = bytes "default", Key = bytes "a"))
+                    let! _ = read.ResponseAsync
+                    return read.GetTrailers() |> Seq.exists (fun entry -> entry.Key = "regatta-staleness-ms")
+                }
+
+            do! until "the staleness is known" knowsStaleness
+            do! follower.Stop()
+            Expect.containsAll paths [ for call in [ "Log/Follow"; "Log/Replicate"; "Metadata/Probe" ] -> $"/replication.v1.{call}" ] "calls"
+        })
+
+let tests = Tier.medium (testList "stream faults" [ moves; lateAnswer; slowLink; olderVersion ])

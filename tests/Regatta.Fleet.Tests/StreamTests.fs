@@ -1,0 +1,134 @@
+/// What Log.Follow sends, and what it does not.
+module Regatta.Fleet.Tests.StreamTests
+
+open System
+open System.Diagnostics
+open System.Threading.Tasks
+open Expecto
+open Regatta.Api.RemoteSites
+open Regatta.Fleet.Tests.StreamParts
+open Regatta.Protocol
+open Regatta.Protocol.Replication
+open Regatta.Recovery.Tests
+open Regatta.Testing
+open Regatta.Testing.Nodes
+
+let private tablesApart =
+    drill "a table without credit, with too large a revision, or that is deleted holds up no other" (fun fleet ->
+        task {
+            let! leader = leaderWith 4 fleet
+            let! first = beginnings leader
+            use stream = new RawStream(leader)
+            do! stream.Send(FollowRequest(MaxMessageBytes = 200_000u))
+
+            for id, credit in [ 1UL, 1u; 2UL, 1000u; 3UL, 1000u ] do
+                do! stream.Subscribe(id, $"t{id}", first[$"t{id}"], credit)
+                do! stream.Update() :> Task
+
+            do! putBytes leader "t1" 10
+            do! putBytes leader "t2" 300_000
+            let! large = stream.Update()
+            Expect.equal large.Id 2UL "the first table has no credit"
+            Expect.stringContains large.Failure.Message "max-recv-message-size-bytes" "a revision above the limit"
+
+            do! leader.Run "table delete t3 --yes" |> succeeds
+            let! deleted = stream.Update()
+            Expect.equal (deleted.Id, deleted.Failure.Code) (3UL, uint32 Grpc.Core.StatusCode.Unavailable) "a deleted table"
+
+            let more = FollowRequest()
+            more.Credits.Add(Credit(Id = 1UL, Bytes = 1000u))
+            do! stream.Send more
+            let! resumed = stream.Update()
+            Expect.equal (resumed.Id, resumed.State.LeaderIndex, resumed.Commands.IsEmpty) (1UL, 1UL, false) "with credit"
+        })
+
+let private idle =
+    drill "50 idle tables cause one small message for each probe, and an idle site gets less than 1 kB a second" (fun fleet ->
+        task {
+            let! leader = leaderWith 50 fleet
+            let! _ = fleet.Follower leader
+            let! first = beginnings leader
+            use stream = new RawStream(leader)
+
+            for id in [ 1UL .. 49UL ] do
+                do! stream.Subscribe(id, $"t{id}", first[$"t{id}"], 1000u)
+                do! stream.Update() :> Task
+
+            let sizes, before, since = ResizeArray<int>(), leader.Link.Carried, Stopwatch.StartNew()
+
+            for probe in [ 1UL .. 20UL ] do
+                do! stream.Send(FollowRequest(Probe = probe))
+                let! answer = stream.Next()
+                Expect.equal (answer.Updates.Count, answer.Watermarks.Probe) (0, probe) "only the answer"
+                sizes.Add(answer.CalculateSize())
+                do! Task.Delay(TimeSpan.FromMilliseconds 200., TimeProvider.System)
+
+            Expect.isGreaterThan sizes[0] 1000 "bytes of the first answer"
+            Expect.isLessThan (Seq.sort sizes |> Seq.item 10) 20 "median bytes of an answer"
+            Expect.isLessThan (float (leader.Link.Carried - before) / since.Elapsed.TotalSeconds) 1000. "bytes a second"
+        })
+
+let private compaction =
+    drill "compactions reach a follower site that is idle, and one that lags by more than its credit" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let! follower = fleet.Follower leader
+
+            let compact (revision: int64) : Task =
+                Etcd.KV.KVClient(leader.Etcd).CompactAsync(Etcd.CompactionRequest(Revision = revision), patiently ()).ResponseAsync
+
+            let isCompacted (revision: int64) () =
+                task {
+                    try
+                        let past = Etcd.RangeRequest(Key = bytes "a", Revision = revision - 1L, Serializable = true)
+                        let! _ = Etcd.KV.KVClient(follower.Etcd).RangeAsync(past, patiently ())
+                        return false
+                    with :? Grpc.Core.RpcException as e ->
+                        return e.Status.Detail.Contains "compacted"
+                }
+
+            let! _ = leader.Put("a", "1")
+            let! revision = leader.Put("a", "2")
+            do! follower.Reaches revision
+            do! compact revision
+            do! until "the idle follower has compacted" (isCompacted revision)
+
+            leader.Link.Close()
+            do! Task.WhenAll [| for _ in 1..12 -> putBytes leader "default" 500_000 |]
+            let! later = leader.Put("a", "3")
+            do! compact later
+            leader.Link.LeadTo(Some leader.Ports.Replication)
+            do! until "the lagging follower has compacted" (isCompacted later)
+        })
+
+let private crowd =
+    let followers, tables = Scale.pick 30 300, Scale.pick 10 100
+
+    drill "followers that connect at once during writes get each revision of each table once" (fun fleet ->
+        task {
+            let! leader = leaderWith (tables + 1) fleet
+            let! first = beginnings leader
+            let names = [ for number in 1..tables -> $"t{number}" ]
+            do! Task.WhenAll [| for name in names -> putBytes leader name 100 |]
+
+            let follow () =
+                task {
+                    use port = Channels.to' leader.Ports.Replication None
+                    use client = new FollowClient(port, TimeProvider.System)
+                    return! Task.WhenAll [| for name in names -> pullUpTo client name first[name] 4L |]
+                }
+
+            let following = Task.WhenAll [| for _ in 1..followers -> Task.Run<int64 list array>(fun () -> follow ()) |]
+            let waits = ResizeArray<int64>()
+
+            for name in names @ names @ names do
+                let since = Stopwatch.StartNew()
+                do! putBytes leader name 100
+                waits.Add since.ElapsedMilliseconds
+
+            let! pulled = following
+            Expect.allEqual (Array.concat pulled) [ 1L .. 4L ] "revisions"
+            printfn $"{followers} followers of {tables} tables: the slowest write took {Seq.max waits} ms"
+        })
+
+let tests = testList "stream" [ tablesApart; Tier.medium idle; Tier.medium compaction; Tier.medium crowd ]
