@@ -62,7 +62,7 @@ let untilPresent sites (node: RunningNode) table revision =
         })
 
 let private manyTables =
-    Nodes.test "a table that does not fit into the reports is added on request, and clients see no chain hashes" (fun () ->
+    Nodes.test "a table is added to the reports on request, and clients see no chain hashes" (fun () ->
         let names = [ for number in 0 .. TablePositions.MostTables -> $"t%02d{number}" ]
 
         Nodes.using [ "tables.names", String.concat "," names ] (fun leader ->

@@ -304,8 +304,9 @@ let private messages =
       "regatta.v1ext.CreateTokenRequest", [ "1 who string" ]
       "regatta.v1ext.CreateTokenResponse", [ "1 token string" ]
       "regatta.v1ext.DeleteTokensRequest", [ "1 who string" ]
-      "regatta.v1ext.RevisionSitesRequest", [ "1 table bytes"; "2 revision uint64" ]
-      "regatta.v1ext.RevisionSitesResponse", [ "1 revision uint64"; "2 sites repeated regatta.v1ext.RevisionAtSite" ]
+      "regatta.v1ext.RevisionSitesRequest", [ "1 table bytes"; "2 revision uint64"; "3 sites repeated string"; "4 wait_ms uint32" ]
+      "regatta.v1ext.RevisionSitesResponse",
+      [ "1 revision uint64"; "2 sites repeated regatta.v1ext.RevisionAtSite"; "3 is_confirmed bool" ]
       "regatta.v1ext.RevisionAtSite",
       [ "1 id bytes"; "2 name string"; "3 presence regatta.v1ext.RevisionAtSite.Presence"; "4 reason string" ]
       "regatta.v1ext.TablePosition", [ "1 table string"; "2 incarnation uint64"; "3 revision uint64"; "4 chain_hash bytes" ]
@@ -325,7 +326,10 @@ let private messages =
       "regatta.v1ext.HotKey", [ "1 table string"; "2 key bytes"; "3 reads_per_second double"; "4 writes_per_second double" ]
       "regatta.v1ext.SitesRequest", []
       "regatta.v1ext.SitesResponse",
-      [ "1 sites repeated regatta.v1ext.SiteReport"; "2 problems repeated string"; "20 answered regatta.v1ext.ClockReading" ]
+      [ "1 sites repeated regatta.v1ext.SiteReport"
+        "2 problems repeated string"
+        "20 answered regatta.v1ext.ClockReading"
+        "130 is_partial bool" ]
       "regatta.v1ext.SiteReport",
       [ "1 id bytes"
         "2 name string"
@@ -347,7 +351,28 @@ let private messages =
         "23 backup_age_ms optional uint64"
         "24 certificate_expiry_ms optional int64"
         "25 not_before regatta.v1ext.ClockReading"
-        "26 feedback repeated regatta.v1ext.TableFeedback" ]
+        "26 feedback repeated regatta.v1ext.TableFeedback"
+        "130 upstream bytes"
+        "131 edition fixed64" ]
+      "replication.v1.ReportDelta", [ "1 reports repeated regatta.v1ext.SiteReport"; "2 renewals repeated replication.v1.ReportRenewal" ]
+      "replication.v1.ReportRenewal",
+      [ "1 site bytes"
+        "2 edition fixed64"
+        "3 age_ms uint64"
+        "4 staleness_ms uint64"
+        "5 backup_age_ms uint64"
+        "6 behind_bytes uint64" ]
+      "replication.v1.ReportBatch",
+      [ "1 delta replication.v1.ReportDelta"; "2 not_before regatta.v1ext.ClockReading"; "3 path_editions repeated fixed64" ]
+      "replication.v1.ReportReceipt",
+      [ "1 site bytes"
+        "2 answered regatta.v1ext.ClockReading"
+        "3 unknown_sites repeated bytes"
+        "4 path replication.v1.ReportDelta"
+        "5 epoch mvcc.v1.SiteEpoch" ]
+      "replication.v1.ReportQuery",
+      [ "1 scope replication.v1.ReportQuery.Scope"; "2 editions repeated fixed64"; "3 wanted_tables repeated string" ]
+      "replication.v1.ReportList", [ "1 delta replication.v1.ReportDelta"; "2 is_partial bool" ]
       "regatta.v1ext.TableFeedback",
       [ "1 served regatta.v1ext.ServedRelease"
         "2 accepted uint32"
@@ -365,7 +390,7 @@ let private messages =
         "3 endpoint string"
         "4 table string"
         "5 detail string" ]
-      "regatta.v1ext.HealthRequest", []
+      "regatta.v1ext.HealthRequest", [ "1 sites repeated string" ]
       "regatta.v1ext.HealthResponse",
       [ "1 verdict regatta.v1ext.HealthResponse.Verdict"
         "2 sites repeated regatta.v1ext.SiteReport"
@@ -773,7 +798,8 @@ let private enums =
         "5 FENCED"
         "6 LEADER_UNREACHABLE"
         "7 REFUSED" ]
-      "regatta.v1ext.RevisionAtSite.Presence", [ "0 UNKNOWN"; "1 PRESENT"; "2 ABSENT" ]
+      "regatta.v1ext.RevisionAtSite.Presence", [ "0 UNKNOWN"; "1 PRESENT"; "2 ABSENT"; "3 EXCLUDED" ]
+      "replication.v1.ReportQuery.Scope", [ "0 ALL"; "1 RECENT"; "2 PATH" ]
       "regatta.v1ext.SiteNode.State", [ "0 UNKNOWN"; "1 MEMBER"; "2 JOINING"; "3 LEAVING" ]
       "regatta.v1ext.HealthResponse.Verdict", [ "0 UNKNOWN"; "1 HEALTHY"; "2 UNHEALTHY" ]
       "regatta.v1ext.HealthFinding.Kind",
@@ -900,6 +926,8 @@ let private services =
         "Meet(replication.v1.Meeting) -> replication.v1.Meeting"
         "Appoint(replication.v1.AppointRequest) -> replication.v1.AppointResponse"
         "Break(replication.v1.BreakRequest) -> replication.v1.BreakResponse"
+        "SendReports(replication.v1.ReportBatch) -> replication.v1.ReportReceipt"
+        "ListReports(replication.v1.ReportQuery) -> replication.v1.ReportList"
         "Report(regatta.v1ext.SiteReport) -> regatta.v1ext.SitesResponse"
         "Inventory(replication.v1.InventoryRequest) -> replication.v1.InventoryResponse"
         "Revoke(replication.v1.RevokeRequest) -> replication.v1.RevokeResponse" ]

@@ -3,6 +3,7 @@ module Regatta.Recovery.Tests.DiagnosisTests
 
 open System
 open Expecto
+open Regatta.Protocol.Replication
 open Regatta.Protocol.V1
 open Regatta.Protocol.V1Ext
 open Regatta.Server.Health
@@ -48,11 +49,12 @@ let private delayed =
     testCase "a report's time in transit counts, or the call's timeout if it is dated by another clock" (fun () ->
         let clock = Clock()
         let nodes = [ LatestReports clock; LatestReports clock ]
-        let report = SiteReport(site false 0UL [], NotBefore = nodes[0].ReadClock())
+        let batch = ReportBatch(Delta = ReportDelta(), NotBefore = nodes[0].ReadClock())
+        batch.Delta.Reports.Add(site false 0UL [])
         clock.Milliseconds <- 700L
 
         for node in nodes do
-            node.AddPushed(report, TimeSpan.FromSeconds 2.)
+            node.AddPushed(batch, TimeSpan.FromSeconds 2.) |> ignore
 
         Expect.equal [ for node in nodes -> (only node).StalenessMs ] [ 928UL; 2228UL ] "staleness")
 
@@ -71,7 +73,7 @@ let private verdicts =
       "the majority is lost", site true 0UL [ Kind.NoMajority ], [ dead ], 60., Verdict.Unhealthy, [ Kind.NoMajority; Kind.NoReport ] ]
     |> List.map (fun (situation, own, others, uptime, verdict, kinds) ->
         testCase $"the verdict is {verdict} when {situation}" (fun () ->
-            let health = Diagnosis.Of(own, others, TimeSpan.FromSeconds uptime)
+            let health = Diagnosis.Of(own, others, [||], false, TimeSpan.FromSeconds uptime)
             let found = health.Sites |> Seq.collect _.Findings |> Seq.map _.Kind |> List.ofSeq
             Expect.equal (health.Verdict, found) (verdict, kinds) "verdict and findings"))
 

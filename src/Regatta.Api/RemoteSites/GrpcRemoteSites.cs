@@ -4,7 +4,6 @@ using Google.Protobuf;
 using Grpc.Core;
 using Regatta.Protocol.Channels;
 using Regatta.Protocol.Replication;
-using Regatta.Protocol.V1Ext;
 using Regatta.Replication;
 using Regatta.Replication.Pull;
 using Regatta.Security;
@@ -29,7 +28,9 @@ internal sealed partial class GrpcRemoteSites(
     private const int GossipBytes = 1 << 20;
     private static readonly TimeSpan AnswerTimeout = TimeSpan.FromSeconds(5);
 
-    private readonly Dictionary<Uri, ChannelSet> _gossip = [];
+    private readonly GossipChannels _gossip =
+        new(node => LeaderSiteEndpoints.Open([node], GossipBytes, first: 0, isPatient: false, certificates, options, time), time);
+
     private readonly Dictionary<Uri, GrpcRemoteSites> _sources = [];
 
     /// <summary>This client was made by <see cref="SourceAt"/>.</summary>
@@ -90,9 +91,9 @@ internal sealed partial class GrpcRemoteSites(
         }
     }
 
-    public Task<SitesResponse> ReportAsync(SiteReport report, CancellationToken cancellationToken) => CallAsync(
-        endpoints, node => new Metadata.MetadataClient(node).ReportAsync(report, cancellationToken: cancellationToken), static _ => false,
-        cancellationToken);
+    public Task<Meeting> RegisterAsync(Meeting own, CancellationToken cancellationToken) => CallAsync(
+        leaderSite, node => new Metadata.MetadataClient(node).MeetAsync(own, cancellationToken: cancellationToken),
+        static e => e.StatusCode == StatusCode.Unavailable, cancellationToken);
 
     public Task AppointAsync(AppointRequest request, CallDeadline deadline) => CallAsync(
         leaderSite,
@@ -103,20 +104,9 @@ internal sealed partial class GrpcRemoteSites(
         leaderSite, node => new Metadata.MetadataClient(node).RevokeAsync(request, cancellationToken: cancellationToken),
         static e => e.StatusCode != StatusCode.Unimplemented, cancellationToken);
 
-    public Task<Meeting> GossipAsync(Uri node, Meeting own, CancellationToken cancellationToken)
-    {
-        ChannelSet? channel;
-        lock (_gossip)
-        {
-            if (!_gossip.TryGetValue(node, out channel))
-                _gossip[node] = channel = LeaderSiteEndpoints.Open(
-                    [node], GossipBytes, first: 0, isPatient: false, certificates, options, time);
-        }
-
-        return CallAsync(
-            channel, other => new Metadata.MetadataClient(other).MeetAsync(own, cancellationToken: cancellationToken), static _ => false,
-            cancellationToken);
-    }
+    public Task<Meeting> GossipAsync(Uri node, Meeting own, CancellationToken cancellationToken) => CallAsync(
+        _gossip.To(node), other => new Metadata.MetadataClient(other).MeetAsync(own, cancellationToken: cancellationToken),
+        static _ => false, cancellationToken);
 
     public async Task<InventoryResponse> InventoryAsync(Uri node, InventoryRequest request, CancellationToken cancellationToken)
     {
@@ -142,12 +132,7 @@ internal sealed partial class GrpcRemoteSites(
     public void Dispose()
     {
         _stream.Dispose();
-        lock (_gossip)
-        {
-            foreach (ChannelSet channel in _gossip.Values)
-                channel.Dispose();
-        }
-
+        _gossip.Dispose();
         lock (_sources)
         {
             foreach (GrpcRemoteSites source in _sources.Values)

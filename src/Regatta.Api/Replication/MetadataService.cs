@@ -20,6 +20,12 @@ internal sealed class MetadataService(FollowerRequests requests) : Protocol.Repl
 
     public override Task<Meeting> Meet(Meeting request, ServerCallContext context) => requests.GossipAsync(GrpcCall.Of(context), request);
 
+    public override Task<ReportReceipt> SendReports(ReportBatch request, ServerCallContext context) =>
+        requests.TakeReportsAsync(GrpcCall.Of(context), request);
+
+    public override Task<ReportList> ListReports(ReportQuery request, ServerCallContext context) =>
+        requests.ListReportsAsync(GrpcCall.Of(context), request);
+
     public override Task<SitesResponse> Report(SiteReport request, ServerCallContext context) =>
         requests.ReportAsync(GrpcCall.Of(context), request);
 

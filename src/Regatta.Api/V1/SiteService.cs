@@ -57,13 +57,14 @@ internal sealed class SiteService(
     public override Task<SitesResponse> Sites(SitesRequest request, ServerCallContext context) =>
         reports.AllAsync(context.CancellationToken);
 
-    public override Task<HealthResponse> Health(HealthRequest request, ServerCallContext context) => health.RunAsync(GrpcCall.Of(context));
+    public override Task<HealthResponse> Health(HealthRequest request, ServerCallContext context) =>
+        health.RunAsync(GrpcCall.Of(context), request.Sites);
 
     public override Task<HotKeysResponse> HotKeys(HotKeysRequest request, ServerCallContext context) =>
         status.HotKeysAsync(GrpcCall.Of(context));
 
     public override Task<RevisionSitesResponse> RevisionSites(RevisionSitesRequest request, ServerCallContext context) =>
-        revisions.FindAsync(GrpcCall.Of(context), request.Table, request.Revision);
+        revisions.FindAsync(GrpcCall.Of(context), request);
 
     public override Task<RecentMetricsResponse> RecentMetrics(RecentMetricsRequest request, ServerCallContext context) =>
         Task.FromResult(metrics.Read());

@@ -89,7 +89,8 @@ internal static class ServerServices
         })
         .AddLoop<SiteFollower>(static follower => follower.RunAsync)
         .AddLoop<TableArrivals>(static arrivals => arrivals.RunAsync)
-        .AddLoop<EpochGossip>(static gossip => gossip.RunAsync)
+        .AddSingleton(static parts => parts.Create<GossipRounds>(new Func<Guid, bool>(parts.Get<LatestReports>().IsSilent)))
+        .AddLoop<GossipRounds>(static gossip => gossip.RunAsync)
         .AddLoop<TableEpochs>(static epochs => epochs.RunAsync)
         .AddLoop<FreshnessProbes>(static probes => probes.RunAsync);
 
@@ -141,6 +142,7 @@ internal static class ServerServices
                 typeof(Readiness), typeof(NodeStatus), typeof(SiteReports), typeof(NodeTables), typeof(TableCopies), typeof(TableRestores))
             .AddAll(typeof(TablePositions), typeof(RevisionSites), typeof(RecentMetrics))
             .AddAll(typeof(HealthCheck), typeof(LatestReports))
+            .AddAll(typeof(SiteReporter), typeof(PeerReports), typeof(UpstreamReports), typeof(DownstreamReports))
             .AddSingleton(static parts => parts.Create<SiteCheck>(() => parts.Get<ReleaseHealth>().StuckReleases()))
             .AddSingleton(static parts => parts.Create<NodeCheck>(() => parts.Get<NodeCertificates>().Expiry))
             .AddSingleton(parts => parts.Create<LeaderPresence>(options.Groups.ElectionTimeout))
@@ -149,7 +151,8 @@ internal static class ServerServices
                 parts.Get<ISiteLink>().AnswerBy(parts.Get<PeerRequests>().AnswerAsync);
                 return Task.CompletedTask;
             })
-            .AddLoop<SiteReports>(static reports => reports.RunAsync)
+            .AddLoop<SiteReporter>(static reporter => reporter.RunAsync)
+            .AddLoop<PeerReports>(static reports => reports.RunAsync)
             .AddLoop<RecentMetrics>(static metrics => metrics.RunAsync);
         return options.Backup.Storage.Length == 0
             ? services

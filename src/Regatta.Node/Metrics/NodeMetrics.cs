@@ -7,6 +7,7 @@ using Regatta.Node.Startup;
 using Regatta.Server.Access;
 using Regatta.Server.Backups;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Health;
 using Regatta.Server.Monitoring;
 using Regatta.Server.Reads;
 using Regatta.Server.Releases;
@@ -34,7 +35,7 @@ internal sealed class NodeMetrics
     /// <param name="backups">Null: the node makes none.</param>
     public NodeMetrics(IMeterFactory meters, ServedTables served, SiteLeadership leadership, Readiness readiness, StalenessGauge staleness,
         LocalReads reads, ClientConnections clients, NodeCertificates certificates, NodeOptions options, TimeProvider time,
-        AccessControl access, ReleaseHealth releases, QuotaMetrics quotas, BackupSchedule? backups = null)
+        AccessControl access, ReleaseHealth releases, SiteReports sites, QuotaMetrics quotas, BackupSchedule? backups = null)
     {
         _served = served;
         _statuses = new Reading<(ServedTable Table, GroupStatus Status)[]>(() => [.. Statuses()], time);
@@ -70,6 +71,7 @@ internal sealed class NodeMetrics
             "regatta_site_leads", () => leadership.Leads ? 1 : 0, null, "1 if this node believes that its site is the leader site.");
         meter.CreateObservableGauge("regatta_site_epoch", () => leadership.Latest.Number, null,
             "Current site epoch. Increases whenever the leader site changes.");
+        SiteGauge.Create(meter, sites, leadership);
         meter.CreateObservableGauge("regatta_revocations_pending", () => access.Policy.PendingRevocations.Length, null,
             "Number of tokens and access rules that were revoked at a former leader site but are still valid.");
         meter.CreateObservableGauge("regatta_tables", () => served.Snapshot.Tables.Count, null, "Tables served.");

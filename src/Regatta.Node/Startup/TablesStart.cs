@@ -18,7 +18,7 @@ namespace Regatta.Node.Startup;
 /// </summary>
 internal sealed partial class TablesStart(
     NodeDirectory directory, IGroupHost groups, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served,
-    SiteLeadership leadership, EpochGossip gossip, TableRestores restores, NodeOptions options, StartProgress progress,
+    SiteLeadership leadership, GossipRounds gossip, TableRestores restores, NodeOptions options, StartProgress progress,
     HistoryBreaks breaks, ILogger<TablesStart> logger)
 {
     /// <summary>Starts the catalogue's group. It may not have applied its log yet.</summary>
@@ -40,7 +40,7 @@ internal sealed partial class TablesStart(
                 continue;
             served.IsProvisional = true;
             LogNoMajority();
-            await gossip.ExchangeAsync(cancellationToken);
+            await gossip.AskAtStartAsync(cancellationToken);
             return;
         }
 
@@ -71,7 +71,7 @@ internal sealed partial class TablesStart(
     private async Task CompleteAsync(CancellationToken cancellationToken)
     {
         // Another site may lead since this one was stopped.
-        await gossip.ExchangeAsync(cancellationToken);
+        await gossip.AskAtStartAsync(cancellationToken);
         progress.Say("opening the tables");
         // Run this pass before tables are created: it quarantines unknown groups, whose numbers a new table could get.
         await reconciler.PassAsync(cancellationToken);

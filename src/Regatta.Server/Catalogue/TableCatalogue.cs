@@ -16,6 +16,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     private static readonly TimeSpan LookAgain = TimeSpan.FromSeconds(1);
 
     private volatile bool _mayFollowGo = GoHistory.Is(history);
+    private volatile ParsedSiteNodes? _siteNodes;
 
     public ITableGroup Group { get; } = group;
 
@@ -284,11 +285,17 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
             await Group.ProposeAsync(new PutCommand(key, record, WantPrevious: false), cancellationToken);
     }
 
-    /// <summary>The nodes that serve other sites, as far as this node knows them.</summary>
+    /// <summary>The nodes that serve other sites, as far as this node knows them. Parsed once per revision of the catalogue.</summary>
     public ImmutableArray<SiteNodeRecord> SiteNodes()
     {
+        // The state first: a list that is newer than its label is only read once more. A snapshot can change the state at one revision.
+        (long Revision, ChainHash) state = Group.Reader.Revision is var revision && revision > 0
+            ? (revision, Group.Reader.ReadChain(revision).Chain)
+            : default;
+        if (_siteNodes is { } cached && cached.State == state)
+            return cached.Nodes;
         using ITableView view = Group.Reader.OpenView();
-        return SiteNodes(view);
+        return (_siteNodes = new ParsedSiteNodes(state, SiteNodes(view))).Nodes;
     }
 
     /// <summary>The nodes that serve other sites, in a view of the catalogue.</summary>
@@ -361,6 +368,9 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
         CatalogueRecords.Encode(
             new TombstoneRecord(CatalogueRecords.CurrentFormat, table.Name, table.GroupId, time.GetUtcNow(), replacedBy, table.First)),
         WantPrevious: false);
+
+    /// <summary>The nodes of all sites in one state of the catalogue.</summary>
+    private sealed record ParsedSiteNodes((long Revision, ChainHash Chain) State, ImmutableArray<SiteNodeRecord> Nodes);
 }
 
 /// <summary>

@@ -12,13 +12,14 @@ namespace Regatta.Server.Health;
 internal sealed class HealthCheck(
     Authorizer access, SiteCheck check, SiteReports reports, LatestReports latest, NodeStatus status, ServedTables served)
 {
-    public async Task<HealthResponse> RunAsync(Call call)
+    /// <param name="sites">Patterns for the other sites that count. Empty: all.</param>
+    public async Task<HealthResponse> RunAsync(Call call, IList<string> sites)
     {
         served.ThrowIfClosed();
         bool seesAll = access.Allows(call, RequiredAccess.ReadAll(Access.AccessRule.AllTables));
         TimeSpan began = latest.Now;
         Task<CheckedSite> checking = check.RunAsync(withDetails: seesAll, call.Cancellation);
-        await Task.WhenAll(checking, reports.RefreshAsync(call.Cancellation));
+        await Task.WhenAll(checking, reports.FetchAsync(call.Cancellation));
         CheckedSite site = await checking;
 
         SiteReport own = LatestReports.WithAge(site.Report, latest.Now - began);
@@ -28,7 +29,11 @@ internal sealed class HealthCheck(
         own.Findings.Clear();
         own.Findings.AddRange(Findings.Ranked(site.Report.Findings.Concat(revocations)));
 
-        HealthResponse health = Diagnosis.Of(own, [.. reports.Local().Sites.Where(other => other.Id != own.Id)], latest.Now);
+        SitesResponse known = reports.Local();
+        if (!own.Leads)
+            own.Upstream = known.Sites[0].Upstream;
+        SitePatterns.ThrowUnlessEachMatches(sites, [.. known.Sites.Select(static one => one.Name)]);
+        HealthResponse health = Diagnosis.Of(own, [.. known.Sites.Skip(1)], sites, known.IsPartial, latest.Now);
         health.Nodes.AddRange(site.Nodes);
         health.CheckedNodes.AddRange(site.CheckedNodes.Select(static node => (ulong)node));
         health.Tables.AddRange(Tables(call, site.Following).OrderBy(static table => table.Name, StringComparer.Ordinal));

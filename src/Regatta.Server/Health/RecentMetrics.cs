@@ -16,5 +16,9 @@ internal sealed class RecentMetrics(Traffic traffic, SiteReports reports, TimePr
     /// <summary>Open to all callers, like /metrics.</summary>
     public RecentMetricsResponse Read() => new() { Samples = { _samples.All } };
 
-    private async Task SampleAsync(CancellationToken cancellationToken) => _samples.Add((await reports.AllAsync(cancellationToken)).Sites);
+    private Task SampleAsync(CancellationToken cancellationToken)
+    {
+        _samples.Add(reports.Local().Sites);
+        return Task.CompletedTask;
+    }
 }

@@ -19,30 +19,27 @@ namespace Regatta.Server.Health;
 /// </summary>
 internal sealed class RevisionSites(
     Authorizer access, ServedTables served, SiteReports reports, TablePositions positions, SiteLeadership leadership, RingAlias alias,
-    StagedTables staged, ServerOptions options)
+    StagedTables staged, AccessControl control, EpochGossip gossip, ServerOptions options, TimeProvider time)
 {
-    /// <param name="requested">0: the latest revision of this node.</param>
-    /// <exception cref="ServerException">The revision is not part of the table's history on this node.</exception>
-    public async Task<RevisionSitesResponse> FindAsync(Call call, ByteString name, ulong requested)
-    {
-        access.Authorize(call, RequiredAccess.Any(AccessRights.Read, name.ToStringUtf8()));
-        await reports.RefreshAsync(call.Cancellation);
-        ServedTable named = served.Get(name);
-        ulong revision = requested == 0 ? (ulong)alias.Newest(named).Revision : requested;
-        // Up to the copy, a ring has the history of its staged table.
-        ServedTable table = alias.Serving(named) is var ring && revision > (ulong)ring.Group.Reader.Staging.Fork ? ring : named;
-        ReleasePlan? plan = table == named ? null : staged.DecisionOf(named)?.Plan;
-        positions.Want(table);
-        ITableReader reader = table.Group.Reader;
-        if (Objection(reader, revision) is { } objection)
-            throw new ServerException(ErrorKind.OutOfRange, objection);
+    private const uint LongestWaitMs = 60_000;
 
-        ByteString own = CommandMessages.Id(leadership.Site);
-        RevisionSitesResponse reply = new() { Revision = revision };
-        reply.Sites.Add(new RevisionAtSite { Id = own, Name = options.ClusterName, Presence = Presence.Present });
-        reply.Sites.AddRange(reports.LocalWithPositions().Sites.Where(site => site.Id != own)
-            .Select(site => InOtherRing(site, plan) ?? Judge(site, table.Name, table.Incarnation.Number, reader, revision)));
-        return reply;
+    private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(250);
+
+    /// <summary>Answers when the sites have the revision, or when the request's time is up.</summary>
+    /// <exception cref="ServerException">The revision is not part of the table's history here, or a pattern matches no site.</exception>
+    public async Task<RevisionSitesResponse> FindAsync(Call call, RevisionSitesRequest request)
+    {
+        Action reauthorize = access.AuthorizeStream(call, RequiredAccess.Any(AccessRights.Read, request.Table.ToStringUtf8()));
+        long began = time.GetTimestamp();
+        ulong revision = request.Revision == 0 ? (ulong)alias.Newest(served.Get(request.Table)).Revision : request.Revision;
+        while (true)
+        {
+            RevisionSitesResponse reply = await LookAsync(request, revision, call.Cancellation);
+            reauthorize();
+            if (reply.IsConfirmed || time.GetElapsedTime(began).TotalMilliseconds >= Math.Min(request.WaitMs, LongestWaitMs))
+                return reply;
+            await Task.Delay(PollInterval, time, call.Cancellation);
+        }
     }
 
     /// <summary>Why a revision cannot be looked up; null: it is part of the table's history.</summary>
@@ -73,6 +70,42 @@ internal sealed class RevisionSites(
             var theirs => CompareHistories(theirs, ours),
         };
         return new RevisionAtSite { Id = site.Id, Name = site.Name, Presence = presence, Reason = reason };
+    }
+
+    private async Task<RevisionSitesResponse> LookAsync(RevisionSitesRequest request, ulong revision, CancellationToken cancellationToken)
+    {
+        ServedTable named = served.Get(request.Table);
+        // Up to the copy, a ring has the history of its staged table.
+        ServedTable table = alias.Serving(named) is var ring && revision > (ulong)ring.Group.Reader.Staging.Fork ? ring : named;
+        ReleasePlan? plan = table == named ? null : staged.DecisionOf(named)?.Plan;
+        positions.Want(table.Name);
+        await reports.FetchAsync(cancellationToken);
+        ITableReader reader = table.Group.Reader;
+        if (Objection(reader, revision) is { } objection)
+            throw new ServerException(ErrorKind.OutOfRange, objection);
+
+        SitesResponse known = reports.LocalWithPositions();
+        ILookup<ByteString, SiteNodeRecord> nodes = gossip.Known().ToLookup(static node => CommandMessages.Id(node.Site));
+        RevisionAtSite[] all =
+        [
+            new() { Id = CommandMessages.Id(leadership.Site), Name = options.ClusterName, Presence = Presence.Present },
+            .. known.Sites.Skip(1).Select(site => Excluded(site, nodes[site.Id], table.Name) ?? InOtherRing(site, plan)
+                ?? Judge(site, table.Name, table.Incarnation.Number, reader, revision)),
+        ];
+        RevisionSitesResponse reply = SitePatterns.Select(all, request.Sites, named.Name, known.IsPartial);
+        reply.Revision = revision;
+        return reply;
+    }
+
+    /// <summary>By the catalogue, so that a silent site that may not have the table holds up no wait.</summary>
+    private RevisionAtSite? Excluded(SiteReport site, IEnumerable<SiteNodeRecord> nodes, string table)
+    {
+        IEnumerable<Caller> identities = nodes.Where(static node => node.Who is not null)
+            .Select(static node => new Caller(node.Who!, [.. node.Groups ?? []])).DefaultIfEmpty(Caller.OfSiteName(site.Name));
+        bool hasIt = site.Leads || site.Positions.Any(position => position.Table == table && position.Incarnation != 0);
+        return hasIt || identities.Any(identity => control.Policy.MayHave(identity, table))
+            ? null
+            : new RevisionAtSite { Id = site.Id, Name = site.Name, Presence = Presence.Excluded, Reason = "it may not have the table" };
     }
 
     /// <summary>Every site stores all rings, but its readers see only one.</summary>

@@ -22,7 +22,7 @@ namespace Regatta.Server.LeaderSite;
 internal sealed class FollowerRequests(
     Authorizer access, Sessions sessions, TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, EpochGossip gossip,
     Promotion promotion, SiteInventory inventory, HistoryBreaks breaks, AccessAdmin rules,
-    SiteReports reports, WatermarkCollector collector, ProbeMessages messages, CallDeadlines deadlines, TimeProvider time)
+    DownstreamReports reports, WatermarkCollector collector, ProbeMessages messages, CallDeadlines deadlines, TimeProvider time)
 {
     /// <summary>Checks that a forwarded call comes from this history, whatever the call is.</summary>
     public async Task AdmitAsync(Call call, ByteString table) => await sessions.BeginAsync(call, table);
@@ -59,12 +59,12 @@ internal sealed class FollowerRequests(
         return await ReadableAsync(() => gossip.AnswerAsync(request, call.Site, call.Cancellation));
     }
 
-    public async Task<SitesResponse> ReportAsync(Call call, SiteReport request)
-    {
-        if (!leadership.Leads)
-            throw ServerError.NotLeaderSite.ToException();
-        return await ReadableAsync(() => reports.AnswerAsync(request, call.Cancellation));
-    }
+    public Task<ReportReceipt> TakeReportsAsync(Call call, ReportBatch request) =>
+        ReadableAsync(() => Task.FromResult(reports.Take(call, request)));
+
+    public Task<ReportList> ListReportsAsync(Call call, ReportQuery request) => reports.ListAsync(call, request);
+
+    public Task<SitesResponse> ReportAsync(Call call, SiteReport request) => ReadableAsync(() => reports.AnswerOlderAsync(call, request));
 
     public Task<InventoryResponse> InventoryAsync(Call call, InventoryRequest request)
     {

@@ -17,7 +17,7 @@ namespace Regatta.Server.Peers;
 internal sealed class PeerRequests(
     SiteNodes nodes, NodeAddresses addresses, ServedTables tables, TableHashing hashing, SiteFollower follower, SiteFollowing following,
     FreshnessProbes probes, Lessor lessor, SiteReports reports, HotKeys hotKeys, TableArrivals arrivals, GoWrites goWrites,
-    NodeCheck check, ServerOptions options)
+    NodeCheck check, PeerReports peerReports, ServerOptions options)
 {
     private readonly PendingRequests _pending = new();
 
@@ -48,6 +48,7 @@ internal sealed class PeerRequests(
         { Probe: not null } => new() { Probe = await probes.KnownAsync() },
         { EtcdUrl: { } url } => new() { EtcdUrl = new() { Url = addresses.EtcdUrlOf(url.Table.ToStringUtf8()) } },
         { LeaseTime: { } leases } => new() { LeaseTime = await LeaseTimeAsync(leases, token) },
+        { Reports: { } query } => new() { Reports = peerReports.Answer(query) },
         { Sites: not null } => new() { Sites = reports.LocalWithPositions() },
         { Health: not null } => new() { Health = check.Run() },
         { HotKeys: not null } => new() { HotKeys = hotKeys.Latest() },

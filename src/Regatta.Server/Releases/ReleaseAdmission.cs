@@ -46,7 +46,7 @@ internal sealed class ReleaseAdmission(
         {
             if (time.GetElapsedTime(began) > NewSiteWait || deadline.Token.IsCancellationRequested)
                 throw ServerError.Invalid(problem).ToException();
-            await Task.WhenAll(reports.RefreshAsync(deadline.Token), Task.Delay(PollInterval, time, deadline.Token))
+            await Task.WhenAll(reports.FetchAsync(deadline.Token), Task.Delay(PollInterval, time, deadline.Token))
                 .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
     }

@@ -40,9 +40,9 @@ internal sealed partial class ReleaseController(
             _loops.Remove(table);
         foreach (ServedTable table in staged.All.Where(table => Leads(table) && !_loops.ContainsKey(table)))
             _loops.Add(table, Task.Run(() => DriveAsync(table, stopping), CancellationToken.None));
-        // On every node, so that each can say which sites have a release without waiting for the others.
-        if (staged.All.Any())
-            await reports.RefreshAsync(stopping);
+        // On every node of the leader site, so that each can say which sites have a release without waiting for the others.
+        if (leadership.Leads && staged.All.Any())
+            await reports.FetchAsync(stopping);
         await Task.WhenAll([.. ended.Select(static loop => loop.Value), .. staged.All.Select(table => AssistAsync(table, stopping))]);
         return Interval;
     }

@@ -21,6 +21,7 @@ internal sealed class ReleaseQueries(
         access.AuthorizeStatus(call, name);
         using CallDeadline deadline = deadlines.Start(call);
         ServedTable table = await OpenAsync(name, deadline);
+        await reports.FetchAsync(call.Cancellation);
         return access.Redact(call, StatusOf(table, staged.DecisionOf(table) ?? throw StagedTables.NotStaged(name).ToException()));
     }
 

@@ -15,7 +15,7 @@ namespace Regatta.Server.Sites;
 /// <summary>
 /// Gossips with the nodes of other sites about which site leads, by exchanging the latest epoch (the numbered period of one leader site).
 /// So a former leader site that returns learns that it was replaced, and follower sites find the new one. The leader site keeps the
-/// addresses of all nodes in the catalogue (the replicated system table). Thread-safe.
+/// addresses of all nodes in the catalogue (the replicated system table). <see cref="GossipRounds"/> chooses the partners. Thread-safe.
 /// </summary>
 /// <remarks>
 /// A node signs the epoch that its own catalogue has, if its site may lead. Other nodes pass on the last announcement that they believed.
@@ -24,10 +24,10 @@ internal sealed partial class EpochGossip(
     SiteLeadership leadership, TableCatalogue catalogue, IRemoteSites sites, NodeAddresses own, ServerOptions options, TimeProvider time,
     PromotionRights rights, ILogger<EpochGossip> logger)
 {
-    // With this fan-out, news reaches a hundred sites within a few seconds.
-    private const int MostAtOnce = 16;
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(1);
 
-    private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
+    // Long enough to give up on the leader site, and to go through a relay instead.
+    private static readonly TimeSpan RegistrationTimeout = TimeSpan.FromSeconds(5);
 
     // How long an announcement is not checked again, and how long a refused one is reported.
     private static readonly TimeSpan Memory = TimeSpan.FromMinutes(1);
@@ -68,34 +68,25 @@ internal sealed partial class EpochGossip(
             yield return $"other sites would not follow this one after `regatta site recover`: {objection.Message}";
     }
 
-    /// <summary>Runs until it is cancelled.</summary>
-    public Task RunAsync(CancellationToken cancellationToken) =>
-        WorkLoop.RunAsync(ExchangeAsync, Interval, time, logger, cancellationToken);
+    /// <summary>Exchanges epochs with these nodes once. Takes at most a second.</summary>
+    public Task ExchangeAsync(IEnumerable<Uri> nodes, CancellationToken cancellationToken) => Task.WhenAll(
+        nodes.Select(node => ExchangeAsync((message, token) => sites.GossipAsync(node, message, token), Timeout, cancellationToken)));
 
-    /// <summary>Exchanges epochs with nodes of other sites once. Takes at most a second.</summary>
-    public async Task ExchangeAsync(CancellationToken cancellationToken)
+    /// <summary>Gets this node's address into the catalogue, unless it is there.</summary>
+    /// <param name="checksIdentity">Also if only the names in the node's certificate differ.</param>
+    public async Task EnsureRegisteredAsync(bool checksIdentity, CancellationToken cancellationToken)
     {
-        if (catalogue.FollowsGoRegatta)
+        (ImmutableArray<SiteNodeRecord> known, SiteNode self) = (Known(), Self);
+        SiteNodeRecord? listed = known.FirstOrDefault(node => node.Site == leadership.Site && node.NodeId == options.RaftNodeId);
+        if (!HasAddress || (listed?.Address == self.Address && listed.SiteName == self.SiteName && (!checksIdentity || IsOwn(listed))))
             return;
-        ImmutableArray<SiteNodeRecord> known;
-        try
-        {
-            known = catalogue.SiteNodes();
-            // Alone, a site needs no addresses.
-            if (leadership.Leads && known.Any(node => node.Site != leadership.Site))
-                await RegisterSelfAsync(cancellationToken);
-        }
-        catch (ObjectDisposedException)
-        {
-            // The catalogue's state is being replaced, or the node stops.
-            return;
-        }
+        if (!leadership.Leads && !sites.LeaderAddresses.IsEmpty)
+            await ExchangeAsync(sites.RegisterAsync, RegistrationTimeout, cancellationToken);
+        // Alone, a site needs no addresses.
+        else if (leadership.Leads && known.Any(node => node.Site != leadership.Site))
+            await RegisterSelfAsync(cancellationToken);
 
-        // Also the other nodes of this site: this one may be cut off from all other sites.
-        Uri[] others = [.. known.Where(node => node.Site != leadership.Site || node.NodeId != options.RaftNodeId)
-            .Select(static node => new Uri(node.Address)).Concat(options.ReplicationLeaderAddress).Distinct()];
-        Random.Shared.Shuffle(others);
-        await Task.WhenAll(others.Take(MostAtOnce).Select(address => ExchangeAsync(address, cancellationToken)));
+        bool IsOwn(SiteNodeRecord node) => node.Who == rights.Own?.Name && (rights.Own?.Groups ?? []).SequenceEqual(node.Groups ?? []);
     }
 
     /// <summary>Answers a node of another site.</summary>
@@ -162,12 +153,15 @@ internal sealed partial class EpochGossip(
                 cancellationToken);
     }
 
-    private async Task ExchangeAsync(Uri node, CancellationToken cancellationToken)
+    private async Task ExchangeAsync(
+        Func<Meeting, CancellationToken, Task<Meeting>> call, TimeSpan timeout, CancellationToken cancellationToken)
     {
-        using TimeLimit limit = new(Interval, time, cancellationToken);
+        if (catalogue.FollowsGoRegatta)
+            return;
+        using TimeLimit limit = new(timeout, time, cancellationToken);
         try
         {
-            Hear(await sites.GossipAsync(node, Message(), limit.Token));
+            Hear(await call(Message(), limit.Token));
         }
         catch (Exception e) when (e is LeaderSiteException or OperationCanceledException or InvalidDataException or ObjectDisposedException)
         {

@@ -1,6 +1,5 @@
 using System.Collections.Immutable;
 using Regatta.Protocol.Replication;
-using Regatta.Protocol.V1Ext;
 using Regatta.Replication.Pull;
 using Regatta.Server.Calls;
 
@@ -27,8 +26,14 @@ internal interface IRemoteSites : ILeaderSite
     /// <summary>Requests freshness watermarks of the leader site. After a failure the next request goes to its next node.</summary>
     Task<ProbeResponse> ProbeAsync(ProbeRequest request, TimeSpan timeout, CancellationToken cancellationToken);
 
-    /// <summary>Reports this site to the leader site, and returns what that knows of all sites.</summary>
-    Task<SitesResponse> ReportAsync(SiteReport report, CancellationToken cancellationToken);
+    /// <summary>Sends reports of sites to the upstream.</summary>
+    Task<ReportReceipt> SendReportsAsync(ReportBatch batch, CancellationToken cancellationToken);
+
+    /// <summary>Asks the upstream for the reports of all sites.</summary>
+    Task<ReportList> ListReportsAsync(ReportQuery query, CancellationToken cancellationToken);
+
+    /// <summary>Exchanges site epochs with the leader site, which then lists this node in the catalogue.</summary>
+    Task<Meeting> RegisterAsync(Meeting own, CancellationToken cancellationToken);
 
     /// <summary>Asks the leader site to hand over. After <see cref="LeaderSiteFailure.Unreachable"/> its next node is asked.</summary>
     Task AppointAsync(AppointRequest request, CallDeadline deadline);

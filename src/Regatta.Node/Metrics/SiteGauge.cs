@@ -1,0 +1,28 @@
+using System.Diagnostics.Metrics;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Health;
+using Regatta.Server.Sites;
+using static Regatta.Protocol.V1Ext.HealthFinding.Types;
+
+namespace Regatta.Node.Metrics;
+
+/// <summary>Counts the sites by state. No series names a site, so their number does not grow with the fleet.</summary>
+internal static class SiteGauge
+{
+    private static readonly string[] States = ["ok", "unhealthy", "silent", "unknown"];
+
+    public static void Create(Meter meter, SiteReports reports, SiteLeadership leadership) => meter.CreateObservableGauge<int>(
+        "regatta_sites", () => leadership.Leads ? Measure(reports.Local().Sites.ToLookup(StateOf)) : [], null,
+        "Number of sites by their latest reports: ok, unhealthy, silent or unknown. Only at the leader site.");
+
+    private static IEnumerable<Measurement<int>> Measure(ILookup<string, SiteReport> sites) =>
+        States.Select(state => new Measurement<int>(sites[state].Count(), new KeyValuePair<string, object?>("state", state)));
+
+    private static string StateOf(SiteReport site) => Diagnosis.Reported(site).Min(static one => (Kind?)one.Kind) switch
+    {
+        _ when Diagnosis.IsSilent(site) => "silent",
+        null => "ok",
+        < Kind.Unchecked => "unhealthy",
+        _ => "unknown",
+    };
+}

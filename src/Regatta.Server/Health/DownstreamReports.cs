@@ -1,0 +1,88 @@
+using Google.Protobuf;
+using Google.Protobuf.Collections;
+using Regatta.Protocol.Replication;
+using Regatta.Protocol.V1Ext;
+using Regatta.Replication;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Sites;
+
+namespace Regatta.Server.Health;
+
+/// <summary>
+/// Takes the reports of downstream sites, and answers their questions about other sites. Positions and feedback derive from a table's
+/// content, so a site neither gets nor gives them for a table that it may not have. Thread-safe.
+/// </summary>
+internal sealed class DownstreamReports(
+    LatestReports latest, SiteReports reports, PeerReports peers, UpstreamReports upstream, TablePositions positions,
+    SiteLeadership leadership, Authorizer access)
+{
+    // A relay's batch must stay below the upstream's limit for requests, whatever one of its sites sends.
+    private const int MostReportBytes = 256 << 10;
+
+    // Less than the caller's client waits, so that a relay that is cut off still shows its part of the tree.
+    private static readonly TimeSpan UpstreamPatience = TimeSpan.FromSeconds(1);
+
+    private readonly ByteString _site = CommandMessages.Id(leadership.Site);
+
+    /// <summary>Asks no other node. The cost follows the size of the batch, not the number of sites.</summary>
+    /// <exception cref="InvalidDataException">The batch is malformed.</exception>
+    public ReportReceipt Take(Call call, ReportBatch batch)
+    {
+        ReportDelta delta = batch.Delta ?? throw new InvalidDataException("the batch has no reports");
+        Retain(delta.Reports, report => report.Id != _site && report.CalculateSize() <= MostReportBytes);
+        Retain(delta.Renewals, renewal => renewal.Site != _site);
+        Redact(call, delta.Reports);
+        ReportReceipt receipt = new()
+        {
+            Site = _site,
+            Epoch = CommandMessages.Of(leadership.Latest),
+            UnknownSites = { latest.AddPushed(batch, ReportSender.Timeout) },
+            Path = ReportDeltas.Of(latest.PathFrom(_site), batch.PathEditions, latest.Now),
+            Answered = latest.ReadClock(),
+        };
+        Redact(call, receipt.Path.Reports);
+        return receipt;
+    }
+
+    public async Task<ReportList> ListAsync(Call call, ReportQuery query)
+    {
+        positions.Want(query.WantedTables);
+        await reports.FetchAsync(UpstreamPatience, call.Cancellation);
+        ReportList list = new() { Delta = peers.Answer(query), IsPartial = upstream.IsPartial };
+        Redact(call, list.Delta.Reports);
+        return list;
+    }
+
+    /// <summary>A site of an older version sends its whole report, and expects those of all sites in return.</summary>
+    /// <exception cref="InvalidDataException">The report is malformed.</exception>
+    public async Task<SitesResponse> AnswerOlderAsync(Call call, SiteReport theirs)
+    {
+        theirs.Upstream = _site;
+        ClockReading? sent = theirs.NotBefore is { } made ? new(made) { Ms = made.Ms + (long)theirs.AgeMs } : null;
+        Take(call, new ReportBatch { Delta = new() { Reports = { theirs } }, NotBefore = sent });
+        positions.Want(theirs.WantedTables);
+        await reports.FetchAsync(UpstreamPatience, call.Cancellation);
+        SitesResponse reply = reports.LocalWithPositions();
+        Redact(call, reply.Sites);
+        reply.Answered = latest.ReadClock();
+        return reply;
+    }
+
+    private static void Retain<T>(RepeatedField<T> items, Func<T, bool> keeps)
+    {
+        T[] kept = [.. items.Where(keeps)];
+        items.Clear();
+        items.AddRange(kept);
+    }
+
+    private void Redact(Call call, RepeatedField<SiteReport> sites)
+    {
+        Func<string, bool> mayHave = access.TablesOf(call);
+        foreach (SiteReport site in sites)
+        {
+            Retain(site.Positions, position => mayHave(position.Table));
+            Retain(site.Feedback, feedback => feedback.Served is { } served && mayHave(served.Table));
+        }
+    }
+}
