@@ -52,7 +52,7 @@ let all =
                       let sites = leader.Announced.Split('\n') |> Array.find (fun line -> line.StartsWith "sites: ")
                       let! follower = start "follower" "south" [ "--replication.leader-address"; "http://" + sites.Substring(6).Trim() ]
 
-                      uses [ "releases" ] leader
+                      uses [ "releases"; "fleet" ] leader
                       uses [ "browse"; "edit"; "formats"; "overview" ] follower
                       let! _ = leader.Stop()
 

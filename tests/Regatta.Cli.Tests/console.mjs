@@ -221,6 +221,25 @@ const steps = {
     await accessible('nodes')
   },
 
+  async fleet() {
+    // Ten relays with 49 sites each. One relay is silent, and one other site has a problem.
+    const many = Array.from({ length: 500 }, (_, at) => {
+      const [relay, edge] = [Math.floor(at / 50), at % 50]
+      const name = edge ? `edge-${relay}-${edge}` : `relay-${relay}`
+      return { id: name, name, upstream: edge ? `relay-${relay}` : '', ageMs: relay === 3 ? 60_000 : 0, problems: at === 370 ? ['low'] : [] }
+    })
+    await page.route('**/regatta.v1ext.Site/Sites', route =>
+      route.fulfill({ json: { sites: [{ id: 'hub', name: 'hub', leads: true, ageMs: 0 }, ...many] } }))
+    await page.goto(url)
+    const names = () => page.getByRole('list', { name: 'Other sites' }).getByRole('heading').allInnerTexts()
+    await see('488 more sites: 48 unknown, 440 up to date')
+    assert.deepEqual((await names()).slice(0, 4), ['relay-3', 'edge-3-1', 'relay-7', 'edge-7-20'])
+    await accessible('500 sites')
+    await page.getByRole('searchbox').fill('edge-5-49')
+    assert.deepEqual(await names(), ['relay-5', 'edge-5-49'])
+    await page.unrouteAll({ behavior: 'wait' })
+  },
+
   async releases() {
     const release = (method, request) => api(`v1ext.Releases/${method}`, { table: 'flags', ...request })
     const ring = name => page.getByRole('list', { name: 'Rings' }).getByRole('listitem').filter({ hasText: name })

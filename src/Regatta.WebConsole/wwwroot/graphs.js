@@ -62,7 +62,9 @@ function graph({ title, format, values }) {
       x: 100 * (sample.timeMs - first) / (last - first),
       byName: new Map(values(sample).map(([name, value]) => [name, Number(value)])),
     }))
-    names = [...new Set(points.flatMap(({ byName }) => [...byName.keys()]))].sort()
+    // In a large fleet the stalest sites differ from sample to sample. Those with the highest peaks get a line.
+    const highestFirst = points.flatMap(({ byName }) => [...byName]).sort((a, b) => b[1] - a[1])
+    names = [...new Set(highestFirst.map(([name]) => name))].slice(0, colors).sort()
     const peak = Math.max(0, ...points.flatMap(({ byName }) => [...byName.values()]))
     const most = ceiling(peak || 1)
     const path = name => points.map(({ x, byName }, at) => {

@@ -34,11 +34,20 @@ const siteBadge = ({ name, release, isCurrent, isSilent }) =>
   isSilent ? badge('bad', `${name}: not reporting${release ? `, last had release ${release}` : ''}`)
   : isCurrent ? badge('good', name) : badge('late', `${name}: pending`)
 
+const mostBadges = 12
+
+/** Of a large ring, only the sites that hold it up. */
+function siteBadges(sites) {
+  if (sites.length <= mostBadges) return sites.map(siteBadge)
+  const late = sites.filter(site => site.isSilent || !site.isCurrent)
+  return [`${sites.length - late.length} of ${sites.length} sites have it.`, ...late.slice(0, mostBadges).map(siteBadge)]
+}
+
 const ringCard = ({ name, release, isNew, isJudged, bakeMs, approve, sites = [] }) =>
   element('li', { class: 'card', 'aria-current': isJudged && 'step' },
     element('div', { class: 'bar apart' }, element('h3', {}, name), `${isNew ? 'New' : 'Stable'} release ${release}`),
     element('p', { class: 'soft small' }, bakeMs ? `Bakes for ${duration(Number(bakeMs))}` : 'No bake time', approve ? ' · needs approval' : ''),
-    element('div', { class: 'bar' }, ...sites.map(siteBadge), sites.length ? '' : 'No sites have reported.'))
+    element('div', { class: 'bar' }, ...siteBadges(sites), sites.length ? '' : 'No sites have reported.'))
 
 const verdicts = { RELEASE_VERDICT_PASS: ['good', 'Pass'], RELEASE_VERDICT_FAIL: ['bad', 'Fail'] }
 

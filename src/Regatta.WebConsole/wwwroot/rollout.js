@@ -5,6 +5,7 @@ import { element, list, write } from './page.js'
 import { count } from './text.js'
 
 const looks = { PRESENT: ['good', 'has it'], ABSENT: ['late', 'pending'], UNKNOWN: ['soft', 'unknown'] }
+const mostChips = 12
 
 let lastSave
 
@@ -30,8 +31,9 @@ export function rollout(table) {
   let wanted
 
   function show(text, sites = []) {
-    write(summary, text)
-    list(chips, sites, site => site.id, chip)
+    const shown = sites.length > mostChips ? sites.filter(site => site.presence !== 'PRESENT') : sites
+    write(summary, shown.length > mostChips ? `${text}. The first ${mostChips} of the others:` : text)
+    list(chips, shown.slice(0, mostChips), site => site.id, chip)
   }
 
   /** @param revision 0: the latest one. */
@@ -41,7 +43,8 @@ export function rollout(table) {
     if (revision !== wanted) show(`${saved}Checking sites…`)
     wanted = revision
     try {
-      const { sites, revision: found = 0 } = await table.sitesWith(revision, signal)
+      const { sites: all, revision: found = 0 } = await table.sitesWith(revision, signal)
+      const sites = all.filter(site => site.presence !== 'EXCLUDED')
       const leaderId = await save?.leaderId
       const leader = sites.find(site => site.id === leaderId)
       if (leader?.presence === 'ABSENT') Object.assign(leader, { presence: 'PRESENT', reason: '' })

@@ -2,10 +2,12 @@
 
 import { call } from './api.js'
 import { graphs } from './graphs.js'
-import { element, list, write } from './page.js'
+import { button, element, list, searchBox, write } from './page.js'
 import { count, duration, size } from './text.js'
+import { arrange, link, pathFrom, tally } from './tree.js'
 
-const overdueAfter = 3000
+const pageSize = 12
+const overdueAfter = 5000
 const silentAfter = 10_000
 
 /** What replication does with a table, as the end of a sentence that begins with the number of tables. */
@@ -33,14 +35,19 @@ function lateTablesOf({ stalest = [], lateTables = 0 }) {
 }
 
 /** How bad it is (0: good, 1: late, 2: broken), in a word, and why. `all` begins with the site of this node. */
-function judge(site, all) {
+function judge(site, all, isPartial) {
   const [own] = all
+  const silentRelayOf = below => all.find(one => one.id === below.upstream && !one.leads && isSilent(one))
   if (site === own && site.ageMs === undefined) return { level: 1, word: 'Unknown', why: 'This site is starting, or has no majority.' }
   if (site === own && site.ageMs > silentAfter) return { level: 2, word: 'No majority', why: `This node has had no contact with a majority of its site for ${duration(site.ageMs)}.` }
   // Reports of other sites come through the leader site, and through the node that leads this one.
-  if (site !== own && isSilent(site) && (isSilent(own) || !site.leads && !own.leads && !all.some(one => one.leads && !isSilent(one)))) {
+  const isNear = () => site.leads ? !silentRelayOf(own) : site.id === own.upstream
+  const isCutOff = () => !own.leads && (isPartial || !all.some(one => one.leads && !isSilent(one)))
+  if (site !== own && isSilent(site) && (isSilent(own) || isCutOff() && !isNear())) {
     return { level: 1, word: 'Unknown', why: 'No reports reach this node. Open the console of another site.' }
   }
+  const relay = isSilent(site) && !isNear() && silentRelayOf(site)
+  if (relay) return { level: 1, word: 'Unknown', why: `Its upstream ${relay.name} is silent.`, isBehindSilentRelay: true }
   if (site.ageMs === undefined) return { level: 2, word: 'Silent', why: 'It has not reported since the site of this node started: it is down, or cut off.' }
   if (isSilent(site)) return { level: 2, word: 'Silent', why: `Its last report came ${duration(site.ageMs)} ago: it is down, or cut off.` }
   if (site.leads && lacksLeaderSite(own)) return { level: 2, word: 'Unreachable', why: `It does not answer ${own.name}.`, isOutdated: true }
@@ -69,7 +76,7 @@ function lagOf(site) {
 
 const levels = ['good', 'late', 'bad']
 
-/** A site in the picture: its card, and its link to the leader site. */
+/** A site in the picture: its card, and its link to its upstream. */
 function card() {
   const lag = element('span')
   const name = element('h2')
@@ -81,15 +88,16 @@ function card() {
   const details = element('details', {}, summary, late)
   const node = element('li', {}, element('div', { class: 'wire' }, lag),
     element('div', { class: 'card' }, element('div', { class: 'bar apart' }, name, word), facts, why, details))
-  const update = ({ site, judgement, isOwn }) => {
-    node.className = `site ${levels[judgement.level]}-site`
+  const update = ({ site, judgement, isOwn, relay, below }) => {
+    node.className = `site ${levels[judgement.level]}-site depth-${Math.min(pathFrom(relay).length, 3)}`
     word.className = `badge ${levels[judgement.level]}`
     write(name, site.name)
     write(word, judgement.word)
     write(why, judgement.why)
     write(lag, lagOf(site))
     write(facts, [
-      site.ageMs !== undefined && (site.leads ? 'Leader site' : 'Follower site'),
+      site.ageMs !== undefined && (site.leads ? 'Leader site' : relay ? `Follows ${relay.site.name}` : 'Follower site'),
+      below.length && `relay for ${count(below.length, 'site')}: ${tally(below)}`,
       !isSilent(site) && !judgement.isOutdated && site.nodes && `${site.nodesConnected ?? 0} of ${count(site.nodes, 'node')} up`,
       !isSilent(site) && site.lateTables && site.behindBytes && `${size(site.behindBytes)} behind`,
       isOwn && 'you are here',
@@ -117,6 +125,11 @@ function verdict(all) {
   return `${all.length > 1 ? `1 of ${all.length} sites` : 'The site'} needs attention: ${unwell[0].site.name}`
 }
 
+/** Problems first, but not their consequences. Then this site and the relays. */
+const weight = ({ judgement, isOwn, below }) => judgement.isBehindSilentRelay ? 1 : 4 * judgement.level + (isOwn || below.length ? 2 : 0)
+
+const byName = new Intl.Collator('en', { numeric: true }).compare
+
 export function sites() {
   const headline = element('h1', { 'aria-live': 'polite' }, 'Sites')
   const outage = element('p', { hidden: true }, 'Reads still work here, but writes fail. If the leader site is lost for good, run ',
@@ -125,20 +138,45 @@ export function sites() {
   const leader = element('ul', { class: 'leader', 'aria-label': 'Leader site' })
   const followers = element('ul', { class: 'followers', 'aria-label': 'Other sites' })
   const lastHour = graphs()
+  const search = searchBox('Filter by name, relay or state', () => showFollowers(pageSize))
+  const rest = element('span', { role: 'status' })
+  const showMore = button('Show more', () => showFollowers(most + 4 * pageSize))
+  const footer = element('p', { class: 'bar rest', hidden: true }, rest, showMore)
+  let others = []
+  let most = pageSize
+  search.node.hidden = true
+
+  function showFollowers(limit) {
+    most = limit
+    const text = search.input.value.trim().toLowerCase().replace(/\*$/, '')
+    const matching = others.filter(one =>
+      [one.judgement.word, ...pathFrom(one).map(({ site }) => site.name)].some(word => word.toLowerCase().includes(text)))
+    const shown = arrange(matching.slice(0, most))
+    const left = matching.filter(one => !shown.includes(one))
+    list(followers, shown, one => one.site.id, card)
+    write(rest, left.length ? `${count(left.length, 'more site')}: ${tally(left)}` : 'No follower site matches.')
+    search.node.hidden = others.length <= pageSize && !search.input.value
+    showMore.hidden = !left.length
+    footer.hidden = !left.length && (!text || matching.length > 0)
+  }
+
   const refresh = async signal => {
-    const [{ sites: reports = [] }] = await Promise.all([call('regatta.v1ext.Site/Sites', {}, signal), lastHour.refresh(signal)])
+    const [{ sites: reports = [], isPartial }] = await Promise.all([call('regatta.v1ext.Site/Sites', {}, signal), lastHour.refresh(signal)])
     const known = reports.map(site => ({ ...site, ageMs: site.ageMs === undefined ? undefined : Number(site.ageMs) }))
-    const all = known.map((site, index) => ({ site, judgement: judge(site, known), isOwn: index === 0 }))
-      .sort((a, b) => b.judgement.level - a.judgement.level || a.site.name.localeCompare(b.site.name, 'en', { numeric: true }))
+    const all = known.map((site, index) => ({ site, judgement: judge(site, known, isPartial), isOwn: index === 0 }))
+    link(all)
+    all.sort((a, b) => weight(b) - weight(a) || byName(a.site.name, b.site.name))
     const leading = all.filter(one => one.site.leads).slice(0, 1)
     outage.hidden = !all.some(one => one.isOwn && lacksLeaderSite(one.site))
     write(headline, outage.hidden ? verdict(all) : `The leader site ${leading[0]?.site.name ?? ''} is down or unreachable`)
-    write(more, `${count(known[0]?.tables ?? 0, 'table')}. Sites report every two seconds.`)
+    write(more, `${count(known[0]?.tables ?? 0, 'table')}. Sites report every two seconds.${isPartial ? ' This list may be incomplete.' : ''}`)
     list(leader, leading, one => one.site.id, card)
-    list(followers, all.filter(one => one !== leading[0]), one => one.site.id, card)
+    others = all.filter(one => one !== leading[0])
+    showFollowers(most)
   }
   return {
-    content: [headline, outage, more, element('div', { class: 'map' }, leader, followers), element('h2', {}, 'The last hour on this node'), lastHour.node],
+    content: [headline, outage, more, search.node, element('div', { class: 'map' }, leader, followers, footer),
+      element('h2', {}, 'The last hour on this node'), lastHour.node],
     refresh,
     interval: 2000,
   }
