@@ -26,6 +26,7 @@ export const sections = {
     'docs/how-to/security.md': 'Security',
     'docs/how-to/quotas.md': 'Quotas',
     'docs/how-to/status.md': 'Check health',
+    'docs/how-to/many-sites.md': 'Keep track of many sites',
     'docs/how-to/console.md': 'The web console',
     'docs/how-to/monitoring.md': 'Monitoring',
     'docs/how-to/operations.md': 'Operations',

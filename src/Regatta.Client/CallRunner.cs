@@ -43,6 +43,8 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
     // One for each table: revisions of several tables are never compared, and a token has room for few.
     private readonly ConcurrentDictionary<ByteString, Session> _sessions = new();
 
+    public TimeProvider Clock => options.Clock;
+
     /// <summary>The session of a table's KV calls; null: none.</summary>
     public Session? SessionOf(ByteString table) => options.Session switch
     {

@@ -9,6 +9,8 @@ namespace Regatta.Client;
 /// </summary>
 public sealed class SiteCalls
 {
+    private const int LongestWaitMs = 1000;
+
     private readonly CallRunner _runner;
 
     internal SiteCalls(CallRunner runner) => _runner = runner;
@@ -63,8 +65,42 @@ public sealed class SiteCalls
         _runner.StreamAsync((invoker, options) => new Site.SiteClient(invoker).Surplus(new() { Table = table }, options), token);
 
     /// <summary>Whether all sites are healthy, and what is wrong if they are not.</summary>
-    public Task<HealthResponse> HealthAsync(CancellationToken token) =>
-        _runner.ReadAsync(static (invoker, options) => new Site.SiteClient(invoker).HealthAsync(new(), options), token);
+    public Task<HealthResponse> HealthAsync(CancellationToken token) => HealthAsync([], token);
+
+    /// <summary>Whether the site that answers and these sites are healthy.</summary>
+    /// <param name="sites">Names, or prefixes followed by *. Empty: all sites.</param>
+    public Task<HealthResponse> HealthAsync(IEnumerable<string> sites, CancellationToken token)
+    {
+        HealthRequest request = new() { Sites = { sites } };
+        return _runner.ReadAsync((invoker, options) => new Site.SiteClient(invoker).HealthAsync(request, options), token);
+    }
+
+    /// <summary>
+    /// Waits until sites have a revision of a table. When the time is up, <see cref="RevisionSitesResponse.IsConfirmed"/> is false, and the
+    /// reply says why for each site.
+    /// </summary>
+    /// <param name="revision">0: the latest revision of the node that answers.</param>
+    /// <param name="sites">Names, or prefixes followed by *. Each must match a site that may have the table. Empty: all sites.</param>
+    public async Task<RevisionSitesResponse> WaitForSitesAsync(
+        string table, ulong revision, IEnumerable<string> sites, TimeSpan timeout, CancellationToken token)
+    {
+        RevisionSitesRequest request = new() { Table = ByteString.CopyFromUtf8(table), Revision = revision, Sites = { sites } };
+        TimeProvider clock = _runner.Clock;
+        long began = clock.GetTimestamp();
+        while (true)
+        {
+            // Short calls, so that a node that stops answering is noticed.
+            request.WaitMs = (uint)Math.Clamp((timeout - clock.GetElapsedTime(began)).TotalMilliseconds, 0, LongestWaitMs);
+            RevisionSitesResponse reply =
+                await _runner.ReadAsync((invoker, options) => new Site.SiteClient(invoker).RevisionSitesAsync(request, options), token)
+                    .ConfigureAwait(false);
+            if (reply.IsConfirmed || clock.GetElapsedTime(began) >= timeout)
+                return reply;
+            request.Revision = reply.Revision;
+            // A node of an older version answers at once.
+            await Task.Delay(TimeSpan.FromMilliseconds(100), clock, token).ConfigureAwait(false);
+        }
+    }
 
     /// <summary>The keys that have the most calls at this site.</summary>
     public Task<HotKeysResponse> HotKeysAsync(CancellationToken token) =>

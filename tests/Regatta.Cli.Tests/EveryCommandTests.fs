@@ -109,6 +109,7 @@ let private steps =
       "access token delete", LeaderSite, "user-{format}"
       "access revoke", LeaderSite, "user-{format} default"
       "status", LeaderSite, "--wait 50s"
+      "site list", FollowerSite, ""
       "table status", FollowerSite, ""
       "site surplus", FollowerSite, ""
       "site promote", FollowerSite, ""

@@ -14,7 +14,7 @@ let private placement: Test list = []
 
 let private joining: Test list = []
 
-let private reports: Test list = []
+let private reports: Test list = [ Regatta.Fleet.Tests.ReportDeltaTests.tests; Regatta.Fleet.Tests.ReportTests.tests ]
 
 let private quotas: Test list = [ Regatta.Fleet.Tests.QuotaRuleTests.tests; Regatta.Fleet.Tests.QuotaTests.tests ]
 

@@ -1,4 +1,5 @@
 using System.CommandLine;
+using Regatta.Cli.Health;
 
 namespace Regatta.Cli.Commands;
 
@@ -6,8 +7,9 @@ namespace Regatta.Cli.Commands;
 internal static class SiteCommands
 {
     public static Command Create(CommonOptions common) =>
-        common.Connected(new Command("site", "Change the leader site, or recover a site. To list the sites, use `regatta status`.")
+        common.Connected(new Command("site", "List the sites, change the leader site, or recover a site.")
         {
+            SiteListCommand.Create(common),
             SitePromoteCommand.Create(common),
             SiteRecoverCommand.Create(common),
             SiteSurplusCommand.Create(common),

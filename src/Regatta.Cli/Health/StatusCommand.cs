@@ -10,7 +10,7 @@ using static Regatta.Protocol.V1Ext.HealthResponse.Types;
 namespace Regatta.Cli.Health;
 
 /// <summary><c>regatta status</c>: says whether all sites are healthy, and what to do if they are not.</summary>
-internal sealed class StatusCommand(Invocation run, NextSteps steps, bool showsAll)
+internal sealed class StatusCommand(Invocation run, NextSteps steps, bool showsAll, string[] sites)
 {
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(250);
 
@@ -19,13 +19,15 @@ internal sealed class StatusCommand(Invocation run, NextSteps steps, bool showsA
         Flag all = new("--all", "List every problem, site and table, even if they do not fit on one screen.");
         ValueOption<string?> wait = new("--wait", "DURATION", "Wait up to this long for everything to be healthy, then print the status.");
         Flag watch = new("--watch", "Repeat every second, until Ctrl-C.", "-w");
+        ValueOption<string?> sites = new("--sites", "SITES",
+            "Check only the site that answers and these: names, or prefixes followed by *, separated by commas.");
         Command command = new(
             "status",
             "Check sites, nodes, tables, replication, backups and certificates. Exits with 0 if all are healthy, "
-                + "1 if there is a problem, 4 if no node answers, and 7 if something could not be checked.") { all, wait, watch };
+                + "1 if there is a problem, 4 if no node answers, and 7 if something could not be checked.") { all, sites, wait, watch };
         return common.Runs(common.Connected(command), (run, token) =>
         {
-            StatusCommand status = new(run, new NextSteps(run.Hints), run.Get(all));
+            StatusCommand status = new(run, new NextSteps(run.Hints), run.Get(all), CommaList.Split(run.Get(sites) ?? ""));
             return (run.Get(watch), run.Get(wait)) switch
             {
                 (true, null) => status.WatchAsync(token),
@@ -61,7 +63,7 @@ internal sealed class StatusCommand(Invocation run, NextSteps steps, bool showsA
         {
             try
             {
-                HealthResponse health = await run.Client.Site.HealthAsync(token);
+                HealthResponse health = await run.Client.Site.HealthAsync(sites, token);
                 if (!CanImprove(health) || clock.GetElapsedTime(began) >= patience)
                     return health;
             }
@@ -83,7 +85,7 @@ internal sealed class StatusCommand(Invocation run, NextSteps steps, bool showsA
         {
             try
             {
-                HealthResponse health = await run.Client.Site.HealthAsync(token);
+                HealthResponse health = await run.Client.Site.HealthAsync(sites, token);
                 await run.ClearScreenAsync();
                 await PrintAsync(health);
             }

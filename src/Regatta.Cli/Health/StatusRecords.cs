@@ -1,4 +1,3 @@
-using System.Globalization;
 using Regatta.Cli.Commands;
 using Regatta.Cli.Output;
 using Regatta.Protocol.V1Ext;
@@ -8,6 +7,12 @@ namespace Regatta.Cli.Health;
 /// <summary>The output of <c>regatta status</c> for programs. Unlike the screen, it is never shortened.</summary>
 internal static class StatusRecords
 {
+    public static readonly string[] SiteColumns =
+    [
+        "site", "role", "state", "report_age_ms", "nodes", "nodes_connected", "staleness_ms", "behind_bytes", "schedules_backups",
+        "backup_age_ms", "certificate_expiry", "upstream",
+    ];
+
     private static readonly string[] FindingColumns = ["site", "kind", "message", "advice", "command"];
 
     /// <summary>The verdict, then one line per finding.</summary>
@@ -22,9 +27,17 @@ internal static class StatusRecords
         ("status", StateWords.Of(view.Health.Verdict)),
         ("problems", view.Findings.Where(static one => one.IsProblem).Select(static one => FindingColumns.Zip(Row(one)))),
         ("unchecked", view.Findings.Where(static one => !one.IsProblem).Select(static one => FindingColumns.Zip(Row(one)))),
-        ("sites", view.Sites.Select(Fields)),
+        ("sites", view.Sites.Select(site => SiteColumns.Zip(Row(site, view.Tree)))),
         ("nodes", view.Health.Nodes.Select(node => Fields(node, view))),
         ("tables", view.Health.Tables.Select(static table => TableStatusCommand.Columns.Zip(TableStatusCommand.Row(table)))),
+    ];
+
+    public static object?[] Row(SiteView site, SiteTree tree) =>
+    [
+        site.Report.Name, site.Role, site.State, site.Report.HasAgeMs ? site.Report.AgeMs : null,
+        site.Report.HasAgeMs ? site.Report.Nodes : null, site.NodesConnected, site.StalenessMs, site.BehindBytes,
+        site.HasReported ? site.Report.SchedulesBackups : null, site.Report.HasBackupAgeMs ? site.Report.BackupAgeMs : null,
+        site.CertificateExpiry is { } expiry ? Records.TimeText(expiry) : null, tree.UpstreamOf(site)?.Report.Name,
     ];
 
     private static object?[] Row(FindingView one) =>
@@ -32,19 +45,4 @@ internal static class StatusRecords
 
     private static (string, object?)[] Fields(SiteNode node, StatusView view) =>
         [("node", node.NodeId), ("address", node.Address), ("state", view.StateOf(node)), ("leads", view.TablesLedBy(node))];
-
-    private static (string, object?)[] Fields(SiteView site) =>
-    [
-        ("site", site.Report.Name),
-        ("role", site.Role),
-        ("state", site.State),
-        ("report_age_ms", site.Report.HasAgeMs ? site.Report.AgeMs : null),
-        ("nodes", site.Report.HasAgeMs ? site.Report.Nodes : null),
-        ("nodes_connected", site.NodesConnected),
-        ("staleness_ms", site.StalenessMs),
-        ("behind_bytes", site.BehindBytes),
-        ("schedules_backups", site.HasReported ? site.Report.SchedulesBackups : null),
-        ("backup_age_ms", site.Report.HasBackupAgeMs ? site.Report.BackupAgeMs : null),
-        ("certificate_expiry", site.CertificateExpiry?.ToString("yyyy-MM-dd'T'HH:mm:ss'Z'", CultureInfo.InvariantCulture)),
-    ];
 }

@@ -28,7 +28,8 @@ internal sealed class StatusScreen(StatusView view, OutputSink output, bool show
         });
         WriteFindings("PROBLEMS", problems, MostProblems);
         WriteFindings("NOT CHECKED", [.. view.Findings.Where(static one => !one.IsProblem)], MostUnchecked);
-        WriteTable(["site", "role", "state", "nodes", "staleness", "lag", "backup", "certificates"], view.Sites.Select(Row), MostSites);
+        output.WriteLine("");
+        new SiteTable(view.Tree, now).Write(output, view.Sites, showsAll ? view.Sites.Count : MostSites);
         WriteTable(["node", "address", "state", "leads"], health.Nodes.Select(Row), health.Nodes.Count);
         WriteTable(["table", "state", "revision", "size", "leader", "staleness"], WorstFirst(health.Tables).Select(Row), MostTables);
     }
@@ -45,32 +46,8 @@ internal sealed class StatusScreen(StatusView view, OutputSink output, bool show
         table.Following is not { } following ? null : following.HasStalenessMs ? Amounts.Age(following.StalenessMs) : Unknown,
     ];
 
-    private static string Backup(SiteView site) => site.Report switch
-    {
-        { HasBackupAgeMs: true } => $"{Amounts.Age(site.Report.BackupAgeMs)} old",
-        { SchedulesBackups: true } => "none found",
-        _ => site.HasReported ? "not scheduled" : Unknown,
-    };
-
-    private string Certificates(SiteView site) => (site.CertificateExpiry - now) switch
-    {
-        null => site.HasReported ? "none" : Unknown,
-        { Ticks: <= 0 } => "expired",
-        { Days: 0 } left => $"{left.Hours}h left",
-        { } left => $"{left.Days}d left",
-    };
-
     private object?[] Row(SiteNode node) =>
         [node.NodeId, node.Address.Length > 0 ? node.Address : null, view.StateOf(node), view.TablesLedBy(node)];
-
-    private object?[] Row(SiteView site) =>
-    [
-        site.Report.Name + (site.IsHere ? " (here)" : ""), site.Role ?? Unknown, site.State,
-        site.NodesConnected is { } connected ? $"{connected}/{site.Report.Nodes}" : Unknown,
-        site.Report.Leads ? null : site.StalenessMs is { } staleness ? Amounts.Age(staleness) : Unknown,
-        site.Report.Leads ? null : site.BehindBytes is { } lag ? Amounts.Bytes(lag) : Unknown,
-        Backup(site), Certificates(site),
-    ];
 
     private void WriteFindings(string heading, FindingView[] findings, int most) => WriteSection(findings, most, shown =>
     {

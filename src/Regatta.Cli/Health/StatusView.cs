@@ -57,6 +57,7 @@ internal sealed class StatusView
         Health = health;
         Sites = [.. health.Sites.Select(static (site, index) => new SiteView(site, IsHere: index == 0))
             .OrderBy(static site => (!site.IsHere, !site.Report.Leads, site.Worst is null, site.Worst))];
+        Tree = new SiteTree(Sites);
         Findings = [.. Sites
             .SelectMany(
                 static site => site.Report.Findings,
@@ -68,6 +69,8 @@ internal sealed class StatusView
 
     /// <summary>The site that answered, the leader site, then the worst first.</summary>
     public IReadOnlyList<SiteView> Sites { get; }
+
+    public SiteTree Tree { get; }
 
     /// <summary>Of all sites, the most urgent first.</summary>
     public IReadOnlyList<FindingView> Findings { get; }

@@ -24,10 +24,12 @@ internal static class KvDelCommand
         {
             key, end, prefix, previous, count, escaped, common.Message, common.Session,
         };
+        SiteWait sites = new(command);
         Confirmation confirmation = new(command);
         return common.Runs(command, async (run, token) =>
         {
             KeySelection keys = KeySelection.Of(run.Parsed, key, end, prefix, escaped);
+            await sites.CheckAsync(run, token);
             KeyCount? planned = !keys.RangeEnd.IsEmpty || confirmation.IsDryRun(run)
                 ? await KeyCount.ReadAsync(run, run.Table, keys, token)
                 : null;
@@ -46,6 +48,7 @@ internal static class KvDelCommand
             DeleteRangeResponse reply = await run.Client.Kv.DeleteRangeAsync(request, token);
             WriteReply reported = new(reply.Header, request.Count || request.PrevKv ? reply.Deleted : null, reply.PrevKvs);
             await run.Context.PrintAsync(output => reported.Write(output, run.Format()));
+            await sites.WaitAsync(run, reply.Header, token);
         });
     }
 }

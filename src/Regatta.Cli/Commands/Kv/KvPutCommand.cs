@@ -27,6 +27,7 @@ internal static class KvPutCommand
         {
             key, value, ifRevision, ifAbsent, ttl, lease, previous, literal, escaped, common.Message, common.Session,
         };
+        SiteWait sites = new(command);
         command.Validators.Add(result =>
         {
             Option[] given = [.. ((Option[])[ifRevision, ifAbsent, ttl, lease]).Where(one => result.GetResult(one) is { Implicit: false })];
@@ -45,8 +46,10 @@ internal static class KvPutCommand
                 Lease = run.Get(lease) is { } id ? LeaseId.Parse(id) : 0,
                 TtlSeconds = run.Get(ttl) is { } duration ? LeaseId.Seconds(duration, "--ttl") : 0,
             };
+            await sites.CheckAsync(run, token);
             WriteReply reply = await PutAsync(run, request, run.Get(ifAbsent) ? 0 : run.Get(ifRevision), token);
             await run.Context.PrintAsync(output => reply.Write(output, run.Format()));
+            await sites.WaitAsync(run, reply.Header, token);
         });
     }
 

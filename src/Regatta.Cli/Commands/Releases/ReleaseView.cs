@@ -97,6 +97,16 @@ internal sealed class ReleaseView(ReleaseStatus status, StagedTable table, DateT
         _ => site.Name,
     };
 
+    /// <summary>Of a large ring, the sites that hold it up come first.</summary>
+    private static string Describe(RingStatus ring)
+    {
+        const int MostSites = 8;
+        if (ring.Sites.Count <= MostSites)
+            return string.Join(", ", ring.Sites.Select(Describe));
+        IEnumerable<RingSite> worst = ring.Sites.OrderBy(static site => site.IsCurrent && !site.IsSilent).Take(MostSites);
+        return $"{string.Join(", ", worst.Select(Describe))} and {ring.Sites.Count - MostSites} more";
+    }
+
     private string StateOf(RingStatus ring, RingPlan plan) =>
         status.Release == 0 ? "stable"
         : ring.Release != status.Release ? (plan.Approve ? "needs_approval" : "waiting")
@@ -107,7 +117,7 @@ internal sealed class ReleaseView(ReleaseStatus status, StagedTable table, DateT
     private object?[] Row(RingStatus ring, RingPlan plan) =>
     [
         ring.Name, ring.Release, StateOf(ring, plan), plan.BakeMs > 0 ? Amounts.Age(plan.BakeMs) : null,
-        ring.Sites.Count > 0 ? string.Join(", ", ring.Sites.Select(Describe)) : null,
+        ring.Sites.Count > 0 ? Describe(ring) : null,
     ];
 
     private (string, object?)[] RingFields(RingStatus ring, RingPlan plan) =>

@@ -1,0 +1,75 @@
+using System.CommandLine;
+using Regatta.Cli.Health;
+using Regatta.Cli.Input;
+using Regatta.Cli.Running;
+using Regatta.Client;
+using Regatta.Protocol.V1;
+using Regatta.Protocol.V1Ext;
+using static Regatta.Protocol.V1Ext.RevisionAtSite.Types;
+
+namespace Regatta.Cli.Commands.Kv;
+
+/// <summary>The option <c>--wait-for</c> of a command that writes: waits until other sites have the write.</summary>
+internal sealed class SiteWait
+{
+    private readonly ValueOption<string?> _sites = new("--wait-for", "SITES",
+        "Wait until these sites have the write: names, or prefixes followed by *, separated by commas. "
+            + "Exits with code 6 and names the sites that do not confirm it in time.");
+
+    private readonly ValueOption<string?> _timeout = new("--wait-timeout", "DURATION", "How long --wait-for waits. The default is 30s.");
+
+    public SiteWait(Command command)
+    {
+        command.Add(_sites);
+        command.Add(_timeout);
+    }
+
+    /// <summary>Call this before the write, so that a mistyped name or a missing right changes nothing.</summary>
+    public async Task CheckAsync(Invocation run, CancellationToken token)
+    {
+        if (run.Get(_sites) is null && run.Get(_timeout) is null)
+            return;
+        if (Sites(run).Length == 0)
+            throw CommandException.Usage("--wait-for must name at least one site", "use --wait-for '*' for all sites");
+        _ = Timeout(run);
+        await run.Client.Site.WaitForSitesAsync(run.Table, 0, Sites(run), TimeSpan.Zero, token);
+    }
+
+    /// <exception cref="CommandException"><see cref="ExitCode.Applied"/>.</exception>
+    public async Task WaitAsync(Invocation run, ResponseHeader? written, CancellationToken token)
+    {
+        if (Sites(run).Length == 0)
+            return;
+        RevisionSitesResponse reply = await AskAsync(run, written?.Revision ?? 0, token);
+        RevisionAtSite[] excluded = [.. reply.Sites.Where(static site => site.Presence == Presence.Excluded)];
+        if (excluded.Length > 0)
+            run.Warn($"did not wait for {Amounts.Count(excluded.Length, "site")} that may not have table '{run.Table}'");
+        if (reply.IsConfirmed)
+            return;
+        RevisionAtSite[] missing = [.. reply.Sites.Where(static site => site.Presence is Presence.Absent or Presence.Unknown)];
+        string reasons = string.Join("; ", missing.GroupBy(static site => site.Reason, static site => site.Name)
+            .Select(static names => $"{string.Join(", ", names)} ({names.Key})"));
+        throw Unconfirmed(reply.Revision, missing.Length == 0
+            ? "this site could not get the list of all sites"
+            : $"{missing.Length} of {Amounts.Count(reply.Sites.Count - excluded.Length, "site")} did not confirm it: {reasons}");
+    }
+
+    private static CommandException Unconfirmed(ulong revision, string problem) => new(
+        ExitCode.Applied, $"revision {revision} was written, but {problem}", "do not repeat the write; see `regatta site list --problems`");
+
+    private string[] Sites(Invocation run) => CommaList.Split(run.Get(_sites) ?? "");
+
+    private TimeSpan Timeout(Invocation run) => Duration.Parse(run.Get(_timeout) ?? "30s", _timeout.Name);
+
+    private async Task<RevisionSitesResponse> AskAsync(Invocation run, ulong revision, CancellationToken token)
+    {
+        try
+        {
+            return await run.Client.Site.WaitForSitesAsync(run.Table, revision, Sites(run), Timeout(run), token);
+        }
+        catch (RegattaException e)
+        {
+            throw Unconfirmed(revision, $"the sites could not be checked: {e.Message}");
+        }
+    }
+}

@@ -1,0 +1,41 @@
+using System.CommandLine;
+using Regatta.Cli.Commands;
+using Regatta.Cli.Input;
+using Regatta.Cli.Output;
+using Regatta.Cli.Running;
+
+namespace Regatta.Cli.Health;
+
+/// <summary><c>regatta site list</c>: the sites of <c>regatta status</c>, with more lines and without a verdict.</summary>
+internal static class SiteListCommand
+{
+    private const int MostSites = 30;
+
+    public static Command Create(CommonOptions common)
+    {
+        Positional<string?> names = new("SITES", "Only these sites: names, or prefixes followed by *, separated by commas.")
+        {
+            Arity = ArgumentArity.ZeroOrOne,
+        };
+        Flag problems = new("--problems", "List only sites whose state is not ok.");
+        Flag all = new("--all", "List every site, even if they do not fit on one screen.");
+        Command command = new("list", "List the sites below their relays, the worst first.") { names, problems, all };
+        return common.Runs(command, async (run, token) =>
+        {
+            StatusView view = new(await run.Client.Site.HealthAsync(token), new NextSteps(run.Hints));
+            string[] patterns = CommaList.Split(run.Get(names) ?? "*");
+            SiteView[] named = [.. view.Sites.Where(site => patterns.Any(pattern => Matches(pattern, site.Report.Name)))];
+            if (named.Length == 0)
+                throw new CommandException(ExitCode.Failed, $"no known site matches '{run.Get(names)}'", "try a prefix followed by *");
+            SiteView[] sites = [.. named.Where(site => !run.Get(problems) || site.Worst is not null)];
+            SiteTable table = new(view.Tree, run.Context.Clock.GetUtcNow());
+            if (run.Format(OutputFormat.Table) == OutputFormat.Table)
+                await run.Context.PrintAsync(output => table.Write(output, sites, run.Get(all) ? sites.Length : MostSites));
+            else
+                await run.PrintRowsAsync(StatusRecords.SiteColumns, sites.Select(site => StatusRecords.Row(site, view.Tree)));
+        });
+    }
+
+    private static bool Matches(string pattern, string name) =>
+        pattern.EndsWith('*') ? name.StartsWith(pattern[..^1], StringComparison.Ordinal) : pattern == name;
+}

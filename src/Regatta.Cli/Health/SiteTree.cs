@@ -1,0 +1,61 @@
+using Google.Protobuf;
+using static Regatta.Protocol.V1Ext.HealthFinding.Types;
+
+namespace Regatta.Cli.Health;
+
+/// <summary>A site's line in the tree.</summary>
+/// <param name="Depth">The number of relays between it and the leader site.</param>
+/// <param name="Below">The number of sites that it relays for, at any depth.</param>
+internal sealed record SiteLine(SiteView Site, int Depth, int Below);
+
+/// <summary>Arranges sites below their relays. Reports differ in age, so they may form a cycle; it is cut at one site.</summary>
+internal sealed class SiteTree
+{
+    private readonly Dictionary<ByteString, SiteView> _byId;
+    private readonly Dictionary<SiteView, SiteView> _relayOf = new(ReferenceEqualityComparer.Instance);
+    private readonly Dictionary<ByteString, int> _below;
+
+    public SiteTree(IReadOnlyList<SiteView> sites)
+    {
+        _byId = sites.Where(static site => !site.Report.Id.IsEmpty).ToDictionary(static site => site.Report.Id);
+        foreach (SiteView site in sites)
+        {
+            if (UpstreamOf(site) is { Report.Leads: false } relay && !PathFrom(relay).Contains(site))
+                _relayOf.Add(site, relay);
+        }
+
+        _below = sites.SelectMany(site => PathFrom(site).Skip(1)).CountBy(static relay => relay.Report.Id).ToDictionary();
+    }
+
+    public SiteView? UpstreamOf(SiteView site) => site.Report.Leads ? null : _byId.GetValueOrDefault(site.Report.Upstream);
+
+    /// <summary>
+    /// The most important of these sites, each after its relays: this site, the leader site, the worst problems, then relays. A branch is
+    /// as important as its most important site.
+    /// </summary>
+    public SiteLine[] Lines(IEnumerable<SiteView> sites, int most)
+    {
+        ILookup<SiteView?, SiteView> children = sites
+            .OrderBy(site => (!site.IsHere, !site.Report.Leads, site.Worst is < Kind.Unchecked ? (int)site.Worst : int.MaxValue,
+                Below(site) == 0, site.Worst is null))
+            .Take(most).SelectMany(PathFrom).Distinct().ToLookup(site => _relayOf.GetValueOrDefault(site));
+        List<SiteLine> lines = [];
+        Stack<(SiteView Site, int Depth)> next = new(children[null].Reverse().Select(static site => (site, 0)));
+        while (next.TryPop(out var one))
+        {
+            lines.Add(new SiteLine(one.Site, one.Depth, Below(one.Site)));
+            foreach (SiteView child in children[one.Site].Reverse())
+                next.Push((child, one.Depth + 1));
+        }
+
+        return [.. lines];
+    }
+
+    private int Below(SiteView site) => _below.GetValueOrDefault(site.Report.Id);
+
+    private IEnumerable<SiteView> PathFrom(SiteView site)
+    {
+        for (SiteView? next = site; next is not null; next = _relayOf.GetValueOrDefault(next))
+            yield return next;
+    }
+}
