@@ -47,6 +47,12 @@ public interface ITableReader
     /// <summary>Reads at revisions before this one are refused, everywhere alike; 0: none. See <see cref="CompactCommand"/>.</summary>
     long Compacted => 0;
 
+    /// <summary>
+    /// The site has deleted its copy, which had the revision <see cref="Compacted"/>. This is not an empty table, and only a snapshot may
+    /// follow it.
+    /// </summary>
+    bool IsErased => Revision == 0 && Compacted > 0;
+
     /// <summary>As <see cref="AppliedState.Break"/>, of the newest state. It changes before <see cref="Revision"/> does.</summary>
     HistoryBreak Break => default;
 

@@ -135,7 +135,7 @@ public sealed record ReplicatedBatch(Incarnation Incarnation, long Before, Immut
 /// only command of its Raft entry. Skipped if the table is another incarnation (was recreated) or already has that revision. A snapshot of
 /// a later site epoch (after a change of the leader site) counts as newer, whatever its revision is.
 /// </summary>
-/// <param name="Revision">The snapshot's revision, 1 or more.</param>
+/// <param name="Revision">The snapshot's revision; 0: see <see cref="Erasure"/>.</param>
 /// <param name="Chain">The chain hash (running hash of the table's history) at that revision.</param>
 /// <param name="Files">Hash of the snapshot's files: equal hashes mean equal state.</param>
 public sealed record InstallCommand(Incarnation Incarnation, long Revision, ChainHash Chain, UInt128 Files) : TableCommand
@@ -143,9 +143,14 @@ public sealed record InstallCommand(Incarnation Incarnation, long Revision, Chai
     /// <summary>The site epoch of the state.</summary>
     public SiteEpoch Epoch { get; init; }
 
+    public bool IsErasure => Revision == 0;
+
+    /// <summary>Installs an empty state, which needs no files: see <see cref="ITableReader.IsErased"/>.</summary>
+    public static InstallCommand Erasure(Incarnation incarnation) => new(incarnation, Revision: 0, Chain: default, Files: 0);
+
     /// <summary>Whether a table with that incarnation, revision and site epoch installs it.</summary>
     public bool Advances(Incarnation incarnation, long revision, SiteEpoch epoch) =>
-        Incarnation == incarnation && (Epoch, Revision).CompareTo((epoch, revision)) > 0;
+        Incarnation == incarnation && (IsErasure ? revision > 0 : (Epoch, Revision).CompareTo((epoch, revision)) > 0);
 }
 
 /// <summary>One operation of a transaction.</summary>

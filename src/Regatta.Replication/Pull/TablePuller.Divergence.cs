@@ -61,7 +61,7 @@ public sealed partial class TablePuller
         // No client sees the catalogue's revisions.
         bool isAbove = mayDiffer && revision > 0 && name != LeaderSiteTables.Catalogue
             && await site.BreakAsync(name, incarnation.History, revision, cancellationToken).ConfigureAwait(false);
-        return givesUp && !isAbove ? 1 : revision + 1;
+        return group.Reader.IsErased ? group.Reader.Compacted : givesUp && !isAbove ? 1 : revision + 1;
     }
 
     private void ClearFork()
@@ -84,6 +84,7 @@ public sealed partial class TablePuller
             new Interruption(PullState.Fenced,
                 "fenced: the leader site sends no history id, because it runs Go Regatta, but this site has followed one that does not"),
         _ when comparesHistory && item.Incarnation is { } theirs && theirs != incarnation => Difference(theirs, revision),
+        _ when group.Reader.IsErased => new Interruption(PullState.Snapshot, "this site had erased the table; fetching a snapshot"),
         FeedItem.UseSnapshot when revision > 0 && revision == Volatile.Read(ref _forkedAt) => new Interruption(
             PullState.Snapshot,
             $"the leader site's changes up to revision {revision} differ from this site's, and are no longer in its changelog; "

@@ -179,6 +179,13 @@ public sealed class TableStore : ITableStore, IDisposable
     public static void Rename(string directory, Incarnation incarnation, StorageEnvironment environment) =>
         Rewrite(directory, environment, state => state with { Index = 0, Term = 0, Incarnation = incarnation, Epoch = default });
 
+    /// <summary>Creates the state that follows <paramref name="former"/> when it is erased by the entry at that index.</summary>
+    public static void CreateErased(string directory, AppliedState former, long index, long term, StorageEnvironment environment)
+    {
+        TableDirectory.Create(Path.GetFullPath(directory), former.Incarnation, environment);
+        Rewrite(directory, environment, state => state with { Index = index, Term = term, Compacted = former.Revision });
+    }
+
     private static void Rewrite(string directory, StorageEnvironment environment, Func<AppliedState, AppliedState> change)
     {
         ArgumentNullException.ThrowIfNull(environment);

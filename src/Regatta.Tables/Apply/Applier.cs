@@ -165,7 +165,7 @@ internal sealed class Applier : IThreadPoolWorkItem
         if (advances)
         {
             Volatile.Write(ref _installed, index);
-            IsStalled = !_state.TryInstall(install, index, entry.Term, () => _log.SwitchAsync(install.Files));
+            IsStalled = !_state.TryInstall(install, index, entry.Term, _log.SwitchAsync);
             if (IsStalled)
             {
                 _needState(index);

@@ -40,7 +40,7 @@ internal interface IGroupState : IDisposable
     /// <param name="record">Makes the log name the new state; completes when that is synced.</param>
     /// <returns>False: the state is not on this node.</returns>
     /// <exception cref="InvalidDataException">The staged snapshot is damaged. The node must stop.</exception>
-    bool TryInstall(InstallCommand install, long index, long term, Func<Task> record);
+    bool TryInstall(InstallCommand install, long index, long term, Func<UInt128, Task> record);
 
     /// <summary>Completes when the state is disposed and all reads have ended. Then its files can be reopened, moved or deleted.</summary>
     Task Closed { get; }

@@ -23,6 +23,9 @@ public sealed record ReplacedHistory(string Table, long FirstRevision, long Last
     /// <summary>Number of the site epoch whose leader site has other revisions; 0: the state was replaced for another reason.</summary>
     public long Epoch { get; init; }
 
+    /// <summary>The site may no longer have the table, so the state is deleted instead of quarantined.</summary>
+    public bool IsErased { get; init; }
+
     /// <summary>Whether revisions were lost that clients may have seen.</summary>
     public bool HasLostRevisions => FirstRevision <= LastRevision;
 
@@ -82,8 +85,8 @@ public sealed record ReplacedHistory(string Table, long FirstRevision, long Last
     /// <param name="state">The directory of the state that will be replaced.</param>
     internal void Write(string state) => DurableFile.Replace(Path.Combine(state, FileName), JsonSerializer.SerializeToUtf8Bytes(this));
 
-    /// <summary>Null: the file was changed by hand. It is only information for operators.</summary>
-    private static ReplacedHistory? Read(string state)
+    /// <summary>Null: the file was changed by hand.</summary>
+    internal static ReplacedHistory? Read(string state)
     {
         try
         {

@@ -162,6 +162,9 @@ internal sealed class StoredGroupState : IGroupState
     {
         lock (_exchange)
         {
+            Quarantine();
+            if (ReplacedHistory.IsIn(_states.PathOf(hash)))
+                throw new IOException("a former state that came from the same snapshot is still being read");
             _hasOthers = true;
             _states.Stage(hash, directory);
         }
@@ -178,12 +181,18 @@ internal sealed class StoredGroupState : IGroupState
         }
     }
 
-    public bool TryInstall(InstallCommand install, long index, long term, Func<Task> record)
+    public bool TryInstall(InstallCommand install, long index, long term, Func<UInt128, Task> record)
     {
+        if (install.IsErasure)
+        {
+            Erase(index, term, record);
+            return true;
+        }
+
         if (PathOfStaged(install.Files) is not { } directory)
             return false;
         TableStore.Rebase(directory, index, term, _environment);
-        Use(install.Files, new AppliedState(index, term, install.Revision, install.Incarnation, install.Chain), record);
+        Use(install.Files, new AppliedState(index, term, install.Revision, install.Incarnation, install.Chain), () => record(install.Files));
         return true;
     }
 
@@ -209,7 +218,7 @@ internal sealed class StoredGroupState : IGroupState
             {
                 if (next.Applied != expected)
                     throw new InvalidDataException($"'{next.Directory}' should hold {expected}, and holds {next.Applied}.");
-                if (ReplacedHistory.GivenUp(_spec.Name, _store, next, _environment.Clock.GetUtcNow()) is { } surplus)
+                if (GivenUpFor(next) is { } surplus)
                 {
                     surplus.Write(Directory);
                     endsReaders = true;
@@ -242,7 +251,12 @@ internal sealed class StoredGroupState : IGroupState
             _former.RemoveAll(static former => former.IsClosed);
             foreach (string path in _states.Names.Where(name => name != _name).Select(_states.PathOf)
                 .Where(path => !IsRead(path) && ReplacedHistory.IsIn(path)))
-                GroupQuarantine.Keep(_directory, _spec.GroupId, path);
+            {
+                if (ReplacedHistory.Read(path) is { IsErased: true })
+                    TableStore.Drop(path);
+                else
+                    GroupQuarantine.Keep(_directory, _spec.GroupId, path);
+            }
         }
     }
 
@@ -280,6 +294,23 @@ internal sealed class StoredGroupState : IGroupState
             _store.Dispose();
         }
     }
+
+    private void Erase(long index, long term, Func<UInt128, Task> record)
+    {
+        string erased = Path.Combine(_directory.ScratchPath, $"erased{_spec.GroupId}");
+        TableStore.CreateErased(erased, _store.Applied, index, term, _environment);
+        AppliedState expected = TableStore.ReadFlushed(erased);
+        lock (_exchange)
+        {
+            UInt128 name = Add(erased);
+            Use(name, expected, () => record(name));
+        }
+    }
+
+    /// <summary>Without this record, the state before an erasure could pass for a staged snapshot that is newer.</summary>
+    private ReplacedHistory? GivenUpFor(ITableReader next) => next.IsErased
+        ? new ReplacedHistory(_spec.Name, 1, 0, 0, _environment.Clock.GetUtcNow()) { IsErased = true }
+        : ReplacedHistory.GivenUp(_spec.Name, _store, next, _environment.Clock.GetUtcNow());
 
     private TableStore OpenStore(UInt128 name)
     {
