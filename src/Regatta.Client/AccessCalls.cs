@@ -22,6 +22,22 @@ public sealed class AccessCalls
     public Task<ListAccessResponse> ListAsync(CancellationToken token) =>
         _runner.ReadAsync((invoker, options) => new Access.AccessClient(invoker).ListAsync(new(), options), token);
 
+    /// <summary>Limits sites to some tables. They erase their copies of all others.</summary>
+    public Task<SiteChange> SetPlacementAsync(SetPlacementRequest request, CancellationToken token) =>
+        _runner.WriteAsync((invoker, options) => new Access.AccessClient(invoker).SetPlacementAsync(request, options), token);
+
+    /// <summary>Removes a placement, or lets a forgotten site return.</summary>
+    public Task<SiteChange> UnsetPlacementAsync(UnsetPlacementRequest request, CancellationToken token) =>
+        _runner.WriteAsync((invoker, options) => new Access.AccessClient(invoker).UnsetPlacementAsync(request, options), token);
+
+    /// <summary>Removes a site that is gone for good, and its rights.</summary>
+    public Task<SiteChange> ForgetSiteAsync(ForgetSiteRequest request, CancellationToken token) =>
+        _runner.WriteAsync((invoker, options) => new Access.AccessClient(invoker).ForgetSiteAsync(request, options), token);
+
+    /// <summary>Which sites are limited to which tables.</summary>
+    public Task<ListPlacementsResponse> ListPlacementsAsync(CancellationToken token) =>
+        _runner.ReadAsync(static (invoker, options) => new Access.AccessClient(invoker).ListPlacementsAsync(new(), options), token);
+
     /// <summary>Creates a token that identifies its bearer as <paramref name="who"/>. It cannot be read again later.</summary>
     public async Task<string> CreateTokenAsync(string who, CancellationToken token) =>
         (await _runner.WriteAsync(

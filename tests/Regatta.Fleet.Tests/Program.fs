@@ -10,7 +10,7 @@ let private stream: Test list =
 
 let private relays: Test list = []
 
-let private placement: Test list = []
+let private placement: Test list = [ Regatta.Fleet.Tests.PlacementTests.tests; Regatta.Fleet.Tests.StolenSiteTests.tests ]
 
 let private joining: Test list = []
 

@@ -304,6 +304,13 @@ let private messages =
       "regatta.v1ext.CreateTokenRequest", [ "1 who string" ]
       "regatta.v1ext.CreateTokenResponse", [ "1 token string" ]
       "regatta.v1ext.DeleteTokensRequest", [ "1 who string" ]
+      "regatta.v1ext.SitePlacement", [ "1 sites string"; "2 tables repeated string" ]
+      "regatta.v1ext.SetPlacementRequest", [ "1 placement regatta.v1ext.SitePlacement"; "2 dry_run bool" ]
+      "regatta.v1ext.UnsetPlacementRequest", [ "1 sites string"; "2 dry_run bool" ]
+      "regatta.v1ext.ListPlacementsRequest", []
+      "regatta.v1ext.ListPlacementsResponse", [ "1 placements repeated regatta.v1ext.SitePlacement" ]
+      "regatta.v1ext.ForgetSiteRequest", [ "1 name string"; "2 dry_run bool"; "3 force bool" ]
+      "regatta.v1ext.SiteChange", [ "1 revision uint64"; "2 plan repeated string" ]
       "regatta.v1ext.RevisionSitesRequest", [ "1 table bytes"; "2 revision uint64"; "3 sites repeated string"; "4 wait_ms uint32" ]
       "regatta.v1ext.RevisionSitesResponse",
       [ "1 revision uint64"; "2 sites repeated regatta.v1ext.RevisionAtSite"; "3 is_confirmed bool" ]
@@ -919,7 +926,11 @@ let private services =
         "Revoke(regatta.v1ext.AccessRule) -> regatta.v1ext.AccessChanged"
         "List(regatta.v1ext.ListAccessRequest) -> regatta.v1ext.ListAccessResponse"
         "CreateToken(regatta.v1ext.CreateTokenRequest) -> regatta.v1ext.CreateTokenResponse"
-        "DeleteTokens(regatta.v1ext.DeleteTokensRequest) -> regatta.v1ext.AccessChanged" ]
+        "DeleteTokens(regatta.v1ext.DeleteTokensRequest) -> regatta.v1ext.AccessChanged"
+        "SetPlacement(regatta.v1ext.SetPlacementRequest) -> regatta.v1ext.SiteChange"
+        "UnsetPlacement(regatta.v1ext.UnsetPlacementRequest) -> regatta.v1ext.SiteChange"
+        "ListPlacements(regatta.v1ext.ListPlacementsRequest) -> regatta.v1ext.ListPlacementsResponse"
+        "ForgetSite(regatta.v1ext.ForgetSiteRequest) -> regatta.v1ext.SiteChange" ]
       "replication.v1.Metadata",
       [ "Get(replication.v1.MetadataRequest) -> replication.v1.MetadataResponse"
         "Probe(replication.v1.ProbeRequest) -> replication.v1.ProbeResponse"

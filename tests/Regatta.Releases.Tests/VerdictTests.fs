@@ -53,7 +53,7 @@ let private verdicts =
       "3 of 10 watchers lost", "canary", [ lab (TableFeedback(Watchers = ofTen 3u)) ], fail ]
     |> List.map (fun (name, ring, sites, expected) ->
         testCase $"the verdict on {name} is {expected}" (fun () ->
-            Expect.equal (Verdicts.Of(baking ring, Array.ofList sites, [||], at 0).Verdict) expected "verdict"))
+            Expect.equal (Verdicts.Of(baking ring, Array.ofList sites, [||], at 0, fun _ -> true).Verdict) expected "verdict"))
 
 let private rollback =
     testCase "a failing check aborts a release, but only delays a rollback" (fun () ->
@@ -62,14 +62,14 @@ let private rollback =
             decision.Plan.Checks.Add(ReleaseCheck())
             decision.Releases.Add(Release(Id = 2L, RollbackTo = target))
             let failing = DatedEvidence(Evidence(Ring = "canary", Verdict = ReleaseVerdict.Fail), at 0)
-            Expect.equal (Verdicts.Of(decision, [| healthy |], [| failing |], at 0).Verdict) expected "verdict")
+            Expect.equal (Verdicts.Of(decision, [| healthy |], [| failing |], at 0, fun _ -> true).Verdict) expected "verdict")
 
 /// Judges one report at a time, and commits the judgement as the controller does.
 type private Controller(decision: Decision) =
     let mutable last: Bake | null = null
 
     member _.Sees(site: SiteReport, now: int, expected: BakeStep) =
-        let found = Verdicts.Of(decision, [| site |], [||], at now)
+        let found = Verdicts.Of(decision, [| site |], [||], at now, fun _ -> true)
         let bake = Bake.Next(last, decision, found, at now, DateTimeOffset.UnixEpoch + at now)
         if bake.Step <> BakeStep.None then decision.Judgement <- bake.Judgement
         last <- bake

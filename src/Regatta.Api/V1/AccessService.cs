@@ -2,13 +2,15 @@ using Grpc.Core;
 using Regatta.Api.Transport;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Access;
+using Regatta.Server.Admin;
+using Regatta.Server.Catalogue;
 using AccessRule = Regatta.Server.Access.AccessRule;
 using WireRule = Regatta.Protocol.V1Ext.AccessRule;
 
 namespace Regatta.Api.V1;
 
 /// <summary>Implements the gRPC service regatta.v1ext.Access, which manages access rules and tokens.</summary>
-internal sealed class AccessService(AccessAdmin admin) : Access.AccessBase
+internal sealed class AccessService(AccessAdmin admin, SiteAdmin sites) : Access.AccessBase
 {
     public override Task<AccessChanged> Grant(WireRule request, ServerCallContext context) =>
         ChangedAsync(admin.GrantAsync(GrpcCall.Of(context), Read(request)));
@@ -27,6 +29,21 @@ internal sealed class AccessService(AccessAdmin admin) : Access.AccessBase
 
     public override Task<AccessChanged> DeleteTokens(DeleteTokensRequest request, ServerCallContext context) =>
         ChangedAsync(admin.DeleteTokensAsync(GrpcCall.Of(context), request.Who));
+
+    public override Task<SiteChange> SetPlacement(SetPlacementRequest request, ServerCallContext context) =>
+        sites.SetAsync(GrpcCall.Of(context), new(request.Placement?.Sites ?? "", [.. request.Placement?.Tables ?? []]), request.DryRun);
+
+    public override Task<SiteChange> UnsetPlacement(UnsetPlacementRequest request, ServerCallContext context) =>
+        sites.UnsetAsync(GrpcCall.Of(context), request.Sites, request.DryRun);
+
+    public override async Task<ListPlacementsResponse> ListPlacements(ListPlacementsRequest request, ServerCallContext context)
+    {
+        IEnumerable<Placement> all = await sites.ListAsync(GrpcCall.Of(context));
+        return new() { Placements = { all.Select(static one => new SitePlacement { Sites = one.Sites, Tables = { one.Tables } }) } };
+    }
+
+    public override Task<SiteChange> ForgetSite(ForgetSiteRequest request, ServerCallContext context) =>
+        sites.ForgetAsync(GrpcCall.Of(context), request.Name, request.Force, request.DryRun);
 
     private static async Task<AccessChanged> ChangedAsync(Task<long> revision) => new() { Revision = (ulong)await revision };
 

@@ -13,5 +13,9 @@ internal static class SiteCommands
             SitePromoteCommand.Create(common),
             SiteRecoverCommand.Create(common),
             SiteSurplusCommand.Create(common),
+            PlacementCommands.Set(common),
+            PlacementCommands.Unset(common),
+            PlacementCommands.Tables(common),
+            PlacementCommands.Forget(common),
         });
 }

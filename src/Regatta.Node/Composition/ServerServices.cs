@@ -1,5 +1,6 @@
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Logging;
+using Regatta.Core;
 using Regatta.Node.Options;
 using Regatta.Node.Startup;
 using Regatta.Server.Access;
@@ -53,7 +54,8 @@ internal static class ServerServices
     private static IServiceCollection AddTables(this IServiceCollection services) => services
         .AddSingleton<TablesStart>()
         .AddSingleton(static parts => new ServedTables { CatalogueArrival = parts.Get<ArrivalStore>().Of(CatalogueKeys.CatalogueGroup) })
-        .AddSingleton(static parts => parts.Create<TableReconciler>((Func<long, bool>)parts.Get<SiteLeadership>().HasCreated))
+        .AddSingleton(static parts => parts.Create<TableReconciler>(
+            (Func<long, bool>)parts.Get<SiteLeadership>().HasCreated, (ITableView view) => parts.Get<SitePlacements>().OwnIn(view)))
         .AddSingleton(static parts =>
         {
             NodeIdentity identity = parts.Get<NodeDirectory>().Identity;
@@ -106,6 +108,8 @@ internal static class ServerServices
         .AddSingleton(static parts =>
             new PromotionRights(parts.Get<NodeCertificates>().LeaderSite, parts.Get<AccessControl>().PromotionObjection))
         .AddAll(typeof(AccessAdmin), typeof(LeaseAccess))
+        .AddAll(typeof(SitePlacements), typeof(SiteAdmin), typeof(TableEraser))
+        .AddLoop<TableEraser>(static eraser => eraser.RunAsync)
         .AddLoop<AccessControl>(static control =>
         {
             control.Load();

@@ -25,7 +25,9 @@ internal sealed partial class AccessAdmin
             await catalogue.Group.BarrierBeforeWriteAsync(deadline);
         if (!Policy().IsOpen)
             return false;
-        ImmutableArray<AccessRule> rules = [.. copy.Rules.Select(RuleOf)];
+        ImmutableArray<AccessRule> rules = [.. copy.Rules.Where(static one => !AccessRecords.IsPlacement(one)).Select(RuleOf)];
+        TxnOp[] placements = [.. copy.Rules.Where(AccessRecords.IsPlacement)
+            .Select(static one => AccessRecords.Put(AccessRecords.DecodePlacement(Encoding.UTF8.GetBytes(one))))];
         Caller caller = call.BearerToken is { } carried && copy.Tokens.TryGetValue(AccessRecords.HashOf(carried), out string? owner)
             ? new Caller(owner, [])
             : access.CallerOf(call);
@@ -37,6 +39,7 @@ internal sealed partial class AccessAdmin
         TxnOp[] puts =
         [
             .. rules.Select(static rule => new TxnOp.Put(AccessRecords.KeyOf(rule), AccessRecords.Encode(rule), WantPrevious: false)),
+            .. placements,
             .. copy.Tokens.Select(token => new TxnOp.Put(
                 AccessRecords.KeyOfToken(token.Key), AccessRecords.EncodeToken(token.Value, time.GetUtcNow()), WantPrevious: false)),
         ];

@@ -110,7 +110,7 @@ internal sealed partial class AccessAdmin(
         return reply;
     }
 
-    private void ThrowIfLockedOut(ImmutableArray<AccessRule> rules, Call call)
+    public void ThrowIfLockedOut(ImmutableArray<AccessRule> rules, Call call)
     {
         if (AccessPolicy.LockOut(rules, access.CallerOf(call)) is { } lockOut)
             throw lockOut.ToException();
@@ -126,7 +126,7 @@ internal sealed partial class AccessAdmin(
             .Select(static token => Delete(AccessRecords.KeyOfToken(token.Key)))];
     }
 
-    private static TxnOp.DeleteRange Delete(byte[] key) => new(KeyRange.Single(key), WantPrevious: false, WantCount: false);
+    public static TxnOp.DeleteRange Delete(byte[] key) => new(KeyRange.Single(key), WantPrevious: false, WantCount: false);
 
     private static bool IsSame(AccessRule one, AccessRule other) =>
         (one.Who, one.Tables, one.Prefix) == (other.Who, other.Tables, other.Prefix);
@@ -140,7 +140,7 @@ internal sealed partial class AccessAdmin(
     /// <param name="changes">
     /// What to change, by the present rules and tokens. Called again if somebody else has changed them meanwhile.
     /// </param>
-    private async Task<long> ChangeAsync(Func<AccessPolicy, TxnOp[]> changes, Call call)
+    public async Task<long> ChangeAsync(Func<AccessPolicy, TxnOp[]> changes, Call call)
     {
         if (!leadership.Leads)
             throw Elsewhere.ToException();

@@ -78,6 +78,13 @@ internal sealed partial class AccessRecords : JsonSerializerContext
 
     public static byte[] KeyOfPlacement(string sites) => [.. Placements, .. Encoding.UTF8.GetBytes(sites)];
 
+    /// <summary>The pattern of sites in the key of a placement; null: it is another key.</summary>
+    public static string? SitesIn(ReadOnlySpan<byte> key) =>
+        key.StartsWith(Placements) ? Encoding.UTF8.GetString(key[Placements.Length..]) : null;
+
+    /// <summary>Whether one of a backup's rules is a placement. Quotation marks within JSON strings are escaped.</summary>
+    public static bool IsPlacement(string stored) => stored.Contains("\"only\":[", StringComparison.Ordinal);
+
     /// <summary>The write that sets a placement. It needs <c>FeatureLevel.Fleet</c>: older nodes would not enforce it.</summary>
     public static TxnOp.Put Put(Placement placement) => new(
         KeyOfPlacement(placement.Sites), Encode(new PlacementRecord(CurrentFormat, placement.Sites, placement.Tables)),
@@ -154,7 +161,12 @@ internal sealed partial class AccessRecords : JsonSerializerContext
     /// <summary>The rules and tokens as a backup has them.</summary>
     public static AccessCopy Copy(AccessPolicy policy) => new()
     {
-        Rules = { policy.Rules.Select(static rule => Encoding.UTF8.GetString(Encode(rule))) },
+        Rules =
+        {
+            policy.Rules.Select(static rule => Encoding.UTF8.GetString(Encode(rule))),
+            // Among the rules: a version that does not know placements must refuse to restore the rights that they limit.
+            policy.Placements.Values.Where(_ => !policy.IsOpen).Select(static one => Encoding.UTF8.GetString(Put(one).Value.Span)).Order(),
+        },
         Tokens = { policy.Tokens },
     };
 

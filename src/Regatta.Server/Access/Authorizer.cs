@@ -105,7 +105,7 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
             return null;
         (Caller caller, Placement? limit) = (CallerOf(call), policy.LimitOf(call));
         ServerError? refusal = (call.IsFromSite ? WithRightsOfSite(required) : required)
-            .Select(access => Objection(policy, call, caller, access) ?? AccessPolicy.Objection(limit, access))
+            .Select(access => AccessPolicy.Objection(limit, access) ?? Objection(policy, call, caller, access))
             .FirstOrDefault(static objection => objection is not null);
         if (refusal is not null)
             audit?.AddRefused(Entry(call, required, subject).With(refusal));

@@ -22,6 +22,12 @@ internal static class CatalogueSurplus
             if (change.Key.Span.StartsWith(CatalogueKeys.Tables.Span) && CatalogueKeys.TableName(change.Key.Span) is var name
                 && (table.Length == 0 || table == name))
                 yield return Worded(change, $"the table {name}", "");
+            if (table.Length == 0 && AccessRecords.SitesIn(change.Key.Span) is { } sites)
+            {
+                string placement = change.IsDelete ? "" : AccessRecords.DecodePlacement(change.Value.Span).ToString();
+                yield return Worded(change, $"the tables of the sites {sites}", placement);
+            }
+
             if (table.Length > 0 || !AccessRecords.IsRecord(change.Key.Span))
                 continue;
             KeyRecord? stored = change.IsDelete ? past.Find(change.Key, change.Replaced, change.Revision) : change.Record;

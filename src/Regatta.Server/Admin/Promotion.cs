@@ -28,7 +28,8 @@ namespace Regatta.Server.Admin;
 internal sealed partial class Promotion(
     SiteLeadership leadership, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, SiteNodes nodes,
     SiteFollowing following, EpochGossip gossip, IRemoteSites sites, Authorizer access, CallDeadlines deadlines, TimeProvider time,
-    HistoryBreaks breaks, PromotionCatchUp catchUp, GoHandover fromGo, ILogger<Promotion> logger)
+    HistoryBreaks breaks, PromotionCatchUp catchUp, GoHandover fromGo,
+    SitePlacements placements, ILogger<Promotion> logger)
 {
     private const string WhatNeedsLevel = "a change of the leader site";
 
@@ -129,6 +130,9 @@ internal sealed partial class Promotion(
         if (served.Snapshot.Faults.Values.FirstOrDefault() is { } fault)
             throw ServerError.Precondition($"the leader site cannot serve all tables: {fault.Message}").ToException();
         await nodes.ThrowIfOlderAsync(FeatureLevel.SiteEpochs, WhatNeedsLevel, deadline.Token);
+        // This site would erase tables whose last writes the successor still needs.
+        if (placements.OwnAsFollower is { } limit)
+            throw ServerError.Precondition($"the leader site would lose tables, because {limit}; see `regatta site set`").ToException();
         // Before the epoch: who learns of the successor also learns where it is.
         await gossip.RegisterAsync(node, identity, deadline.Token);
         if (successor == leadership.Site || gossip.AddressesOf(successor).IsEmpty)
@@ -258,6 +262,7 @@ internal sealed partial class Promotion(
 
     private async Task ThrowUnlessFitAsync(CallDeadline deadline)
     {
+        catchUp.ThrowIfLimited();
         // A recovered site that never had followers needs no address for them.
         if (!gossip.HasAddress && !(leadership.MustTakeOver && catalogue.SiteNodes().IsEmpty))
             throw NoAddress.ToException();

@@ -45,6 +45,13 @@ internal sealed partial class PromotionCatchUp(
         }
     }
 
+    /// <exception cref="ServerException">This site may not have all tables.</exception>
+    public void ThrowIfLimited()
+    {
+        if (served.Snapshot.Placement is { } limit)
+            throw ServerError.Precondition($"a leader site needs all tables, and {limit}; {NotPromoted}. Promote another").ToException();
+    }
+
     /// <summary>Completes when this node has everything that its site has.</summary>
     /// <exception cref="ServerException">The site has no majority.</exception>
     public async Task BarrierAsync(CallDeadline deadline)
@@ -52,6 +59,7 @@ internal sealed partial class PromotionCatchUp(
         await ThrowWithoutMajorityAsync(catalogue.Group, deadline);
         while (!reconciler.IsCurrent)
             await Task.Delay(LookAgain, time, deadline.Token);
+        ThrowIfLimited();
         await Task.WhenAll(served.Snapshot.Tables.Select(table => ThrowWithoutMajorityAsync(table.Group, deadline)));
         // Such a table would count as missing.
         while (served.Snapshot.Tables.Any(static table => table.Group.Withheld is not null))

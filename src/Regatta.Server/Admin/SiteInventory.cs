@@ -25,7 +25,10 @@ internal sealed class SiteInventory(
     // Writes wait while a lost site does not answer.
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(3);
 
-    public async Task<InventoryResponse> LocalAsync(CancellationToken cancellationToken)
+    public Task<InventoryResponse> LocalAsync(CancellationToken cancellationToken) => LocalAsync(static _ => true, cancellationToken);
+
+    /// <param name="mayHave">The tables that the asking site may know about.</param>
+    public async Task<InventoryResponse> LocalAsync(Func<string, bool> mayHave, CancellationToken cancellationToken)
     {
         CatalogueState state = await catalogue.ReadAsync(cancellationToken);
         InventoryResponse reply = new()
@@ -34,11 +37,11 @@ internal sealed class SiteInventory(
             Leads = leadership.Leads,
             Catalogue = Row(LeaderSiteTables.Catalogue, CatalogueKeys.CatalogueIncarnation, catalogue.Group, served.HasCatalogue),
         };
-        reply.Tables.AddRange(state.Tables.Select(Row));
+        reply.Tables.AddRange(state.Tables.Where(table => mayHave(table.Name)).Select(Row));
         return reply;
     }
 
-    /// <summary>As <see cref="LocalAsync"/>, with what the other nodes of this site have heard of the leader site's revisions.</summary>
+    /// <summary>As <see cref="LocalAsync(CancellationToken)"/>, with what the other nodes of this site have heard of the leader site's revisions.</summary>
     public async Task<InventoryResponse> OwnAsync(CancellationToken cancellationToken)
     {
         Dictionary<string, ulong> heard = (await following.AllAsync(cancellationToken)).Tables

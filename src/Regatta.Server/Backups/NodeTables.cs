@@ -57,7 +57,10 @@ internal sealed class NodeTables(
         // Before the revision is read: the copy has at least what the bound promises.
         TimeSpan? staleness = freshness.StalenessAtBarrier(table);
         long epoch = table.Group.Reader.Epoch.Number;
-        TableCopy copy = await groups.CopyAsync(table.Group.GroupId, table.Group.Reader.Revision, cancellationToken);
+        long revision = table.Group.Reader.Revision;
+        if (table.Group.Reader.IsErased)
+            throw new IOException($"table '{table.Name}' was taken from this site");
+        TableCopy copy = await groups.CopyAsync(table.Group.GroupId, revision, cancellationToken);
         TableFiles files = CopyMessages.Write(copy.Manifest, epoch);
         if (freshness.IsKnown)
             files.StalenessMs = staleness is { } known ? (ulong)Freshness.Milliseconds(known) : BackedUpTable.UnknownStaleness;
@@ -66,6 +69,9 @@ internal sealed class NodeTables(
 
     public async Task<ICopiedTable?> CopyAsync(string table, CancellationToken cancellationToken)
     {
+        // Null would mean that it was deleted, and the backup would count as complete.
+        if (served.Snapshot.Placement?.Exclusion(table) is { } exclusion)
+            throw new BackupException(exclusion.Message);
         if (served.Snapshot.Faults.TryGetValue(table, out ServerError? fault))
             throw new IOException(fault.Message);
         if (!served.Snapshot.TryGet(Encoding.UTF8.GetBytes(table), out ServedTable? found))

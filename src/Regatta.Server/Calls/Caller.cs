@@ -47,5 +47,7 @@ internal sealed record Caller(string Name, ImmutableArray<string> Groups)
         : Refused("the nodes of a site need a certificate that is also for servers (extended key usage), "
             + "as `regatta certs create --nodes` makes it");
 
+    public bool HasName(string name) => Name == name || Groups.Contains(name);
+
     public override string ToString() => Name.Length > 0 ? $"'{Name}'" : IsKnown ? $"a member of '{Groups[0]}'" : "an unknown caller";
 }

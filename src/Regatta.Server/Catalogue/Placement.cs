@@ -9,12 +9,21 @@ internal sealed record Placement(string Sites, ImmutableArray<string> Tables)
 {
     private const int MostPatterns = 100;
 
+    // An error message becomes a header.
+    private const int MostShown = 10;
+
     public bool IsForgotten => Tables.IsEmpty;
 
     public static bool Matches(string pattern, string name) =>
         pattern.EndsWith('*') ? name.AsSpan().StartsWith(pattern.AsSpan(0, pattern.Length - 1)) : pattern == name;
 
     public bool Covers(string table) => Tables.Any(pattern => Matches(pattern, StagedName.TableOf(table)));
+
+    /// <summary>The error that a limited site gives for a table; null: it has the table.</summary>
+    public ServerError? Exclusion(string table) => Covers(table) ? null : new ServerError(
+        ErrorKind.PermissionDenied,
+        $"table '{table[..Math.Min(table.Length, TableName.MaxLength)]}' is not at this site: {this}; use another site, "
+        + "or change that with `regatta site set` at the leader site");
 
     /// <summary>Why an operator cannot set this; null: it is valid.</summary>
     public string? Problem()
@@ -34,5 +43,7 @@ internal sealed record Placement(string Sites, ImmutableArray<string> Tables)
     public override int GetHashCode() => Sites.GetHashCode(StringComparison.Ordinal);
 
     /// <summary>For error messages and the audit log.</summary>
-    public override string ToString() => IsForgotten ? $"site '{Sites}' was forgotten" : $"'{Sites}' has only {string.Join(',', Tables)}";
+    public override string ToString() => IsForgotten
+        ? $"site '{Sites}' was forgotten"
+        : $"'{Sites}' has only {string.Join(',', Tables.Take(MostShown))}{(Tables.Length > MostShown ? ",..." : "")}";
 }

@@ -45,7 +45,7 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
     public long Opened { get; init; }
 
     /// <summary>Whether this node has a complete state of the table. An incomplete one would show missing keys as deleted.</summary>
-    public bool HasArrived => CompleteAt == 0 || CompleteAt <= Group.Reader.Revision;
+    public bool HasArrived => (CompleteAt == 0 || CompleteAt <= Group.Reader.Revision) && !Group.Reader.IsErased;
 
     /// <summary>
     /// The table that had this name before a restore. It changes no more, and is kept until this one has arrived. Null: there is none.

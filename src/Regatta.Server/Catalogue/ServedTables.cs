@@ -34,6 +34,16 @@ internal sealed class ServedTables
     /// <summary>Raised when a snapshot is published: after every change of the catalogue.</summary>
     public Signal Published { get; } = new();
 
+    /// <summary>Raised when this site gets another placement.</summary>
+    public Signal PlacementChanged { get; } = new();
+
+    /// <exception cref="ServerException">This site may not have the table.</exception>
+    public void ThrowIfExcluded(ByteString name)
+    {
+        if (_snapshot.Exclusion(name.Span) is { } exclusion)
+            throw exclusion.ToException();
+    }
+
     /// <exception cref="ServerException">The node does not serve.</exception>
     public void ThrowIfClosed()
     {
@@ -77,8 +87,11 @@ internal sealed class ServedTables
 
     public void Publish(TableSnapshot snapshot)
     {
+        Placement? before = _snapshot.Placement;
         _snapshot = snapshot;
         Published.Raise();
+        if (snapshot.Placement != before)
+            PlacementChanged.Raise();
     }
 
     /// <summary>The first reason is kept.</summary>

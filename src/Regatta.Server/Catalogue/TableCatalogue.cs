@@ -235,13 +235,17 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     }
 
     /// <summary>As <see cref="Read"/>; if the catalogue's store is being replaced by a snapshot, waits and reads the new one.</summary>
-    public async ValueTask<CatalogueState> ReadAsync(CancellationToken cancellationToken)
+    public ValueTask<CatalogueState> ReadAsync(CancellationToken cancellationToken) => ReadAsync(CatalogueState.Read, cancellationToken);
+
+    /// <summary>Reads any part of the catalogue in the same way.</summary>
+    public async ValueTask<T> ReadAsync<T>(Func<ITableView, T> read, CancellationToken cancellationToken)
     {
         while (true)
         {
             try
             {
-                return Read();
+                using ITableView view = Group.Reader.OpenView();
+                return read(view);
             }
             catch (ObjectDisposedException)
             {

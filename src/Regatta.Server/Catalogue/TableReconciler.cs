@@ -18,9 +18,11 @@ namespace Regatta.Server.Catalogue;
 /// separate directory) before its number can be given to a new table.
 /// </summary>
 /// <param name="hasCreated">Whether this site has created the table with that incarnation number, so that it need not fetch it.</param>
+/// <param name="placementIn">What limits this site according to a view of the catalogue.</param>
 internal sealed partial class TableReconciler(
     IGroupHost host, TableCatalogue catalogue, ServerOptions options, ServedTables served, ArrivalStore arrivals,
-    Func<long, bool> hasCreated, TimeProvider time, ILogger<TableReconciler> logger)
+    Func<long, bool> hasCreated,
+    Func<ITableView, Placement?> placementIn, TimeProvider time, ILogger<TableReconciler> logger)
 {
     // Opening a table is mostly waiting for its files.
     private const int StartedAtOnce = 8;
@@ -93,7 +95,7 @@ internal sealed partial class TableReconciler(
     public async Task PassAsync(CancellationToken cancellationToken)
     {
         SiteEpoch epoch = catalogue.Epoch;
-        CatalogueState state = await catalogue.ReadAsync(cancellationToken);
+        CatalogueState state = await ReadAsync(cancellationToken);
         _seen = new CataloguePlace(epoch, state.Revision);
         ForgetRenamed(state);
         Dictionary<long, ServedTable> before =
@@ -126,7 +128,7 @@ internal sealed partial class TableReconciler(
     {
         if (!host.HasUsableState(CatalogueKeys.CatalogueGroup, withWholeLog: true))
             return false;
-        CatalogueState state = await catalogue.ReadAsync(cancellationToken);
+        CatalogueState state = await ReadAsync(cancellationToken);
         ILookup<bool, CatalogueTable> isUsable = state.Tables.ToLookup(table => host.HasUsableState(table.GroupId, withWholeLog: false));
         await StartMissingAsync(state with { Tables = [.. isUsable[true]], Restores = [] }, isServedUncompared: true, cancellationToken);
         await KeepReplacedAsync(state, before: [], cancellationToken);
@@ -238,13 +240,15 @@ internal sealed partial class TableReconciler(
             _running.GetValueOrDefault(table.GroupId)?.IsReadOnly = state.IsReadOnly(table);
         // Tables that are being restored have groups, but nobody can use them.
         HashSet<long> named = [.. state.Tables.Select(static table => table.GroupId)];
+        ILookup<bool, ServedTable> isExcluded = _running.Values.Where(table => named.Contains(table.Group.GroupId)).ToLookup(IsExcluded);
+        Exclude([.. isExcluded[true]]);
         served.Publish(new TableSnapshot(
-            _running.Values.Where(table => named.Contains(table.Group.GroupId)), faults
+            isExcluded[false], faults
                 .Concat(_notOpened.Select(table => KeyValuePair.Create(table.Name, _limit.NotOpened(table.Name))))
                 .Concat(withheld.Select(static table => KeyValuePair.Create(table.Name, ServerError.Unavailable(
                     $"table '{table.Name}' is not served by this node until its site has a majority: it has no usable state of it"))))
                 .ToDictionary(StringComparer.Ordinal))
-        { Revision = state.Revision });
+        { Revision = state.Revision, Placement = _placement, Excluded = [.. isExcluded[true]] });
     }
 
     /// <returns>Whether a table was dropped.</returns>

@@ -40,7 +40,17 @@ internal sealed class TableSnapshot
     /// <summary>Tables that cannot be served, with the reason.</summary>
     public IReadOnlyDictionary<string, ServerError> Faults { get; }
 
-    public ServerError? Fault(ReadOnlySpan<byte> name) => _faults.TryGetValue(name, out ServerError? fault) ? fault : null;
+    /// <summary>What limits this site; null: it has all tables.</summary>
+    public Placement? Placement { get; init; }
+
+    /// <summary>The tables that this site may not have. Their Raft groups run, but are neither pulled nor served.</summary>
+    public IReadOnlyList<ServedTable> Excluded { get; init; } = [];
+
+    /// <summary>Why this site does not have a table of that name; null: it may.</summary>
+    public ServerError? Exclusion(ReadOnlySpan<byte> name) => Placement?.Exclusion(Encoding.UTF8.GetString(name));
+
+    public ServerError? Fault(ReadOnlySpan<byte> name) =>
+        Exclusion(name) ?? (_faults.TryGetValue(name, out ServerError? fault) ? fault : null);
 
     public bool TryGet(ReadOnlySpan<byte> name, [NotNullWhen(true)] out ServedTable? table) => _byName.TryGetValue(name, out table);
 

@@ -1,5 +1,6 @@
 using Regatta.Protocol.V1Ext;
 using Regatta.Replication;
+using Regatta.Server.Access;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Monitoring;
 using Regatta.Server.Options;
@@ -13,7 +14,7 @@ namespace Regatta.Server.Health;
 /// </summary>
 internal sealed class SiteReports(
     ServerOptions options, SiteLeadership leadership, LatestReports latest, PeerReports peers, UpstreamReports upstream,
-    TablePositions positions, Readiness readiness, EpochGossip gossip)
+    TablePositions positions, Readiness readiness, EpochGossip gossip, SitePlacements placements)
 {
     private const int MostProblems = 10;
 
@@ -37,7 +38,8 @@ internal sealed class SiteReports(
         sites[leadership.Site].Leads = leadership.Leads;
         ILookup<string, SiteReport> named = sites.Values.ToLookup(static site => site.Name);
         SitesResponse reply = new() { Problems = { readiness.Reasons().Take(MostProblems) }, IsPartial = upstream.IsPartial };
-        reply.Sites.AddRange(sites.Where(site => site.Key == leadership.Site || !WasRebuilt(site.Value, named[site.Value.Name]))
+        reply.Sites.AddRange(sites.Where(site => site.Key == leadership.Site
+                || !(WasRebuilt(site.Value, named[site.Value.Name]) || placements.IsForgotten(site.Key, site.Value.Name)))
             .OrderByDescending(site => site.Key == leadership.Site).ThenByDescending(static site => site.Value.Leads)
             .ThenBy(static site => site.Value.Name, StringComparer.Ordinal)
             .Select(static site => site.Value));

@@ -21,11 +21,16 @@ namespace Regatta.Server.LeaderSite;
 /// </summary>
 internal sealed class FollowerRequests(
     Authorizer access, Sessions sessions, TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, EpochGossip gossip,
-    Promotion promotion, SiteInventory inventory, HistoryBreaks breaks, AccessAdmin rules,
+    Promotion promotion, SiteInventory inventory, HistoryBreaks breaks, AccessAdmin rules, SitePlacements placements,
     DownstreamReports reports, WatermarkCollector collector, ProbeMessages messages, CallDeadlines deadlines, TimeProvider time)
 {
     /// <summary>Checks that a forwarded call comes from this history, whatever the call is.</summary>
-    public async Task AdmitAsync(Call call, ByteString table) => await sessions.BeginAsync(call, table);
+    public async Task AdmitAsync(Call call, ByteString table)
+    {
+        // First: the answer to a session's token tells of the table's history.
+        access.Authorize(call, RequiredAccess.Replicate(table.ToStringUtf8()));
+        await sessions.BeginAsync(call, table);
+    }
 
     public async Task<MetadataResponse> TablesAsync(Call call)
     {
@@ -36,7 +41,7 @@ internal sealed class FollowerRequests(
         await catalogue.Group.BarrierAsync(deadline);
         CatalogueState state = catalogue.Read();
         MetadataResponse reply = new() { HistoryId = CommandMessages.Id(catalogue.History), CatalogueIsEmpty = state.Revision == 0 };
-        foreach (string name in state.Tables.Select(static table => table.Name).Order(StringComparer.Ordinal))
+        foreach (string name in state.Tables.Select(static table => table.Name).Where(access.TablesOf(call)).Order(StringComparer.Ordinal))
             reply.Tables.Add(new Table { Name = name, Type = Table.Types.Type.Replicated });
         return reply;
     }
@@ -44,19 +49,26 @@ internal sealed class FollowerRequests(
     public async Task<ProbeResponse> ProbeAsync(Call call, ProbeRequest request)
     {
         served.ThrowIfClosed();
+        access.Authorize(call, request.Table.IsEmpty ? [] : [RequiredAccess.Replicate(request.Table.ToStringUtf8())]);
         if (!request.Table.IsEmpty)
             return await ProbeAsync(served.Get(request.Table), call);
         if (!leadership.Leads)
             throw ServerError.NotLeaderSite.ToException();
         long received = time.GetTimestamp();
         await collector.RefreshAsync();
-        return messages.Known(received);
+        return messages.Known(received, access.TablesOf(call));
     }
 
     public async Task<Meeting> GossipAsync(Call call, Meeting request)
     {
         served.ThrowIfClosed();
-        return await ReadableAsync(() => gossip.AnswerAsync(request, call.Site, call.Cancellation));
+        return await ReadableAsync(() =>
+        {
+            // It still learns which site leads, but its address is not recorded.
+            if (request.Node is { } node && !placements.MayClaim(call, CommandMessages.Id(node.Site), node.SiteName))
+                request.Node = null;
+            return gossip.AnswerAsync(request, call.Site, call.Cancellation);
+        });
     }
 
     public Task<ReportReceipt> TakeReportsAsync(Call call, ReportBatch request) =>
@@ -70,7 +82,7 @@ internal sealed class FollowerRequests(
     {
         served.ThrowIfClosed();
         return request.HistoryId == CommandMessages.Id(catalogue.History)
-            ? inventory.LocalAsync(call.Cancellation)
+            ? inventory.LocalAsync(access.TablesOf(call), call.Cancellation)
             : throw ServerError.Precondition($"this site has the history {catalogue.History:N}").ToException();
     }
 
@@ -88,6 +100,7 @@ internal sealed class FollowerRequests(
 
     public async Task<BreakResponse> BreakAsync(Call call, BreakRequest request)
     {
+        access.Authorize(call, RequiredAccess.Replicate(request.Table.ToStringUtf8()));
         access.AuthorizeSiteChange(call, AccessRights.Follow, $"a history break in {request.Table.ToStringUtf8()}");
         using CallDeadline deadline = deadlines.Start(call);
         return await ReadableAsync(async () =>

@@ -109,6 +109,8 @@ internal sealed class TableFeeds(
     {
         using IDisposable slot = Snapshots.Take();
         using ITableView view = table.Group.Reader.OpenView();
+        if (table.Group.Reader.IsErased)
+            throw ServerError.TableClosed.ToException();
         using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, view.Ending);
         try
         {

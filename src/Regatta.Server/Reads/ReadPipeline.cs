@@ -108,6 +108,14 @@ internal sealed class ReadPipeline(
 
     private ReadResult Finish(Call call, ByteString table, RingChoice? choice, in Recency recency, ReadResult result)
     {
+        // The table may have been erased while the read waited.
+        if (result.Header.Revision == 0)
+        {
+            bool isErased = (choice?.Source ?? tables.Find(table))?.Group.Reader.IsErased == true;
+            if ((tables.Snapshot.Exclusion(table.Span) ?? (isErased ? ServerError.TableClosed : null)) is { } error)
+                throw error.ToException();
+        }
+
         if (choice is not null)
             result = RingReads.Present(choice, result);
         sessions.ThrowIfGivenUp(call, table, recency.MinRevision);

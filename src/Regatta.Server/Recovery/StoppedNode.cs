@@ -144,7 +144,8 @@ public sealed class StoppedNode : IDisposable
         {
             if (await groups.DetachAsync(group) is { } state)
             {
-                return new DiskTable(group.Name, state.Revision, Problem: null)
+                bool isErased = groups.Read(group, static store => ((ITableReader)store).IsErased);
+                return new DiskTable(group.Name, state.Revision, isErased ? "it was taken from this site" : null)
                 {
                     HasDiverged = groups.HasDiverged(group.GroupId),
                     Epoch = groups.Read(group, static store => store.Epoch.Number),
@@ -163,7 +164,7 @@ public sealed class StoppedNode : IDisposable
     /// <summary>A part of a table that is being fetched or restored must not pass for all of it.</summary>
     private DiskTable Checked(CatalogueTable table, DiskTable found) =>
         found.Problem is null && found.Revision < Math.Max(table.First, _arrivals.Of(table.GroupId).Revision)
-            ? found with { Problem = "it had not arrived at this node yet" }
+            ? found with { Problem = "it had not arrived at this node yet, or its site may not have it" }
             : found;
 
     /// <summary>All groups that a node may open. It may serve a deleted table until the one that replaces it has arrived.</summary>

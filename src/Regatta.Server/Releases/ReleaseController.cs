@@ -2,6 +2,7 @@ using Microsoft.Extensions.Logging;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
 using Regatta.RaftLog;
+using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Health;
@@ -18,7 +19,8 @@ namespace Regatta.Server.Releases;
 /// </summary>
 internal sealed partial class ReleaseController(
     StagedTables staged, ServedTables served, Decisions decisions, RingUpdates rings, SiteReports reports, ReleaseChecks checks,
-    SiteLeadership leadership, CallDeadlines deadlines, ServerOptions options, TimeProvider time, ILogger<ReleaseController> logger)
+    SitePlacements placements, SiteLeadership leadership, CallDeadlines deadlines, ServerOptions options, TimeProvider time,
+    ILogger<ReleaseController> logger)
 {
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan StepInterval = TimeSpan.FromMilliseconds(500);
@@ -64,7 +66,7 @@ internal sealed partial class ReleaseController(
     private async Task DriveAsync(ServedTable table, CancellationToken stopping)
     {
         long term = table.Group.Term;
-        await using ReleaseJudge judge = new(reports, checks, time);
+        await using ReleaseJudge judge = new(reports, placements, checks, time);
         while (Leads(table) && table.Group.Term == term)
         {
             try

@@ -1,6 +1,7 @@
 using Google.Protobuf;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
+using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Health;
@@ -12,7 +13,7 @@ namespace Regatta.Server.Releases;
 /// <summary>Answers questions about a staged table from this site's copy, except those about its draft. Thread-safe.</summary>
 internal sealed class ReleaseQueries(
     ReleaseAccess access, ReleaseRouter router, ServedTables served, StagedTables staged, DraftComparison drafts, SiteReports reports,
-    CallDeadlines deadlines)
+    SitePlacements placements, CallDeadlines deadlines)
 {
     private const int PageBytes = 1 << 20;
 
@@ -39,7 +40,7 @@ internal sealed class ReleaseQueries(
             Release = decision.Release,
             Ring = awaitsRecovery ? "" : decision.Ring,
             Judgement = awaitsRecovery ? null : decision.Judgement,
-            Rings = { decision.Rings.Select(ring => RingSites.StatusOf(decision, ring, sites)) },
+            Rings = { decision.Rings.Select(ring => RingSites.StatusOf(decision, ring, sites, placements.SitesWith(table.Name))) },
             Releases = { decision.Releases },
             Hotfixes = { decision.Hotfixes },
             Log = { decision.Log },

@@ -53,6 +53,7 @@ internal sealed class Router(
     public ForwardedCall Prepare(Call call, ByteString table, bool comparesHistory = true)
     {
         tables.ThrowIfClosed();
+        tables.ThrowIfExcluded(table);
         FollowedState? state = null;
         bool isToGo = catalogue.FollowsGoRegatta;
         // This site may have been promoted since the call was routed, and still has the address of Go Regatta.

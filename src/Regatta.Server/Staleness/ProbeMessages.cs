@@ -24,19 +24,22 @@ internal sealed class ProbeMessages(ServedTables tables, Guid history, TimeProvi
     /// <param name="received">
     /// Timestamp when the request was received. The requester counts the age from sending it, which is earlier, so the bound stays safe.
     /// </param>
-    public ProbeResponse Known(long received)
+    public ProbeResponse Known(long received) => Known(received, static _ => true);
+
+    /// <summary>The same for the tables that the requester may have.</summary>
+    public ProbeResponse Known(long received, Func<string, bool> mayHave)
     {
         List<(ServedTable, FreshnessWatermark)> known = [];
         foreach (ServedTable table in tables.Snapshot.Tables)
         {
-            if (table.Freshness.Latest is { } latest)
+            if (table.Freshness.Latest is { } latest && mayHave(table.Name))
                 known.Add((table, latest));
         }
 
         return Of(known, received);
     }
 
-    /// <inheritdoc cref="Known"/>
+    /// <inheritdoc cref="Known(long)"/>
     public ProbeResponse Of(IReadOnlyList<(ServedTable Table, FreshnessWatermark Watermark)> known, long received)
     {
         ProbeResponse reply = new() { HistoryId = _history };

@@ -31,7 +31,7 @@ internal sealed class WatchHub(
     public async Task RunAsync(Call call, IWatchClient client, CancellationToken cancellationToken)
     {
         tables.ThrowIfClosed();
-        using WatchStream stream = new(this, call, client, access.Changed, alias.Changed, time);
+        using WatchStream stream = new(this, call, client, access.Changed, tables.PlacementChanged, alias.Changed, time);
         await stream.RunAsync(options.ApiProgressInterval, cancellationToken);
     }
 
@@ -117,12 +117,13 @@ internal sealed class WatchHub(
     public void Reauthorize(Call call, OpenWatch watch)
     {
         watch.HasHashes = MayHash(call, watch.Table);
-        watch.Forbidden = access.Refusal(call, [Required(watch.Request)]);
+        watch.Forbidden = access.Refusal(call, [Required(watch.Request)]) ?? tables.Snapshot.Exclusion(watch.Request.Table.Span);
     }
 
     /// <summary>The last message of a watch that its table has ended.</summary>
     public WatchMessage.Ended Ended(OpenWatch watch, WatchEnd end) => end switch
     {
+        _ when tables.Snapshot.Exclusion(watch.Request.Table.Span) is { } exclusion => new(watch.Id, exclusion),
         _ when LatestBreak(watch.Table) is var jump && watch.Start.Revision < jump => new(
             watch.Id,
             new ServerError(

@@ -8,8 +8,8 @@ namespace Regatta.Server.Watches;
 /// Serves one client's stream, which can carry many watches. One loop reads the client's requests, another one sends one message at a time
 /// from any watch that has changes. Changes that the client has not received yet stay in the table's changelog and are not buffered.
 /// </summary>
-internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, Signal rulesChanged, Signal ringsChanged, TimeProvider time)
-    : IDisposable
+internal sealed class WatchStream(
+    WatchHub hub, Call call, IWatchClient client, Signal rulesChanged, Signal placementChanged, Signal ringsChanged, TimeProvider time) : IDisposable
 {
     // Limits the unsent answers; when it is reached, no further requests are read.
     private const int MostAnswers = 16;
@@ -34,6 +34,7 @@ internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, 
         using ITimer progress = time.CreateTimer(_ => AskForProgress(), null, progressInterval, progressInterval);
         Task reading = ReadAsync(ending.Token);
         Task revoking = OnEachChangeAsync(rulesChanged, Reauthorize, ending.Token);
+        Task excluding = OnEachChangeAsync(placementChanged, Reauthorize, ending.Token);
         Task moving = OnEachChangeAsync(ringsChanged, static watch => watch.Wake(), ending.Token);
         try
         {
@@ -43,7 +44,7 @@ internal sealed class WatchStream(WatchHub hub, Call call, IWatchClient client, 
         {
             await ending.CancelAsync();
             await reading.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            await Task.WhenAll(revoking, moving).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await Task.WhenAll(revoking, excluding, moving).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             CloseAll(byServer: cancellationToken.IsCancellationRequested && !call.Cancellation.IsCancellationRequested);
         }
     }

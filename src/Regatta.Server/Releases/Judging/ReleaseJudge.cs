@@ -1,4 +1,5 @@
 using Regatta.Protocol.Peer;
+using Regatta.Server.Access;
 using Regatta.Server.Health;
 
 namespace Regatta.Server.Releases.Judging;
@@ -7,7 +8,7 @@ namespace Regatta.Server.Releases.Judging;
 /// Gathers the evidence about one table's releases, for one term of one controller. Checks run in the background, so a slow one does not
 /// delay an abort by other evidence. Not thread-safe.
 /// </summary>
-internal sealed class ReleaseJudge(SiteReports reports, ReleaseChecks checks, TimeProvider time) : IAsyncDisposable
+internal sealed class ReleaseJudge(SiteReports reports, SitePlacements sites, ReleaseChecks checks, TimeProvider time) : IAsyncDisposable
 {
     private const ulong LongestCheckIntervalMs = 10_000;
 
@@ -30,7 +31,7 @@ internal sealed class ReleaseJudge(SiteReports reports, ReleaseChecks checks, Ti
         if (isIdle && AreChecksDue(decision, now))
             (_round, _checking) = ((decision.Release, decision.Ring, now), checks.RunAsync(decision, now, stopping));
 
-        Assessment found = Verdicts.Of(decision, reports.LocalWithPositions().Sites, _results, now);
+        Assessment found = Verdicts.Of(decision, reports.LocalWithPositions().Sites, _results, now, sites.SitesWith(decision.Table));
         return _bake = Bake.Next(_bake, decision, found, now, time.GetUtcNow());
     }
 

@@ -9,19 +9,20 @@ namespace Regatta.Server.Releases.Judging;
 internal static class RingSites
 {
     /// <summary>By name. A site that the plan names and that has never reported gets an empty report, so it counts as silent.</summary>
-    public static SiteReport[] Of(ReleasePlan plan, string ring, IReadOnlyList<SiteReport> reports)
+    /// <param name="hasTable">Whether the site of that name may have the table. Others belong to no ring.</param>
+    public static SiteReport[] Of(ReleasePlan plan, string ring, IReadOnlyList<SiteReport> reports, Func<string, bool> hasTable)
     {
         IEnumerable<SiteReport> missing = plan.Rings.SelectMany(static one => one.Sites).Where(static name => !name.EndsWith('*'))
             .Except(reports.Select(static site => site.Name)).Select(static name => new SiteReport { Name = name });
-        IEnumerable<SiteReport> sites = reports.Concat(missing).Where(site => plan.RingOf(site.Name).Name == ring);
+        IEnumerable<SiteReport> sites = reports.Concat(missing).Where(site => plan.RingOf(site.Name).Name == ring && hasTable(site.Name));
         return [.. sites.OrderBy(static site => site.Name, StringComparer.Ordinal)];
     }
 
-    public static RingStatus StatusOf(Decision decision, RingTarget ring, IReadOnlyList<SiteReport> reports) => new()
+    public static RingStatus StatusOf(Decision decision, RingTarget ring, IReadOnlyList<SiteReport> all, Func<string, bool> hasTable) => new()
     {
         Name = ring.Name,
         Release = ring.Release,
-        Sites = { Of(decision.Plan, ring.Name, reports).Select(site => Describe(site, decision, ring)) },
+        Sites = { Of(decision.Plan, ring.Name, all, hasTable).Select(site => Describe(site, decision, ring)) },
     };
 
     /// <summary>Whether all of the site's nodes that answered serve the ring's table with the ring's release.</summary>

@@ -30,21 +30,23 @@ internal static class Verdicts
     /// <summary>Fails if any ring with the release fails. Otherwise the current ring decides between pass and unknown.</summary>
     /// <param name="reports">With their ages at <paramref name="now"/> or later.</param>
     /// <param name="checks">The latest results of the plan's checks for this release.</param>
-    public static Assessment Of(Decision decision, IReadOnlyList<SiteReport> reports, IReadOnlyList<DatedEvidence> checks, TimeSpan now)
+    public static Assessment Of(
+        Decision decision, IReadOnlyList<SiteReport> reports, IReadOnlyList<DatedEvidence> checks, TimeSpan now, Func<string, bool> hasTable)
     {
-        DatedEvidence[] all = [.. Reached(decision).SelectMany(ring => OfRing(decision, ring, reports, checks, now))];
+        DatedEvidence[] all = [.. Reached(decision).SelectMany(ring => OfRing(decision, ring, SitesOf(ring), checks, now))];
         Evidence[] shown =
             [.. all.Select(static one => one.Evidence).Where(one => one.Ring == decision.Ring || one.Verdict == ReleaseVerdict.Fail)];
         ReleaseVerdict verdict = shown.Any(static one => one.Verdict == ReleaseVerdict.Fail) ? ReleaseVerdict.Fail
             : shown.All(static one => one.Verdict == ReleaseVerdict.Pass) ? ReleaseVerdict.Pass
             : ReleaseVerdict.Unknown;
         return new Assessment(verdict, shown, all.Min(static one => one.Made));
+
+        SiteReport[] SitesOf(RingTarget ring) => RingSites.Of(decision.Plan, ring.Name, reports, hasTable);
     }
 
     private static DatedEvidence[] OfRing(
-        Decision decision, RingTarget ring, IReadOnlyList<SiteReport> reports, IReadOnlyList<DatedEvidence> checks, TimeSpan now)
+        Decision decision, RingTarget ring, SiteReport[] sites, IReadOnlyList<DatedEvidence> checks, TimeSpan now)
     {
-        SiteReport[] sites = RingSites.Of(decision.Plan, ring.Name, reports);
         if (sites.Length == 0 && ring.Name == decision.Rings[^1].Name)
             return [Dated(Kind.Sites, (ReleaseVerdict.Pass, "the ring has no sites"), now)];
 

@@ -1,0 +1,55 @@
+using Regatta.Core;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Server.Sites;
+
+namespace Regatta.Server.Access;
+
+/// <summary>
+/// Finds the placements of this site, and of other sites by their names. What a calling site gets depends only on its certificate: see
+/// <see cref="Authorizer"/>. Thread-safe.
+/// </summary>
+internal sealed class SitePlacements(
+    AccessControl control, PromotionRights rights, SiteLeadership leadership, EpochGossip gossip, ServerOptions options)
+{
+    /// <summary>This site, as other sites see it.</summary>
+    public Caller Own => rights.Own ?? Caller.OfSiteName(options.ClusterName);
+
+    /// <summary>What would limit this site if it followed another one.</summary>
+    public Placement? OwnAsFollower => control.Policy.LimitOf(Own);
+
+    public static Caller IdentityOf(SiteNodeRecord node) =>
+        node.Who is null ? Caller.OfSiteName(node.SiteName) : new Caller(node.Who, [.. node.Groups ?? []]);
+
+    /// <summary>What limits this site according to a view of the catalogue. The leader site is never limited.</summary>
+    public Placement? OwnIn(ITableView view) => leadership.Leads || leadership.MustTakeOver || AccessRecords.ReadPlacements(view).IsEmpty
+        ? null
+        : AccessRecords.Read(view).LimitOf(Own);
+
+    /// <summary>Tells a site's identity by its name. The certificate of a site without a replication address is not known.</summary>
+    public Func<string, Caller> Identities()
+    {
+        ILookup<string, Caller> known = gossip.Known().ToLookup(static node => node.SiteName, IdentityOf);
+        return name => name == options.ClusterName ? Own : known[name].FirstOrDefault() ?? Caller.OfSiteName(name);
+    }
+
+    /// <summary>Tells by a site's name whether it may have a table.</summary>
+    public Func<string, bool> SitesWith(string table)
+    {
+        AccessPolicy policy = control.Policy;
+        if (policy.Placements.IsEmpty)
+            return static _ => true;
+        Func<string, Caller> identityOf = Identities();
+        return site => policy.MayHave(identityOf(site), table);
+    }
+
+    /// <summary>A site without a name of its own is forgotten by its id.</summary>
+    public bool IsForgotten(Guid id, string name) =>
+        control.Policy is { Placements.IsEmpty: false } policy && (policy.IsForgotten(name) || policy.IsForgotten(id.ToString("N")));
+
+    /// <summary>Whether a caller may say that it is this site. A limited site is only what its certificate says.</summary>
+    public bool MayClaim(Call call, Guid id, string name) => !IsForgotten(id, name)
+        && (control.Policy.LimitOf(call) is null || (call.Site!.HasName(name) && id != leadership.Site
+            && gossip.Known().All(node => node.Site != id || IdentityOf(node).HasName(name))));
+}

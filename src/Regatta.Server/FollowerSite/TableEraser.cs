@@ -1,0 +1,61 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Members;
+using Regatta.Server.Options;
+
+namespace Regatta.Server.FollowerSite;
+
+/// <summary>
+/// Deletes the data of the tables that were taken from this site. Each node handles the tables of which it is the Raft leader. Idempotent.
+/// </summary>
+internal sealed partial class TableEraser(
+    ServedTables served,
+    TableCatalogue catalogue,
+    TableReconciler reconciler,
+    SiteNodes nodes,
+    ServerOptions options,
+    TimeProvider time,
+    ILogger<TableEraser> logger)
+{
+    // Nothing signals a new Raft leader, or a change that was on its way when the table was taken.
+    private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
+
+    private readonly FeatureCheck _support = new(nodes, FeatureLevel.Fleet, "tables per site");
+    private readonly HashSet<long> _kept = [];
+
+    /// <summary>Runs until it is cancelled.</summary>
+    public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(EraseAllAsync, [served.Published], time, logger, stopping);
+
+    private async Task<TimeSpan> EraseAllAsync(CancellationToken stopping)
+    {
+        IReadOnlyList<ServedTable> excluded = served.Snapshot.Excluded;
+        foreach (ServedTable table in excluded.Where(one => one.Group.Reader.Revision > 0 && one.Group.LeaderNodeId == options.RaftNodeId))
+        {
+            if (table.Group.Reader.Epoch == catalogue.Epoch)
+                await EraseAsync(table, stopping);
+            else if (_kept.Add(table.Group.GroupId))
+                LogKept(table.Name);
+        }
+
+        return excluded.Count > 0 ? Interval : Timeout.InfiniteTimeSpan;
+    }
+
+    private async Task EraseAsync(ServedTable table, CancellationToken stopping)
+    {
+        // The other nodes may already know that the site has got the table back.
+        if (await _support.FindOlderAsync(stopping) is not null || !(await catalogue.Group.ReadBarrierAsync(stopping)).Succeeded
+            || !reconciler.IsCurrent || !served.Snapshot.Excluded.Contains(table))
+            return;
+        if ((await table.Group.ProposeAsync(InstallCommand.Erasure(table.Incarnation), stopping)).Result is not null)
+            LogErased(table.Name);
+    }
+
+    [LoggerMessage(LogLevel.Warning, "Table {Table} erased: this site may no longer have it")]
+    private partial void LogErased(string table);
+
+    [LoggerMessage(LogLevel.Warning,
+        "Table {Table} is no longer served, but stays on disk: it may have writes that the new leader site lacks. To erase it, give it "
+        + "back to this site until it has caught up")]
+    private partial void LogKept(string table);
+}

@@ -1,0 +1,70 @@
+/// Makes requests for any method from its descriptor, as an attacker would who knows the catalogue.
+module Regatta.Fleet.Tests.HostileCalls
+
+open System
+open System.Collections
+open System.Text
+open System.Threading
+open Google.Protobuf
+open Google.Protobuf.Reflection
+open Grpc.Core
+open Regatta.Protocol
+open Regatta.Recovery.Tests
+
+/// The methods of all .proto files.
+let methods =
+    [ for kind in typeof<V1.RangeRequest>.Assembly.GetTypes() do
+          for property in kind.GetProperties() do
+              if property.PropertyType = typeof<ServiceDescriptor> then
+                  yield! (unbox<ServiceDescriptor> (property.GetValue null)).Methods ]
+
+/// Bytes as text in which they can be searched for.
+let latin (data: ByteString) = Encoding.Latin1.GetString(data.ToByteArray())
+
+/// A message whose fields have the values for their names, at any depth. Of a oneof it has `choice`, or else the first field.
+let rec private filled (values: Map<string, string>) depth (choice: FieldDescriptor option) (kind: MessageDescriptor) : IMessage =
+    let message = kind.Parser.ParseFrom ByteString.Empty
+
+    for field in kind.Fields.InDeclarationOrder() do
+        let value =
+            match field.FieldType, values.TryFind field.Name with
+            | _ when not (isNull field.RealContainingOneof) && field <> defaultArg choice field.RealContainingOneof.Fields[0] -> None
+            | FieldType.Message, _ when depth > 0 && not field.IsMap -> Some(box (filled values (depth - 1) None field.MessageType))
+            | FieldType.String, Some text -> Some(box text)
+            | FieldType.Bytes, Some text -> Some(box (ByteString.CopyFrom(text, Encoding.Latin1)))
+            | FieldType.UInt64, Some text -> Some(box (uint64 text))
+            | FieldType.UInt32, Some text -> Some(box (uint32 text))
+            | FieldType.Int64, Some text -> Some(box (int64 text))
+            | FieldType.Bool, Some text -> Some(box (Boolean.Parse text))
+            | _ -> None
+
+        match value with
+        | Some one when field.IsRepeated -> (unbox<IList> (field.Accessor.GetValue message)).Add one |> ignore
+        | Some one -> field.Accessor.SetValue(message, one)
+        | None -> ()
+
+    message
+
+/// Requests with and without `for_promotion`, and for each alternative of a method that is not a stream.
+let requestsOf (values: Map<string, string>) (method: MethodDescriptor) =
+    let choices = [ for oneof in method.InputType.Oneofs do if not (oneof.IsSynthetic || method.IsClientStreaming) then yield! oneof.Fields ]
+
+    List.distinct
+        [ for choice in None :: List.map Some choices do
+              for variant in [ values; values.Add("for_promotion", "true") ] do
+                  filled variant 3 choice method.InputType ]
+
+/// The status, and the first reply or the error.
+let call (port: CallInvoker) (headers: Metadata) (method: MethodDescriptor) (request: IMessage) =
+    task {
+        let raw = Marshallers.Create<byte array>(id, id)
+        let called = Method<byte array, byte array>(MethodType.ServerStreaming, method.Service.FullName, method.Name, raw, raw)
+        let options = CallOptions(headers, Nullable(DateTime.UtcNow + patience))
+        use running = port.AsyncServerStreamingCall(called, null, options, request.ToByteArray())
+
+        try
+            let! hasReply = running.ResponseStream.MoveNext CancellationToken.None
+            return StatusCode.OK, (if hasReply then Encoding.Latin1.GetString running.ResponseStream.Current else "")
+        with :? RpcException as e ->
+            return e.StatusCode, e.Status.Detail
+    }

@@ -1,0 +1,266 @@
+/// A site that may have only `eu-*` gets nothing of another table, by any call to any port.
+module Regatta.Fleet.Tests.StolenSiteTests
+
+open System
+open System.Net.Http
+open System.Net.Http.Headers
+open System.Net.Security
+open System.Net.Sockets
+open System.Security.Cryptography.X509Certificates
+open System.Text.Json.Nodes
+open System.Threading
+open System.Threading.Tasks
+open Expecto
+open Google.Protobuf
+open Grpc.Core
+open Regatta.Fleet.Tests.HostileCalls
+open Regatta.Fleet.Tests.PlacementTests
+open Regatta.Protocol
+open Regatta.Recovery.Tests
+open Regatta.Testing
+open Regatta.Testing.Nodes
+
+/// The methods that answer a limited site. What they tell is listed in docs/how-to/tables-per-site.md. All others must refuse it.
+let private answering =
+    set
+        [ for service, names in
+              [ "regatta.v1.Cluster", "MemberList"
+                "regatta.v1.Tables", "List"
+                "regatta.v1ext.Site", "Following Nodes Sites Health RecentMetrics"
+                "replication.v1.Metadata", "Get Meet Report Inventory Revoke"
+                "etcdserverpb.Cluster", "MemberList"
+                "etcdserverpb.Maintenance", "Alarm Status Defragment"
+                "etcdserverpb.Auth", "AuthStatus Authenticate" ] do
+              for name in names.Split ' ' -> $"{service}.{name}" ]
+
+let private refusal = "the site may not"
+let private secret = "top-secret"
+
+/// A CA with certificates for an administrator and some sites.
+type private Secured(fleet: Fleet) =
+    let issued = IssuedCertificates(fleet.Path "certificates")
+
+    do
+        issued.Found "ca"
+        issued.Issue("ca", "root", [])
+        issued.Issue("ca", "eu-1", [ "edge.example" ])
+
+        for name in [ "home"; "relay"; "eu-2" ] do
+            issued.Issue("ca", name, [ "127.0.0.1" ])
+
+    member _.Files(name: string) = issued.Files(Some name, "ca")
+    member _.Connect(name: string, port: int) = Channels.to' port (Some(issued.Store(Some name, "ca")))
+
+    member secured.Site(name: string) =
+        let files = secured.Files name
+        named name @ [ "--tls.cert"; files.Certificate; "--tls.key"; files.Key; "--tls.ca"; files.Authorities ]
+
+    member secured.Tls(name: string) =
+        let files = secured.Files name
+
+        SslClientAuthenticationOptions(
+            ClientCertificates = X509Certificate2Collection(X509Certificate2.CreateFromPemFile(files.Certificate, files.Key)),
+            RemoteCertificateValidationCallback = RemoteCertificateValidationCallback(fun _ _ _ _ -> true)
+        )
+
+    member secured.Root (node: Node) (line: string) =
+        let files = secured.Files "root"
+        node.Run $"{line} --cacert {files.Authorities} --cert {files.Certificate} --key {files.Key}"
+
+/// Calls every method at every gRPC port, and returns the answers of the ports that have it.
+let private overGrpc (secured: Secured) (node: Node) (headers: Metadata) values =
+    task {
+        let answers = ResizeArray()
+
+        for port in [ node.Ports.Replication; node.Ports.Clients; node.Ports.Etcd ] do
+            use channel = secured.Connect("eu-1", port)
+
+            for method in methods do
+                for request in requestsOf values method do
+                    let! status, text = call channel.Current.Invoker headers method request
+                    if status <> StatusCode.Unimplemented then answers.Add(method.FullName, text)
+
+        return List.ofSeq answers
+    }
+
+/// The same for all operations in /openapi.json, and for the methods as JSON.
+let private overHttp (secured: Secured) (node: Node) (token: string) values =
+    task {
+        let answers = ResizeArray()
+        use http = new HttpClient(new SocketsHttpHandler(UseProxy = false, SslOptions = secured.Tls "eu-1"))
+        http.BaseAddress <- Uri $"https://127.0.0.1:{node.Ports.Rest}"
+        http.DefaultRequestHeaders.Authorization <- AuthenticationHeaderValue("Bearer", token)
+        let! document = http.GetStringAsync "/openapi.json"
+
+        let fieldsOf (parent: JsonNode | null) = [ for KeyValue(name, child) in (nonNull parent).AsObject() -> name, child ]
+
+        for path, operations in fieldsOf ((nonNull (JsonNode.Parse document))["paths"]) do
+            for verb, _ in fieldsOf operations do
+                let query =
+                    if path.Contains "acknowledge" then "?revision=1&application=a"
+                    elif not (path.Contains "{key}") then "?prefix=k"
+                    else ""
+
+                let target = path.Replace("{table}", "default").Replace("{key}", "key") + query
+                use! reply = http.SendAsync(new HttpRequestMessage(HttpMethod(verb.ToUpperInvariant()), target))
+                let! text = reply.Content.ReadAsStringAsync()
+                answers.Add($"{verb} {path}", text)
+
+        for method in methods |> List.filter (fun method -> not (method.IsClientStreaming || method.IsServerStreaming)) do
+            let body = JsonFormatter.Default.Format(List.head (requestsOf values method))
+            use content = new StringContent(body, MediaTypeHeaderValue "application/json")
+            use! reply = http.PostAsync($"/{method.Service.FullName}/{method.Name}", content)
+            let! text = reply.Content.ReadAsStringAsync()
+            if not (text.Contains "unimplemented") then answers.Add(method.FullName, text)
+
+        return List.ofSeq answers
+    }
+
+let private everyCall =
+    drill "every method at every port refuses another table, whichever caller and token the site names" (fun fleet ->
+        task {
+            let secured = Secured fleet
+            let strict = [ "--rest.client-cert-auth"; "true" ]
+            let home = fleet.Site("leader", 1, secured.Site "home").Head
+            do! home.Start()
+            let root = secured.Root home
+
+            do!
+                runAll
+                    root
+                    [ "access grant root * admin"
+                      "access grant * * follow,forward"
+                      "access grant eu-1 * admin"
+                      "table create eu-a"
+                      $"kv put key {secret}"
+                      $"kv put {secret} leased --ttl 1h"
+                      "site set eu-* --tables eu-* --yes" ]
+
+            let! token = root "access token create root -o simple" |> output
+            let! relay = fleet.Follower(home, secured.Site "relay")
+
+            for node in [ home; relay ] do
+                do! node.Stop()
+                node.Launch strict
+                do! comesToSay secret (fun () -> secured.Root node "kv get key")
+
+            use client = secured.Connect("root", home.Ports.Clients)
+            let! status = V1.Cluster.ClusterClient(client.Current.Invoker).StatusAsync(V1.StatusRequest(), patiently ())
+            let table = status.Tables["default"]
+            let secrets = [ for one in [ bytes secret; table.ChainHash ] do yield! [ latin one; one.ToBase64() ] ]
+            let leaks (text: string) = secrets |> List.exists (fun one -> text.Contains(one, StringComparison.Ordinal))
+            let headers = Metadata()
+            headers.Add("regatta-caller-bin", "root"B)
+            headers.Add("authorization", $"Bearer {token}")
+
+            let values =
+                Map
+                    [ for field in [ "table"; "name"; "wanted_tables" ] -> field, "default"
+                      for field in [ "leader_index"; "start_revision"; "id"; "ID"; "TTL"; "lease"; "watch_id"; "credit" ] -> field, "1"
+                      yield "key", "key"
+                      yield "history_id", latin table.HistoryId
+                      yield "incarnation", string table.Incarnation
+                      yield "fetch", String('f', 16) ]
+
+            for node in [ home; relay ] do
+                let! grpc = overGrpc secured node headers values
+                let! http = overHttp secured node token values
+                let all = grpc @ http
+                Expect.equal (all |> List.filter (snd >> leaks)) [] "answers with content or a hash of the table"
+                let unrefused = all |> List.filter (fun (name, text) -> not (answering.Contains name || text.Contains refusal))
+                if not unrefused.IsEmpty then failtestf "neither refused nor listed as answering: %A" (List.distinct unrefused)
+                let unserved = set [ for method in methods -> method.FullName ] - set (List.map fst grpc)
+                Expect.equal unserved Set.empty "methods that no port has served"
+
+                // The same requests get the table for a site without a limit.
+                use stolen = secured.Connect("eu-1", node.Ports.Replication)
+                use trusted = secured.Connect("relay", node.Ports.Replication)
+                let find name = methods |> List.find (fun method -> method.FullName = $"replication.v1.{name}")
+                let report = V1Ext.SiteReport(Id = bytes (String('i', 16)), Name = "eu-1", AgeMs = 0UL)
+                report.WantedTables.Add "default"
+
+                for name, request: IMessage in
+                    [ "Log.Replicate", List.last (requestsOf values (find "Log.Replicate"))
+                      if node = home then
+                          "Log.Follow", Replication.FollowRequest(Probe = 1UL)
+                          "Metadata.Probe", Replication.ProbeRequest()
+                          "Metadata.Report", report ] do
+                    do!
+                        until $"{name} shows the table to a site that may have it" (fun () ->
+                            task {
+                                let! _, text = call trusted.Current.Invoker headers (find name) request
+                                return leaks text
+                            })
+
+                    let! _, text = call stolen.Current.Invoker headers (find name) request
+                    Expect.isFalse (leaks text) $"{name} leaks"
+        })
+
+let private restored =
+    drill "a limit ends open streams, survives a restore, and a forgotten site is refused despite a wider rule" (fun fleet ->
+        task {
+            let secured = Secured fleet
+            let! home = fleet.Leader(secured.Site "home")
+            let backup = fleet.Path "backup"
+            let root = secured.Root home
+            do! runAll root [ "access grant root * admin"; "access grant * * follow"; "access grant eu-2 * forward"; "kv put key 1" ]
+            use stolen = secured.Connect("eu-1", home.Ports.Replication)
+            let request = Replication.ReplicateRequest(Table = bytes "default", LeaderIndex = 1UL, Follow = true)
+            use stream = Replication.Log.LogClient(stolen.Current.Invoker).Replicate(request, patiently ())
+            let! _ = stream.ResponseStream.MoveNext CancellationToken.None
+            do! runAll root [ "table create eu-a"; "site set eu-* --tables eu-* --yes"; $"kv put key {secret}"; $"backup create {backup}" ]
+
+            try
+                while! stream.ResponseStream.MoveNext CancellationToken.None do
+                    Expect.isFalse ((latin (stream.ResponseStream.Current.ToByteString())).Contains secret) "the stream leaks"
+            with :? RpcException as e ->
+                Expect.equal e.StatusCode StatusCode.PermissionDenied "the end of the stream"
+
+            let! edge = fleet.Follower(home, secured.Site "eu-2")
+            do! secured.Root edge "kv put -t eu-a key 1" |> succeeds
+            do! secured.Root edge "kv get key" |> refusedWith "is not at this site"
+            do! root "access grant eu-2 * forward,promote" |> succeeds
+            do! comesToSay secret (fun () -> secured.Root edge "kv get key")
+            do! root "site forget eu-2 --force --yes" |> succeeds
+            let! rules = root "access list" |> output
+            Expect.isFalse (rules.Contains "eu-2") "its rule remains"
+            do! secured.Root edge "kv put -t eu-a key 2" |> refusedWith "was forgotten"
+
+            let! next = fleet.Leader(secured.Site "home")
+            do! secured.Root next $"backup restore {backup} --replace --yes" |> succeeds
+            let! placements = secured.Root next "site tables" |> output
+            Expect.stringContains placements "eu-*" "placements after a restore"
+        })
+
+/// The first frame that node 1 of the site `home` sends to node 2 if its disk is empty.
+let private hello =
+    let site = [| yield! "home"B; 0uy; yield! "raft"B |]
+    let ids = Array.append (BitConverter.GetBytes 1L) (BitConverter.GetBytes 2L)
+    let body = Array.concat [ "RGTA"B; [| 4uy; 0uy; byte site.Length; 0uy |]; site; ids; Array.zeroCreate 49 ]
+    Array.concat [ BitConverter.GetBytes body.Length; Array.zeroCreate 12; [| 1uy; 0uy |]; body ]
+
+let private listens (port: int) =
+    try
+        use socket = new TcpClient("127.0.0.1", port)
+        socket.Connected
+    with :? SocketException ->
+        false
+
+let private raftPort =
+    drill "the Raft port refuses a site that poses as a missing node of the leader site" (fun fleet ->
+        task {
+            let secured = Secured fleet
+            let site = fleet.Site("leader", 3, secured.Site "home")
+            site[1].Launch()
+            do! until "it listens" (fun () -> Task.FromResult(listens site[1].Ports.Raft))
+
+            for name, isAnswered in [ "eu-1", false; "home", true ] do
+                use socket = new TcpClient("127.0.0.1", site[1].Ports.Raft)
+                use tls = new SslStream(socket.GetStream())
+                do! tls.AuthenticateAsClientAsync(secured.Tls name)
+                do! tls.WriteAsync(hello, 0, hello.Length)
+                let! received = tls.ReadAsync(Array.zeroCreate 1, 0, 1)
+                Expect.equal (received > 0) isAnswered $"{name} gets an answer"
+        })
+
+let tests = testList "stolen site" [ Tier.medium everyCall; Tier.medium restored; Tier.medium raftPort ]
