@@ -24,6 +24,7 @@ export const sections = {
     'docs/how-to/install.md': 'Installation',
     'docs/how-to/services.md': 'systemd services',
     'docs/how-to/security.md': 'Security',
+    'docs/how-to/tables-per-site.md': 'Tables per site',
     'docs/how-to/quotas.md': 'Quotas',
     'docs/how-to/status.md': 'Check health',
     'docs/how-to/many-sites.md': 'Keep track of many sites',

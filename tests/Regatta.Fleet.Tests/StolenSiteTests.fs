@@ -232,6 +232,28 @@ let private restored =
             Expect.stringContains placements "eu-*" "placements after a restore"
         })
 
+let private promotion =
+    drill "a forced promotion takes a limited site's own tables, but not its catalogue" (fun fleet ->
+        task {
+            let secured = Secured fleet
+            let! home = fleet.Leader(secured.Site "home")
+            let rules = [ "access grant root * admin"; "access grant * * follow"; "access grant relay * promote" ]
+            do! runAll (secured.Root home) (rules @ [ "table create eu-a"; "site set eu-* --tables eu-* --yes" ])
+            let! edge = fleet.Follower(home, secured.Site "eu-2")
+            let! standby = fleet.Follower(home, secured.Site "relay")
+            do! comesToSay "eu-2" (fun () -> secured.Root standby "site promote --force --dry-run")
+            do! standby.Stop()
+            do! runAll (secured.Root home) [ "access grant thief * admin"; "kv put -t eu-a key newest" ]
+            do! comesToSay "thief" (fun () -> secured.Root edge "access list")
+            do! comesToSay "newest" (fun () -> secured.Root edge "kv get -t eu-a key")
+            do! home.Stop()
+            do! standby.Start()
+            do! secured.Root standby "site promote --force --yes" |> succeeds
+            let! value = secured.Root standby "kv get -t eu-a key" |> output
+            let! rules = secured.Root standby "access list" |> output
+            Expect.equal (value, rules.Contains "thief") ("newest", false) "the value, and whether the rule was taken"
+        })
+
 /// The first frame that node 1 of the site `home` sends to node 2 if its disk is empty.
 let private hello =
     let site = [| yield! "home"B; 0uy; yield! "raft"B |]
@@ -263,4 +285,4 @@ let private raftPort =
                 Expect.equal (received > 0) isAnswered $"{name} gets an answer"
         })
 
-let tests = testList "stolen site" [ Tier.medium everyCall; Tier.medium restored; Tier.medium raftPort ]
+let tests = testList "stolen site" [ Tier.medium everyCall; Tier.medium restored; Tier.medium promotion; Tier.medium raftPort ]

@@ -44,6 +44,10 @@ internal sealed class SitePlacements(
         return site => policy.MayHave(identityOf(site), table);
     }
 
+    /// <summary>What limits the certified site at an address. Any site can register the address of one that has no limit.</summary>
+    public Placement? LimitAt(Uri address) => gossip.Known().Where(node => node.Who is not null && new Uri(node.Address) == address)
+        .Select(node => control.Policy.LimitOf(IdentityOf(node))).MinBy(static limit => limit is not null);
+
     /// <summary>A site without a name of its own is forgotten by its id.</summary>
     public bool IsForgotten(Guid id, string name) =>
         control.Policy is { Placements.IsEmpty: false } policy && (policy.IsForgotten(name) || policy.IsForgotten(id.ToString("N")));

@@ -2,6 +2,7 @@ using Regatta.Protocol.Replication;
 using Regatta.RaftLog;
 using Regatta.Replication;
 using Regatta.Replication.Pull;
+using Regatta.Server.Access;
 using Regatta.Server.Catalogue;
 using Regatta.Server.FollowerSite;
 using Regatta.Server.Options;
@@ -20,6 +21,7 @@ internal sealed record AskedNode(Uri Address, string Site, InventoryResponse? An
 /// <summary>Lists which revisions this node has, and asks the nodes of other sites for theirs. Thread-safe.</summary>
 internal sealed class SiteInventory(
     TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, SiteFollower follower, EpochGossip gossip,
+    SitePlacements placements,
     Freshness freshness, SiteFollowing following, IRemoteSites sites, ServerOptions options, TimeProvider time)
 {
     // Writes wait while a lost site does not answer.
@@ -81,7 +83,9 @@ internal sealed class SiteInventory(
             if (answer.Node is null || answer.Catalogue is null)
                 throw new InvalidDataException("the answer is incomplete");
             site = NameOf(CommandMessages.Id(answer.Node.Site), answer.Node.SiteName);
-            return skipped.Contains(site) ? new AskedNode(address, site, null, Skipped) : new AskedNode(address, site, answer);
+            return skipped.Contains(site)
+                ? new AskedNode(address, site, null, Skipped)
+                : new AskedNode(address, site, Trusted(answer, address));
         }
         catch (Exception e) when (e is LeaderSiteException or InvalidDataException or OperationCanceledException)
         {
@@ -89,6 +93,16 @@ internal sealed class SiteInventory(
             string cause = e is OperationCanceledException ? $"no answer within {AskTimeout.TotalSeconds} s" : e.Message;
             return new AskedNode(address, site, null, $"it does not answer at {address.Authority} ({cause})");
         }
+    }
+
+    /// <summary>A limited site may be stolen, and could offer a catalogue that lifts its limit, or content for other tables.</summary>
+    private InventoryResponse Trusted(InventoryResponse answer, Uri address)
+    {
+        if (placements.LimitAt(address) is not { } limit)
+            return answer;
+        IEnumerable<InventoryTable> own =
+            answer.Tables.Where(table => limit.Covers(table.Name) && catalogue.Find(table.Name)?.Number == (long)table.Incarnation);
+        return new InventoryResponse { Node = answer.Node, Catalogue = new() { Name = LeaderSiteTables.Catalogue }, Tables = { own } };
     }
 
     private InventoryTable Row(CatalogueTable listed)
