@@ -47,6 +47,8 @@ let rec private filled (values: Map<string, string>) depth (choice: FieldDescrip
 
 /// Requests with and without `for_promotion`, and for each alternative of a method that is not a stream.
 let requestsOf (values: Map<string, string>) (method: MethodDescriptor) =
+    // A put cannot have both a lease and a TTL.
+    let values = if method.Name = "Put" then values.Remove "lease" else values
     let choices = [ for oneof in method.InputType.Oneofs do if not (oneof.IsSynthetic || method.IsClientStreaming) then yield! oneof.Fields ]
 
     List.distinct
@@ -58,9 +60,16 @@ let requestsOf (values: Map<string, string>) (method: MethodDescriptor) =
 let call (port: CallInvoker) (headers: Metadata) (method: MethodDescriptor) (request: IMessage) =
     task {
         let raw = Marshallers.Create<byte array>(id, id)
-        let called = Method<byte array, byte array>(MethodType.ServerStreaming, method.Service.FullName, method.Name, raw, raw)
+        let called = Method<byte array, byte array>(MethodType.DuplexStreaming, method.Service.FullName, method.Name, raw, raw)
         let options = CallOptions(headers, Nullable(DateTime.UtcNow + patience))
-        use running = port.AsyncServerStreamingCall(called, null, options, request.ToByteArray())
+        use running = port.AsyncDuplexStreamingCall(called, null, options)
+
+        try
+            do! running.RequestStream.WriteAsync(request.ToByteArray())
+            if not (method.IsClientStreaming && method.IsServerStreaming) then do! running.RequestStream.CompleteAsync()
+        with :? RpcException ->
+            // The node has not waited for the request. The next read has its status.
+            ()
 
         try
             let! hasReply = running.ResponseStream.MoveNext CancellationToken.None

@@ -149,7 +149,7 @@ let private takenAndReturned =
                                 return read.Output.Contains $"value-{round}"
                             })
 
-            do! runAll site[2].Run [ "kv put key last"; "table hash default" ]
+            do! runAll site[2].Run [ "kv put key last"; "table hash" ]
             Expect.isEmpty (site |> List.filter (fun node -> Directory.Exists(Path.Combine(node.Data, "quarantine")))) "quarantines"
         })
 

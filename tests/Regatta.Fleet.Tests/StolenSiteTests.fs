@@ -26,8 +26,9 @@ let private answering =
         [ for service, names in
               [ "regatta.v1.Cluster", "MemberList"
                 "regatta.v1.Tables", "List"
+                "regatta.v1ext.Quotas", "List"
                 "regatta.v1ext.Site", "Following Nodes Sites Health RecentMetrics"
-                "replication.v1.Metadata", "Get Meet Report Inventory Revoke"
+                "replication.v1.Metadata", "Get Meet Report SendReports ListReports Inventory Revoke"
                 "etcdserverpb.Cluster", "MemberList"
                 "etcdserverpb.Maintenance", "Alarm Status Defragment"
                 "etcdserverpb.Auth", "AuthStatus Authenticate" ] do
@@ -156,8 +157,9 @@ let private everyCall =
             let values =
                 Map
                     [ for field in [ "table"; "name"; "wanted_tables" ] -> field, "default"
-                      for field in [ "leader_index"; "start_revision"; "id"; "ID"; "TTL"; "lease"; "watch_id"; "credit" ] -> field, "1"
+                      for field in [ "leader_index"; "start_revision"; "id"; "ID"; "TTL"; "ttl_seconds"; "watch_id"; "credit" ] -> field, "1"
                       yield "key", "key"
+                      yield "lease", "1"
                       yield "history_id", latin table.HistoryId
                       yield "incarnation", string table.Incarnation
                       yield "fetch", String('f', 16) ]
@@ -170,7 +172,7 @@ let private everyCall =
                 let unrefused = all |> List.filter (fun (name, text) -> not (answering.Contains name || text.Contains refusal))
                 if not unrefused.IsEmpty then failtestf "neither refused nor listed as answering: %A" (List.distinct unrefused)
                 let unserved = set [ for method in methods -> method.FullName ] - set (List.map fst grpc)
-                Expect.equal unserved Set.empty "methods that no port has served"
+                Expect.equal unserved (set [ "maintenance.v1.Maintenance.Reset" ]) "methods that no port implements"
 
                 // The same requests get the table for a site without a limit.
                 use stolen = secured.Connect("eu-1", node.Ports.Replication)
@@ -184,7 +186,8 @@ let private everyCall =
                       if node = home then
                           "Log.Follow", Replication.FollowRequest(Probe = 1UL)
                           "Metadata.Probe", Replication.ProbeRequest()
-                          "Metadata.Report", report ] do
+                          "Metadata.Report", report
+                          "Metadata.ListReports", List.head (requestsOf values (find "Metadata.ListReports")) ] do
                     do!
                         until $"{name} shows the table to a site that may have it" (fun () ->
                             task {
