@@ -26,6 +26,7 @@ export const sections = {
     'docs/how-to/security.md': 'Security',
     'docs/how-to/tables-per-site.md': 'Tables per site',
     'docs/how-to/quotas.md': 'Quotas',
+    'docs/how-to/add-site.md': 'Add a site',
     'docs/how-to/status.md': 'Check health',
     'docs/how-to/many-sites.md': 'Keep track of many sites',
     'docs/how-to/console.md': 'The web console',

@@ -43,6 +43,10 @@ public sealed class AccessCalls
         (await _runner.WriteAsync(
             (invoker, options) => new Access.AccessClient(invoker).CreateTokenAsync(new() { Who = who }, options), token)).Token;
 
+    /// <summary>Creates a join token for each node of a new site. They cannot be read again later.</summary>
+    public Task<InviteResponse> InviteAsync(InviteRequest request, CancellationToken token) =>
+        _runner.WriteAsync((invoker, options) => new Access.AccessClient(invoker).InviteAsync(request, options), token);
+
     public Task<AccessChanged> DeleteTokensAsync(string who, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Access.AccessClient(invoker).DeleteTokensAsync(new() { Who = who }, options), token);
 }

@@ -61,7 +61,33 @@ public sealed class CertificateAuthority : IDisposable
     {
         ArgumentNullException.ThrowIfNull(hosts);
         using ECDsa key = ECDsa.Create(ECCurve.NamedCurves.nistP256);
-        CertificateRequest request = new(Subject(name, group), key, HashAlgorithmName.SHA256);
+        return (Sign(new CertificateRequest(Subject(name, group), key, HashAlgorithmName.SHA256), hosts, now, lifetime), PemOf(key));
+    }
+
+    /// <summary>Issues a certificate in PEM format for a node that has redeemed a join token.</summary>
+    /// <param name="site">The common name and the group.</param>
+    /// <param name="key">The node's ECDSA key.</param>
+    /// <exception cref="CertificateException">This is not a valid CA with an ECDSA key.</exception>
+    public string IssueJoined(string site, IReadOnlyCollection<string> hosts, PublicKey key, DateTimeOffset now, TimeSpan lifetime)
+    {
+        ArgumentNullException.ThrowIfNull(hosts);
+        if (RemoteCertificate.ValidityProblem(_certificate, now) is { } problem)
+            throw new CertificateException($"the join CA {problem}");
+        CertificateRequest request = new(Subject(site, site, CertificateNames.JoinedUnit), key, HashAlgorithmName.SHA256);
+        try
+        {
+            return Sign(request, hosts, now, lifetime);
+        }
+        catch (Exception e) when (e is ArgumentException or CryptographicException)
+        {
+            throw new CertificateException($"the join CA must be like that of `regatta certs create --join-ca`: {e.Message}", e);
+        }
+    }
+
+    public void Dispose() => _certificate.Dispose();
+
+    private string Sign(CertificateRequest request, IReadOnlyCollection<string> hosts, DateTimeOffset now, TimeSpan lifetime)
+    {
         request.CertificateExtensions.Add(
             new X509BasicConstraintsExtension(certificateAuthority: false, hasPathLengthConstraint: false, 0, critical: true));
         request.CertificateExtensions.Add(new X509KeyUsageExtension(X509KeyUsageFlags.DigitalSignature, critical: true));
@@ -81,17 +107,17 @@ public sealed class CertificateAuthority : IDisposable
         DateTimeOffset first = new(_certificate.NotBefore.ToUniversalTime());
         using X509Certificate2 issued = request.Create(
             _certificate, now - Overlap > first ? now - Overlap : first, end < last ? end : last, RandomNumberGenerator.GetBytes(16));
-        return (issued.ExportCertificatePem() + "\n", PemOf(key));
+        return issued.ExportCertificatePem() + "\n";
     }
 
-    public void Dispose() => _certificate.Dispose();
-
-    private static X500DistinguishedName Subject(string name, string group)
+    private static X500DistinguishedName Subject(string name, string group, string unit = "")
     {
         X500DistinguishedNameBuilder subject = new();
         subject.AddCommonName(name);
         if (!string.IsNullOrEmpty(group))
             subject.AddOrganizationName(group);
+        if (unit.Length > 0)
+            subject.AddOrganizationalUnitName(unit);
         return subject.Build();
     }
 

@@ -13,4 +13,9 @@ public sealed record CertificateFiles
 
     /// <summary>The CA certificates to trust. Empty: those of the operating system.</summary>
     public string Authorities { get; init; } = "";
+
+    /// <summary>
+    /// The CAs of nodes that have joined with a token, in addition to <see cref="Authorities"/>. Empty: a server refuses such nodes.
+    /// </summary>
+    public string JoinAuthorities { get; init; } = "";
 }

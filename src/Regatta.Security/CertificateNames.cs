@@ -7,8 +7,12 @@ namespace Regatta.Security;
 /// <summary>Extracts subject and host names from a certificate, and makes untrusted names safe to log. Pure and thread-safe.</summary>
 public static class CertificateNames
 {
+    /// <summary>The organizational unit in the certificates of nodes that have joined with a token.</summary>
+    internal const string JoinedUnit = "Regatta joined site";
+
     private const string Name = "2.5.4.3";
     private const string Organization = "2.5.4.10";
+    private const string Unit = "2.5.4.11";
 
     /// <summary>The host names and numeric addresses that it is for, separated by commas; "no host" if there are none.</summary>
     public static string Of(X509Certificate2 certificate)
@@ -43,6 +47,17 @@ public static class CertificateNames
 
     /// <summary>The organizations in its subject.</summary>
     public static ImmutableArray<string> Organizations(X509Certificate2 certificate) => Parts(certificate, Organization);
+
+    /// <summary>The site of a node that got this certificate for a join token; null: it is another kind of certificate.</summary>
+    public static string? JoinedSite(X509Certificate2 certificate) =>
+        Parts(certificate, Unit).Contains(JoinedUnit) ? CommonName(certificate) : null;
+
+    /// <summary>The SHA-256 of a key's SubjectPublicKeyInfo, in hexadecimal.</summary>
+    public static string HashOf(PublicKey key)
+    {
+        ArgumentNullException.ThrowIfNull(key);
+        return Convert.ToHexStringLower(SHA256.HashData(key.ExportSubjectPublicKeyInfo()));
+    }
 
     /// <summary>Replaces control characters in text of strangers before it is logged, so that it cannot imitate other log lines.</summary>
     public static string Printable(string text) => string.Concat(text.Select(static c => char.IsControl(c) ? '?' : c));

@@ -20,7 +20,7 @@ public sealed partial class CertificateStore
         ArgumentNullException.ThrowIfNull(time);
         _logger = logger;
         _files = new ReloadedFiles<Certificates>(
-            [files.Certificate, files.Key, files.Authorities],
+            [files.Certificate, files.Key, files.Authorities, files.JoinAuthorities],
             () => Certificates.Load(files, time.GetUtcNow(), _connections),
             renewed => LogRenewed(files.Certificate, renewed.NotAfter),
             refused => LogRefused(refused.Message),

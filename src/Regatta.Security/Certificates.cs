@@ -18,14 +18,26 @@ public sealed class Certificates
     /// <summary>Null: those of the operating system.</summary>
     private readonly X509Certificate2Collection? _authorities;
 
+    private readonly X509Certificate2Collection _joinAuthorities;
     private readonly byte[][]? _authorityKeys;
     private readonly TrustedConnections _connections;
 
-    private Certificates(SslStreamCertificateContext? own, X509Certificate2Collection? authorities, TrustedConnections connections)
+    private Certificates(
+        SslStreamCertificateContext? own, X509Certificate2Collection? authorities, X509Certificate2Collection joinAuthorities,
+        TrustedConnections connections)
     {
-        (_own, _authorities, _connections) = (own, authorities, connections);
-        _authorityKeys = authorities?.Select(static authority => authority.GetPublicKey()).ToArray();
+        (_own, _authorities, _joinAuthorities, _connections) = (own, authorities, joinAuthorities, connections);
+        _authorityKeys = authorities?.Concat(joinAuthorities).Select(static authority => authority.GetPublicKey()).ToArray();
+        if (authorities?.FirstOrDefault(IsJoinAuthority) is { } both)
+            throw new CertificateException(
+                $"the join CA {CertificateNames.Subject(both)} is also a main CA: use a separate one (`regatta certs create --join-ca`)");
     }
+
+    /// <summary>The certificates in <see cref="CertificateFiles.Authorities"/>, in PEM format.</summary>
+    public string Authorities => Pem(_authorities ?? []);
+
+    /// <summary>The certificates in <see cref="CertificateFiles.JoinAuthorities"/>, in PEM format.</summary>
+    public string JoinAuthorities => Pem(_joinAuthorities);
 
     /// <summary>This process's certificate; null: it has none.</summary>
     public X509Certificate2? Certificate => _own?.TargetCertificate;
@@ -39,6 +51,7 @@ public sealed class Certificates
     internal static Certificates Load(CertificateFiles files, DateTimeOffset now, TrustedConnections connections) => new(
         files.Certificate.Length > 0 ? Own(files.Certificate, files.Key, now) : null,
         files.Authorities.Length > 0 ? Read(files.Authorities) : null,
+        files.JoinAuthorities.Length > 0 ? Read(files.JoinAuthorities) : [],
         connections);
 
     /// <summary>Options for the side that listens.</summary>
@@ -59,7 +72,7 @@ public sealed class Certificates
         {
             if (certificate is null && !needsClientCertificate)
                 return true;
-            string? problem = RemoteCertificate.Problem(certificate, chain, errors, expected: null);
+            string? problem = Problem(certificate, chain, errors, expected: null);
             if (problem is not null)
                 refused(problem);
             else
@@ -84,7 +97,7 @@ public sealed class Certificates
         CertificateChainPolicy = Policy(),
         RemoteCertificateValidationCallback = (stream, certificate, chain, errors) =>
         {
-            if (RemoteCertificate.Problem(certificate, chain, errors, server) is { } problem)
+            if (Problem(certificate, chain, errors, server) is { } problem)
                 throw new AuthenticationException(problem);
             _connections.Add(stream, chain!, () => close((SslStream)stream));
             return true;
@@ -101,8 +114,7 @@ public sealed class Certificates
         using RSA? rsa = _own.TargetCertificate.GetRSAPrivateKey();
         byte[] signature = elliptic?.SignData(data, HashAlgorithmName.SHA256)
             ?? rsa?.SignData(data, HashAlgorithmName.SHA256, RSASignaturePadding.Pss) ?? [];
-        IEnumerable<X509Certificate2> chain = _own.IntermediateCertificates.Prepend(_own.TargetCertificate);
-        return (string.Join('\n', chain.Select(static one => one.ExportCertificatePem())), signature);
+        return (Pem(_own.IntermediateCertificates.Prepend(_own.TargetCertificate)), signature);
     }
 
     /// <summary>Checks the result of another process's <see cref="Sign"/>.</summary>
@@ -118,7 +130,7 @@ public sealed class Certificates
             using X509Chain chain = new() { ChainPolicy = Policy() };
             chain.ChainPolicy.ExtraStore.AddRange(sent);
             SslPolicyErrors errors = chain.Build(certificate) ? SslPolicyErrors.None : SslPolicyErrors.RemoteCertificateChainErrors;
-            if (RemoteCertificate.Problem(certificate, chain, errors, expected: null) is { } problem)
+            if (Problem(certificate, chain, errors, expected: null) is { } problem)
                 throw new CertificateException(problem);
             using ECDsa? elliptic = certificate.GetECDsaPublicKey();
             using RSA? rsa = certificate.GetRSAPublicKey();
@@ -132,7 +144,40 @@ public sealed class Certificates
         }
     }
 
+    /// <summary>The trusted root certificate that this process's own certificate leads to, in DER.</summary>
+    /// <exception cref="CertificateException">There is none.</exception>
+    public byte[] Root()
+    {
+        using X509Chain chain = new() { ChainPolicy = Policy() };
+        chain.ChainPolicy.ExtraStore.AddRange(_own?.IntermediateCertificates.ToArray() ?? []);
+        return _own is not null && chain.Build(_own.TargetCertificate)
+            ? chain.ChainElements[^1].Certificate.RawData
+            : throw new CertificateException("its own certificate must be valid, and signed by a CA that it trusts for other sites");
+    }
+
     internal bool Trusts(byte[] authorityKey) => _authorityKeys?.Any(key => key.AsSpan().SequenceEqual(authorityKey)) ?? true;
+
+    private static string Pem(IEnumerable<X509Certificate2> certificates) =>
+        string.Join('\n', certificates.Select(static one => one.ExportCertificatePem()));
+
+    private bool IsJoinAuthority(X509Certificate2 authority) =>
+        _joinAuthorities.Any(known => known.GetPublicKey().AsSpan().SequenceEqual(authority.GetPublicKey()));
+
+    /// <summary>A join CA vouches only for joined nodes, and a joined node is never a client, even if a CA file says so.</summary>
+    /// <param name="expected">The name of the server; null: the other side is the one that has connected.</param>
+    private string? Problem(X509Certificate? certificate, X509Chain? chain, SslPolicyErrors errors, string? expected)
+    {
+        if (RemoteCertificate.Problem(certificate, chain, errors, expected) is { } problem)
+            return problem;
+        X509Certificate2 remote = (X509Certificate2)certificate!;
+        return (CertificateNames.JoinedSite(remote), IsJoinAuthority(chain!.ChainElements[^1].Certificate)) switch
+        {
+            (null, true) => $"the certificate of {CertificateNames.Subject(remote)} is from the join CA, but not for a joined node",
+            (not null, false) when expected is null =>
+                $"the certificate of {CertificateNames.Subject(remote)} is a joined node's, which is valid only where tls.join-ca applies",
+            _ => null,
+        };
+    }
 
     private static SslStreamCertificateContext Own(string file, string keyFile, DateTimeOffset now)
     {
@@ -189,6 +234,7 @@ public sealed class Certificates
             return policy;
         policy.TrustMode = X509ChainTrustMode.CustomRootTrust;
         policy.CustomTrustStore.AddRange(_authorities);
+        policy.CustomTrustStore.AddRange(_joinAuthorities);
         return policy;
     }
 }

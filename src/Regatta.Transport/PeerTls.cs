@@ -39,6 +39,11 @@ internal sealed class PeerTls : IAsyncDisposable
                 await stream.AuthenticateAsServerAsync(
                     certificates.ForServer(needsClientCertificate: true, reason => refused = reason, untrusted.SetResult),
                     cancellationToken).ConfigureAwait(false);
+            // All joined sites share one CA, and may have the same private addresses.
+            X509Certificate2 remote = (X509Certificate2)stream.RemoteCertificate!;
+            if (certificates.Certificate is { } own && CertificateNames.JoinedSite(remote) != CertificateNames.JoinedSite(own))
+                throw new AuthenticationException($"the certificate of {CertificateNames.Subject(remote)} is for another site: "
+                    + "all nodes of a site need join tokens for the same name, or none");
         }
         catch (Exception e) when ((refused ?? TlsFailure.Describe(e)) is { } reason)
         {

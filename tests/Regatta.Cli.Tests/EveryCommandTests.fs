@@ -105,6 +105,7 @@ let private steps =
       "access grant", LeaderSite, "* * admin"
       "access grant", LeaderSite, "user-{format} default read"
       "access list", LeaderSite, ""
+      "site invite", LeaderSite, "invited-{format}"
       "access token create", LeaderSite, "user-{format}"
       "access token delete", LeaderSite, "user-{format}"
       "access revoke", LeaderSite, "user-{format} default"

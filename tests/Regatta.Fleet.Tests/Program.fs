@@ -12,7 +12,7 @@ let private relays: Test list = []
 
 let private placement: Test list = [ Regatta.Fleet.Tests.PlacementTests.tests; Regatta.Fleet.Tests.StolenSiteTests.tests ]
 
-let private joining: Test list = []
+let private joining: Test list = [ Regatta.Fleet.Tests.JoinTests.all; Regatta.Fleet.Tests.JoinAttackTests.all ]
 
 let private reports: Test list = [ Regatta.Fleet.Tests.ReportDeltaTests.tests; Regatta.Fleet.Tests.ReportTests.tests ]
 

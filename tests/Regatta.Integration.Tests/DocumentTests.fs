@@ -107,6 +107,9 @@ let private quickstart =
 let private security =
     withExampleNodes "the commands of docs/how-to/security.md start two sites with TLS, and say who may do what" "docs/how-to/security.md"
 
+let private addSite =
+    withExampleNodes "the commands of docs/how-to/add-site.md add a site with a join token" "docs/how-to/add-site.md"
+
 let private leakedKey =
     withExampleNodes
         "the commands of docs/how-to/emergencies/leaked-key.md shut out a token, a client, a site and a CA"
@@ -293,6 +296,7 @@ let tests =
           Tier.medium stagedRelease
           Tier.long releases
           Tier.medium leaderSiteLost
+          Tier.medium addSite
           yield! List.map Tier.medium [ readme; quickstart; security; operations; undo; etcd; import; backups; restore; leakedKey ]
           yield! List.map Tier.medium nodeEmergencies
           Builds.exclusive developer

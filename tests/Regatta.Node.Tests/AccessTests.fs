@@ -129,6 +129,7 @@ let private least =
           "Access.UnsetPlacement", "admin"
           "Access.ListPlacements", "admin"
           "Access.ForgetSite", "admin"
+          "Access.Invite", "admin"
           "Health.Check", ""
           "Health.Watch", ""
           "Health.List", ""

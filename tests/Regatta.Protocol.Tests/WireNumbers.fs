@@ -314,6 +314,25 @@ let private messages =
       "regatta.v1ext.RevisionSitesRequest", [ "1 table bytes"; "2 revision uint64"; "3 sites repeated string"; "4 wait_ms uint32" ]
       "regatta.v1ext.RevisionSitesResponse",
       [ "1 revision uint64"; "2 sites repeated regatta.v1ext.RevisionAtSite"; "3 is_confirmed bool" ]
+      "regatta.v1ext.InviteRequest",
+      [ "1 site string"
+        "2 nodes repeated regatta.v1ext.InvitedNode"
+        "3 tables repeated string"
+        "4 upstream repeated string"
+        "5 forward bool"
+        "6 add bool"
+        "7 ttl_ms uint64" ]
+      "regatta.v1ext.InvitedNode", [ "1 hosts repeated string" ]
+      "regatta.v1ext.InviteResponse", [ "1 tokens repeated string" ]
+      "replication.v1.RedeemRequest", [ "1 secret string"; "2 public_key bytes" ]
+      "replication.v1.RedeemResponse",
+      [ "1 upstream repeated string"
+        "2 certificate string"
+        "3 site_authorities string"
+        "4 join_authorities string"
+        "5 client_authorities string" ]
+      "replication.v1.JoinToken",
+      [ "1 secret string"; "2 site string"; "3 history_id bytes"; "4 issuers repeated string"; "5 authority bytes" ]
       "regatta.v1ext.RevisionAtSite",
       [ "1 id bytes"; "2 name string"; "3 presence regatta.v1ext.RevisionAtSite.Presence"; "4 reason string" ]
       "regatta.v1ext.TablePosition", [ "1 table string"; "2 incarnation uint64"; "3 revision uint64"; "4 chain_hash bytes" ]
@@ -921,10 +940,12 @@ let private services =
         "Get(regatta.v1ext.LeaseRequest) -> regatta.v1ext.LeaseInfo"
         "List(regatta.v1ext.ListLeasesRequest) -> regatta.v1ext.ListLeasesResponse"
         "Lock(regatta.v1ext.LockRequest) -> regatta.v1ext.LockResponse" ]
+      "replication.v1.Invitations", [ "Redeem(replication.v1.RedeemRequest) -> replication.v1.RedeemResponse" ]
       "regatta.v1ext.Access",
       [ "Grant(regatta.v1ext.AccessRule) -> regatta.v1ext.AccessChanged"
         "Revoke(regatta.v1ext.AccessRule) -> regatta.v1ext.AccessChanged"
         "List(regatta.v1ext.ListAccessRequest) -> regatta.v1ext.ListAccessResponse"
+        "Invite(regatta.v1ext.InviteRequest) -> regatta.v1ext.InviteResponse"
         "CreateToken(regatta.v1ext.CreateTokenRequest) -> regatta.v1ext.CreateTokenResponse"
         "DeleteTokens(regatta.v1ext.DeleteTokensRequest) -> regatta.v1ext.AccessChanged"
         "SetPlacement(regatta.v1ext.SetPlacementRequest) -> regatta.v1ext.SiteChange"
@@ -1012,6 +1033,7 @@ let files =
       Regatta.Protocol.Peer.ReleaseRecordsReflection.Descriptor
       Regatta.Protocol.V1Ext.RegattaExtReflection.Descriptor
       Regatta.Protocol.Replication.ReplicationReflection.Descriptor
+      Regatta.Protocol.Replication.JoinReflection.Descriptor
       Regatta.Protocol.Maintenance.MaintenanceReflection.Descriptor ]
 
 let rec private withNested (message: MessageDescriptor) : MessageDescriptor list =
@@ -1129,6 +1151,7 @@ let tests =
                     "release_records.proto", "regatta.peer"
                     "regatta_ext.proto", "regatta.v1ext"
                     "replication.proto", "replication.v1"
+                    "join.proto", "replication.v1"
                     "maintenance.proto", "maintenance.v1" ]
                   "names and packages"
           }

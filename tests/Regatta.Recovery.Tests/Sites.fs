@@ -41,6 +41,9 @@ type Node(command: string, options: string list, ports: Ports) =
     member _.V1 = (fst clients.Value).Current.Invoker
     member _.Etcd = (snd clients.Value).Current.Invoker
 
+    /// For a node that gets its certificate with a join token.
+    member _.ExpectTls() = scheme <- "https"
+
     /// Runs a command with this node as its endpoint.
     member _.Run(line: string) = regatta $"{line} --endpoints 127.0.0.1:{ports.Clients}"
 

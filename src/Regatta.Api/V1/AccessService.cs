@@ -4,13 +4,14 @@ using Regatta.Protocol.V1Ext;
 using Regatta.Server.Access;
 using Regatta.Server.Admin;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Joining;
 using AccessRule = Regatta.Server.Access.AccessRule;
 using WireRule = Regatta.Protocol.V1Ext.AccessRule;
 
 namespace Regatta.Api.V1;
 
 /// <summary>Implements the gRPC service regatta.v1ext.Access, which manages access rules and tokens.</summary>
-internal sealed class AccessService(AccessAdmin admin, SiteAdmin sites) : Access.AccessBase
+internal sealed class AccessService(AccessAdmin admin, SiteAdmin sites, SiteInviter inviter) : Access.AccessBase
 {
     public override Task<AccessChanged> Grant(WireRule request, ServerCallContext context) =>
         ChangedAsync(admin.GrantAsync(GrpcCall.Of(context), Read(request)));
@@ -44,6 +45,9 @@ internal sealed class AccessService(AccessAdmin admin, SiteAdmin sites) : Access
 
     public override Task<SiteChange> ForgetSite(ForgetSiteRequest request, ServerCallContext context) =>
         sites.ForgetAsync(GrpcCall.Of(context), request.Name, request.Force, request.DryRun);
+
+    public override async Task<InviteResponse> Invite(InviteRequest request, ServerCallContext context) =>
+        new() { Tokens = { await inviter.InviteAsync(GrpcCall.Of(context), request) } };
 
     private static async Task<AccessChanged> ChangedAsync(Task<long> revision) => new() { Revision = (ulong)await revision };
 

@@ -11,6 +11,7 @@ namespace Regatta.Cli.Commands;
 internal static class CertsCommand
 {
     private const string Authority = "ca";
+    private const string JoinAuthority = "join-ca";
 
     private static readonly TimeSpan AuthorityLifetime = TimeSpan.FromDays(3650);
 
@@ -33,11 +34,12 @@ internal static class CertsCommand
         ValueOption<int> days = new(
             "--days", "DAYS",
             "Number of days the new certificates are valid, from 1 to 3650. The CA certificate is valid for ten years.", defaultValue: 365);
+        Flag join = new("--join-ca", "Create join-ca.crt and join-ca.key, the separate CA for sites that join with a token.");
         Command command = new("create",
             "Create a CA and use it to sign node and client certificates, each written to FILE.crt and FILE.key. Run the command again to "
                 + "add more.")
         {
-            directory, nodes, site, clients, days,
+            directory, nodes, site, clients, days, join,
         };
         command.SetAction(async (parsed, token) =>
         {
@@ -50,14 +52,16 @@ internal static class CertsCommand
                     .Select(static names => (names[0], HostsOf(names))),
                 .. CommaList.Split(parsed.GetValue(clients)!).Select(static client => (client, Array.Empty<string>())),
             ];
-            if (wanted.Count == 0)
+            if (wanted.Count == 0 && !parsed.GetValue(join))
                 throw CommandException.Usage("there is nothing to create", "specify hosts with --nodes, clients with --clients, or both");
             Refuse(wanted, root);
             OutputSink output = new(context.Output);
             Directory.CreateDirectory(root);
-            using CertificateAuthority authority = OpenAuthority(root, context.Clock.GetUtcNow(), output);
+            if (parsed.GetValue(join))
+                OpenAuthority(root, JoinAuthority, "Regatta join CA", context.Clock.GetUtcNow(), output).Dispose();
             foreach ((string name, string[] hosts) in wanted)
             {
+                using CertificateAuthority authority = OpenAuthority(root, Authority, "Regatta CA", context.Clock.GetUtcNow(), output);
                 (string certificate, string key) = authority.Issue(
                     name, hosts, context.Clock.GetUtcNow(), TimeSpan.FromDays(parsed.GetValue(days)),
                     group: hosts.Length > 0 ? parsed.GetValue(site)! : "");
@@ -72,7 +76,7 @@ internal static class CertsCommand
 
     // So that commands on the node's machine need no other address. Nodes that share a machine must not be able to
     // pretend to be each other.
-    private static string[] HostsOf(string[] names) => IPAddress.TryParse(names[0], out IPAddress? address) && IPAddress.IsLoopback(address)
+    public static string[] HostsOf(string[] names) => IPAddress.TryParse(names[0], out IPAddress? address) && IPAddress.IsLoopback(address)
         ? names
         : [.. names, "localhost", "127.0.0.1"];
 
@@ -80,7 +84,7 @@ internal static class CertsCommand
     {
         foreach ((string name, string[] hosts) in wanted)
         {
-            if (name is Authority or "." or ".." || name.AsSpan().IndexOfAny(Path.GetInvalidFileNameChars()) >= 0)
+            if (name is Authority or JoinAuthority or "." or ".." || name.AsSpan().IndexOfAny(Path.GetInvalidFileNameChars()) >= 0)
                 throw CommandException.Usage($"\"{name}\" is not a valid file name for a certificate");
             // *.NAME is for all hosts right below NAME, such as the pods of a Kubernetes service.
             if (hosts.FirstOrDefault(static host => Uri.CheckHostName(
@@ -94,13 +98,13 @@ internal static class CertsCommand
 
     private static string[] Files(string root, string name) => [Path.Combine(root, name + ".crt"), Path.Combine(root, name + ".key")];
 
-    private static CertificateAuthority OpenAuthority(string root, DateTimeOffset now, OutputSink output)
+    private static CertificateAuthority OpenAuthority(string root, string file, string name, DateTimeOffset now, OutputSink output)
     {
-        string[] files = Files(root, Authority);
+        string[] files = Files(root, file);
         if (files.Any(File.Exists))
             return CertificateAuthority.Load(files[0], files[1]);
-        CertificateAuthority created = CertificateAuthority.Create("Regatta CA", now, AuthorityLifetime);
-        Write(root, Authority, created.Certificate, created.Key, output);
+        CertificateAuthority created = CertificateAuthority.Create(name, now, AuthorityLifetime);
+        Write(root, file, created.Certificate, created.Key, output);
         return created;
     }
 

@@ -10,6 +10,7 @@ internal static class SiteCommands
         common.Connected(new Command("site", "List the sites, change the leader site, or recover a site.")
         {
             SiteListCommand.Create(common),
+            SiteInviteCommand.Create(common),
             SitePromoteCommand.Create(common),
             SiteRecoverCommand.Create(common),
             SiteSurplusCommand.Create(common),

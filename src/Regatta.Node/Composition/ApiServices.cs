@@ -22,6 +22,7 @@ internal static class ApiServices
         .AddAll(typeof(AccessService), typeof(BackupService), typeof(HistoryService), typeof(ImportService), typeof(MaintenanceService))
         .AddSingleton<QuotaService>()
         .AddSingleton<ReleaseService>()
+        .AddSingleton<InvitationsService>()
         .AddSingleton(parts => parts.Create<ClusterService>(() => OptionCatalog.Effective(options)
             .Select(static option => new OptionValue(option.Key, OptionCatalog.Find(option.Key)!.Type, option.Value))))
         .AddAll(typeof(EtcdServices), typeof(EtcdForwardedService), typeof(LogService), typeof(SnapshotService), typeof(MetadataService))

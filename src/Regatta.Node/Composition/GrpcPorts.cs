@@ -12,7 +12,7 @@ using Regatta.Node.Options;
 using Regatta.Node.Startup;
 using Regatta.Protocol.Replication;
 using Regatta.RaftLog;
-using Regatta.Server.Access;
+using Regatta.Server.Joining;
 using Regatta.Server.LeaderSite;
 using Regatta.Server.Members;
 using Regatta.Server.Monitoring;
@@ -25,8 +25,8 @@ namespace Regatta.Node.Composition;
 internal sealed partial class GrpcPorts(
     V1Services v1, EtcdServices etcd, KvService kv, EtcdForwardedService forwarded, LogService log, SnapshotService snapshots,
     MetadataService metadata, LocalReads reads, TableFeeds feeds, NodeAddresses addresses, CallGuard guard, PortFactory factory,
-    EtcdHttpApi etcdHttp, LeaderPresence leaders, Authorizer access, NodeCertificates certificates, NodeOptions options, TimeProvider time,
-    ReleaseService releases, ILoggerFactory loggers) : IHostedService
+    EtcdHttpApi etcdHttp, LeaderPresence leaders, SiteAdmission admission, NodeCertificates certificates, NodeOptions options,
+    InvitationsService invitations, TimeProvider time, ReleaseService releases, ILoggerFactory loggers) : IHostedService
 {
     // With the time for closing, less than the ten seconds that a stop may take.
     private static readonly TimeSpan DrainTime = TimeSpan.FromSeconds(6);
@@ -50,7 +50,7 @@ internal sealed partial class GrpcPorts(
         {
             ReplicationAddress = await StartAsync(
                 "replication.address", options.ReplicationAddress!, certificates.Replication,
-                V1 with { Admit = access.AdmitSite, IsForSites = true }, AddSiteServices, factory.ForSites(), http: null,
+                V1 with { Admit = admission.Admit, IsForSites = true }, AddSiteServices, factory.ForSites(), http: null,
                 cancellationToken);
             addresses.ForSites = options.ReplicationAdvertiseAddress ?? addresses.UrlOf(ReplicationAddress);
         }
@@ -83,6 +83,7 @@ internal sealed partial class GrpcPorts(
         port.Add<LogService>(binder => Log.BindService(binder, log));
         port.Add<SnapshotService>(binder => Snapshot.BindService(binder, snapshots));
         port.Add<MetadataService>(binder => Metadata.BindService(binder, metadata));
+        port.Add<InvitationsService>(binder => Invitations.BindService(binder, invitations));
         port.Add<KvService>(binder => Protocol.V1.KV.BindService(binder, kv));
         port.Add<EtcdForwardedService>(binder => Protocol.V1Ext.Etcd.BindService(binder, forwarded));
         port.Add<ReleaseService>(binder => Protocol.V1Ext.Releases.BindService(binder, releases));

@@ -4,6 +4,7 @@ using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
 using Regatta.Api.Http;
 using Regatta.Api.Http.Kv;
+using Regatta.Api.RemoteSites;
 using Regatta.Api.Transport;
 using Regatta.Api.V1;
 using Regatta.Node.Metrics;
@@ -12,6 +13,7 @@ using Regatta.Node.Startup;
 using Regatta.Security;
 using Regatta.Server.Access;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Joining;
 using Regatta.Server.Monitoring;
 using Regatta.Server.Options;
 using Regatta.Server.Recovery;
@@ -34,6 +36,7 @@ internal sealed partial class NodeHost(NodeOptions options, ILoggerFactory logge
     private readonly Stack<Func<CancellationToken, Task>> _close = new();
     private readonly StartProgress _progress = new();
     private readonly PortFactory _ports = new(options, time, loggers);
+    private readonly SiteJoin _join = new(new GrpcInvitations(options, time).RedeemAsync, options, time, loggers.CreateLogger<SiteJoin>());
     private readonly ILogger _logger = loggers.CreateLogger<NodeHost>();
     private Task<string>? _diskFailure;
     private volatile RestHandlers? _started;
@@ -53,7 +56,7 @@ internal sealed partial class NodeHost(NodeOptions options, ILoggerFactory logge
             string? disk =
                 e is ObjectDisposedException or NodeStartException && _diskFailure is { IsCompleted: true } ? await _diskFailure : null;
             await CloseAsync(new CancellationToken(canceled: true));
-            if (disk is not null
+            if (disk is not null || e is JoinException
                 || e is StorageException or InvalidDataException or IOException or UnauthorizedAccessException or CertificateException)
                 throw new NodeStartException(disk ?? e.Message, e);
             throw;
@@ -85,6 +88,8 @@ internal sealed partial class NodeHost(NodeOptions options, ILoggerFactory logge
             directory.Dispose();
             return Task.CompletedTask;
         });
+        if (await _join.StartAsync(directory, cancellationToken) is { } joined)
+            options = JoinSettings.Complete(options, joined);
         ThrowUnlessItFits(directory.Identity);
 
         NodeCertificates certificates = new(options, time, loggers.CreateLogger<CertificateStore>());
@@ -123,7 +128,7 @@ internal sealed partial class NodeHost(NodeOptions options, ILoggerFactory logge
             .AddSingleton<IHostLifetime, InertLifetime>()
             .AddSingleton<ILoggerFactory>(new QuietLoggers(loggers))
             .AddSingleton(time).AddSingleton(options).AddSingleton<ServerOptions>(options).AddSingleton(_progress).AddSingleton(_ports)
-            .AddSingleton(directory).AddSingleton(certificates).AddSingleton(catalogue).AddSingleton(arrivals)
+            .AddSingleton(directory).AddSingleton(certificates).AddSingleton(catalogue).AddSingleton(arrivals).AddSingleton(_join)
             .AddSingleton(groups).AddSingleton(groups.Site).AddSingleton(groups.Membership)
             .AddLoop<NodeCertificates>(static stores => stores.RunAsync)
             .AddNodeMetrics()

@@ -13,6 +13,7 @@ using Regatta.Server.FollowerSite;
 using Regatta.Server.Health;
 using Regatta.Server.History;
 using Regatta.Server.Imports;
+using Regatta.Server.Joining;
 using Regatta.Server.LeaderSite;
 using Regatta.Server.Leases;
 using Regatta.Server.Members;
@@ -47,6 +48,7 @@ internal static class ServerServices
         .AddMembers(options)
         .AddSites()
         .AddAccess(options)
+        .AddJoining(options)
         .AddData()
         .AddAdministration(options)
         .AddReleases();
@@ -115,6 +117,17 @@ internal static class ServerServices
             control.Load();
             return control.RunAsync;
         });
+
+    private static IServiceCollection AddJoining(this IServiceCollection services, NodeOptions options) => services
+        .AddAll(typeof(SiteInviter), typeof(TokenRedemption))
+        .AddSingleton(parts => parts.Create<SiteAdmission>(options.Tls.ReplicationClientAuth))
+        .AddSingleton(parts =>
+        {
+            NodeCertificates certificates = parts.Get<NodeCertificates>();
+            return new JoinAuthority(certificates.LeaderSite, certificates.Api?.Certificates, options.Join, parts.Get<TimeProvider>());
+        })
+        .AddLoop<IServiceProvider>(static parts =>
+            token => parts.Get<SiteJoin>().RenewAsync(() => parts.Get<IRemoteSites>().LeaderAddresses, token));
 
     private static IServiceCollection AddData(this IServiceCollection services) => services
         .AddAll(typeof(Router), typeof(Sessions), typeof(CatchUp), typeof(FollowerHistoryCheck), typeof(HotKeys), typeof(Traffic))

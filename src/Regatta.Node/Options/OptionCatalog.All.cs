@@ -32,7 +32,7 @@ public static partial class OptionCatalog
                 + "read."),
         Option("memberlist.node-name", OptionKinds.Text, o => o.NodeName, (o, v) => o with { NodeName = v },
             "Name of the node in MemberList. Defaults to \"node-\" followed by the node ID."),
-        .. Tls(), .. Network(), .. Raft(), .. Tables(), .. Etcd(), .. Backups(), .. Limits(), .. Log(), .. Storage(),
+        .. Tls(), .. Join(), .. Network(), .. Raft(), .. Tables(), .. Etcd(), .. Backups(), .. Limits(), .. Log(), .. Storage(),
     ];
 
     // Must follow All: initializers run in textual order.
@@ -93,6 +93,25 @@ public static partial class OptionCatalog
                 + "rotated to FILE.1 at 64 MiB. If empty, audit logging is disabled."),
         Option("audit.writes", OptionKinds.Flag, o => o.AuditWrites, (o, v) => o with { AuditWrites = v },
             "Also record puts, deletes and transactions in the audit log."),
+    ];
+
+    private static OptionDefinition[] Join() =>
+    [
+        new OptionDefinition<string>("join", OptionKinds.Text, o => o.Join.Token, (o, v) => o with { Join = o.Join with { Token = v } },
+            "Join token from `regatta site invite`, which gives the node its site's name, its upstream and its certificate. Only needed "
+                + "on first start. Follower sites only.",
+            secret: true),
+        Option("join-file", OptionKinds.Text, o => o.Join.TokenFile, (o, v) => o with { Join = o.Join with { TokenFile = v } },
+            "File containing the join token. You can delete it once the node has joined."),
+        Option("tls.join-ca", OptionKinds.Text, o => o.Join.Authorities, (o, v) => o with { Join = o.Join with { Authorities = v } },
+            "CA certificates of sites that join with a token (PEM). They are trusted only between sites, never for clients."),
+        Option("tls.join-ca-key", OptionKinds.Text, o => o.Join.AuthorityKey, (o, v) => o with { Join = o.Join with { AuthorityKey = v } },
+            "Private key for the first certificate in tls.join-ca (unencrypted PEM). Set it at the leader site and at sites that may be "
+                + "promoted, so that they can issue and renew certificates."),
+        Ranged("tls.join-lifetime", OptionKinds.Duration, o => o.Join.CertificateLifetime, (o, v) =>
+            o with { Join = o.Join with { CertificateLifetime = v } },
+            TimeSpan.FromSeconds(5), TimeSpan.FromDays(3650),
+            "Lifetime of the certificates that this node issues. Joined nodes renew theirs at least once an hour."),
     ];
 
     private static OptionDefinition[] Network() =>

@@ -26,7 +26,8 @@ internal static class OptionRules
         if (options.Groups.HeartbeatInterval * 2 >= options.Groups.ElectionTimeout)
             yield return $"raft.heartbeat-interval must be less than half of raft.election-timeout, "
                 + $"which is {DurationText.Format(options.Groups.ElectionTimeout)}; otherwise healthy leaders would be replaced";
-        if (options.Role == NodeRole.Follower && options.ReplicationLeaderAddress.IsEmpty)
+        bool joins = JoinSettings.Joins(options);
+        if (options.Role == NodeRole.Follower && options.ReplicationLeaderAddress.IsEmpty && !joins)
             yield return "replication.leader-address must be set: the replication addresses of the leader site's nodes, "
                 + "such as https://10.0.0.1:8444";
         if (options.Role == NodeRole.Leader && !options.ReplicationLeaderAddress.IsEmpty)
@@ -34,7 +35,9 @@ internal static class OptionRules
                 + "start it with `regatta follower`, or remove the option";
         if (options.Role == NodeRole.Follower && !options.TablesNames.IsEmpty)
             yield return "tables.names is for leader sites; a follower site gets its tables from the leader site";
-        foreach (string problem in MemberRules.Problems(options).Concat(SecurityRules.Problems(options)))
+        // A node that joins checks these when it has its certificate, before it opens a port.
+        IEnumerable<string> security = joins ? [] : SecurityRules.Problems(options);
+        foreach (string problem in MemberRules.Problems(options).Concat(JoinSettings.Problems(options)).Concat(security))
             yield return problem;
         foreach (string problem in options.TablesNames.Select(TableName.Problem).OfType<string>())
             yield return "tables.names: " + problem;

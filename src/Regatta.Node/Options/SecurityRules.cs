@@ -23,7 +23,7 @@ internal static class SecurityRules
         if (unknown.Length > 0)
             yield return $"tls.ca must be set: {string.Join(" and ", unknown.Select(static port => port.Who))} need a certificate, and it "
                 + $"names the CA that signs those; or set {string.Join(" and ", unknown.Select(static port => port.Option))} to false";
-        if (options.HasOtherNodes && tls.Files is { Certificate.Length: > 0, Authorities: "" })
+        if (options.HasOtherNodes && tls.PeerFiles is { Certificate.Length: > 0, Authorities: "" })
             yield return "tls.ca must be set in a site of several nodes: the CA that signed the nodes' certificates";
         foreach (string problem in Exposed(options))
             yield return problem;

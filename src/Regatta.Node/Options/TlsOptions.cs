@@ -22,20 +22,25 @@ public sealed record TlsOptions
     /// <summary>Ports may be reachable from other machines without TLS.</summary>
     public bool IsInsecure { get; init; }
 
-    internal CertificateFiles ApiFiles => Merged(Api.Files);
+    /// <summary>What the node got for its join token, for other nodes and sites; null: it has not joined that way.</summary>
+    internal CertificateFiles? Joined { get; init; }
 
-    internal CertificateFiles ReplicationFiles => Merged(Replication.Files);
+    internal CertificateFiles PeerFiles => Joined ?? Files;
+
+    internal CertificateFiles ApiFiles => Merged(Api.Files, Files);
+
+    internal CertificateFiles ReplicationFiles => Joined ?? Merged(Replication.Files, Files);
 
     internal bool ApiClientAuth => Api.ClientAuth ?? ClientAuth;
 
     internal bool ReplicationClientAuth => Replication.ClientAuth ?? ClientAuth;
 
     // A certificate and its key belong together: they are replaced together.
-    private CertificateFiles Merged(CertificateFiles own) => new()
+    internal static CertificateFiles Merged(CertificateFiles own, CertificateFiles otherwise) => new()
     {
-        Certificate = own.Certificate.Length > 0 ? own.Certificate : Files.Certificate,
-        Key = own.Certificate.Length > 0 ? own.Key : Files.Key,
-        Authorities = own.Authorities.Length > 0 ? own.Authorities : Files.Authorities,
+        Certificate = own.Certificate.Length > 0 ? own.Certificate : otherwise.Certificate,
+        Key = own.Certificate.Length > 0 ? own.Key : otherwise.Key,
+        Authorities = own.Authorities.Length > 0 ? own.Authorities : otherwise.Authorities,
     };
 }
 

@@ -24,10 +24,12 @@ internal sealed class NodeCertificates
         (_time, _logger) = (time, logger);
         TlsOptions tls = options.Tls;
         Api = Port(tls.ApiFiles, tls.ApiClientAuth);
-        Replication = Port(tls.ReplicationFiles, tls.ReplicationClientAuth);
+        CertificateFiles forSites = tls.Joined ?? tls.ReplicationFiles with { JoinAuthorities = options.Join.Authorities };
+        // A node that redeems a join token has no certificate yet. SiteAdmission demands one for every other call.
+        Replication = Port(forSites, tls.ReplicationClientAuth && options.Join.AuthorityKey.Length == 0);
         Rest = Port(tls.Files, tls.RestClientAuth);
-        Peers = tls.Files.Certificate.Length > 0 ? Store(tls.Files) : null;
-        LeaderSite = Store(tls.ReplicationFiles);
+        Peers = tls.PeerFiles.Certificate.Length > 0 ? Store(tls.PeerFiles) : null;
+        LeaderSite = Store(forSites);
 
         PortSecurity? Port(CertificateFiles files, bool needsClientCertificate) =>
             files.Certificate.Length > 0 ? new PortSecurity(Store(files), needsClientCertificate) : null;
@@ -53,7 +55,7 @@ internal sealed class NodeCertificates
 
     /// <summary>The certificates in use, each with its file and the time at which it expires.</summary>
     public IEnumerable<(string File, DateTimeOffset NotAfter)> Expiry =>
-        _stores.Where(static store => store.Key.Certificate.Length > 0)
+        _stores.Where(static store => store.Key.Certificate.Length > 0).DistinctBy(static store => store.Key.Certificate)
             .Select(static store => (store.Key.Certificate, store.Value.Current.NotAfter!.Value));
 
     /// <summary>Closes the connections that a changed CA file no longer allows, until it is cancelled.</summary>

@@ -114,6 +114,7 @@ internal sealed partial class AccessControl(
     private void Publish(AccessPolicy policy)
     {
         bool isSame = policy.Rules.SequenceEqual(_policy.Rules) && policy.Tokens.Count == _policy.Tokens.Count
+            && policy.Invitations.AdmitsSameAs(_policy.Invitations)
             && policy.Tokens.All(token => _policy.Tokens.GetValueOrDefault(token.Key) == token.Value)
             && policy.Placements.Count == _policy.Placements.Count && policy.Placements.All(_policy.Placements.Contains);
         Volatile.Write(ref _policy, policy);

@@ -23,6 +23,8 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
     /// <summary>The rules and tokens with <see cref="AccessRecord.IsRevocationPending"/>, as texts for operators.</summary>
     public ImmutableArray<string> PendingRevocations { get; init; } = [];
 
+    public SiteInvitations Invitations { get; init; } = SiteInvitations.None;
+
     public CataloguePlace Place => new(Epoch, Revision);
 
     public static AccessPolicy Open { get; } = new(0, [], FrozenDictionary<string, string>.Empty);
@@ -35,10 +37,12 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
     /// <summary>Why the caller may not do this; null: it may.</summary>
     public ServerError? Objection(Caller caller, RequiredAccess access)
     {
-        if (IsOpen)
-            return null;
         if (this == Pending)
             return NotReceived;
+        if (access.IsOfSite && Invitations.Objection(caller) is { } revoked)
+            return revoked;
+        if (IsOpen)
+            return null;
         foreach (AccessRule rule in Rules)
         {
             if (rule.Concerns(caller) && rule.Allows(access))

@@ -52,19 +52,23 @@ internal sealed record PlacementRecord(int Format, string Who, ImmutableArray<st
 /// <summary>
 /// Encodes and reads the access rules and tokens in the catalogue (the system table that is replicated to all sites). The keys are
 /// <c>access/rule/HASH</c> and <c>access/token/HASH</c>: hashes, because names and prefixes may have any length.
+/// Join tokens are at <c>access/invitation/HASH</c>.
 /// </summary>
 [JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, RespectRequiredConstructorParameters = true)]
 [JsonSerializable(typeof(RuleRecord))]
 [JsonSerializable(typeof(TokenRecord))]
+[JsonSerializable(typeof(InvitationRecord))]
 [JsonSerializable(typeof(PlacementRecord))]
 internal sealed partial class AccessRecords : JsonSerializerContext
 {
-    private const int CurrentFormat = 1;
+    public const int CurrentFormat = 1;
 
     private static readonly byte[] Rules = "access/rule/"u8.ToArray();
     private static readonly byte[] RulesEnd = "access/rule0"u8.ToArray();
     private static readonly byte[] Tokens = "access/token/"u8.ToArray();
     private static readonly byte[] TokensEnd = "access/token0"u8.ToArray();
+    private static readonly byte[] Invitations = "access/invitation/"u8.ToArray();
+    private static readonly byte[] InvitationsEnd = "access/invitation0"u8.ToArray();
     private static readonly byte[] Placements = "access/site/"u8.ToArray();
 
     /// <summary>Written with every change of the rules, so that two changes at the same time cannot lock everybody out together.</summary>
@@ -107,6 +111,9 @@ internal sealed partial class AccessRecords : JsonSerializerContext
         return found.ToImmutableDictionary(static placement => placement.Sites);
     }
 
+    /// <param name="secretHash">As <see cref="HashOf"/>.</param>
+    public static byte[] KeyOfInvitation(string secretHash) => [.. Invitations, .. Encoding.ASCII.GetBytes(secretHash)];
+
     /// <summary>Tokens are random and long, so a plain hash protects them.</summary>
     public static string HashOf(string token) => Hash(Encoding.UTF8.GetBytes(token));
 
@@ -118,12 +125,14 @@ internal sealed partial class AccessRecords : JsonSerializerContext
     public static byte[] Encode(AccessRecord record) => JsonSerializer.SerializeToUtf8Bytes(record, record.GetType(), Default);
 
     /// <summary>Whether a key of the catalogue is that of a rule or token.</summary>
-    public static bool IsRecord(ReadOnlySpan<byte> key) => key.StartsWith(Rules) || key.StartsWith(Tokens);
+    public static bool IsRecord(ReadOnlySpan<byte> key) => key.StartsWith(Rules) || key.StartsWith(Tokens) || key.StartsWith(Invitations);
 
     /// <param name="key">See <see cref="IsRecord"/>.</param>
     /// <exception cref="InvalidDataException">This version cannot read it.</exception>
     public static AccessRecord Decode(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) =>
-        key.StartsWith(Rules) ? Decode(value, Default.RuleRecord) : Decode(value, Default.TokenRecord);
+        key.StartsWith(Rules) ? Decode(value, Default.RuleRecord)
+        : key.StartsWith(Invitations) ? Decode(value, Default.InvitationRecord)
+        : Decode(value, Default.TokenRecord);
 
     /// <exception cref="InvalidDataException">This version cannot read a record. Ignoring it could allow what is forbidden.</exception>
     public static AccessPolicy Read(ITableView view)
@@ -143,8 +152,16 @@ internal sealed partial class AccessRecords : JsonSerializerContext
                 tokens[Encoding.ASCII.GetString(cursor.Key[Tokens.Length..])] = Noted(Decode(cursor.Value, Default.TokenRecord)).Who;
         }
 
+        List<(byte[] Key, InvitationRecord Record)> invitations = [];
+        using (ITableCursor cursor = view.Scan(KeyRange.Interval(Invitations, InvitationsEnd)))
+        {
+            while (cursor.MoveNext())
+                invitations.Add((cursor.Key.ToArray(), Noted(Decode(cursor.Value, Default.InvitationRecord))));
+        }
+
         return new AccessPolicy(view.Revision, rules.DrainToImmutable(), tokens.ToFrozenDictionary())
         {
+            Invitations = new SiteInvitations(invitations),
             PendingRevocations = pending.DrainToImmutable(),
             Placements = ReadPlacements(view),
         };

@@ -82,6 +82,22 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
     public void AuthorizeSiteChange(Call call, AccessRights right, string subject) =>
         Authorize(call, [RequiredAccess.OfSite(right)], subject);
 
+    /// <summary>Records the use of a join token, which takes the place of the caller's rights.</summary>
+    /// <param name="subject">The site and the key, for the audit log.</param>
+    /// <param name="refusal">Why the token is not valid, which is thrown; null: it is valid.</param>
+    public void AuthorizeJoin(Call call, string subject, ServerError? refusal)
+    {
+        // The caller has proven no name.
+        AuditEntry entry = Entry(call, [], subject) with { Who = "" };
+        call.Audit = audit is null || refusal is not null
+            ? null
+            : error => audit.AddAsync(error is null ? entry : entry.With(error), waits: true);
+        if (refusal is null)
+            return;
+        audit?.AddRefused(entry.With(refusal));
+        throw refusal.ToException();
+    }
+
     /// <summary>Authorizes a stream of replies.</summary>
     /// <returns>To be called before each reply: throws if the rules have changed and no longer allow the stream.</returns>
     public Action AuthorizeStream(Call call, params IEnumerable<RequiredAccess> required)
@@ -101,7 +117,7 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
     public ServerError? Refusal(Call call, IEnumerable<RequiredAccess> required, string? subject = null)
     {
         AccessPolicy policy = control.Policy;
-        if (policy.AllowsAll)
+        if (policy.AllowsAll && policy.Invitations.Objection(call.Site) is null)
             return null;
         (Caller caller, Placement? limit) = (CallerOf(call), policy.LimitOf(call));
         ServerError? refusal = (call.IsFromSite ? WithRightsOfSite(required) : required)

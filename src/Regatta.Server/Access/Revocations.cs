@@ -38,7 +38,7 @@ internal static class Revocations
     {
         PointRead now = catalogue.Get(change.Key.Span, withValue: true);
         AccessRecord? record = now.Found ? AccessRecords.Decode(change.Key.Span, now.Value.Span) : null;
-        return record is TokenRecord ? null : new Revocation
+        return record is TokenRecord or InvitationRecord ? null : new Revocation
         {
             Key = ByteString.CopyFrom(change.Key.Span),
             Revision = (ulong)change.Replaced,

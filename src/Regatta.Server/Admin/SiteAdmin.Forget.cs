@@ -1,4 +1,5 @@
 using System.Collections.Immutable;
+using Regatta.Core;
 using Regatta.Protocol.V1Ext;
 using Regatta.Replication;
 using Regatta.Server.Access;
@@ -26,7 +27,9 @@ internal sealed partial class SiteAdmin
             // A certificate's other groups may include sites that are not known here.
             ImmutableArray<AccessRule> revoked = [.. policy.Rules.Where(rule => (rule.Rights & AccessRights.OfSites) != 0
                 && (rule.Who == AccessRule.GroupPrefix + name || gone.Any(node => node.Name == rule.Who)) && !others.Any(rule.Concerns))];
-            if (name.EndsWith('*') || (named.Length == 0 && revoked.IsEmpty && !policy.Placements.ContainsKey(name) && !isForced))
+            TxnOp[] uninvited = [.. policy.Invitations.Revoke(name)];
+            bool isKnown = named.Length > 0 || !revoked.IsEmpty || uninvited.Length > 0 || policy.Placements.ContainsKey(name);
+            if (name.EndsWith('*') || (!isKnown && !isForced))
                 throw ServerError.NotFound("there is no site of that name; `regatta site list` shows the sites").ToException();
             if (Objection(name, named, others, isForced) is { } objection)
                 throw ServerError.Precondition($"{objection}; nothing was changed").ToException();
@@ -38,12 +41,15 @@ internal sealed partial class SiteAdmin
                 admin.ThrowIfLockedOut(after.Rules, call);
             ThrowIfLimited(call, after);
             change.Plan.Add($"site {name} will leave all lists of sites, and get no tables until `regatta site unset {name}`");
+            if (uninvited.Length > 0)
+                change.Plan.Add("its join tokens and their certificates will be revoked: only `regatta site invite` lets it return");
             change.Plan.AddRange(revoked.Select(static rule => $"this rule will be revoked: {rule}"));
             change.Plan.AddRange(gone.Where(node => after.LimitOf(node) != forgotten && after.Grants(node, AccessRights.Follow))
                 .Select(static node => $"the certificate of {node} lacks that name, and can still connect: see `regatta access list`"));
             return
             [
                 AccessRecords.Put(forgotten),
+                .. uninvited,
                 .. revoked.Select(static rule => AccessAdmin.Delete(AccessRecords.KeyOf(rule))),
                 .. isGone[true].Select(static node => AccessAdmin.Delete(CatalogueKeys.SiteNode(node.Site, node.NodeId))),
             ];

@@ -14,6 +14,12 @@ internal sealed record Caller(string Name, ImmutableArray<string> Groups)
     /// <summary>Neither a certificate nor a token was sent.</summary>
     public static Caller Unknown { get; } = new("", []);
 
+    /// <summary>Has connected to the port for sites with TLS, but without a certificate.</summary>
+    public static Caller UncertifiedSite { get; } = Refused("the nodes of a site need a certificate: set tls.cert, or use a join token");
+
+    /// <summary>For a node that has joined with a token: the hash of its key. Otherwise null.</summary>
+    public string? JoinedKey { get; private init; }
+
     /// <summary>Why a token or certificate does not identify the caller; null: none was sent, or it does.</summary>
     public string? Problem { get; private init; }
 
@@ -42,10 +48,15 @@ internal sealed record Caller(string Name, ImmutableArray<string> Groups)
     public static Caller OfSiteName(string name) => new(name, [name]);
 
     /// <summary>The site whose node has this valid certificate. A client's certificate names no site.</summary>
-    public static Caller OfSite(X509Certificate2? certificate) => certificate is not null && CertificateNames.IsForServers(certificate)
-        ? Of(certificate)
-        : Refused("the nodes of a site need a certificate that is also for servers (extended key usage), "
-            + "as `regatta certs create --nodes` makes it");
+    public static Caller OfSite(X509Certificate2? certificate) => certificate switch
+    {
+        null => UncertifiedSite,
+        _ when CertificateNames.JoinedSite(certificate) is { } site =>
+            Of(site, [site]) with { IsServer = true, JoinedKey = CertificateNames.HashOf(certificate.PublicKey) },
+        _ when CertificateNames.IsForServers(certificate) => Of(certificate),
+        _ => Refused("the nodes of a site need a certificate that is also for servers (extended key usage), "
+            + "as `regatta certs create --nodes` makes it"),
+    };
 
     public bool HasName(string name) => Name == name || Groups.Contains(name);
 

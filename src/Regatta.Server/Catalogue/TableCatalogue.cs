@@ -107,6 +107,10 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     /// <summary>What the operator has added to the history breaks of the latest forced promotion.</summary>
     public long Bump => Recovery?.Bump ?? 0;
 
+    /// <summary>The revision of the last <see cref="NoteRecovery"/>; 0: there was none.</summary>
+    public long RecoveryRevision =>
+        Group.Reader.Get(CatalogueKeys.Recovery.Span, withValue: false) is { Found: true } read ? read.Header.ModRevision : 0;
+
     /// <summary>The write that notes that the leader site has lost writes. From then on new tables begin with a history break.</summary>
     /// <param name="bump">Raises all later history breaks.</param>
     public PutCommand NoteRecovery(long bump) => new(

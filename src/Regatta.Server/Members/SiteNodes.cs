@@ -25,6 +25,9 @@ internal sealed class SiteNodes(SiteRpc rpc, ISiteLink link, ServerOptions optio
 
     public ImmutableArray<long> Members => link.Nodes;
 
+    /// <summary>This node's URL for other sites; empty: it has none.</summary>
+    public string ReplicationUrl => addresses.ForSites?.GetLeftPart(UriPartial.Authority) ?? "";
+
     public Task<NodeHashes> HashAsync(long nodeId, ServedTable table, long revision, CancellationToken deadline) =>
         nodeId == options.RaftNodeId
             ? hashing.HashAsync(table, revision, deadline)
@@ -50,6 +53,13 @@ internal sealed class SiteNodes(SiteRpc rpc, ISiteLink link, ServerOptions optio
     /// <summary>All nodes, as <see cref="DescribeAsync"/> returns them.</summary>
     public Task<Member[]> DescribeAllAsync(CancellationToken deadline) =>
         Task.WhenAll(Members.Select(node => DescribeAsync(node, deadline)));
+
+    /// <summary>The URLs for other sites of the nodes that answer; this node's first.</summary>
+    public async Task<string[]> ReplicationUrlsAsync(CancellationToken deadline)
+    {
+        var others = await rpc.AskOthersAsync(new NodeRequest { ReplicationUrl = new() }, DescribeTimeout, deadline);
+        return [.. others.Select(static one => one.Answer.ReplicationUrl).Prepend(ReplicationUrl).Except([""])];
+    }
 
     public async Task<int> MostTablesAsync(long nodeId, CancellationToken deadline)
     {

@@ -87,6 +87,8 @@ public record ServerOptions
 
     public long MaxWatches { get; init; } = 10_000;
 
+    public JoinOptions Join { get; init; } = new();
+
     public BackupOptions Backup { get; init; } = new();
 
     public EtcdOptions Etcd { get; init; } = new();

@@ -47,6 +47,7 @@ internal sealed class PeerRequests(
         { RevisionAt: { } at } => new() { RevisionAt = new() { Revision = (ulong)RevisionAt(at) } },
         { Probe: not null } => new() { Probe = await probes.KnownAsync() },
         { EtcdUrl: { } url } => new() { EtcdUrl = new() { Url = addresses.EtcdUrlOf(url.Table.ToStringUtf8()) } },
+        { ReplicationUrl: not null } => new() { ReplicationUrl = nodes.ReplicationUrl },
         { LeaseTime: { } leases } => new() { LeaseTime = await LeaseTimeAsync(leases, token) },
         { Reports: { } query } => new() { Reports = peerReports.Answer(query) },
         { Sites: not null } => new() { Sites = reports.LocalWithPositions() },

@@ -15,6 +15,7 @@ namespace Regatta.Storage.DataDirectory;
 /// node.json              identity and state of the node
 /// place                  inode and creation time, to detect a copy
 /// arrivals.json          from which revision each table of another site is complete
+/// join/                  key and certificate of a node that has joined with a token
 /// lock                   one process per directory
 /// log/                   RaftLogStore
 /// tables/GROUP/NAME/     TableStore; see TableStates
@@ -60,6 +61,9 @@ public sealed class NodeDirectory : IDisposable
 
     /// <summary>Need not exist.</summary>
     public string ArrivalsPath => Path.Combine(Root, "arrivals.json");
+
+    /// <summary>What a node got for its join token; need not exist.</summary>
+    public static string JoinPath(string root) => Path.Combine(root, "join");
 
     /// <summary>Emptied at every start.</summary>
     public string ScratchPath => Path.Combine(Root, "scratch");

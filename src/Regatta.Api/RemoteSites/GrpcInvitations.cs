@@ -1,0 +1,33 @@
+using Grpc.Core;
+using Regatta.Api.Transport;
+using Regatta.Protocol.Channels;
+using Regatta.Protocol.Replication;
+using Regatta.Security;
+using Regatta.Server;
+using Regatta.Server.Options;
+
+namespace Regatta.Api.RemoteSites;
+
+/// <summary>The client of replication.v1.Invitations. Each request has a connection of its own, without a client certificate.</summary>
+internal sealed class GrpcInvitations(ServerOptions options, TimeProvider time)
+{
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(10);
+
+    /// <inheritdoc cref="Server.Joining.Redeem"/>
+    public async Task<RedeemResponse> RedeemAsync(
+        Uri node, RedeemRequest request, CertificateStore trusted, CancellationToken cancellationToken)
+    {
+        using ChannelSet channel =
+            LeaderSiteEndpoints.Open([node], (int)options.ReplicationMaxReceiveBytes, first: 0, isPatient: false, trusted, options, time);
+        try
+        {
+            return await new Invitations.InvitationsClient(channel.Current.Invoker).RedeemAsync(
+                request, deadline: (time.GetUtcNow() + Timeout).UtcDateTime, cancellationToken: cancellationToken);
+        }
+        catch (RpcException e)
+        {
+            cancellationToken.ThrowIfCancellationRequested();
+            throw new ServerException(SiteMetadata.KindOf(e), LeaderSiteEndpoints.Describe(e, node));
+        }
+    }
+}

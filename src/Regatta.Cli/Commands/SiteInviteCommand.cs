@@ -1,0 +1,52 @@
+using System.CommandLine;
+using Regatta.Cli.Input;
+using Regatta.Cli.Output;
+using Regatta.Protocol.V1Ext;
+
+namespace Regatta.Cli.Commands;
+
+/// <summary><c>regatta site invite</c>: prints a join token for each node of a new site.</summary>
+internal static class SiteInviteCommand
+{
+    public static Command Create(CommonOptions common)
+    {
+        Positional<string> site = new("NAME", "Name of the new site. Access rules refer to it as group:NAME.");
+        ValueOption<string> nodes = new("--nodes", "HOST,...",
+            "Hosts at which clients, nodes and other sites reach the site's nodes. Each gets a token, in this order. Use HOST+NAME to add "
+                + "another name to a node's certificate.",
+            defaultValue: "localhost");
+        ValueOption<string> tables = new(
+            "--tables", "PATTERN,...", "The tables that the site may have, as for `regatta site set`.", defaultValue: "");
+        ValueOption<string> upstream = new("--upstream", "URL,...",
+            "Replication addresses that the site follows, as for replication.leader-address. Defaults to the leader site's nodes.",
+            defaultValue: "");
+        Flag forward = new("--forward", "Also grant the right to forward writes and global reads on behalf of any client.");
+        Flag add = new("--add", "Invite more nodes to a site that was invited before, or replace a node that has lost its disk.");
+        ValueOption<string> ttl = new("--ttl", "DURATION", "How long the tokens can be used, up to 24h.", defaultValue: "1h");
+        Command command = new("invite",
+            "Print a join token for each node of a new site. Run this at the leader site, then start each node with `regatta follower "
+                + "--join TOKEN`. A token works only once. To revoke it, use `regatta site forget`.")
+        {
+            site, nodes, tables, upstream, forward, add, ttl,
+        };
+        return common.Runs(command, async (run, token) =>
+        {
+            string[] hosts = [.. CommaList.Split(run.Get(nodes))];
+            InviteRequest request = new()
+            {
+                Site = run.Get(site),
+                Nodes = { hosts.Select(static node => new InvitedNode { Hosts = { CertsCommand.HostsOf(node.Split('+')).Distinct() } }) },
+                Tables = { CommaList.Split(run.Get(tables)) },
+                Upstream = { CommaList.Split(run.Get(upstream)) },
+                Forward = run.Get(forward),
+                Add = run.Get(add),
+                TtlMs = (ulong)Duration.Parse(run.Get(ttl), ttl.Name).TotalMilliseconds,
+            };
+            InviteResponse reply = await run.Client.Access.InviteAsync(request, token);
+            // The simple format is what --join-file reads.
+            await (run.Format() == OutputFormat.Simple
+                ? run.Context.PrintLineAsync(string.Join('\n', reply.Tokens))
+                : run.PrintRowsAsync(["node", "token"], hosts.Zip(reply.Tokens, static (node, text) => (object?[])[node, text])));
+        });
+    }
+}

@@ -1,0 +1,39 @@
+using Regatta.Security;
+using Regatta.Server.Joining;
+using Regatta.Storage.DataDirectory;
+
+namespace Regatta.Node.Options;
+
+/// <summary>Validates the options for join tokens, and completes a node's options with what it got for its token.</summary>
+internal static class JoinSettings
+{
+    /// <summary>The node has a token or has used one, so it gets its upstream and certificates when it starts.</summary>
+    public static bool Joins(NodeOptions options) => options.Join.HasToken || JoinedFiles.Exist(options.DataDirectory);
+
+    public static IEnumerable<string> Problems(NodeOptions options)
+    {
+        if (options.Join.HasToken && options.Role == NodeRole.Leader)
+            yield return "a join token is for follower sites: start the node with `regatta follower`";
+        if (options.Join is { Token.Length: > 0, TokenFile.Length: > 0 })
+            yield return "set either join or join-file, not both";
+        if (options.Join is { AuthorityKey.Length: > 0, Authorities: "" })
+            yield return "tls.join-ca must be set, because tls.join-ca-key is";
+        if (Joins(options) && (options.Join.Authorities.Length > 0 || options.Tls.Replication.Files != new CertificateFiles()))
+            yield return "a node that joins with a token gets its certificates for other sites from the leader site: remove tls.join-ca, "
+                + "tls.join-ca-key and replication.*-filename";
+        else if (options.Join.Authorities.Length > 0 && options.Tls.ReplicationFiles is { Certificate: "" } or { Authorities: "" })
+            yield return "tls.cert and tls.ca must be set, because tls.join-ca is";
+    }
+
+    /// <summary>The upstream and the files for clients are only defaults.</summary>
+    public static NodeOptions Complete(NodeOptions options, JoinedFiles joined) => options with
+    {
+        ClusterName = joined.Token.Site,
+        ReplicationLeaderAddress = options.ReplicationLeaderAddress.IsEmpty ? [.. joined.Upstream] : options.ReplicationLeaderAddress,
+        Tls = !joined.UsesTls ? options.Tls : options.Tls with
+        {
+            Files = TlsOptions.Merged(options.Tls.Files, joined.ForSites with { Authorities = joined.ClientAuthorities }),
+            Joined = joined.ForSites,
+        },
+    };
+}

@@ -1,0 +1,21 @@
+namespace Regatta.Server.Options;
+
+/// <summary>The settings for join tokens: of a node that joins, and of nodes that let others join. Empty: not set. Immutable.</summary>
+public sealed record JoinOptions
+{
+    public string Token { get; init; } = "";
+
+    /// <summary>Path of a file with the token.</summary>
+    public string TokenFile { get; init; } = "";
+
+    /// <summary>Path of the join CA's certificate.</summary>
+    public string Authorities { get; init; } = "";
+
+    /// <summary>Path of the join CA's key.</summary>
+    public string AuthorityKey { get; init; } = "";
+
+    /// <summary>Of the certificates that this node issues.</summary>
+    public TimeSpan CertificateLifetime { get; init; } = TimeSpan.FromDays(365);
+
+    internal bool HasToken => Token.Length > 0 || TokenFile.Length > 0;
+}
