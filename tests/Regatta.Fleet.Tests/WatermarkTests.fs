@@ -52,7 +52,7 @@ let private neverTooFresh =
                     let revision, time = tables[int64 row.Incarnation]
                     let excess = int64 row.AgeUs - (now - time)
                     Expect.equal (int64 row.Revision) revision place
-                    Expect.isTrue (0L <= excess && excess <= 500_000L) $"{place}: the age is too high by {excess}")
+                    Expect.isTrue (0L <= excess && excess <= 1_000_000L) $"{place}: the age is too high by {excess}")
 
 let private stuck =
     testCase "a table without a leader is named once, and does not age the other 199" (fun () ->
@@ -66,4 +66,12 @@ let private stuck =
         let third = sent.Changes(ReceivedProbe(3UL, 2_000_000L, after second (at 2_000_000L)))
         Expect.equal (third.Changed.Count, third.TimeUs) (0, 2_000_000L) "later")
 
-let tests = testList "stream watermarks" [ neverTooFresh; stuck ]
+let private pace =
+    testCase "a node probes once a second after 30 idle seconds, and at once after a read or a change" (fun () ->
+        let pace = Regatta.Server.Staleness.ProbePace(TimeSpan.FromMilliseconds 200.)
+        let probesIn seconds revisions = List.sum [ for _ in 1 .. seconds * 5 -> if pace.IsDue(false, revisions) then 1 else 0 ]
+        Expect.equal (probesIn 30 0L, probesIn 10 0L) (150, 10) "while nothing happens"
+        Expect.isTrue (pace.IsDue(true, 0L)) "after a read"
+        Expect.equal (probesIn 30 0L, probesIn 10 0L, probesIn 10 1L) (150, 10, 50) "idle again, until a change")
+
+let tests = testList "stream watermarks" [ neverTooFresh; stuck; pace ]

@@ -187,7 +187,8 @@ public static partial class OptionCatalog
             o with { ReplicationProbeInterval = v },
             TimeSpan.FromMilliseconds(10), TimeSpan.FromHours(1),
             "How often the node updates its freshness watermarks. Reported staleness exceeds actual staleness by about this much. A leader "
-                + "site with more than 200 tables waits up to five times as long, unless a read or a follower site requests an update."),
+                + "site with more than 200 tables waits up to five times as long, unless a read or a follower site requests an update. "
+                + "A follower node without reads, changes or followers for 30 seconds slows down to one update a second."),
         Ranged("replication.reconcile-interval", OptionKinds.Duration, o => o.ReplicationReconcileInterval, (o, v) =>
             o with { ReplicationReconcileInterval = v },
             Millisecond, TimeSpan.FromDays(1),

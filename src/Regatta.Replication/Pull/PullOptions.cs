@@ -16,7 +16,7 @@ public sealed record PullOptions
 
     public TimeSpan LongestWait { get; init; } = TimeSpan.FromSeconds(5);
 
-    /// <summary>How often a leader site that ends its streams, like Go Regatta, is polled.</summary>
+    /// <summary>How often a leader site that ends its streams, like Go Regatta, is polled, and a compaction is retried.</summary>
     public TimeSpan PollInterval { get; init; } = TimeSpan.FromSeconds(1);
 
     /// <summary>Maximum number of consecutive revisions that the leader site may skip. They are filled with empty commands.</summary>

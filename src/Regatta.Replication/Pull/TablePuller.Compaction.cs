@@ -6,13 +6,7 @@ namespace Regatta.Replication.Pull;
 public sealed partial class TablePuller
 {
     // Not CancelAsync, which would continue on the thread pool: a simulation has one thread.
-    private static Task EndAsync(Task compacting, CancellationTokenSource ending)
-    {
-        Cancel();
-        return compacting;
-
-        void Cancel() => ending.Cancel();
-    }
+    private static void CancelNow(CancellationTokenSource ending) => ending.Cancel();
 
     /// <summary>Compacts the table as soon as it has the revision, and all nodes of this site know the command.</summary>
     private async Task CompactAsync(Task earlier, long revision, CancellationToken ending)

@@ -183,7 +183,8 @@ public sealed partial class TablePuller(
         finally
         {
             await window.DrainAsync().ConfigureAwait(false);
-            await EndAsync(compacting, ending).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            CancelNow(ending);
+            await compacting.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
     }
 

@@ -20,8 +20,21 @@ internal sealed class Freshness(Func<ServedTable, bool> accepts, Func<LeaderSite
         "the leader site runs Go Regatta, which reports no staleness, so max_staleness_ms is not supported here; "
         + "use min_revision or consistency GLOBAL");
 
+    private bool _isInDemand;
+
     /// <summary>False: the staleness is unknown, because the leader site runs Go Regatta.</summary>
     public bool IsKnown => isKnown();
+
+    /// <summary>A read or another site needs recent watermarks. See <see cref="ProbePace"/>.</summary>
+    public void NoteDemand()
+    {
+        // Every read comes here, and a write would make the cores contend.
+        if (!Volatile.Read(ref _isInDemand))
+            Volatile.Write(ref _isInDemand, true);
+    }
+
+    /// <summary>Whether there was demand since the last call.</summary>
+    public bool TakeDemand() => Interlocked.Exchange(ref _isInDemand, false);
 
     /// <summary>Whether a read can be answered from the current state without any check.</summary>
     public static bool NeedsNoWait(in Recency recency, ServedTable table) =>
@@ -52,13 +65,21 @@ internal sealed class Freshness(Func<ServedTable, bool> accepts, Func<LeaderSite
     /// Upper bound of the staleness of a state that was read after the watermark <paramref name="timestamp"/>; null: unknown, or an older
     /// snapshot has replaced the table meanwhile.
     /// </summary>
-    public TimeSpan? StalenessSince(long timestamp, ServedTable table) => table.Freshness.Timestamp < timestamp ? null : Age(timestamp);
+    public TimeSpan? StalenessSince(long timestamp, ServedTable table)
+    {
+        NoteDemand();
+        return table.Freshness.Timestamp < timestamp ? null : Age(timestamp);
+    }
 
     /// <summary>As <see cref="Staleness"/>, as of a read barrier that has just succeeded.</summary>
     public TimeSpan? StalenessAtBarrier(ServedTable table) => accepts(table) ? TimeSpan.Zero : Staleness(table);
 
     /// <summary>Whether the table's current state meets a bound in milliseconds.</summary>
-    public bool IsMet(ulong maxStaleness, ServedTable table) => Staleness(table)?.TotalMilliseconds <= maxStaleness;
+    public bool IsMet(ulong maxStaleness, ServedTable table)
+    {
+        NoteDemand();
+        return Staleness(table)?.TotalMilliseconds <= maxStaleness;
+    }
 
     /// <summary>
     /// Waits for the required freshness, reads, and checks the bound again: the process may have been paused in between. If the bound is no

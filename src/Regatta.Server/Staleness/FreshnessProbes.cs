@@ -17,11 +17,12 @@ internal sealed class FreshnessProbes(
     private const int TablesPerInterval = 200;
     private const int MostIntervals = 5;
 
+    private readonly ProbePace _pace = new(options.ReplicationProbeInterval);
     private int _intervals;
 
     /// <summary>Runs until it is cancelled. Call it once.</summary>
     public Task RunAsync(CancellationToken cancellationToken) => WorkLoop.RunAsync(
-        token => leadership.Leads ? RefreshIfDueAsync() : freshness.IsKnown ? leader.ProbeAllAsync(token) : Task.CompletedTask,
+        token => leadership.Leads ? RefreshIfDueAsync() : ProbeIfDueAsync(token),
         options.ReplicationProbeInterval, time, logger, cancellationToken);
 
     /// <summary>
@@ -31,6 +32,14 @@ internal sealed class FreshnessProbes(
     {
         long received = time.GetTimestamp();
         return leadership.Leads ? messages.Of(await collector.LedAsync(), received) : messages.Known(received);
+    }
+
+    private Task ProbeIfDueAsync(CancellationToken cancellationToken)
+    {
+        long revisions = tables.Snapshot.Tables.Aggregate(0L, static (sum, table) => unchecked(sum + table.Group.Reader.Revision));
+        return freshness.IsKnown && _pace.IsDue(freshness.TakeDemand(), revisions)
+            ? leader.ProbeAllAsync(cancellationToken)
+            : Task.CompletedTask;
     }
 
     /// <summary>

@@ -2,12 +2,14 @@ using Regatta.Protocol.Replication;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.LeaderSite;
+using Regatta.Server.Staleness;
 
 namespace Regatta.Server.Streams;
 
 /// <summary>Serves <c>Log.Follow</c>: one stream for each follower node. See docs/design/decisions/0053. Thread-safe.</summary>
 internal sealed class FollowerStreams(
-    Authorizer access, AccessControl rules, TableFeeds gate, SharedFeeds feeds, WatermarkRounds rounds, TimeProvider time) : IDisposable
+    Authorizer access, AccessControl rules, TableFeeds gate, SharedFeeds feeds, WatermarkRounds rounds, Freshness freshness,
+    TimeProvider time) : IDisposable
 {
     /// <summary>Streams take turns to read changelogs, so that hundreds that catch up leave threads for writes.</summary>
     private readonly SemaphoreSlim _turns = new(Math.Max(2, Environment.ProcessorCount / 2));
@@ -34,6 +36,7 @@ internal sealed class FollowerStreams(
         await foreach (FollowRequest request in requests.WithCancellation(ending))
         {
             long received = time.GetTimestamp();
+            freshness.NoteDemand();
             stream.Take(request);
             if (request.Probe == 0)
                 continue;

@@ -15,7 +15,8 @@ internal sealed record WatermarkRow(string Table, TableWatermark Watermark, long
 internal sealed record WatermarkRound(ByteString History)
 {
     /// <summary>The common time covers the tables whose times are this close to the median. So one that is stuck ages no other.</summary>
-    private const long SpreadUs = 250_000;
+    /// <remarks>The times of healthy tables differ by up to a Raft heartbeat and a collection.</remarks>
+    private const long SpreadUs = 500_000;
 
     public long Number { get; private init; }
 
