@@ -13,4 +13,11 @@ namespace Regatta.Replication.Feed;
 /// The follower's chain hash (running hash of the table's history) at the revision before <paramref name="Next"/>; null: not compared.
 /// Ignored if <paramref name="Incarnation"/> is null or <paramref name="Next"/> is 1.
 /// </param>
-public readonly record struct FeedPosition(long Next, Incarnation? Incarnation, ChainHash? Chain);
+public readonly record struct FeedPosition(long Next, Incarnation? Incarnation, ChainHash? Chain)
+{
+    /// <summary>The latest site epoch that the follower knows.</summary>
+    public SiteEpoch FollowedEpoch { get; init; }
+
+    /// <summary>The latest epoch that has begun in the follower's table; null: unknown.</summary>
+    public SiteEpoch? TableEpoch { get; init; }
+}

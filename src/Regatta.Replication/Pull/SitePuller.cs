@@ -39,6 +39,13 @@ public sealed partial class SitePuller(
     public TablePuller? Find(long groupId) =>
         _running.TryGetValue(groupId, out Running? running) && !running.IsEnding ? running.Puller : null;
 
+    /// <inheritdoc cref="TablePuller.RetryNow"/>
+    public void RetryNow()
+    {
+        foreach (Running running in _running.Values)
+            running.Puller.RetryNow();
+    }
+
     /// <summary>Runs until it is cancelled; returns when every puller has ended.</summary>
     /// <param name="nextChange">Returns a task that completes when the targets or their leaders may have changed after the call.</param>
     public async Task RunAsync(Func<Task> nextChange, CancellationToken cancellationToken)

@@ -24,6 +24,7 @@ public sealed partial class TablePuller(
     ISnapshotSource? snapshots = null)
 {
     private volatile PullerState _current = new(PullState.CatchingUp, "", 0, 0);
+    private TaskCompletionSource _retry = new();
 
     /// <summary>
     /// The site epoch that this site follows. A table whose history does not have its beginning may have writes that
@@ -53,12 +54,16 @@ public sealed partial class TablePuller(
         }
     }
 
+    /// <summary>Ends the wait after a failure, because there is another upstream now. Thread-safe.</summary>
+    public void RetryNow() => Interlocked.Exchange(ref _retry, new()).SetResult();
+
     /// <summary>Pulls until it is cancelled.</summary>
     public async Task RunAsync(CancellationToken cancellationToken)
     {
         Backoff backoff = new(options, random);
         while (!cancellationToken.IsCancellationRequested)
         {
+            Task retry = Volatile.Read(ref _retry).Task;
             TimeSpan wait;
             try
             {
@@ -90,7 +95,8 @@ public sealed partial class TablePuller(
                 wait = backoff.Next();
             }
 
-            await PauseAsync(wait, cancellationToken).ConfigureAwait(false);
+            if (await Task.WhenAny(retry, PauseAsync(wait, cancellationToken)).ConfigureAwait(false) == retry)
+                backoff.Reset();
         }
     }
 
@@ -212,7 +218,8 @@ public sealed partial class TablePuller(
     {
         // Go Regatta ignores the history. A Regatta leader site answers with its own, which reveals it.
         ChainHash? chain = comparesHistory && revision > 0 && group.Reader.ReadChain(revision) is { Found: true } read ? read.Chain : null;
-        return new FeedPosition(revision + 1, incarnation, chain);
+        // The epoch is read after the revision: an older one could make a relay that merely lags report surplus.
+        return new FeedPosition(revision + 1, incarnation, chain) { FollowedEpoch = Epoch, TableEpoch = group.Reader.Epoch };
     }
 
     /// <summary>Installs a snapshot of the leader site.</summary>
@@ -225,7 +232,7 @@ public sealed partial class TablePuller(
         try
         {
             InstallCommand install = await (heard.IsStaged
-                ? StageUnretractedAsync(snapshots, Math.Max(least, heard.Compacted), cancellationToken)
+                ? StageUnretractedAsync(snapshots, Math.Max(least, Math.Max(heard.Compacted, _retracted)), cancellationToken)
                 : snapshots.StageAsync(group, name, incarnation, least, cancellationToken)).ConfigureAwait(false);
             if (adopts is { } given && given != group.Reader.Revision)
                 throw new IOException($"it was to replace revision {given}, but the table has changed since");

@@ -1,0 +1,69 @@
+namespace Regatta.Replication.Relays;
+
+/// <summary>
+/// Decides when a node changes its upstream: rules 5 and 6 of docs/design/decisions/0054. It has no clock and does no I/O. Not thread-safe.
+/// </summary>
+/// <param name="margin">An offer lags in a table if it is staler than the best offer by more than this.</param>
+public sealed class UpstreamChoice(TimeSpan margin)
+{
+    // A new table or epoch reaches the relays at slightly different times.
+    private static readonly TimeSpan LeaveAfter = TimeSpan.FromSeconds(1);
+
+    private static readonly TimeSpan ReturnAfter = TimeSpan.FromSeconds(2);
+
+    // Otherwise all sites would fetch each large new table from the leader site.
+    private static readonly TimeSpan FetchPatience = TimeSpan.FromSeconds(30);
+
+    private TimeSpan? _betterSince;
+
+    /// <summary>A better upstream was seen, but not for long enough. Ask again soon.</summary>
+    public bool IsPending => _betterSince is not null;
+
+    /// <summary>Call this after a move, and when the node stops asking for offers.</summary>
+    public void Reset() => _betterSince = null;
+
+    /// <param name="own">The tables that the node needs, with their staleness on the node.</param>
+    /// <param name="candidates">Of equally good ones, the first is chosen.</param>
+    /// <param name="current">Index of the upstream in use; negative: there is none, and the node does not wait.</param>
+    /// <param name="asked">When the offers were requested, on any monotonic clock.</param>
+    /// <returns>Index of the candidate to move to; null: stay.</returns>
+    public int? Choose(UpstreamOffer own, IReadOnlyList<UpstreamCandidate> candidates, int current, TimeSpan asked, TimeSpan now)
+    {
+        ArgumentNullException.ThrowIfNull(own);
+        ArgumentNullException.ThrowIfNull(candidates);
+        if (FindBetter(own, candidates, current) is not var (better, patience))
+        {
+            Reset();
+            return null;
+        }
+
+        _betterSince ??= asked;
+        return now - _betterSince >= patience ? better : null;
+    }
+
+    private (int Index, TimeSpan Patience)? FindBetter(UpstreamOffer own, IReadOnlyList<UpstreamCandidate> candidates, int current)
+    {
+        int[] usable = [.. Enumerable.Range(0, candidates.Count).Where(index => IsUsable(candidates[index].Offer, own))];
+        if (usable.Length == 0)
+            return null;
+        Dictionary<long, TimeSpan> best =
+            own.Staleness.Keys.ToDictionary(table => table, table => candidates.Min(one => one.Offer.Of(table)));
+        int freshest = usable.MinBy(index => (Lags(index, margin).Length, candidates[index].Rank));
+        if (current < 0)
+            return (freshest, TimeSpan.Zero);
+
+        long[] lags = Lags(current, margin);
+        if (Lags(freshest, margin).Length < lags.Length)
+            return (freshest, lags.All(candidates[current].Offer.Fetching.Contains) ? FetchPatience : LeaveAfter);
+        int[] preferred =
+            [.. usable.Where(index => candidates[index].Rank < candidates[current].Rank && Lags(index, margin / 2).Length <= lags.Length)];
+        return preferred.Length > 0 ? (preferred.MinBy(index => candidates[index].Rank), ReturnAfter) : null;
+
+        long[] Lags(int index, TimeSpan by) => [.. best.Keys.Where(table => candidates[index].Offer.Of(table) > best[table] + by)];
+    }
+
+    /// <summary>It has something, and is not just staler than the node itself.</summary>
+    private bool IsUsable(UpstreamOffer offer, UpstreamOffer own) => offer.Staleness.Count > 0
+        && (own.Staleness.Any(table => offer.Of(table.Key) < table.Value)
+            || own.Staleness.All(table => offer.Of(table.Key) <= table.Value + margin));
+}
