@@ -438,6 +438,16 @@ let private messages =
         "4 node replication.v1.SiteNode"
         "5 signer string"
         "6 signature bytes" ]
+      "replication.v1.OfferRequest", [ "1 history_id bytes"; "2 followed_epoch mvcc.v1.SiteEpoch" ]
+      "replication.v1.OfferResponse",
+      [ "1 node replication.v1.SiteNode"
+        "2 is_founder bool"
+        "3 founder bytes"
+        "4 epoch mvcc.v1.SiteEpoch"
+        "5 staleness_ms map<int64, uint64>"
+        "6 fetching repeated int64" ]
+      "replication.v1.TraceRequest", [ "1 path repeated replication.v1.SiteNode" ]
+      "replication.v1.TraceResponse", [ "1 cycle repeated replication.v1.SiteNode" ]
       "replication.v1.RevokeRequest", [ "1 history_id bytes"; "2 revocations repeated replication.v1.Revocation" ]
       "replication.v1.Revocation", [ "1 key bytes"; "2 revision uint64"; "3 chain_hash bytes"; "4 remaining_rights uint32" ]
       "replication.v1.RevokeResponse", [ "1 revision uint64"; "2 has_no_rules bool" ]
@@ -463,7 +473,8 @@ let private messages =
       "replication.v1.MetadataRequest", []
       "replication.v1.MetadataResponse", [ "1 tables repeated replication.v1.Table"; "100 history_id bytes"; "101 catalogue_is_empty bool" ]
       "replication.v1.ProbeRequest", [ "1 table bytes" ]
-      "replication.v1.ProbeResponse", [ "1 history_id bytes"; "2 tables repeated replication.v1.ProbedTable" ]
+      "replication.v1.ProbeResponse",
+      [ "1 history_id bytes"; "2 tables repeated replication.v1.ProbedTable"; "120 epoch mvcc.v1.SiteEpoch" ]
       "replication.v1.ProbedTable", [ "1 incarnation uint64"; "2 revision uint64"; "3 chain_hash bytes"; "4 age_us uint64" ]
       "replication.v1.Table", [ "1 name string"; "2 type replication.v1.Table.Type" ]
       "replication.v1.SnapshotRequest", [ "1 table bytes" ]
@@ -475,7 +486,8 @@ let private messages =
         "4 fetch bytes"
         "5 call uint32"
         "6 request bytes"
-        "7 for_promotion bool" ]
+        "7 for_promotion bool"
+        "120 followed_epoch mvcc.v1.SiteEpoch" ]
       "replication.v1.FilesResponse", [ "1 reply bytes" ]
       "replication.v1.FollowRequest",
       [ "1 max_message_bytes uint32"
@@ -496,7 +508,8 @@ let private messages =
         "4 changed repeated replication.v1.TableWatermark"
         "5 withdrawn repeated uint64"
         "6 history_id bytes"
-        "7 failure replication.v1.FollowFailure" ]
+        "7 failure replication.v1.FollowFailure"
+        "120 epoch mvcc.v1.SiteEpoch" ]
       "replication.v1.TableWatermark", [ "1 incarnation uint64"; "2 revision uint64"; "3 chain_hash bytes"; "4 time_us optional sint64" ]
       "replication.v1.ReplicateRequest",
       [ "1 table bytes"
@@ -505,7 +518,9 @@ let private messages =
         "101 history_id bytes"
         "102 incarnation uint64"
         "103 chain_hash bytes"
-        "104 for_promotion bool" ]
+        "104 for_promotion bool"
+        "120 followed_epoch mvcc.v1.SiteEpoch"
+        "121 table_epoch mvcc.v1.SiteEpoch" ]
       "replication.v1.ReplicateResponse",
       [ "1 commands_response oneof response replication.v1.ReplicateCommandsResponse"
         "2 error_response oneof response replication.v1.ReplicateErrResponse"
@@ -955,6 +970,8 @@ let private services =
       "replication.v1.Metadata",
       [ "Get(replication.v1.MetadataRequest) -> replication.v1.MetadataResponse"
         "Probe(replication.v1.ProbeRequest) -> replication.v1.ProbeResponse"
+        "Offer(replication.v1.OfferRequest) -> replication.v1.OfferResponse"
+        "Trace(replication.v1.TraceRequest) -> replication.v1.TraceResponse"
         "Meet(replication.v1.Meeting) -> replication.v1.Meeting"
         "Appoint(replication.v1.AppointRequest) -> replication.v1.AppointResponse"
         "Break(replication.v1.BreakRequest) -> replication.v1.BreakResponse"

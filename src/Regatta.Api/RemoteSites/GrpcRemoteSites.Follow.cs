@@ -62,9 +62,12 @@ internal sealed partial class GrpcRemoteSites
             _olderNodes[route.Address] = time.GetTimestamp();
         }
 
-        return await CallAsync(
-            endpoints, node => new Metadata.MetadataClient(node).ProbeAsync(request, cancellationToken: limit.Token), static _ => true,
-            cancellationToken);
+        return await (request.Table.IsEmpty
+            ? CallAsync(endpoints, Probe, static _ => true, cancellationToken)
+            : CallLeaderSiteAsync(Probe, static _ => true, cancellationToken));
+
+        AsyncUnaryCall<ProbeResponse> Probe(CallInvoker node) =>
+            new Metadata.MetadataClient(node).ProbeAsync(request, cancellationToken: limit.Token);
     }
 
     private bool MayStream(ChannelRoute route) =>

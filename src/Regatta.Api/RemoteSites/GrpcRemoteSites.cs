@@ -42,12 +42,6 @@ internal sealed partial class GrpcRemoteSites(
 
     public ImmutableArray<Uri> UpstreamAddresses => endpoints.Addresses;
 
-    public void Redirect(ImmutableArray<Uri> addresses)
-    {
-        endpoints.Redirect(addresses, (int)options.RaftNodeId);
-        leaderSite.Redirect(addresses, (int)options.RaftNodeId);
-    }
-
     public void UseNextNode() => endpoints.Leave(endpoints.Current);
 
     public async Task<LeaderSiteTables> TablesAsync(CancellationToken cancellationToken)
@@ -76,8 +70,8 @@ internal sealed partial class GrpcRemoteSites(
         CallOptions call = new(deadline: (time.GetUtcNow() + AnswerTimeout).UtcDateTime, cancellationToken: cancellationToken);
         try
         {
-            await CallAsync(
-                leaderSite, node => new Metadata.MetadataClient(node).BreakAsync(request, call),
+            await CallLeaderSiteAsync(
+                node => new Metadata.MetadataClient(node).BreakAsync(request, call),
                 static e => e.StatusCode is StatusCode.Unavailable or StatusCode.DeadlineExceeded, cancellationToken);
             return true;
         }
@@ -91,8 +85,8 @@ internal sealed partial class GrpcRemoteSites(
         }
     }
 
-    public Task<Meeting> RegisterAsync(Meeting own, CancellationToken cancellationToken) => CallAsync(
-        leaderSite, node => new Metadata.MetadataClient(node).MeetAsync(own, cancellationToken: cancellationToken),
+    public Task<Meeting> RegisterAsync(Meeting own, CancellationToken cancellationToken) => CallLeaderSiteAsync(
+        node => new Metadata.MetadataClient(node).MeetAsync(own, cancellationToken: cancellationToken),
         static e => e.StatusCode == StatusCode.Unavailable, cancellationToken);
 
     public Task AppointAsync(AppointRequest request, CallDeadline deadline) => CallAsync(
@@ -100,8 +94,8 @@ internal sealed partial class GrpcRemoteSites(
         node => new Metadata.MetadataClient(node).AppointAsync(request, deadline: deadline.Until, cancellationToken: deadline.Token),
         static e => e.StatusCode == StatusCode.Unavailable, deadline.Token);
 
-    public Task<RevokeResponse> RevokeAsync(RevokeRequest request, CancellationToken cancellationToken) => CallAsync(
-        leaderSite, node => new Metadata.MetadataClient(node).RevokeAsync(request, cancellationToken: cancellationToken),
+    public Task<RevokeResponse> RevokeAsync(RevokeRequest request, CancellationToken cancellationToken) => CallLeaderSiteAsync(
+        node => new Metadata.MetadataClient(node).RevokeAsync(request, cancellationToken: cancellationToken),
         static e => e.StatusCode != StatusCode.Unimplemented, cancellationToken);
 
     public Task<Meeting> GossipAsync(Uri node, Meeting own, CancellationToken cancellationToken) => CallAsync(

@@ -5,6 +5,7 @@ using Regatta.Protocol.Sessions;
 using Regatta.Server;
 using Regatta.Server.Calls;
 using Regatta.Server.Routing;
+using Regatta.Server.Sites;
 
 namespace Regatta.Api.RemoteSites;
 
@@ -17,12 +18,9 @@ namespace Regatta.Api.RemoteSites;
 /// the client's session has seen the table, the table's incarnation (which changes when a table is recreated). If they do not match, the
 /// leader site refuses the call before it has any effect (guarantee G7 in docs/reference/guarantees.md). Go Regatta ignores the token.
 /// </remarks>
-internal sealed class LeaderSiteCalls(ChannelSet leader)
+internal sealed partial class LeaderSiteCalls(SiteChannels channels, Upstream upstream)
 {
     private const string HereInstead = "a local read is answered here";
-
-    /// <summary>Without an address this site has led until now, and does not know yet where the new leader site is.</summary>
-    private ChannelRoute Leader => leader.Count > 0 ? leader.Current : throw ServerError.NotLeaderSite.ToException();
 
     /// <exception cref="ServerException">
     /// It failed. The error says whether the write may have been done; such a write is not repeated.
@@ -30,9 +28,10 @@ internal sealed class LeaderSiteCalls(ChannelSet leader)
     public async Task<TReply> WriteAsync<TReply>(
         ForwardedCall call, Func<CallInvoker, CallOptions, AsyncUnaryCall<TReply>> method, CallDeadline deadline)
     {
-        for (int attempt = 1; ; attempt++)
+        LeaderSiteAttempts attempts = Attempts(new RelayOrder(Relays: 0, IsRepeatable: false, upstream.Epoch));
+        while (true)
         {
-            ChannelRoute route = Leader;
+            ChannelRoute route = attempts.Next();
             try
             {
                 CallOptions options = Options(call, deadline.Until, deadline.Token);
@@ -44,8 +43,7 @@ internal sealed class LeaderSiteCalls(ChannelSet leader)
             }
             catch (RpcException e)
             {
-                LeaveIfGone(e, route);
-                if (!IsUndone(e) || attempt >= leader.Count || deadline.Token.IsCancellationRequested)
+                if (!LeaveIfGone(e, route, attempts) || !IsUndone(e) || deadline.Token.IsCancellationRequested)
                     throw WriteFailed(e, route, call, deadline);
             }
         }
@@ -55,9 +53,10 @@ internal sealed class LeaderSiteCalls(ChannelSet leader)
     public async Task<(TReply Reply, Metadata Trailers)> ReadAsync<TReply>(
         ForwardedCall call, Func<CallInvoker, CallOptions, AsyncUnaryCall<TReply>> method, CallDeadline deadline)
     {
-        for (int attempt = 1; ; attempt++)
+        LeaderSiteAttempts attempts = Attempts(new RelayOrder(Relays: 0, IsRepeatable: true, upstream.Epoch));
+        while (true)
         {
-            ChannelRoute route = Leader;
+            ChannelRoute route = attempts.Next();
             try
             {
                 using AsyncUnaryCall<TReply> running = method(route.Invoker, Options(call, deadline.Until, deadline.Token));
@@ -65,7 +64,7 @@ internal sealed class LeaderSiteCalls(ChannelSet leader)
             }
             catch (RpcException e)
             {
-                if (LeaveIfGone(e, route) && attempt < leader.Count && !deadline.Token.IsCancellationRequested)
+                if (LeaveIfGone(e, route, attempts) && !deadline.Token.IsCancellationRequested)
                     continue;
                 throw IsLate(e, deadline)
                     ? deadline.Expired($"the leader site did not answer in time; {HereInstead}")
@@ -80,9 +79,10 @@ internal sealed class LeaderSiteCalls(ChannelSet leader)
         ForwardedCall call, Func<CallInvoker, CallOptions, AsyncServerStreamingCall<TReply>> method, Func<TReply, Task> send)
     {
         CancellationToken token = call.Client.Cancellation;
-        for (int attempt = 1; ; attempt++)
+        LeaderSiteAttempts attempts = Attempts(new RelayOrder(Relays: 0, IsRepeatable: true, upstream.Epoch));
+        while (true)
         {
-            ChannelRoute route = Leader;
+            ChannelRoute route = attempts.Next();
             using AsyncServerStreamingCall<TReply> stream = method(route.Invoker, Options(call, call.Client.Deadline, token));
             for (bool isStarted = false; ; isStarted = true)
             {
@@ -93,7 +93,7 @@ internal sealed class LeaderSiteCalls(ChannelSet leader)
                 }
                 catch (RpcException e)
                 {
-                    if (LeaveIfGone(e, route) && !isStarted && attempt < leader.Count && !token.IsCancellationRequested)
+                    if (LeaveIfGone(e, route, attempts) && !isStarted && !token.IsCancellationRequested)
                         break;
                     throw ReadFailed(e, route, call);
                 }
@@ -186,11 +186,9 @@ internal sealed class LeaderSiteCalls(ChannelSet leader)
         return new ServerException(kind, "leader error: " + e.Status.Detail, WriteOutcomes.Of(e));
     }
 
-    private bool LeaveIfGone(RpcException e, ChannelRoute route)
-    {
-        bool isGone = e.StatusCode == StatusCode.Unavailable || BrokenCall.NeverSent(e) || BrokenCall.Broke(e);
-        if (isGone)
-            leader.Leave(route);
-        return isGone;
-    }
+    /// <returns>Whether the node is gone, and there is another route.</returns>
+    private static bool LeaveIfGone(RpcException e, ChannelRoute route, LeaderSiteAttempts attempts) =>
+        (e.StatusCode == StatusCode.Unavailable || BrokenCall.NeverSent(e) || BrokenCall.Broke(e)) && attempts.Leave(route, e);
+
+    private LeaderSiteAttempts Attempts(RelayOrder order) => new(channels.Upstream, channels.LeaderSite, upstream, order);
 }

@@ -22,6 +22,8 @@ internal static class PullMessages
         }
 
         request.ChainHash = WireBytes.Hash(position.Chain);
+        request.FollowedEpoch = position.FollowedEpoch.Number > 0 ? CommandMessages.Of(position.FollowedEpoch) : null;
+        request.TableEpoch = position.TableEpoch is { } epoch ? CommandMessages.Of(epoch) : null;
         return request;
     }
 

@@ -1,4 +1,5 @@
 using Google.Protobuf;
+using Regatta.Protocol.Mvcc;
 using Regatta.Protocol.Replication;
 
 namespace Regatta.Api.RemoteSites;
@@ -8,11 +9,12 @@ internal sealed class ReceivedWatermarks
 {
     private readonly Dictionary<ulong, TableWatermark> _tables = [];
     private ByteString _history = ByteString.Empty;
+    private SiteEpoch? _epoch;
     private Watermarks _last = new();
 
     public void Apply(Watermarks delta)
     {
-        _last = delta;
+        (_last, _epoch) = (delta, delta.Epoch ?? _epoch);
         if (!delta.HistoryId.IsEmpty)
             _history = delta.HistoryId;
         foreach (ulong incarnation in delta.Withdrawn)
@@ -24,7 +26,7 @@ internal sealed class ReceivedWatermarks
     /// <summary>With the ages that they had when the probe of the last delta arrived.</summary>
     public ProbeResponse All()
     {
-        ProbeResponse all = new() { HistoryId = _history };
+        ProbeResponse all = new() { HistoryId = _history, Epoch = _epoch };
         foreach (TableWatermark table in _tables.Values)
         {
             all.Tables.Add(new ProbedTable

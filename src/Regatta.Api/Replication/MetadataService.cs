@@ -18,6 +18,12 @@ internal sealed class MetadataService(FollowerRequests requests) : Protocol.Repl
     public override Task<ProbeResponse> Probe(ProbeRequest request, ServerCallContext context) =>
         requests.ProbeAsync(GrpcCall.Of(context), request);
 
+    public override Task<OfferResponse> Offer(OfferRequest request, ServerCallContext context) =>
+        requests.OfferAsync(GrpcCall.Of(context), request);
+
+    public override Task<TraceResponse> Trace(TraceRequest request, ServerCallContext context) =>
+        requests.TraceAsync(GrpcCall.Of(context), request);
+
     public override Task<Meeting> Meet(Meeting request, ServerCallContext context) => requests.GossipAsync(GrpcCall.Of(context), request);
 
     public override Task<ReportReceipt> SendReports(ReportBatch request, ServerCallContext context) =>

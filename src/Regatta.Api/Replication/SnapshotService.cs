@@ -42,7 +42,7 @@ internal sealed class SnapshotService(TableFeeds feeds, OpenStreams streams) : S
         FilesResponse reply = new();
         await streams.RunAsync(context, async token => reply.Reply = WireBytes.Bytes(await feeds.FilesAsync(
             GrpcCall.Of(context), request.Table, asked, CommandMessages.Id(request.Fetch), method, request.Request.Memory,
-            request.ForPromotion, token)));
+            request.ForPromotion, FeedMessages.Epoch(request.FollowedEpoch), token)));
         return reply;
     }
 }

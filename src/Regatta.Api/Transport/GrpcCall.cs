@@ -48,6 +48,8 @@ internal sealed class GrpcCall : Call
         ? _http.Features.Get<ClientConnection>()!.CertifiedSite(tls.ClientCertificate)
         : null;
 
+    public override IReadOnlyList<Caller> Sites => field ??= Site is { } last ? [.. SiteMetadata.ReadSites(Headers), last] : [];
+
     /// <summary>etcd's clients send it as <c>token</c>, or as <c>authorization</c> without a scheme.</summary>
     public override string? BearerToken => (string?)Headers.Authorization switch
     {

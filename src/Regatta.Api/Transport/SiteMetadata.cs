@@ -4,6 +4,7 @@ using Grpc.Core;
 using Microsoft.AspNetCore.Http;
 using Microsoft.Extensions.Primitives;
 using Regatta.Core;
+using Regatta.Protocol.Channels;
 using Regatta.Server;
 using Regatta.Server.Calls;
 
@@ -33,8 +34,14 @@ internal static class SiteMetadata
     // ErrorKind.NotLeaderSite, as sites of every version send and read it.
     private const string NotLeadingName = "regatta-not-leading";
 
-    public static Metadata.Entry Entry(Caller caller) =>
-        new(CallerName, Encoding.UTF8.GetBytes(string.Join('\0', [caller.Name, .. caller.Groups])));
+    // RELAYS.KIND.EPOCH.SITE.BY, where KIND is "repeatable" or "once".
+    private const string OrderName = "regatta-relay";
+    private const string Repeatable = "repeatable";
+
+    // One line for each site, in the format of CallerName.
+    private const string SitesName = "regatta-sites-bin";
+
+    public static Metadata.Entry Entry(Caller caller) => new(CallerName, Encoding.UTF8.GetBytes(Text(caller)));
 
     public static Metadata.Entry Entry(FollowedState state) =>
         new(StateName, string.Create(CultureInfo.InvariantCulture, $"{state.Incarnation}.{state.Revision}.{state.Chain.Value:x}"));
@@ -42,21 +49,35 @@ internal static class SiteMetadata
     public static Metadata.Entry Entry(ErrorKind kind) =>
         kind == ErrorKind.NotLeaderSite ? new(NotLeadingName, "true") : new(KindName, ((int)kind).ToString(CultureInfo.InvariantCulture));
 
-    public static Caller ReadCaller(IHeaderDictionary headers)
+    public static Metadata.Entry Entry(IEnumerable<Caller> sites) =>
+        new(SitesName, Encoding.UTF8.GetBytes(string.Concat(sites.Select(static site => Text(site) + '\n'))));
+
+    public static Metadata.Entry Entry(RelayOrder order) => new(OrderName, string.Create(
+        CultureInfo.InvariantCulture,
+        $"{order.Relays}.{(order.IsRepeatable ? Repeatable : "once")}.{order.Epoch.Number}.{order.Epoch.Site:N}.{order.Epoch.By:N}"));
+
+    /// <summary>Whether a relay copies this header or trailer. It writes the others itself.</summary>
+    public static bool IsPassedOn(Metadata.Entry entry) => entry.Key == "authorization"
+        || (entry.Key.StartsWith("regatta-", StringComparison.Ordinal)
+            && entry.Key is not (OrderName or SitesName or KindName or NotLeadingName or WriteOutcomes.MetadataName));
+
+    public static Caller ReadCaller(IHeaderDictionary headers) => ReadText(headers, CallerName) is { } text ? Parse(text) : Caller.Unknown;
+
+    /// <summary>The sites that a call has passed before the calling one.</summary>
+    public static IEnumerable<Caller> ReadSites(IHeaderDictionary headers) =>
+        ReadText(headers, SitesName)?.Split('\n').SkipLast(1).Select(Parse) ?? [];
+
+    /// <summary>Null: the call is meant for this site.</summary>
+    public static RelayOrder? ReadOrder(IHeaderDictionary headers)
     {
-        if (!headers.TryGetValue(CallerName, out StringValues value))
-            return Caller.Unknown;
-        string text = value.ToString();
-        try
-        {
-            // gRPC clients leave out the padding.
-            string[] names = Encoding.UTF8.GetString(Convert.FromBase64String(text.PadRight((text.Length + 3) / 4 * 4, '='))).Split('\0');
-            return new Caller(names[0], [.. names[1..]]);
-        }
-        catch (FormatException)
-        {
-            throw ServerError.Invalid($"{CallerName} cannot be read").ToException();
-        }
+        if (!headers.TryGetValue(OrderName, out StringValues values))
+            return null;
+        return values.ToString().Split('.') is [var relays, var kind, var epoch, var site, var by]
+            && int.TryParse(relays, NumberStyles.None, CultureInfo.InvariantCulture, out int count)
+            && long.TryParse(epoch, NumberStyles.None, CultureInfo.InvariantCulture, out long number)
+            && Guid.TryParse(site, out Guid leading) && Guid.TryParse(by, out Guid beginning)
+            ? new RelayOrder(count, kind == Repeatable, new SiteEpoch(number, leading, beginning))
+            : throw ServerError.Invalid($"{OrderName} cannot be read").ToException();
     }
 
     /// <summary>Null: the call has none.</summary>
@@ -80,4 +101,28 @@ internal static class SiteMetadata
     /// <param name="kind">0, or a number that this version does not know: the status code decides.</param>
     public static ErrorKind KindOf(int kind, int code) =>
         Enum.IsDefined((ErrorKind)kind) ? (ErrorKind)kind : Enum.IsDefined((ErrorKind)code) ? (ErrorKind)code : ErrorKind.Unknown;
+
+    private static string Text(Caller caller) => string.Join('\0', [caller.Name, .. caller.Groups]);
+
+    private static Caller Parse(string text)
+    {
+        string[] names = text.Split('\0');
+        return new Caller(names[0], [.. names[1..]]);
+    }
+
+    private static string? ReadText(IHeaderDictionary headers, string name)
+    {
+        if (!headers.TryGetValue(name, out StringValues value))
+            return null;
+        string text = value.ToString();
+        try
+        {
+            // gRPC clients leave out the padding.
+            return Encoding.UTF8.GetString(Convert.FromBase64String(text.PadRight((text.Length + 3) / 4 * 4, '=')));
+        }
+        catch (FormatException)
+        {
+            throw ServerError.Invalid($"{name} cannot be read").ToException();
+        }
+    }
 }

@@ -31,8 +31,11 @@ internal static class ApiServices
             GroupHosting.LeaderSiteChannels(options, parts.Get<NodeCertificates>(), followsGoRegatta, parts.Get<TimeProvider>())))
         .AddSingleton<IRemoteSites>(parts => new GrpcRemoteSites(
             parts.Get<SiteChannels>().Upstream, parts.Get<SiteChannels>().LeaderSite, parts.Get<NodeCertificates>().LeaderSite, options,
-            parts.Get<TimeProvider>()))
-        .AddSingleton(static parts => new LeaderSiteCalls(parts.Get<SiteChannels>().LeaderSite))
+            parts.Get<TimeProvider>())
+        {
+            Upstream = parts.Get<Upstream>(),
+        })
+        .AddSingleton<LeaderSiteCalls>()
         .AddSingleton<IForwarder, GrpcForwarder>()
         .AddSingleton<GrpcPorts>()
         .AddHostedService(static parts => parts.Get<GrpcPorts>());

@@ -5,6 +5,7 @@ using Microsoft.Extensions.Logging;
 using Regatta.Api.Etcd;
 using Regatta.Api.Http;
 using Regatta.Api.Messages;
+using Regatta.Api.RemoteSites;
 using Regatta.Api.Replication;
 using Regatta.Api.Transport;
 using Regatta.Api.V1;
@@ -18,6 +19,7 @@ using Regatta.Server.Members;
 using Regatta.Server.Monitoring;
 using Regatta.Server.Options;
 using Regatta.Server.Reads;
+using Regatta.Server.Relays;
 
 namespace Regatta.Node.Composition;
 
@@ -26,7 +28,8 @@ internal sealed partial class GrpcPorts(
     V1Services v1, EtcdServices etcd, KvService kv, EtcdForwardedService forwarded, LogService log, SnapshotService snapshots,
     MetadataService metadata, LocalReads reads, TableFeeds feeds, NodeAddresses addresses, CallGuard guard, PortFactory factory,
     EtcdHttpApi etcdHttp, LeaderPresence leaders, SiteAdmission admission, NodeCertificates certificates, NodeOptions options,
-    InvitationsService invitations, TimeProvider time, ReleaseService releases, ILoggerFactory loggers) : IHostedService
+    RelayedCalls relayed, LeaderSiteCalls leaderSite, InvitationsService invitations, TimeProvider time, ReleaseService releases,
+    ILoggerFactory loggers) : IHostedService
 {
     // With the time for closing, less than the ten seconds that a stop may take.
     private static readonly TimeSpan DrainTime = TimeSpan.FromSeconds(6);
@@ -78,8 +81,9 @@ internal sealed partial class GrpcPorts(
         }
     }
 
-    private void AddSiteServices(IServicePort port)
+    private void AddSiteServices(IServicePort plain)
     {
+        RelayingPort port = new(plain, relayed, leaderSite);
         port.Add<LogService>(binder => Log.BindService(binder, log));
         port.Add<SnapshotService>(binder => Snapshot.BindService(binder, snapshots));
         port.Add<MetadataService>(binder => Metadata.BindService(binder, metadata));

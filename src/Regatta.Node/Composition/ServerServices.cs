@@ -22,6 +22,7 @@ using Regatta.Server.Peers;
 using Regatta.Server.Quotas;
 using Regatta.Server.Reads;
 using Regatta.Server.Recovery;
+using Regatta.Server.Relays;
 using Regatta.Server.Releases;
 using Regatta.Server.Releases.Feedback;
 using Regatta.Server.Releases.Judging;
@@ -49,6 +50,7 @@ internal static class ServerServices
         .AddSites()
         .AddAccess(options)
         .AddJoining(options)
+        .AddRelays()
         .AddData()
         .AddAdministration(options)
         .AddReleases();
@@ -82,7 +84,7 @@ internal static class ServerServices
         .AddAll(typeof(TableFeeds), typeof(FollowerRequests), typeof(HistoryBreaks), typeof(TableArrivals), typeof(RevokingSnapshots))
         .AddAll(typeof(PeerProbe), typeof(LeaderSiteProbe), typeof(WatermarkCollector), typeof(FreshnessProbes))
         .AddAll(typeof(FollowerStreams), typeof(SharedFeeds), typeof(WatermarkRounds))
-        .AddAll(typeof(GoLeaderSite), typeof(GoCatalogue), typeof(Upstream))
+        .AddAll(typeof(GoLeaderSite), typeof(GoCatalogue))
         .AddSingleton(static parts => parts.Create<ProbeMessages>(parts.Get<TableCatalogue>().History))
         .AddSingleton(static parts =>
         {
@@ -128,6 +130,13 @@ internal static class ServerServices
         })
         .AddLoop<IServiceProvider>(static parts =>
             token => parts.Get<SiteJoin>().RenewAsync(() => parts.Get<IRemoteSites>().LeaderAddresses, token));
+
+    private static IServiceCollection AddRelays(this IServiceCollection services) => services
+        .AddAll(typeof(Upstream), typeof(UpstreamRoutes), typeof(UpstreamSelector), typeof(Offers), typeof(CycleTrace))
+        .AddAll(typeof(RelayGate), typeof(RelayedCalls), typeof(LeaderSiteReach))
+        .AddLoop<UpstreamSelector>(static selector => selector.RunAsync)
+        .AddLoop<RelayGate>(static gate => gate.RunAsync)
+        .AddLoop<LeaderSiteReach>(static reach => reach.RunAsync);
 
     private static IServiceCollection AddData(this IServiceCollection services) => services
         .AddAll(typeof(Router), typeof(Sessions), typeof(CatchUp), typeof(FollowerHistoryCheck), typeof(HotKeys), typeof(Traffic))

@@ -149,7 +149,7 @@ public static partial class OptionCatalog
             "Accept connections from other sites."),
         Option("replication.address", OptionKinds.OptionalAddress, o => o.ReplicationAddress, (o, v) => o with { ReplicationAddress = v },
             "Address to listen on for other sites, which pull changes and forward writes (gRPC). Anyone allowed to connect can read and "
-                + "write every table. At a follower site there is no default, and you must set this before the site can be promoted."),
+                + "write every table. At a follower site there is no default, and you must set this for a relay or a promotion."),
         Option("replication.advertise-address", OptionKinds.OptionalUrl, o => o.ReplicationAdvertiseAddress, (o, v) =>
             o with { ReplicationAdvertiseAddress = v },
             "URL to advertise to other sites, as https://HOST:PORT or http://HOST:PORT. They use it to find this node when the leader site "
@@ -169,8 +169,8 @@ public static partial class OptionCatalog
             "Maximum number of concurrent Snapshot.Stream and Maintenance.Backup calls. Each holds a RocksDB snapshot open.", "snapshots"),
         Option("replication.leader-address", OptionKinds.Urls, o => o.ReplicationLeaderAddress, (o, v) =>
             o with { ReplicationLeaderAddress = v },
-            "Comma-separated replication addresses of the leader site's nodes, as https://HOST:PORT or http://HOST:PORT. If one does not "
-                + "respond, the next is tried. Follower sites only."),
+            "Comma-separated replication addresses of the nodes of the leader site or of relays, as https://HOST:PORT or "
+                + "http://HOST:PORT. Sites are preferred in this order, and the nodes of one site share the load. Follower sites only."),
         Ranged("replication.max-recv-message-size-bytes", OptionKinds.Bytes, o => o.ReplicationMaxReceiveBytes, (o, v) =>
             o with { ReplicationMaxReceiveBytes = v },
             4 << 20, 1L << 30,

@@ -16,7 +16,7 @@ namespace Regatta.Protocol.Channels;
 public sealed class ChannelSet : IDisposable
 {
     private readonly ChannelSettings _settings;
-    private readonly List<Nodes> _former = [];
+    private readonly ConcurrentDictionary<Uri, Lazy<GrpcChannel>> _channels = new();
     private readonly ConcurrentDictionary<Uri, ReadActivity> _activity = new();
     private volatile Nodes _nodes;
 
@@ -54,11 +54,7 @@ public sealed class ChannelSet : IDisposable
     public void Redirect(ImmutableArray<Uri> addresses, int first)
     {
         ArgumentOutOfRangeException.ThrowIfZero(addresses.Length, nameof(addresses));
-        lock (_former)
-        {
-            _former.Add(_nodes);
-            _nodes = New(addresses, first);
-        }
+        _nodes = New(addresses, first);
     }
 
     /// <summary>Switches to the next node, unless another caller has already done that.</summary>
@@ -72,18 +68,14 @@ public sealed class ChannelSet : IDisposable
 
     public void Dispose()
     {
-        lock (_former)
-        {
-            foreach (Lazy<GrpcChannel> channel in _former.Append(_nodes).SelectMany(static nodes => nodes.Channels)
-                .Where(static channel => channel.IsValueCreated))
-                channel.Value.Dispose();
-        }
+        foreach (Lazy<GrpcChannel> channel in _channels.Values.Where(static channel => channel.IsValueCreated))
+            channel.Value.Dispose();
     }
 
     internal ReadActivity ActivityOf(Uri address) => _activity.GetOrAdd(address, static _ => new ReadActivity());
 
     private Nodes New(ImmutableArray<Uri> addresses, int first) =>
-        new(addresses, [.. addresses.Select(address => new Lazy<GrpcChannel>(() => Open(address)))])
+        new(addresses, [.. addresses.Select(address => _channels.GetOrAdd(address, node => new Lazy<GrpcChannel>(() => Open(node))))])
         {
             Current = addresses.IsEmpty ? 0 : first % addresses.Length,
         };

@@ -136,7 +136,12 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
     /// <summary>
     /// Tells which tables the calling site may have as of now, to filter a reply that is about many. Ask again after <see cref="Changed"/>.
     /// </summary>
-    public Func<string, bool> TablesOf(Call call) => control.Policy.LimitOf(call) is { } limit ? limit.Covers : static _ => true;
+    public Func<string, bool> TablesOf(Call call)
+    {
+        AccessPolicy policy = control.Policy;
+        Placement[] limits = [.. call.Sites.SkipLast(1).Select(policy.LimitOf).Append(policy.LimitOf(call)).OfType<Placement>()];
+        return table => limits.All(limit => limit.Covers(table));
+    }
 
     /// <summary>Checks the token of the option <c>tables.token</c>, which applies while there are no rules.</summary>
     public void CheckTablesToken(Call call)
@@ -157,7 +162,13 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
             .Prepend(RequiredAccess.OfSite(AccessRights.Follow));
 
     private static ServerError? Objection(AccessPolicy policy, Call call, Caller client, RequiredAccess access) =>
-        (access.IsOfSite ? call.Site : client) is { } caller ? policy.Objection(caller, access) : null;
+        ((access.IsOfSite ? call.Site : client) is { } caller ? policy.Objection(caller, access) : null)
+        ?? (call.Sites.Count > 1 ? ObjectionToEarlierSites(policy, call, access) : null);
+
+    /// <summary>A call that relays have passed on needs the rights and tables of every site on its way.</summary>
+    private static ServerError? ObjectionToEarlierSites(AccessPolicy policy, Call call, RequiredAccess access) => call.Sites.SkipLast(1)
+        .Select(site => (access.IsOfSite ? policy.Objection(site, access) : null) ?? AccessPolicy.Objection(policy.LimitOf(site), access))
+        .FirstOrDefault(static objection => objection is not null);
 
     private void Authorize(Call call, IEnumerable<RequiredAccess> required, string? subject)
     {
@@ -183,5 +194,5 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
     private AuditEntry Entry(Call call, IEnumerable<RequiredAccess> required, string? subject) => new(
         time.GetUtcNow(), options.EffectiveNodeName, CallerOf(call).Name, call.Peer, call.Method,
         required.Select(static access => access.Table).FirstOrDefault(""), Result: "OK", Reason: null, subject)
-    { Site = call.Site?.Name };
+    { Site = call.Site is null ? null : string.Join(" via ", call.Sites.Select(static site => site.Name)) };
 }

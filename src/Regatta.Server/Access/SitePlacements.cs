@@ -54,6 +54,11 @@ internal sealed class SitePlacements(
 
     /// <summary>Whether a caller may say that it is this site. A limited site is only what its certificate says.</summary>
     public bool MayClaim(Call call, Guid id, string name) => !IsForgotten(id, name)
-        && (control.Policy.LimitOf(call) is null || (call.Site!.HasName(name) && id != leadership.Site
+        && call.Sites.Skip(1).All(MayVouch)
+        && (call.Sites is not [var first, ..] || control.Policy.LimitOf(first) is null || (first.HasName(name) && id != leadership.Site
             && gossip.Known().All(node => node.Site != id || IdentityOf(node).HasName(name))));
+
+    /// <summary>Whether a relay is believed when it names the site that has called it.</summary>
+    private bool MayVouch(Caller relay) => control.Policy is var policy && policy.LimitOf(relay) is null
+        && policy.Objection(relay, RequiredAccess.OfSite(AccessRights.Forward)) is null;
 }

@@ -20,7 +20,7 @@ namespace Regatta.Server.Admin;
 internal sealed partial class PromotionCatchUp(
     SiteInventory inventory, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, ArrivalStore arrivals,
     SiteFollower follower, IRemoteSites sites, IGroupHost groups, ServerOptions options, TimeProvider time,
-    ILogger<PromotionCatchUp> logger)
+    SiteLeadership leadership, ILogger<PromotionCatchUp> logger)
 {
     private const int Parallelism = 4;
 
@@ -135,7 +135,7 @@ internal sealed partial class PromotionCatchUp(
         string name = best.State.Name;
         LogCatchingUp(name, group.Reader.Revision, best.Position.Revision, node.Site);
         IRemoteSites source = sites.SourceAt(node.Address);
-        using LeaderSiteSnapshots snapshots = new(groups, source, options);
+        using LeaderSiteSnapshots snapshots = new(groups, source, leadership, options);
         // Such a snapshot could give up revocations, and there is no leader site that would repeat them.
         bool keepsOwn = group.GroupId == CatalogueKeys.CatalogueGroup && group.Reader.Revision > 0
             && group.Reader.Epoch < best.Position.Epoch;

@@ -26,7 +26,7 @@ internal abstract class Call
     /// <summary>Whom the client's certificate names; for a call of another site, the client that the site names.</summary>
     public abstract Caller Identity { get; }
 
-    /// <summary>The call came to the port for other sites. It is never forwarded again.</summary>
+    /// <summary>The call came to the port for other sites.</summary>
     public abstract bool IsFromSite { get; }
 
     /// <summary>
@@ -34,6 +34,12 @@ internal abstract class Call
     /// decides who is a site.
     /// </summary>
     public abstract Caller? Site { get; }
+
+    /// <summary>
+    /// The site where the call began, then the relays that have passed it on. Only the last one, <see cref="Site"/>, is proven. So the call
+    /// gets no more than each of them may have.
+    /// </summary>
+    public abstract IReadOnlyList<Caller> Sites { get; }
 
     /// <summary>The state of the table at the site that has forwarded the call; null: not sent.</summary>
     public abstract FollowedState? FollowedState { get; }

@@ -11,8 +11,9 @@ using Regatta.Tables.Snapshots;
 
 namespace Regatta.Server.FollowerSite;
 
-/// <summary>Fetches snapshots of tables from the leader site as files. The number of concurrent fetches is limited.</summary>
-internal sealed class LeaderSiteSnapshots(IGroupHost groups, IRemoteSites sites, ServerOptions options) : ISnapshotSource, IDisposable
+/// <summary>Fetches snapshots of tables from the upstream as files. The number of concurrent fetches is limited.</summary>
+internal sealed class LeaderSiteSnapshots(IGroupHost groups, IRemoteSites sites, SiteLeadership leadership, ServerOptions options)
+    : ISnapshotSource, IDisposable
 {
     private readonly SemaphoreSlim _turns = new((int)options.ReplicationMaxRecoveries);
 
@@ -45,6 +46,7 @@ internal sealed class LeaderSiteSnapshots(IGroupHost groups, IRemoteSites sites,
             Table = ByteString.CopyFromUtf8(table),
             HistoryId = CommandMessages.Id(incarnation.History),
             Incarnation = (ulong)incarnation.Number,
+            FollowedEpoch = CommandMessages.Of(leadership.Latest),
             Fetch = ByteString.CopyFrom(Guid.NewGuid().ToByteArray()),
         };
         return async (call, request, cancellationToken) =>

@@ -14,8 +14,8 @@ using Regatta.Tables.Hosting;
 namespace Regatta.Server.FollowerSite;
 
 /// <summary>
-/// Runs this node's replication from the leader site: finds that site's nodes, and runs the pullers that fetch each table's changes. Idle
-/// while this site is the leader site. Thread-safe.
+/// Runs this node's replication from its upstream: the pullers that fetch each table's changes. Idle while this site is the leader site.
+/// Thread-safe.
 /// </summary>
 internal sealed class SiteFollower
 {
@@ -34,7 +34,7 @@ internal sealed class SiteFollower
     private readonly TableReconciler _reconciler;
     private readonly ServedTables _served;
     private readonly SiteLeadership _leadership;
-    private readonly EpochGossip _gossip;
+    private readonly UpstreamRoutes _routes;
     private readonly IRemoteSites _sites;
     private readonly SitePuller _puller;
     private readonly SitePuller _goPuller;
@@ -44,16 +44,18 @@ internal sealed class SiteFollower
     private readonly TimeProvider _time;
     private readonly ILogger _logger;
 
-    /// <summary>The epoch whose leader site this node is connected to.</summary>
-    private volatile StrongBox<SiteEpoch> _followed = new();
+    /// <summary>The epoch for which this node has an upstream; null: it has none.</summary>
+    private volatile StrongBox<SiteEpoch?> _followed = new();
+
+    private ImmutableArray<Uri> _upstream;
 
     public SiteFollower(
-        TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, SiteLeadership leadership, EpochGossip gossip,
+        TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, SiteLeadership leadership, UpstreamRoutes routes,
         IRemoteSites sites, RevokingSnapshots snapshots, SiteRpc rpc, FeatureCheck features, ServerOptions options, TimeProvider time,
         IGroupHost groups, HistoryBreaks breaks, GoLeaderSite go, GoCatalogue goCatalogue, SiteNodes nodes, ILoggerFactory loggers)
     {
         groups.LeaderChanged += _ => _targetsChanged.Raise();
-        (_catalogue, _reconciler, _served, _leadership, _gossip) = (catalogue, reconciler, served, leadership, gossip);
+        (_catalogue, _reconciler, _served, _leadership, _routes) = (catalogue, reconciler, served, leadership, routes);
         (_sites, _time, _go, _goCatalogue) = (sites, time, go, goCatalogue);
         FeatureCheck releases = new(nodes, FeatureLevel.Releases, "staged releases");
         FindOlderAsync = (command, token) =>
@@ -74,6 +76,9 @@ internal sealed class SiteFollower
     /// <inheritdoc cref="TablePuller.FindOlderAsync"/>
     public Func<TableCommand, CancellationToken, Task<string?>> FindOlderAsync { get; }
 
+    /// <summary>The node knows where to pull from.</summary>
+    public bool HasUpstream => _followed.Value is not null;
+
     /// <summary>What the node waits for before it serves its tables; null: nothing.</summary>
     public string? Waiting
     {
@@ -89,7 +94,7 @@ internal sealed class SiteFollower
 
     /// <summary>Runs until it is cancelled. Call it after the catalogue has applied its log, and before calls are served.</summary>
     public Task RunAsync(CancellationToken cancellationToken) => Task.WhenAll(
-        WorkLoop.RunAsync(RefreshAsync, [_leadership.Gossiped, _served.Published], _time, _logger, cancellationToken),
+        WorkLoop.RunAsync(RefreshAsync, [_leadership.Gossiped, _served.Published, _routes.Changed], _time, _logger, cancellationToken),
         _puller.RunAsync(() => _targetsChanged.Next, cancellationToken),
         _goPuller.RunAsync(() => _targetsChanged.Next, cancellationToken),
         _handover.RunAsync(cancellationToken),
@@ -155,37 +160,15 @@ internal sealed class SiteFollower
     private Task<TimeSpan> RefreshAsync(CancellationToken cancellationToken)
     {
         bool isTakingOver = _leadership.Leads && !_served.Snapshot.Tables.All(_leadership.HasBegun);
-        FollowLatest();
+        _followed = new StrongBox<SiteEpoch?>(_routes.Connect());
+        if (_upstream != _sites.UpstreamAddresses)
+        {
+            _upstream = _sites.UpstreamAddresses;
+            _puller.RetryNow();
+        }
+
         _targetsChanged.Raise();
         return Task.FromResult(isTakingOver ? TakeoverInterval : AddressInterval);
-    }
-
-    /// <summary>Connects to the site that leads now, or of which this site is the successor.</summary>
-    private void FollowLatest()
-    {
-        SiteEpoch latest = _leadership.Latest;
-        if (_leadership.Source is not { } source || source == _leadership.Site)
-            return;
-        ImmutableArray<Uri> addresses = Addresses(source);
-        if (!addresses.IsEmpty && !addresses.SequenceEqual(_sites.LeaderAddresses))
-            _sites.Redirect(addresses);
-        // A successor is connected to the former leader site already.
-        if (latest != _followed.Value && (!addresses.IsEmpty || latest.Site == _leadership.Site))
-            _followed = new StrongBox<SiteEpoch>(latest);
-    }
-
-    private ImmutableArray<Uri> Addresses(Guid site)
-    {
-        try
-        {
-            // If the site has moved, the catalogue learns its new addresses only from there.
-            return [.. _gossip.AddressesOf(site).Union(site == _leadership.Latest.Site ? _leadership.ToldAddresses : [])];
-        }
-        catch (ObjectDisposedException)
-        {
-            // The catalogue's state is being replaced, or the node stops.
-            return [];
-        }
     }
 
     private async Task<bool> AnswersAsync(PullTarget target, CancellationToken cancellationToken)
@@ -196,8 +179,9 @@ internal sealed class SiteFollower
             return true;
         }
 
+        FeedPosition next = new(target.Group.Reader.Revision + 1, target.Incarnation, null) { FollowedEpoch = target.Epoch };
         await foreach (PulledItem item in (_catalogue.FollowsGoRegatta ? _go : (ILeaderSite)_sites).PullAsync(
-            target.Name, new FeedPosition(target.Group.Reader.Revision + 1, target.Incarnation, null), cancellationToken))
+            target.Name, next, cancellationToken))
             return item.Item is not FeedItem.Diverged;
         return true;
     }

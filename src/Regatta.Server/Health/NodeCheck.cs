@@ -47,6 +47,7 @@ internal sealed class NodeCheck(
         [
             .. Findings.Of(Kind.NodeUnreachable, unreachable),
             .. Findings.Of(Kind.NotReady, readiness.Reasons().Concat(readiness.MissingTables()).Except(unreachable)),
+            .. Findings.Of(Kind.Lagging, readiness.Cycles().Except(readiness.Reasons())),
             .. Findings.Of(Kind.Access, gossip.Warnings()),
             .. ExpiringCertificates(),
             .. DiscardedWrites(),

@@ -39,8 +39,17 @@ internal static class FeedMessages
         Incarnation? incarnation = request.HistoryId.IsEmpty
             ? null
             : new Incarnation(CommandMessages.Id(request.HistoryId), (long)request.Incarnation);
-        return new FeedPosition((long)request.LeaderIndex, incarnation, WireBytes.ChainOf(request.ChainHash));
+        return new FeedPosition((long)request.LeaderIndex, incarnation, WireBytes.ChainOf(request.ChainHash))
+        {
+            FollowedEpoch = Epoch(request.FollowedEpoch),
+            TableEpoch = request.TableEpoch is null ? null : Epoch(request.TableEpoch),
+        };
     }
+
+    /// <exception cref="ServerException">It is invalid.</exception>
+    public static SiteEpoch Epoch(Protocol.Mvcc.SiteEpoch? epoch) => epoch is null or { Site.Length: 16, By.Length: 16 }
+        ? CommandMessages.Read(epoch)
+        : throw ServerError.Invalid("invalid epoch: its ids must be 16 bytes").ToException();
 
     /// <summary>The message for an item, without its commands.</summary>
     /// <param name="hasHistory">False: the follower runs Go Regatta.</param>

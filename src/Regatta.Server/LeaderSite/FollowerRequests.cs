@@ -8,6 +8,7 @@ using Regatta.Server.Admin;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Health;
+using Regatta.Server.Relays;
 using Regatta.Server.Routing;
 using Regatta.Server.Sites;
 using Regatta.Server.Staleness;
@@ -22,6 +23,7 @@ namespace Regatta.Server.LeaderSite;
 internal sealed class FollowerRequests(
     Authorizer access, Sessions sessions, TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, EpochGossip gossip,
     Promotion promotion, SiteInventory inventory, HistoryBreaks breaks, AccessAdmin rules, SitePlacements placements,
+    Offers offers, CycleTrace cycles,
     DownstreamReports reports, WatermarkCollector collector, ProbeMessages messages, CallDeadlines deadlines, TimeProvider time)
 {
     /// <summary>Checks that a forwarded call comes from this history, whatever the call is.</summary>
@@ -67,7 +69,7 @@ internal sealed class FollowerRequests(
             // It still learns which site leads, but its address is not recorded.
             if (request.Node is { } node && !placements.MayClaim(call, CommandMessages.Id(node.Site), node.SiteName))
                 request.Node = null;
-            return gossip.AnswerAsync(request, call.Site, call.Cancellation);
+            return gossip.AnswerAsync(request, call.Sites, call.Cancellation);
         });
     }
 
@@ -119,6 +121,15 @@ internal sealed class FollowerRequests(
         ThrowUnlessOwnHistory(request.HistoryId);
         return await rules.RevokeAgainAsync(call, request.Revocations);
     });
+
+    public Task<OfferResponse> OfferAsync(Call call, OfferRequest request) => ReadableAsync(() =>
+    {
+        served.ThrowIfClosed();
+        ThrowUnlessOwnHistory(request.HistoryId);
+        return Task.FromResult(offers.Answer(call, request));
+    });
+
+    public Task<TraceResponse> TraceAsync(Call call, TraceRequest request) => cycles.AnswerAsync(request, call.Cancellation);
 
     private void ThrowUnlessOwnHistory(ByteString history)
     {

@@ -3,21 +3,23 @@ using Google.Protobuf;
 using Regatta.Core;
 using Regatta.Replication.Feed;
 using Regatta.Replication.Pull;
+using Regatta.Replication.Relays;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
+using Regatta.Server.Relays;
 using Regatta.Server.Sites;
 using Regatta.Tables.Hosting;
 
 namespace Regatta.Server.LeaderSite;
 
 /// <summary>
-/// Sends the changes and snapshots of tables to follower sites. Any node of the leader site does it. The only state per follower is the
-/// position of its stream and one message. Thread-safe.
+/// Sends the changes and snapshots of tables to follower sites. Any node of the leader site or of a relay does it. The only state per
+/// follower is the position of its stream and one message. Thread-safe.
 /// </summary>
 internal sealed class TableFeeds(
-    Authorizer access, ServedTables tables, TableCatalogue catalogue, SiteLeadership leadership, IGroupHost groups, CallDeadlines deadlines,
+    Authorizer access, ServedTables tables, RelayGate gate, SiteLeadership leadership, IGroupHost groups, CallDeadlines deadlines,
     ServerOptions options, TimeProvider time)
 {
     /// <summary>The value that Go Regatta uses.</summary>
@@ -26,9 +28,7 @@ internal sealed class TableFeeds(
     // The catalogue is replicated like a table, under a name that no table can have.
     private static readonly ByteString CatalogueName = ByteString.CopyFromUtf8(LeaderSiteTables.Catalogue);
 
-    private readonly ServedTable _catalogue = new(LeaderSiteTables.Catalogue, catalogue.Incarnation, catalogue.Group, options.RaftNodeId);
-
-    public ServedTable Catalogue => _catalogue;
+    public ServedTable Catalogue => gate.Catalogue;
 
     /// <summary>The views of snapshots and backups. A slow follower costs one chunk and its view.</summary>
     public ViewLimit Snapshots { get; } = new((int)options.ReplicationMaxSnapshots, "Snapshot.Stream");
@@ -40,12 +40,13 @@ internal sealed class TableFeeds(
         Call call, ByteString name, FeedPosition position, bool follows, bool isForPromotion,
         [EnumeratorCancellation] CancellationToken cancellationToken)
     {
-        Action reauthorize = access.AuthorizeStream(call, Needed(name));
-        ServedTable table = isForPromotion ? FindForPromotion(name) : await FindCurrentAsync(call, name);
+        (ServedTable table, Action<FeedItem> check) = isForPromotion ? AdmitForPromotion(call, name) : Admit(call, name, position);
+        if (!isForPromotion)
+            await BarrierAsync(call, table);
         ChangeFeed feed = new(table.Group, table.Incarnation, (int)options.ReplicationMessageBytes, time);
         await foreach (FeedItem item in feed.ReadAsync(position, follows, cancellationToken))
         {
-            reauthorize();
+            check(item);
             yield return WithState(item, table);
         }
     }
@@ -59,33 +60,39 @@ internal sealed class TableFeeds(
 
     /// <summary>Finds a table that this node may send to the caller.</summary>
     /// <returns>With a check to call before each message, which throws if that is no longer so.</returns>
-    public (ServedTable Table, Action Check) Admit(Call call, ByteString name)
+    public (ServedTable Table, Action<FeedItem> Check) Admit(Call call, ByteString name, FeedPosition position)
     {
         Action reauthorize = access.AuthorizeStream(call, Needed(name));
-        ServedTable table = Find(name);
+        ServedTable table = Find(name, position.FollowedEpoch);
+        // Before the feed reads: a later epoch would make a relay that merely lagged report surplus.
+        SiteEpoch? relayed = leadership.Leads ? null : table.Group.Reader.Epoch;
         return (table, Check);
 
-        void Check()
+        void Check(FeedItem item)
         {
             reauthorize();
-            if (Find(name) != table)
+            if (Find(name, position.FollowedEpoch) != table)
                 throw ServerError.TableClosed.ToException();
+            if (relayed is { } epoch && (RelayRules.IsBehind(item, position, epoch) || gate.IsUnconfirmed(table, item, position)))
+                throw gate.Explain(RelayRefusal.Behind, table.Name).ToException();
         }
     }
 
     /// <summary>Why this node may send neither changes nor watermarks of a table; null: it may.</summary>
-    /// <remarks>A site that does not lead would pass on what the leader site may not have. Only its successor needs that.</remarks>
-    public ServerError? Refusal(ServedTable table) =>
-        table != _catalogue && (table.Group.Withheld is not null || !table.HasArrived) ? ServerError.TableClosed
-        : leadership.HasAppointed || (leadership.Leads && (table == _catalogue || leadership.HasBegun(table))) ? null
-        : ServerError.NotLeaderSite;
+    /// <param name="followed">The latest epoch that the caller knows.</param>
+    public ServerError? Refusal(ServedTable table, SiteEpoch followed) =>
+        table != Catalogue && table.Group.Withheld is not null ? ServerError.TableClosed
+        : gate.Refusal(table, followed) is { } refusal ? gate.Explain(refusal, table.Name)
+        : null;
 
     /// <summary>Sends a table's whole content from one view, in the format of Go Regatta.</summary>
     public async Task SnapshotAsync(
         Call call, ByteString name, Func<ReadOnlyMemory<byte>, CancellationToken, Task> send, CancellationToken cancellationToken)
     {
         Action reauthorize = access.AuthorizeStream(call, Needed(name));
-        await SendAsync(await FindCurrentAsync(call, name), isBackup: false, reauthorize, send, cancellationToken);
+        ServedTable table = Find(name, followed: default);
+        await BarrierAsync(call, table);
+        await SendAsync(table, isBackup: false, reauthorize, send, cancellationToken);
     }
 
     /// <summary>Sends a client a backup of a table in the format of Go Regatta, at any site.</summary>
@@ -138,10 +145,10 @@ internal sealed class TableFeeds(
     /// <param name="fetch">Identifies the transfer in all its requests.</param>
     public async Task<ReadOnlyMemory<byte>> FilesAsync(
         Call call, ByteString name, Incarnation asked, Guid fetch, byte method, ReadOnlyMemory<byte> request, bool isForPromotion,
-        CancellationToken cancellationToken)
+        SiteEpoch followed, CancellationToken cancellationToken)
     {
         access.Authorize(call, Needed(name));
-        ServedTable table = isForPromotion ? FindForPromotion(name) : Find(name);
+        ServedTable table = isForPromotion ? FindForPromotion(name) : Find(name, followed);
         if (asked != table.Incarnation)
             throw ServerError.Precondition($"the table's incarnation here is {table.Incarnation}, not {asked}").ToException();
         try
@@ -160,21 +167,28 @@ internal sealed class TableFeeds(
     }
 
     /// <summary>The follower may have a later state than a node that lags, and must not get an older one.</summary>
-    private async Task<ServedTable> FindCurrentAsync(Call call, ByteString name)
+    private async Task BarrierAsync(Call call, ServedTable table)
     {
-        ServedTable table = Find(name);
         using CallDeadline deadline = deadlines.Start(call);
         await table.Group.BarrierAsync(deadline);
-        return table;
+    }
+
+    private (ServedTable Table, Action<FeedItem> Check) AdmitForPromotion(Call call, ByteString name)
+    {
+        Action reauthorize = access.AuthorizeStream(call, Needed(name));
+        return (FindForPromotion(name), _ => reauthorize());
     }
 
     // Any site answers, also without a majority: what a node has applied was committed at the leader site.
     private ServedTable FindForPromotion(ByteString name) =>
-        name == CatalogueName && tables.Closed is null ? _catalogue : tables.GetOpen(name);
+        name == CatalogueName && tables.Closed is null ? Catalogue : tables.GetOpen(name);
 
-    private ServedTable Find(ByteString name)
+    private ServedTable Find(ByteString name, SiteEpoch followed)
     {
-        ServedTable table = name == CatalogueName && tables.Closed is null ? _catalogue : tables.Get(name);
-        return Refusal(table) is { } refusal ? throw refusal.ToException() : table;
+        // Only the leader site knows that a table does not exist.
+        if (!leadership.Leads && name != CatalogueName && name.Length <= TableName.MaxLength && tables.Find(name) is null)
+            throw gate.Explain(RelayRefusal.NotArrived, name.ToStringUtf8()).ToException();
+        ServedTable table = name == CatalogueName && tables.Closed is null ? Catalogue : tables.Get(name);
+        return Refusal(table, followed) is { } refusal ? throw refusal.ToException() : table;
     }
 }

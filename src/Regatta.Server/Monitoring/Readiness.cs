@@ -1,5 +1,6 @@
 using Regatta.Server.Catalogue;
 using Regatta.Server.FollowerSite;
+using Regatta.Server.Sites;
 using Regatta.Tables;
 using Regatta.Tables.Disks;
 using Regatta.Tables.Hosting;
@@ -10,7 +11,7 @@ namespace Regatta.Server.Monitoring;
 /// Reports, per table, whether this node can serve reads and writes. Thread-safe; cheap enough to be called several times a second.
 /// </summary>
 internal sealed class Readiness(
-    ServedTables served, IGroupHost groups, SiteFollower follower, TableArrivals arrivals, StartProgress progress)
+    ServedTables served, IGroupHost groups, SiteFollower follower, TableArrivals arrivals, StartProgress progress, Upstream upstream)
 {
     private const int MostNames = 10;
 
@@ -34,7 +35,7 @@ internal sealed class Readiness(
         [
             .. disk, .. arrivals.Waiting(), .. follower.Waiting is { } need ? [need] : Array.Empty<string>(),
             .. tables.Faults.Values.Select(static fault => fault.Message), .. tables.Tables.Select(Fault).OfType<string>(),
-            .. Leaderless(tables, groups.Site),
+            .. Leaderless(tables, groups.Site), .. follower.HasUpstream ? [] : Cycles(),
         ];
     }
 
@@ -45,7 +46,10 @@ internal sealed class Readiness(
     public int UnreachableNodes => groups.Site.Unreachable.Length;
 
     /// <summary>Warnings for the operator; writes are still accepted.</summary>
-    public IEnumerable<string> Warnings() => LowDisks().Concat(MissingTables());
+    public IEnumerable<string> Warnings() => LowDisks().Concat(MissingTables()).Concat(follower.HasUpstream ? Cycles() : []);
+
+    /// <summary>Names a cycle of upstreams. It keeps the node from being ready only if there is no other upstream.</summary>
+    public IEnumerable<string> Cycles() => upstream.Cycle is { } cycle ? [cycle] : [];
 
     /// <summary>A warning for each node of the site that is low on disk space.</summary>
     public IEnumerable<string> LowDisks() => Disks

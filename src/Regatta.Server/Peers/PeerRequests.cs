@@ -8,6 +8,7 @@ using Regatta.Server.Leases;
 using Regatta.Server.Members;
 using Regatta.Server.Monitoring;
 using Regatta.Server.Options;
+using Regatta.Server.Relays;
 using Regatta.Server.Staleness;
 using Regatta.Server.Writes;
 
@@ -15,6 +16,7 @@ namespace Regatta.Server.Peers;
 
 /// <summary>Answers the requests that the other nodes of this site send through <see cref="SiteRpc"/>. Thread-safe.</summary>
 internal sealed class PeerRequests(
+    CycleTrace cycles,
     SiteNodes nodes, NodeAddresses addresses, ServedTables tables, TableHashing hashing, SiteFollower follower, SiteFollowing following,
     FreshnessProbes probes, Lessor lessor, SiteReports reports, HotKeys hotKeys, TableArrivals arrivals, GoWrites goWrites,
     NodeCheck check, PeerReports peerReports, ServerOptions options)
@@ -43,6 +45,7 @@ internal sealed class PeerRequests(
         { Adopt: { } adopt } =>
             following.AdoptHere(tables.GetOpen(adopt.Table)) is { } refused ? throw refused.ToException() : new() { Adopt = new() },
         { Reach: { } reach } => new() { Reach = new() { Reaches = await follower.ReachesAsync(reach.Table.ToStringUtf8(), token) } },
+        { Trace: { } trace } => new() { Trace = await cycles.ContinueAsync(trace, token) },
         { TableLimit: not null } => new() { TableLimit = new() { Most = options.OpenFiles.MaxTables } },
         { RevisionAt: { } at } => new() { RevisionAt = new() { Revision = (ulong)RevisionAt(at) } },
         { Probe: not null } => new() { Probe = await probes.KnownAsync() },

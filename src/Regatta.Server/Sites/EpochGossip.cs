@@ -90,14 +90,17 @@ internal sealed partial class EpochGossip(
     }
 
     /// <summary>Answers a node of another site.</summary>
-    /// <param name="identity">See <see cref="Call.Site"/>.</param>
+    /// <param name="path">See <see cref="Call.Sites"/>.</param>
     /// <exception cref="InvalidDataException">The message is malformed.</exception>
-    public async Task<Meeting> AnswerAsync(Meeting theirs, Caller? identity, CancellationToken cancellationToken)
+    public async Task<Meeting> AnswerAsync(Meeting theirs, IReadOnlyList<Caller> path, CancellationToken cancellationToken)
     {
         if (CommandMessages.Id(theirs.HistoryId) != catalogue.History)
             throw ServerError.Precondition($"this site has the history {catalogue.History:N}").ToException();
         Hear(theirs);
-        if (leadership.Leads && theirs.Node is { } node)
+        Caller? identity = path is [var first, ..] ? first : null;
+        // Only relays that may lead can vouch for a site that may.
+        bool isVouched = rights.Objection(identity) is not null || path.All(site => rights.Objection(site) is null);
+        if (leadership.Leads && isVouched && theirs.Node is { } node)
             await RegisterAsync(node, identity, cancellationToken);
         return Message();
     }

@@ -17,13 +17,26 @@ internal interface IRemoteSites : ILeaderSite
     /// <summary>Those of the upstream, which sends changes, watermarks and snapshots, and takes reports; empty: not known.</summary>
     ImmutableArray<Uri> UpstreamAddresses { get; }
 
+    /// <summary>The one of them that is in use.</summary>
+    Uri UpstreamNode { get; }
+
     /// <summary>The node in use of a leader site that runs Go Regatta. After a failure this is its next node.</summary>
     IGoNode GoNode { get; }
 
     /// <summary>Sends later requests for the leader site to these nodes.</summary>
-    void Redirect(ImmutableArray<Uri> addresses);
+    void RedirectLeaderSite(ImmutableArray<Uri> addresses);
 
-    /// <summary>Requests freshness watermarks of the leader site. After a failure the next request goes to its next node.</summary>
+    /// <summary>Moves to another upstream. The stream from the former one ends.</summary>
+    /// <param name="first">Index of the node to use first, modulo their number.</param>
+    void RedirectUpstream(ImmutableArray<Uri> addresses, int first);
+
+    /// <summary>Asks a node of any site what it could send; null: its version knows no relays.</summary>
+    Task<OfferResponse?> OfferAsync(Uri node, OfferRequest request, CancellationToken cancellationToken);
+
+    /// <summary>Sends a trace for cycles to a node of a relay.</summary>
+    Task<TraceResponse> TraceAsync(Uri node, TraceRequest request, CancellationToken cancellationToken);
+
+    /// <summary>Requests the watermarks of all tables from the upstream, or a new one of one table from the leader site.</summary>
     Task<ProbeResponse> ProbeAsync(ProbeRequest request, TimeSpan timeout, CancellationToken cancellationToken);
 
     /// <summary>Sends reports of sites to the upstream.</summary>
@@ -50,9 +63,9 @@ internal interface IRemoteSites : ILeaderSite
     /// <summary>A client that pulls from a node of any site, before a forced promotion. This object owns it.</summary>
     IRemoteSites SourceAt(Uri node);
 
-    /// <summary>Makes one request of a snapshot's transfer from the leader site.</summary>
+    /// <summary>Makes one request of a snapshot's transfer from the upstream.</summary>
     Task<ReadOnlyMemory<byte>> FilesAsync(FilesRequest request, CancellationToken cancellationToken);
 
-    /// <summary>Sends later requests to the next node of the leader site.</summary>
+    /// <summary>Sends later requests to the next node of the upstream.</summary>
     void UseNextNode();
 }

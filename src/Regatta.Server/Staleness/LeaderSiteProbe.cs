@@ -1,5 +1,6 @@
 using Google.Protobuf;
 using Regatta.Protocol.Replication;
+using Regatta.Replication;
 using Regatta.Replication.Pull;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Sites;
@@ -11,10 +12,11 @@ namespace Regatta.Server.Staleness;
 /// Thread-safe.
 /// </summary>
 /// <remarks>
-/// <c>ProbeAllAsync</c> sends one request, and asks the other nodes of this site if that fails. <c>TableAsync</c> tries the leader site's
+/// <c>ProbeAllAsync</c> asks the upstream, and asks the other nodes of this site if that fails. <c>TableAsync</c> tries the leader site's
 /// nodes in turn and has no fallback.
 /// </remarks>
-internal sealed class LeaderSiteProbe(IRemoteSites sites, PeerProbe peers, ProbeMessages messages, TimeProvider time)
+internal sealed class LeaderSiteProbe(
+    IRemoteSites sites, SiteLeadership leadership, PeerProbe peers, ProbeMessages messages, TimeProvider time)
 {
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(1);
 
@@ -30,34 +32,27 @@ internal sealed class LeaderSiteProbe(IRemoteSites sites, PeerProbe peers, Probe
     /// Null: the watermark was received; this node may not have applied its revision yet. Otherwise the reason, as a clause.
     /// </returns>
     /// <exception cref="OperationCanceledException">The deadline passed.</exception>
-    public async Task<string?> TableAsync(ServedTable table, CancellationToken deadline)
-    {
-        ProbeRequest request = new() { Table = ByteString.CopyFromUtf8(table.Name) };
-        string? obstacle = null;
-        for (int attempt = 0; attempt < sites.LeaderAddresses.Length; attempt++)
-        {
-            if ((obstacle = await ProbeAsync(request, Timeout.InfiniteTimeSpan, deadline)) is null)
-                return null;
-        }
-
-        return obstacle;
-    }
+    public Task<string?> TableAsync(ServedTable table, CancellationToken deadline) =>
+        ProbeAsync(new ProbeRequest { Table = ByteString.CopyFromUtf8(table.Name) }, Timeout.InfiniteTimeSpan, deadline);
 
     private async Task<string?> ProbeAsync(ProbeRequest request, TimeSpan timeout, CancellationToken cancellationToken)
     {
-        if (sites.LeaderAddresses.IsEmpty)
+        if (sites.UpstreamAddresses.IsEmpty)
             return "the leader site's address is not known yet";
         long asked = time.GetTimestamp();
         try
         {
-            messages.Take(await sites.ProbeAsync(request, timeout, cancellationToken), asked);
+            ProbeResponse reply = await sites.ProbeAsync(request, timeout, cancellationToken);
+            if (reply.Epoch is { } epoch && CommandMessages.Read(epoch) < leadership.Latest)
+                return "the upstream follows a former leader site";
+            messages.Take(reply, asked);
             return null;
         }
         catch (LeaderSiteException e)
         {
             return e.Message;
         }
-        catch (IOException e)
+        catch (Exception e) when (e is IOException or InvalidDataException)
         {
             return $"a node of the leader site sent an invalid answer: {e.Message}";
         }

@@ -1,4 +1,5 @@
 using Regatta.Protocol.Replication;
+using Regatta.Replication;
 
 namespace Regatta.Server.Streams;
 
@@ -39,6 +40,7 @@ internal sealed class SentWatermarks
         _tables.ExceptWith(withdrawn);
         Watermarks delta = Changes(probe);
         delta.HistoryId = probe.Round.History;
+        delta.Epoch = CommandMessages.Of(probe.Round.Epoch);
         delta.Withdrawn.AddRange(withdrawn);
         delta.Changed.AddRange(selected.Where(one => !_tables.Contains(one.Incarnation)));
         _tables = [.. selected.Select(static one => one.Incarnation)];

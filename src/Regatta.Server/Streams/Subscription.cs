@@ -15,7 +15,7 @@ internal sealed class Subscription(ulong id, long credit, Action<Subscription> m
     private long _credit = credit;
     private long _toldCompacted = NotTold;
     private FeedPosition _position;
-    private Action? _check;
+    private Action<FeedItem>? _check;
     private volatile SharedFeed? _feed;
     private volatile ServerError? _failure;
     private volatile bool _hasPassedBarrier;
@@ -34,7 +34,7 @@ internal sealed class Subscription(ulong id, long credit, Action<Subscription> m
             _position = FeedMessages.Position(from);
             if (_position.Incarnation is null)
                 throw ServerError.Invalid("history_id must be set").ToException();
-            (ServedTable table, _check) = gate.Admit(call, from.Table);
+            (ServedTable table, _check) = gate.Admit(call, from.Table, _position);
             _feed = feeds.Of(table);
             _feed.Join(this);
         }
@@ -91,7 +91,7 @@ internal sealed class Subscription(ulong id, long credit, Action<Subscription> m
     private TableUpdate? Read(SharedFeed feed, long mostBytes)
     {
         EncodedChanges read = feed.Read(_position, isFirst: _toldCompacted == NotTold);
-        _check!();
+        _check!(read.Item);
         if (read.Item is FeedItem.End && feed.Table.Group.Reader.Compacted == _toldCompacted)
             return null;
         if (read.Commands.Length > mostBytes)

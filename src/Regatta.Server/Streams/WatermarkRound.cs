@@ -29,6 +29,9 @@ internal sealed record WatermarkRound(ByteString History)
     /// <summary>The most recently changed first.</summary>
     public ImmutableArray<WatermarkRow> Rows { get; private init; } = [];
 
+    /// <summary>The latest epoch that the node knows. <see cref="Generation"/> changes with it.</summary>
+    public SiteEpoch Epoch { get; init; }
+
     /// <summary>Why the node serves no followers; null: it does.</summary>
     public ServerError? Refusal { get; init; }
 

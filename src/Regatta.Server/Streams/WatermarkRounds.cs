@@ -61,7 +61,7 @@ internal sealed class WatermarkRounds(
         foreach (ref (SharedFeed Feed, bool IsServed) entry in _tables.AsSpan())
         {
             ServedTable table = entry.Feed.Table;
-            bool isServed = gate.Refusal(table) is null;
+            bool isServed = gate.Refusal(table, now.Epoch) is null;
             haveChanged |= isServed != entry.IsServed;
             entry.IsServed = isServed;
             entry.Feed.Notice();
@@ -69,6 +69,6 @@ internal sealed class WatermarkRounds(
                 _known.Add(new KnownWatermark(table.Name, table.Incarnation.Number, revision, chain, Microseconds(timestamp)));
         }
 
-        return _round.Next(_known, haveChanged) with { Refusal = gate.Refusal(gate.Catalogue) };
+        return _round.Next(_known, haveChanged) with { Refusal = gate.Refusal(gate.Catalogue, now.Epoch), Epoch = now.Epoch };
     }
 }

@@ -1,0 +1,66 @@
+using System.Collections.Immutable;
+using Grpc.Core;
+using Regatta.Api.Transport;
+using Regatta.Protocol.Channels;
+using Regatta.Protocol.Replication;
+using Regatta.Replication.Pull;
+using Regatta.Server.Sites;
+using Metadata = Regatta.Protocol.Replication.Metadata;
+
+namespace Regatta.Api.RemoteSites;
+
+// The choice of the upstream, and calls that may reach the leader site through it. Offers and traces use the connections of gossip: a
+// snapshot on a slow link must not make the upstream look dead.
+internal sealed partial class GrpcRemoteSites
+{
+    /// <summary>By default there is no relay.</summary>
+    public Upstream Upstream { private get; init; } = new();
+
+    public Uri UpstreamNode => endpoints.Current.Address;
+
+    public void RedirectLeaderSite(ImmutableArray<Uri> addresses) => leaderSite.Redirect(addresses, (int)options.RaftNodeId);
+
+    public void RedirectUpstream(ImmutableArray<Uri> addresses, int first) => endpoints.Redirect(addresses, first);
+
+    public async Task<OfferResponse?> OfferAsync(Uri node, OfferRequest request, CancellationToken cancellationToken)
+    {
+        try
+        {
+            return await CallAsync(
+                _gossip.To(node), other => new Metadata.MetadataClient(other).OfferAsync(request, cancellationToken: cancellationToken),
+                static _ => false, cancellationToken);
+        }
+        catch (LeaderSiteException e) when (e.InnerException is RpcException { StatusCode: StatusCode.Unimplemented })
+        {
+            return null;
+        }
+    }
+
+    public Task<TraceResponse> TraceAsync(Uri node, TraceRequest request, CancellationToken cancellationToken) => CallAsync(
+        _gossip.To(node), other => new Metadata.MetadataClient(other).TraceAsync(request, cancellationToken: cancellationToken),
+        static _ => false, cancellationToken);
+
+    /// <summary>Makes an idempotent call on one route after the other.</summary>
+    private async Task<TReply> CallLeaderSiteAsync<TReply>(
+        Func<CallInvoker, AsyncUnaryCall<TReply>> call, Func<RpcException, bool> isUnreachable, CancellationToken cancellationToken)
+    {
+        LeaderSiteAttempts attempts = new(endpoints, leaderSite, Upstream, new RelayOrder(Relays: 0, IsRepeatable: true, Upstream.Epoch));
+        while (true)
+        {
+            ChannelRoute route = attempts.Next();
+            try
+            {
+                return await call(route.Invoker);
+            }
+            catch (RpcException e)
+            {
+                cancellationToken.ThrowIfCancellationRequested();
+                bool isGone = isUnreachable(e) || BrokenCall.Broke(e);
+                if (isGone && attempts.Leave(route, e) && e.StatusCode != StatusCode.DeadlineExceeded)
+                    continue;
+                throw new LeaderSiteException(
+                    isGone ? LeaderSiteFailure.Unreachable : LeaderSiteFailure.Refused, LeaderSiteEndpoints.Describe(e, route.Address), e);
+            }
+        }
+    }
+}

@@ -1,0 +1,55 @@
+using Grpc.Core;
+using Grpc.Core.Interceptors;
+using Regatta.Api.Transport;
+using Regatta.Protocol.Channels;
+using Regatta.Server;
+using Regatta.Server.Sites;
+
+namespace Regatta.Api.RemoteSites;
+
+/// <summary>
+/// The routes of one call for the leader site: each of that site's nodes, and then the relay if none has answered. The caller decides
+/// whether the call may be sent again. Not thread-safe.
+/// </summary>
+internal sealed class LeaderSiteAttempts(ChannelSet relay, ChannelSet leaderSite, Upstream upstream, RelayOrder order)
+{
+    private readonly bool _hadRelay = upstream.Relay is not null;
+    private bool _isRelayed = upstream is { Relay: not null, Detours: true };
+
+    // Without a relay one connection serves both purposes, so calls avoid a node whose stream has failed.
+    private readonly ChannelSet _direct = relay.Addresses.SequenceEqual(leaderSite.Addresses) ? relay : leaderSite;
+    private bool _wasAnswered;
+    private int _failures;
+
+    /// <summary>Without an address this site has led until now, and does not know yet where the new leader site is.</summary>
+    public ChannelRoute Next()
+    {
+        if (!_isRelayed)
+            return _direct.Count > 0 ? _direct.Current : throw ServerError.NotLeaderSite.ToException();
+        ChannelRoute route = relay.Current;
+        return route with { Invoker = route.Invoker.Intercept(headers => [.. headers, SiteMetadata.Entry(order)]) };
+    }
+
+    /// <summary>Notes that a node is gone, or does not serve now.</summary>
+    /// <returns>Whether there is another route.</returns>
+    public bool Leave(ChannelRoute route, RpcException failure)
+    {
+        bool isAnswer = !BrokenCall.NeverSent(failure) && !BrokenCall.Broke(failure);
+        if (_isRelayed)
+        {
+            // A relay that answers has tried its own routes.
+            if (!isAnswer)
+                relay.Leave(route);
+            return !isAnswer && ++_failures < relay.Count;
+        }
+
+        _direct.Leave(route);
+        _wasAnswered |= isAnswer;
+        if (!isAnswer)
+            upstream.Doubted.Raise();
+        if (++_failures < _direct.Count)
+            return true;
+        _failures = 0;
+        return _isRelayed = (_hadRelay || upstream.Relay is not null) && !_wasAnswered;
+    }
+}

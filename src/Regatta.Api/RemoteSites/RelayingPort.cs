@@ -1,0 +1,56 @@
+using Grpc.Core;
+using Regatta.Api.Transport;
+using Regatta.Server;
+using Regatta.Server.Relays;
+
+namespace Regatta.Api.RemoteSites;
+
+/// <summary>Wraps the port for sites: a call with a <see cref="RelayOrder"/> goes to the leader site instead of its service.</summary>
+internal sealed class RelayingPort(IServicePort port, RelayedCalls relayed, LeaderSiteCalls leaderSite) : IServicePort
+{
+    public void Add<TService>(Action<ServiceBinderBase> bind) =>
+        port.Add<TService>(binder => bind(new Binder(binder, relayed, leaderSite)));
+
+    /// <summary>Registers each method with a handler that first asks whether the call is passed on.</summary>
+    private sealed class Binder(ServiceBinderBase inner, RelayedCalls relayed, LeaderSiteCalls leaderSite) : ServiceBinderBase
+    {
+        public override void AddMethod<TRequest, TResponse>(
+            Method<TRequest, TResponse> method, UnaryServerMethod<TRequest, TResponse>? handler)
+        {
+            inner.AddMethod(method, (TRequest request, ServerCallContext context) =>
+                OrderOf(method, context) is { } order ? PassOnAsync(request, order, context) : handler!(request, context));
+
+            async Task<TResponse> PassOnAsync(TRequest request, RelayOrder order, ServerCallContext context)
+            {
+                TResponse? reply = null;
+                await leaderSite.PassOnAsync(method, request, order, context, one => Task.FromResult(reply = one));
+                return reply ?? throw new ServerException(ErrorKind.Unknown, "the leader site has sent no reply");
+            }
+        }
+
+        public override void AddMethod<TRequest, TResponse>(
+            Method<TRequest, TResponse> method, ServerStreamingServerMethod<TRequest, TResponse>? handler) =>
+            inner.AddMethod(method, (TRequest request, IServerStreamWriter<TResponse> replies, ServerCallContext context) =>
+                OrderOf(method, context) is { } order
+                    ? leaderSite.PassOnAsync(method, request, order, context, replies.WriteAsync)
+                    : handler!(request, replies, context));
+
+        public override void AddMethod<TRequest, TResponse>(
+            Method<TRequest, TResponse> method, ClientStreamingServerMethod<TRequest, TResponse>? handler) =>
+            inner.AddMethod(method, handler);
+
+        public override void AddMethod<TRequest, TResponse>(
+            Method<TRequest, TResponse> method, DuplexStreamingServerMethod<TRequest, TResponse>? handler) =>
+            inner.AddMethod(method, handler);
+
+        /// <returns>Null: this node answers the call.</returns>
+        private RelayOrder? OrderOf(IMethod method, ServerCallContext context)
+        {
+            if (SiteMetadata.ReadOrder(context.GetHttpContext().Request.Headers) is not { } order)
+                return null;
+            bool isOfClient = method.ServiceName is "regatta.v1.KV" or "regatta.v1ext.Etcd" or "regatta.v1ext.Releases";
+            bool isOfSite = method is { ServiceName: "replication.v1.Metadata", Name: "Probe" or "Break" or "Revoke" or "Meet" };
+            return (isOfClient || isOfSite) && relayed.PassesOn(GrpcCall.Of(context), order.Relays, order.Epoch, isOfClient) ? order : null;
+        }
+    }
+}
