@@ -8,7 +8,8 @@ let private stream: Test list =
       Regatta.Fleet.Tests.StreamTests.tests
       Regatta.Fleet.Tests.StreamFaultTests.tests ]
 
-let private relays: Test list = []
+let private relays: Test list =
+    [ Regatta.Fleet.Tests.RelayRuleTests.tests; Regatta.Fleet.Tests.RelayTests.tests; Regatta.Fleet.Tests.RelayedCallTests.tests ]
 
 let private placement: Test list = [ Regatta.Fleet.Tests.PlacementTests.tests; Regatta.Fleet.Tests.StolenSiteTests.tests ]
 

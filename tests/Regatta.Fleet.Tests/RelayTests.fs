@@ -1,0 +1,200 @@
+/// Sites follow relays and change between them: docs/how-to/relays.md.
+module Regatta.Fleet.Tests.RelayTests
+
+open System
+open System.Threading
+open System.Threading.Tasks
+open Expecto
+open Grpc.Core
+open Regatta.Fleet.Tests.Trees
+open Regatta.Protocol
+open Regatta.Recovery.Tests
+open Regatta.Testing
+open Regatta.Testing.Nodes
+
+let private faults =
+    drill "a site leaves a relay that is cut off, stalled or stopped, and returns; watches and staleness below it hold" (fun fleet ->
+        task {
+            use uplink = new Relay()
+            let! home = fleet.Leader()
+            let! east = below fleet "east" [ home ] (by uplink home)
+            let! west = below fleet "west" [ home ] []
+            let! city = below fleet "city" [ east; west ] (blindTo [ home ])
+            let! shop = below fleet "shop" [ city ] (blindTo [ home ])
+
+            let survives (name: string) (fault: unit -> unit) =
+                task {
+                    do! follows east city
+                    do! spreads home [ shop ]
+                    let since = Diagnostics.Stopwatch.StartNew()
+                    fault ()
+                    do! spreads home [ shop ]
+                    eprintfn $"relay {name}: changes arrive again after {since.ElapsedMilliseconds} ms"
+                    do! follows west city
+                }
+
+            do!
+                observing home shop (fun () ->
+                    task {
+                        do! survives "cut off" uplink.Close
+                        uplink.LeadTo(Some home.Ports.Replication)
+                        do! survives "stalled" (fun () -> east.Link.Delay(TimeSpan.FromHours 1.))
+                        east.Link.Delay TimeSpan.Zero
+                        east.Link.Break()
+                        do! survives "gone" east.Link.Close
+                    })
+        })
+
+let private behind =
+    drill "a site that is ahead of its only relay waits for it, and a new site gets the relay's complete state" (fun fleet ->
+        task {
+            use uplink = new Relay()
+            use direct = new Relay()
+            let! home = fleet.Leader()
+            let! relay = below fleet "relay" [ home ] (by uplink home)
+            let! shop = below fleet "shop" [ home ] (by direct home)
+            let! first = home.Put("key", "earlier")
+            do! relay.Reaches first
+            uplink.Close()
+            let! second = home.Put("key", "later")
+            do! shop.Reaches second
+            do! shop.Stop()
+            direct.Close()
+            do! shop.Start(upstreams [ relay ])
+            do! waitsBecause "the relay 'relay' has an older state of table 'default'" shop
+            let! added = below fleet "added" [ relay ] (blindTo [ home ])
+            let! values = Task.WhenAll [| for site in [ shop; added ] -> site.Run "kv get key" |> output |]
+            Expect.equal values [| "later"; "earlier" |] "the values"
+            let! bounded = added.Run "kv get key --max-staleness 1ms --timeout 1s"
+            Expect.notEqual bounded.Code 0 "a relay makes no watermark of its own"
+            uplink.LeadTo(Some home.Ports.Replication)
+            do! spreads home [ shop; added ]
+        })
+
+let private cycle =
+    drill "sites that name each other refuse the cycle, and say so in status and readiness" (fun fleet ->
+        task {
+            let! home = fleet.Leader()
+            let! east = below fleet "east" [ home ] []
+            let! west = below fleet "west" [ east ] []
+            do! follows east west
+            do! east.Stop()
+            home.Link.Close()
+            do! east.Start(upstreams [ west; home ])
+            do! says "'east' follows 'west' follows 'east'" east.Run "status --all"
+            home.Link.LeadTo(Some home.Ports.Replication)
+            do! spreads home [ east; west ]
+            do! east.Stop()
+            do! west.Stop()
+            east.Launch(upstreams [ west ])
+            west.Launch(upstreams [ east ])
+
+            do!
+                until "a site without another upstream is not ready" (fun () ->
+                    task {
+                        let isStuck (site: Node) =
+                            task {
+                                let! status = site.Run "status --all"
+                                let! isReady = site.IsReady()
+                                return not isReady && status.Output.Contains "cycle"
+                            }
+
+                        let! stuck = Task.WhenAll [| isStuck east; isStuck west |]
+                        return Array.contains true stuck
+                    })
+        })
+
+let private fenced =
+    drill "no node of a relay serves a fenced table, and the site below adopts through it" (fun fleet ->
+        task {
+            let! home = fleet.Leader()
+            let relay = fleet.Site("follower", 3, [ "--memberlist.cluster-name"; "relay" ] @ upstreams [ home ])
+            let! _ = Task.WhenAll [| for node in relay -> node.Start() |]
+            let! shop = below fleet "shop" relay (blindTo [ home ])
+            // Registered before the copy, so that the catalogues stay equal.
+            do! says "shop" relay.Head.Run "site promote --force --dry-run"
+            let! _ = home.Put("key", "copied")
+            do! home.Stop()
+            Machine.must "cp" [ "-a"; home.Data; fleet.Path "copy" ] |> ignore
+            do! home.Start()
+            let! lost = home.Put("key", "lost")
+            do! shop.Reaches lost
+            do! home.Stop()
+            IO.Directory.Delete(home.Data, true)
+            IO.Directory.Move(fleet.Path "copy", home.Data)
+            do! home.Start()
+
+            for node in relay do
+                use port = Channels.to' node.Ports.Replication None
+                let request = Replication.ReplicateRequest(Table = bytes "default", LeaderIndex = 1UL)
+
+                do!
+                    until "the node refuses the table" (fun () ->
+                        task {
+                            use call = Replication.Log.LogClient(port.Current.Invoker).Replicate(request, patiently ())
+
+                            try
+                                let! _ = call.ResponseStream.MoveNext CancellationToken.None
+                                return false
+                            with :? RpcException as e ->
+                                return e.Status.Detail.Contains "is fenced at the relay"
+                        })
+
+            do! relay.Head.Run "table adopt --yes default" |> succeeds
+            do! waitsBecause "differ from this site's" shop
+            do! shop.Run "table adopt --yes default" |> succeeds
+            do! says "copied" shop.Run "kv get key"
+        })
+
+let private planned =
+    drill "the tree keeps its shape through planned promotions of a leaf and a relay, and a watch misses nothing" (fun fleet ->
+        task {
+            let! home = fleet.Leader()
+            let! relay = below fleet "relay" [ home ] []
+            let! leaf = below fleet "leaf" [ relay ] []
+            let! shop = below fleet "shop" [ relay ] (blindTo [ home; leaf ])
+
+            do!
+                observing shop shop (fun () ->
+                    task {
+                        for next in [ leaf; relay; home ] do
+                            do! next.Run "site promote" |> succeeds
+                            do! spreads next [ home; relay; leaf; shop ]
+                    })
+
+            do! follows relay leaf
+        })
+
+let private forced (promoted: string) =
+    drill $"after a forced promotion of the {promoted}, a branch that was cut off gives up its surplus through its relay" (fun fleet ->
+        task {
+            use uplink = new Relay()
+            let! home = fleet.Leader()
+            let! relay = below fleet "relay" [ home ] (by uplink home)
+            let! leaf = below fleet "leaf" [ relay ] (blindTo [ home ])
+            let! far = below fleet "far" [ home ] []
+            let! shop = below fleet "shop" [ far ] (blindTo [ home; relay; leaf ])
+            let! kept = home.Put("key", "kept")
+            do! leaf.Reaches kept
+            uplink.Close()
+
+            for line in [ "table create one"; "table create two"; "table create three"; "kv put key surplus" ] do
+                do! home.Run line |> succeeds
+
+            do! says "surplus" shop.Run "kv get key"
+            do! home.Stop()
+            far.Link.Close()
+            shop.Link.Close()
+            let next = if promoted = "leaf" then leaf else relay
+            do! next.Run "site promote --force --yes" |> succeeds
+            far.Link.LeadTo(Some far.Ports.Replication)
+            home.Launch()
+            do! spreads next [ home; relay; leaf; far; shop ]
+            let! value = shop.Run "kv get key" |> output
+            Expect.equal value "kept" "the value below the relay"
+            do! says "surplus" shop.Run "site surplus"
+            do! says "not found" shop.Run "kv dump -t three"
+            do! spreads shop [ next ]
+        })
+
+let tests = testList "relays" (List.map Tier.medium [ faults; behind; cycle; fenced; planned; forced "relay"; forced "leaf" ])

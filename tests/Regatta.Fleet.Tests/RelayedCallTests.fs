@@ -1,0 +1,122 @@
+/// Calls for the leader site, at a site that reaches only its relay.
+module Regatta.Fleet.Tests.RelayedCallTests
+
+open System
+open Expecto
+open Grpc.Core
+open Regatta.Fleet.Tests.Trees
+open Regatta.Protocol
+open Regatta.Recovery.Tests
+open Regatta.Testing
+open Regatta.Testing.Nodes
+
+/// The header that asks a relay to pass a call on, in epoch 0.
+let private order (relays: int) = $"{relays}.once.0.{Guid.Empty}.{Guid.Empty}"
+
+let private calls =
+    drill "writes, leases and fresh reads pass two relays, and a write whose answer is lost is not sent again" (fun fleet ->
+        task {
+            use uplink = new Relay()
+            let! home = fleet.Leader()
+            let! relay = below fleet "relay" [ home ] []
+            let! city = below fleet "city" [ relay ] (by uplink home)
+            let! shop = below fleet "shop" [ city ] (blindTo [ home ])
+            let! before = shop.Put("key", "first")
+
+            // The city's direct link breaks before the answer returns. It has a second route, through its own relay.
+            uplink.Delay(TimeSpan.FromSeconds 2.)
+            let writing = shop.Run "kv put key once"
+            do! home.Reaches(before + 1L)
+            uplink.Close()
+            let! unknown = writing
+            Expect.stringContains unknown.Errors "may or may not have been" "the outcome"
+
+            let! lease = Etcd.Lease.LeaseClient(shop.Etcd).LeaseGrantAsync(Etcd.LeaseGrantRequest(TTL = 600L), patiently ())
+            let! after = shop.Put("leased", "1", lease.ID)
+            Expect.equal after (before + 2L) "the next revision"
+            do! says $"%x{lease.ID}" shop.Run "lease list"
+
+            for index, read in
+                List.indexed [ "get key --consistency global"; "get key --max-staleness 1ms"; "range --all --consistency global" ] do
+                let! _ = home.Put("key", $"value-{index}")
+                let! value = shop.Run $"kv {read}" |> output
+                Expect.stringContains value $"value-{index}" read
+
+            use port = Channels.to' city.Ports.Replication None
+            let circling = Metadata()
+            circling.Add("regatta-relay", order 8)
+
+            try
+                let! _ = V1.KV.KVClient(port.Current.Invoker).PutAsync(V1.PutRequest(Table = bytes "default", Key = bytes "a"), circling)
+                failtest "a ninth relay has passed the call on"
+            with :? RpcException as e ->
+                Expect.stringContains e.Status.Detail "has passed 8 relays" "the error"
+        })
+
+let private rights =
+    drill "a call through a relay has the rights and tables of its first site, and a site leaves a relay that lacks a table" (fun fleet ->
+        task {
+            let issued = IssuedCertificates(fleet.Path "certificates")
+            issued.Found "ca"
+
+            let files name hosts =
+                issued.Issue("ca", name, hosts)
+                issued.Files(Some name, "ca")
+
+            let tls name =
+                let own = files name [ "127.0.0.1" ]
+                [ "--tls.cert"; own.Certificate; "--tls.key"; own.Key; "--tls.ca"; own.Authorities ]
+
+            let admin = files "root" []
+            let root (node: Node) line = node.Run $"{line} --cacert {admin.Authorities} --cert {admin.Certificate} --key {admin.Key}"
+            let! home = fleet.Leader(tls "home")
+
+            for line in
+                [ "access grant root * admin"
+                  "access grant relay * follow,forward,promote"
+                  "access grant shop * follow,forward"
+                  "access grant mirror * follow"
+                  "table create secret"
+                  "kv put -t secret key hidden"
+                  "site set shop --tables default --yes" ] do
+                do! root home line |> succeeds
+
+            let! relay = below fleet "relay" [ home ] (tls "relay")
+            let! shop = below fleet "shop" [ relay ] (tls "shop" @ blindTo [ home ])
+            do! root shop "kv put key value" |> succeeds
+            let! mirror = below fleet "mirror" [ shop; relay ] (tls "mirror" @ blindTo [ home ])
+            do! says "hidden" (root mirror) "kv get -t secret key"
+            let! refused = root mirror "kv put key value"
+            Expect.stringContains refused.Errors "lacks the right 'forward'" "a site that may only follow"
+
+            use stolen = Channels.to' relay.Ports.Replication (Some(issued.Store(Some "shop", "ca")))
+            let metadata = Replication.Metadata.MetadataClient stolen.Current.Invoker
+
+            let headers (caller: string) =
+                let all = Metadata()
+                all.Add("regatta-relay", order 0)
+                all.Add("regatta-caller-bin", (bytes caller).ToByteArray())
+                all.Add("regatta-sites-bin", (bytes "relay\n").ToByteArray())
+                all
+
+            let read caller table : Threading.Tasks.Task =
+                let request = V1.RangeRequest(Table = bytes table, Key = bytes "key")
+                V1.KV.KVClient(stolen.Current.Invoker).RangeAsync(request, headers caller).ResponseAsync
+
+            do! read "root" "default"
+            let! tables = metadata.GetAsync(Replication.MetadataRequest(), patiently ())
+            let jump = Replication.BreakRequest(HistoryId = tables.HistoryId, Table = bytes "default", Above = 4_000_000_000_000_000UL)
+
+            for what, call in
+                [ "another table", read "root" "secret"
+                  "a client without rights", read "nobody" "default"
+                  "a probe", metadata.ProbeAsync(Replication.ProbeRequest(Table = bytes "secret"), headers "").ResponseAsync :> _
+                  "the relay's right promote", metadata.BreakAsync(jump, headers "").ResponseAsync :> _ ] do
+                try
+                    do! call
+                    failtest $"{what} was allowed"
+                with :? RpcException as e ->
+                    Expect.equal e.StatusCode StatusCode.PermissionDenied what
+        })
+
+let tests = testList "calls through relays" (List.map Tier.medium [ calls; rights ])
