@@ -145,4 +145,21 @@ let private renewal =
             do! prints "hello" (fun () -> tls.Run(edge, "kv get greeting"))
         })
 
-let all = testList "join tokens" (refusals :: List.map Tier.medium [ twoCommands; race; threeNodes; renewal ])
+let private relay =
+    drill "a joined site follows a joined relay" (fun fleet ->
+        task {
+            let tls = Secured fleet
+            let! home = tls.Leader []
+            let! relay = tls.Join(home, "hub")
+            let! token = tls.Invite(home, $"edge --upstream {relay.AddressForSites}")
+            let edge = tls.Site(1).Head
+            do! edge.Start [ "--join"; token ]
+            do! edge.Stop()
+            do! tls.Run(home, "kv put greeting hello") |> succeeds
+            do! prints "hello" (fun () -> tls.Run(relay, "kv get greeting"))
+            do! home.Stop()
+            edge.Launch()
+            do! prints "hello" (fun () -> tls.Run(edge, "kv get greeting"))
+        })
+
+let all = testList "join tokens" (refusals :: List.map Tier.medium [ twoCommands; race; threeNodes; renewal; relay ])
