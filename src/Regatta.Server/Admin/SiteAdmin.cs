@@ -55,8 +55,8 @@ internal sealed partial class SiteAdmin(
             return [AccessAdmin.Delete(AccessRecords.KeyOfPlacement(pattern))];
         });
 
-    private static string Names(IReadOnlyCollection<string> names) =>
-        string.Join(", ", names.Take(MostNames)) + (names.Count > MostNames ? $" and {names.Count - MostNames} more" : "");
+    private static string Names(string[] names) =>
+        string.Join(", ", names.Take(MostNames)) + (names.Length > MostNames ? $" and {names.Length - MostNames} more" : "");
 
     private static void ThrowIfLimited(Call call, AccessPolicy after)
     {
