@@ -2,6 +2,7 @@ using Microsoft.Extensions.Logging;
 using Regatta.Replication.Relays;
 using Regatta.Server.FollowerSite;
 using Regatta.Server.Sites;
+using Regatta.Server.Staleness;
 
 namespace Regatta.Server.Relays;
 
@@ -9,9 +10,10 @@ namespace Regatta.Server.Relays;
 /// Chooses this node's upstream by the rules of <see cref="UpstreamChoice"/>. While the preferred one keeps the node's tables fresh, it
 /// asks no site that has answered once.
 /// </summary>
+/// <remarks>The simulation of a fleet has a copy of these calls and timers: change its <c>Selector.fs</c>, too.</remarks>
 internal sealed partial class UpstreamSelector(
-    Upstream upstream, UpstreamRoutes routes, Offers offers, CycleTrace cycles, IRemoteSites sites, TimeProvider time,
-    ILogger<UpstreamSelector> logger)
+    Upstream upstream, UpstreamRoutes routes, Offers offers, CycleTrace cycles, IRemoteSites sites, FreshnessProbes probes,
+    TimeProvider time, ILogger<UpstreamSelector> logger)
 {
     private static readonly TimeSpan LookInterval = TimeSpan.FromMilliseconds(250);
     private static readonly TimeSpan AskInterval = TimeSpan.FromSeconds(1);
@@ -55,7 +57,7 @@ internal sealed partial class UpstreamSelector(
             : Array.FindIndex(relays, route => route.Addresses[0] == sites.UpstreamNode);
         UpstreamOffer own = offers.Own();
         // With only the catalogue there are no watermarks that would show a failure.
-        bool isWell = current >= 0 && own.Staleness.Count > 1 && Worst(own, own) <= _fresh && !offers.IsInterrupted();
+        bool isWell = current >= 0 && own.Staleness.Count > 1 && Worst(own, own) <= _fresh + probes.Slack && !offers.IsInterrupted();
         if (isWell && all.All(route => route.Rank >= all[current].Rank))
             return Rest(LookInterval);
 
@@ -76,7 +78,7 @@ internal sealed partial class UpstreamSelector(
     {
         TimeSpan asked = Now;
         UpstreamOffer present = isWell ? own : current < 0 ? UpstreamOffer.None : await offers.AskAsync(all[current], cancellationToken);
-        bool suffices = Worst(present, own) <= _fresh;
+        bool suffices = isWell || Worst(present, own) <= _fresh;
         UpstreamCandidate[] candidates = await Task.WhenAll(all.Select(async (route, index) => new UpstreamCandidate(
             route.Rank,
             index == current ? present

@@ -20,6 +20,9 @@ internal sealed class FreshnessProbes(
     private readonly ProbePace _pace = new(options.ReplicationProbeInterval);
     private int _intervals;
 
+    /// <inheritdoc cref="ProbePace.Slack"/>
+    public TimeSpan Slack => _pace.Slack;
+
     /// <summary>Runs until it is cancelled. Call it once.</summary>
     public Task RunAsync(CancellationToken cancellationToken) => WorkLoop.RunAsync(
         token => leadership.Leads ? RefreshIfDueAsync() : ProbeIfDueAsync(token),

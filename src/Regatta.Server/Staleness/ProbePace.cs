@@ -13,6 +13,10 @@ internal sealed class ProbePace(TimeSpan interval)
     private TimeSpan _unused;
     private TimeSpan _sinceProbe;
     private long _revisions;
+    private volatile bool _isIdle;
+
+    /// <summary>How much the present pace adds to the node's staleness. Any thread may read it.</summary>
+    public TimeSpan Slack => _isIdle && interval < IdleInterval ? IdleInterval - interval : TimeSpan.Zero;
 
     /// <param name="wasInDemand">Something has needed watermarks since the last call.</param>
     /// <param name="revisions">The sum of all tables' revisions.</param>
@@ -21,7 +25,8 @@ internal sealed class ProbePace(TimeSpan interval)
         _unused = wasInDemand || revisions != _revisions ? TimeSpan.Zero : _unused + interval;
         _revisions = revisions;
         _sinceProbe += interval;
-        if (_unused > IdleAfter && _sinceProbe + interval <= IdleInterval)
+        _isIdle = _unused > IdleAfter;
+        if (_isIdle && _sinceProbe + interval <= IdleInterval)
             return false;
         _sinceProbe = TimeSpan.Zero;
         return true;
