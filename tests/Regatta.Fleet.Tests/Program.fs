@@ -11,6 +11,8 @@ let private stream: Test list =
 let private relays: Test list =
     [ Regatta.Fleet.Tests.RelayRuleTests.tests; Regatta.Fleet.Tests.RelayTests.tests; Regatta.Fleet.Tests.RelayedCallTests.tests ]
 
+let private simulation: Test list = [ Regatta.Fleet.Tests.Simulation.SimulationTests.tests ]
+
 let private placement: Test list = [ Regatta.Fleet.Tests.PlacementTests.tests; Regatta.Fleet.Tests.StolenSiteTests.tests ]
 
 let private joining: Test list = [ Regatta.Fleet.Tests.JoinTests.all; Regatta.Fleet.Tests.JoinAttackTests.all ]
@@ -20,4 +22,4 @@ let private reports: Test list = [ Regatta.Fleet.Tests.ReportDeltaTests.tests; R
 let private quotas: Test list = [ Regatta.Fleet.Tests.QuotaRuleTests.tests; Regatta.Fleet.Tests.QuotaTests.tests ]
 
 [<EntryPoint>]
-let main argv = TestEntry.run (testList "fleet" (stream @ relays @ placement @ joining @ reports @ quotas)) argv
+let main argv = TestEntry.run (testList "fleet" (stream @ relays @ simulation @ placement @ joining @ reports @ quotas)) argv
