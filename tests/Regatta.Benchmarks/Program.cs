@@ -1,5 +1,6 @@
 using Regatta.Benchmarks;
 using Regatta.Benchmarks.Compare;
+using Regatta.Benchmarks.Fleet;
 using Regatta.Benchmarks.Load;
 using Regatta.Benchmarks.Soak;
 
@@ -11,6 +12,7 @@ return args switch
     ["compare", .. var rest] => await Comparison.RunAsync(rest),
     ["soak", .. var rest] => await SoakRun.RunAsync(rest),
     ["release", .. var rest] => await ReleaseBenchmark.RunAsync(rest),
+    ["fleet", .. var rest] => await FleetBenchmark.RunAsync(rest),
     _ => Usage(),
 };
 
@@ -33,6 +35,8 @@ static int Usage()
         {SoakRun.Usage}
 
         {ReleaseBenchmark.Usage}
+
+        {FleetBenchmark.Usage}
         """);
     return 2;
 }

@@ -45,6 +45,8 @@ internal sealed class RegattaSite : Site
 
     public IEnumerable<string> DataDirectories => Enumerable.Range(0, _shape.Nodes).Select(node => $"{Directory}/{node}");
 
+    public Uri AddressForSites => new($"http://{_replication[0]}");
+
     /// <summary>The name of a table of <see cref="SpreadAsync"/>.</summary>
     public static string TableName(int number) => $"t{number:D3}";
 

@@ -1,0 +1,157 @@
+using System.Diagnostics;
+using Google.Protobuf;
+using Grpc.Core;
+using Grpc.Net.Client;
+using Regatta.Benchmarks.Load;
+using Regatta.Benchmarks.Sites;
+using Regatta.Protocol.V1;
+
+namespace Regatta.Benchmarks.Fleet;
+
+/// <summary>An acknowledged put, with the timestamp of its request.</summary>
+internal readonly record struct TimedWrite(int Table, long Revision, long Sent, TimeSpan Took);
+
+/// <summary>A leader site and its followers, each of one node, and a client that writes to all tables in turn. Not thread-safe.</summary>
+internal sealed class SiteFleet : IAsyncDisposable
+{
+    private static readonly ByteString Key = ByteString.CopyFromUtf8("key");
+    private static readonly ByteString Value = ByteString.CopyFrom(new byte[128]);
+    private static readonly TimeSpan Patience = TimeSpan.FromMinutes(2);
+
+    private readonly List<RegattaSite> _sites = [];
+    private readonly List<Task> _observers = [];
+    private readonly Arrivals _arrivals = new();
+    private readonly CancellationTokenSource _stopping = new();
+    private readonly GrpcChannel _client;
+    private int _tables = 1;
+
+    public SiteFleet(string program)
+    {
+        _sites.Add(new RegattaSite(program, new SiteShape(Nodes: 1)));
+        _client = GrpcChannel.ForAddress($"http://{Leader.Endpoints[0]}");
+    }
+
+    public RegattaSite Leader => _sites[0];
+
+    /// <summary>Completes when all sites serve so many tables.</summary>
+    public async Task CreateTablesAsync(int tables)
+    {
+        _tables = tables;
+        foreach (RegattaSite site in _sites)
+            await site.SpreadAsync(tables);
+    }
+
+    /// <summary>Starts real nodes, spread over the upstreams, and waits until they serve all tables.</summary>
+    public async Task<RegattaSite[]> AddSitesAsync(int count, params RegattaSite[] upstreams)
+    {
+        foreach (int[] some in Enumerable.Range(0, count).Chunk(Environment.ProcessorCount))
+        {
+            foreach (int i in some)
+            {
+                SiteShape shape = new(Nodes: 1, Follows: upstreams[i % upstreams.Length]);
+                _sites.Add(new RegattaSite(Leader.Program, shape with { Options = [$"--memberlist.cluster-name=site-{_sites.Count}"] }));
+            }
+
+            await CreateTablesAsync(_tables);
+        }
+
+        return [.. _sites[^count..]];
+    }
+
+    /// <summary>Starts light followers, spread over the upstreams. They count in <see cref="PropagationAsync"/>.</summary>
+    public LightFollower[] AddLightFollowers(int count, params RegattaSite[] upstreams)
+    {
+        LightFollower[] added = [.. Enumerable.Range(0, count)
+            .Select(i => new LightFollower($"light-{i}", upstreams[i % upstreams.Length].AddressForSites, _tables, _arrivals))];
+        _observers.AddRange(added.Select(follower => follower.RunAsync(_stopping.Token)));
+        return added;
+    }
+
+    /// <summary>Watches all tables of these sites, so that they count in <see cref="PropagationAsync"/>.</summary>
+    public void Watch(IEnumerable<RegattaSite> sites) => _observers.AddRange(sites.Select(site => WatchAsync(site, _stopping.Token)));
+
+    /// <summary>Puts at a fixed rate per second, however long the answers take.</summary>
+    public async Task<TimedWrite[]> WriteAsync(int rate, int seconds)
+    {
+        List<Task<TimedWrite>> writes = [];
+        Task end = Task.Delay(TimeSpan.FromSeconds(seconds), TimeProvider.System);
+        for (long began = Stopwatch.GetTimestamp(); writes.Count < rate * seconds; writes.Add(PutAsync(writes.Count % _tables)))
+        {
+            if (TimeSpan.FromSeconds(writes.Count) / rate - Stopwatch.GetElapsedTime(began) is { Ticks: > 0 } early)
+                await Task.Delay(early, TimeProvider.System);
+        }
+
+        await end;
+        return await Task.WhenAll(writes);
+    }
+
+    /// <summary>The times from each request until the last watched site or light follower had the change.</summary>
+    /// <exception cref="TimeoutException">A change has not arrived everywhere.</exception>
+    public async Task<LatencyHistogram> PropagationAsync(TimedWrite[] writes)
+    {
+        LatencyHistogram times = new();
+        foreach (TimedWrite write in writes)
+        {
+            long? arrived;
+            while ((arrived = _arrivals.Everywhere(write.Table, write.Revision, _observers.Count)) is null)
+            {
+                await await Task.WhenAny(_observers.Append(Task.Delay(TimeSpan.FromMilliseconds(100), TimeProvider.System)));
+                if (Stopwatch.GetElapsedTime(write.Sent) > Patience)
+                    throw new TimeoutException($"revision {write.Revision} of table {write.Table} has not arrived everywhere");
+            }
+
+            times.Add(Stopwatch.GetElapsedTime(write.Sent, arrived.Value));
+        }
+
+        return times;
+    }
+
+    public async ValueTask DisposeAsync()
+    {
+        await _stopping.CancelAsync();
+        await Task.WhenAll(_sites.Select(static site => site.DisposeAsync().AsTask()));
+        _client.Dispose();
+        try
+        {
+            await Task.WhenAll(_observers);
+        }
+        catch (Exception e) when (e is OperationCanceledException or RpcException { StatusCode: StatusCode.Cancelled })
+        {
+            // They end only this way.
+        }
+
+        _stopping.Dispose();
+    }
+
+    private static ByteString NameOf(int table) => ByteString.CopyFromUtf8(RegattaSite.TableName(table));
+
+    private async Task<TimedWrite> PutAsync(int table)
+    {
+        long sent = Stopwatch.GetTimestamp();
+        PutResponse reply = await new KV.KVClient(_client).PutAsync(new() { Table = NameOf(table), Key = Key, Value = Value });
+        return new TimedWrite(table, (long)reply.Header.Revision, sent, Stopwatch.GetElapsedTime(sent));
+    }
+
+    private async Task WatchAsync(RegattaSite site, CancellationToken stopping)
+    {
+        using GrpcChannel channel = GrpcChannel.ForAddress($"http://{site.Endpoints[0]}");
+        using AsyncDuplexStreamingCall<WatchRequest, WatchResponse> call = new KV.KVClient(channel).Watch(cancellationToken: stopping);
+        for (int table = 0; table < _tables; table++)
+        {
+            CreateWatch watch = new() { WatchId = (uint)table + 1, Table = NameOf(table), Key = Key, StartRevision = 1 };
+            await call.RequestStream.WriteAsync(new WatchRequest { Create = watch }, stopping);
+        }
+
+        long[] revisions = new long[_tables];
+        await foreach (WatchResponse message in call.ResponseStream.ReadAllAsync(stopping))
+        {
+            int table = (int)message.WatchId - 1;
+            foreach (long revision in message.Events.Select(static change => change.Kv.ModRevision))
+            {
+                if (revision != ++revisions[table])
+                    throw new InvalidDataException($"a watch got revision {revision} instead of {revisions[table]}");
+                _arrivals.Add(table, revision);
+            }
+        }
+    }
+}
