@@ -3,6 +3,7 @@ using Regatta.Protocol.V1Ext;
 using Regatta.Replication;
 using Regatta.Replication.Pull;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Members;
 using Regatta.Server.Options;
 using Regatta.Server.Sites;
 
@@ -14,7 +15,8 @@ namespace Regatta.Server.Health;
 /// </summary>
 internal sealed class SiteReporter(
     ServerOptions options, SiteLeadership leadership, TableCatalogue catalogue, SiteCheck check, LatestReports latest,
-    TablePositions positions, GossipRounds gossip, IRemoteSites remote, TimeProvider time, ILogger<SiteReporter> logger)
+    TablePositions positions, GossipRounds gossip, IRemoteSites remote, NodeAddresses addresses, TimeProvider time,
+    ILogger<SiteReporter> logger)
 {
     private static readonly TimeSpan ReportInterval = TimeSpan.FromSeconds(2);
     private static readonly TimeSpan RelayInterval = TimeSpan.FromSeconds(1);
@@ -37,6 +39,9 @@ internal sealed class SiteReporter(
 
     private async Task<TimeSpan> PassAsync(CancellationToken stopping)
     {
+        // A report names the port for clients, which the system may not have chosen yet.
+        if (addresses.Api.Port == 0)
+            return WantedInterval;
         if (MakesReports && (latest.Now + ShortestDelay >= _due || HasNews()))
             await MakeReportAsync(stopping);
         if (!leadership.Leads && !catalogue.FollowsGoRegatta && !(await TrySendAsync(stopping) && HearsLeaderSite()))
