@@ -98,7 +98,7 @@ internal static class ServerServices
         .AddSingleton(static parts => parts.Create<GossipRounds>(new Func<Guid, bool>(parts.Get<LatestReports>().IsSilent)))
         .AddLoop<GossipRounds>(static gossip => gossip.RunAsync)
         .AddLoop<TableEpochs>(static epochs => epochs.RunAsync)
-        .AddLoop<FreshnessProbes>(static probes => probes.RunAsync);
+        .AddLoop<WatermarkRounds>(static rounds => rounds.RunAsync);
 
     private static IServiceCollection AddAccess(this IServiceCollection services, NodeOptions options) => services
         .AddSingleton(parts => new AuditLog(options.AuditFile, options.AuditWrites, parts.Get<ILogger<AuditLog>>()))

@@ -46,6 +46,7 @@ internal sealed class Offers(
         };
         if (request.FollowedEpoch is null)
             return reply;
+        freshness.NoteDemand();
         SiteEpoch followed = CommandMessages.Read(request.FollowedEpoch);
         Func<string, bool> mayHave = access.TablesOf(call);
         bool isFed = Staleness(gate.Catalogue) <= Margin;

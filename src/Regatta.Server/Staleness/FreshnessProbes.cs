@@ -24,8 +24,16 @@ internal sealed class FreshnessProbes(
     public TimeSpan Slack => _pace.Slack;
 
     /// <summary>Runs until it is cancelled. Call it once.</summary>
-    public Task RunAsync(CancellationToken cancellationToken) => WorkLoop.RunAsync(
-        token => leadership.Leads ? RefreshIfDueAsync() : ProbeIfDueAsync(token),
+    /// <param name="renewed">Called after each renewal.</param>
+    public Task RunAsync(Action renewed, CancellationToken cancellationToken) => WorkLoop.RunAsync(
+        async token =>
+        {
+            bool leads = leadership.Leads;
+            if (!(leads ? IsRefreshDue() : IsProbeDue()))
+                return;
+            await (leads ? collector.RefreshAsync() : leader.ProbeAllAsync(token));
+            renewed();
+        },
         options.ReplicationProbeInterval, time, logger, cancellationToken);
 
     /// <summary>
@@ -37,22 +45,20 @@ internal sealed class FreshnessProbes(
         return leadership.Leads ? messages.Of(await collector.LedAsync(), received) : messages.Known(received);
     }
 
-    private Task ProbeIfDueAsync(CancellationToken cancellationToken)
+    private bool IsProbeDue()
     {
         long revisions = tables.Snapshot.Tables.Aggregate(0L, static (sum, table) => unchecked(sum + table.Group.Reader.Revision));
-        return freshness.IsKnown && _pace.IsDue(freshness.TakeDemand(), revisions)
-            ? leader.ProbeAllAsync(cancellationToken)
-            : Task.CompletedTask;
+        return freshness.IsKnown && _pace.IsDue(freshness.TakeDemand(), revisions);
     }
 
     /// <summary>
     /// A refresh visits every table, so it is rarer with many. A read that needs a newer watermark gets it within the site, by a barrier.
     /// </summary>
-    private Task RefreshIfDueAsync()
+    private bool IsRefreshDue()
     {
         if (++_intervals < MostIntervals && _intervals * TablesPerInterval < tables.Snapshot.Tables.Count)
-            return Task.CompletedTask;
+            return false;
         _intervals = 0;
-        return collector.RefreshAsync();
+        return true;
     }
 }

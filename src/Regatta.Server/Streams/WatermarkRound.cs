@@ -35,7 +35,8 @@ internal sealed record WatermarkRound(ByteString History)
     /// <summary>Why the node serves no followers; null: it does.</summary>
     public ServerError? Refusal { get; init; }
 
-    private Dictionary<long, WatermarkRow> ByIncarnation { get; init; } = [];
+    /// <summary>What the rows say, in the order of the tables. One array, so that a round without changes touches little memory.</summary>
+    private (Content Content, WatermarkRow Row)[] Contents { get; init; } = [];
 
     /// <param name="haveTablesChanged">Other tables may be sent than in this round.</param>
     public WatermarkRound Next(List<KnownWatermark> known, bool haveTablesChanged)
@@ -43,40 +44,50 @@ internal sealed record WatermarkRound(ByteString History)
         long[] times = [.. known.Select(static one => one.TimeUs)];
         Array.Sort(times);
         long median = times.Length == 0 ? 0 : times[times.Length / 2];
-        (long common, bool isSameSet) = (median, known.Count == Rows.Length);
-        Dictionary<long, WatermarkRow> changed = [];
-        foreach (KnownWatermark one in known)
+        (bool isSameSet, bool isSame) = (known.Count == Contents.Length, true);
+        for (int i = 0; isSameSet && i < known.Count; i++)
         {
-            long? own = Math.Abs(one.TimeUs - median) > SpreadUs ? one.TimeUs : null;
-            if (own is null)
-                common = Math.Min(common, one.TimeUs);
-            isSameSet &= ByIncarnation.TryGetValue(one.Incarnation, out WatermarkRow? before);
-            if (before is null || !Says(before.Watermark, one, own))
-                changed[one.Incarnation] = new WatermarkRow(one.Table, Message(one, own), Number + 1);
+            isSameSet = known[i].Incarnation == Contents[i].Content.Incarnation;
+            isSame &= Content.Of(known[i], median) == Contents[i].Content;
         }
 
-        WatermarkRound next =
-            this with { Number = Number + 1, Generation = Generation + (isSameSet && !haveTablesChanged ? 0 : 1), TimeUs = common };
-        if (isSameSet && changed.Count == 0)
-            return next;
-        Dictionary<long, WatermarkRow> rows = known.ToDictionary(
-            static one => one.Incarnation, one => changed.GetValueOrDefault(one.Incarnation) ?? ByIncarnation[one.Incarnation]);
-        return next with { ByIncarnation = rows, Rows = [.. rows.Values.OrderByDescending(static row => row.ChangedIn)] };
+        WatermarkRound next = this with
+        {
+            Number = Number + 1,
+            Generation = Generation + (isSameSet && !haveTablesChanged ? 0 : 1),
+            TimeUs = Array.Find(times, time => time >= median - SpreadUs),
+        };
+        return isSameSet && isSame ? next : next.WithRows(known, median);
     }
 
-    private static bool Says(TableWatermark message, in KnownWatermark known, long? ownTime) => message.Revision == (ulong)known.Revision
-        && WireBytes.HashOf(message.ChainHash) == known.Chain.Value && (message.HasTimeUs ? message.TimeUs : null) == ownTime;
-
-    private static TableWatermark Message(in KnownWatermark known, long? ownTime)
+    private WatermarkRound WithRows(List<KnownWatermark> known, long median)
     {
-        TableWatermark message = new()
+        Dictionary<Content, WatermarkRow> before = Contents.ToDictionary();
+        (Content, WatermarkRow Row)[] contents = [.. known.Select(one =>
         {
-            Incarnation = (ulong)known.Incarnation,
-            Revision = (ulong)known.Revision,
-            ChainHash = WireBytes.Hash(known.Chain.Value),
+            Content content = Content.Of(one, median);
+            return (content, before.GetValueOrDefault(content) ?? new WatermarkRow(one.Table, content.ToMessage(), Number));
+        })];
+        return this with
+        {
+            Contents = contents,
+            Rows = [.. contents.Select(static one => one.Row).OrderByDescending(static row => row.ChangedIn)],
         };
-        if (ownTime is { } time)
-            message.TimeUs = time;
-        return message;
+    }
+
+    /// <summary>A <see cref="TableWatermark"/> as a value.</summary>
+    private readonly record struct Content(long Incarnation, long Revision, ChainHash Chain, long? OwnTimeUs)
+    {
+        public static Content Of(KnownWatermark known, long median) =>
+            new(known.Incarnation, known.Revision, known.Chain, Math.Abs(known.TimeUs - median) > SpreadUs ? known.TimeUs : null);
+
+        public TableWatermark ToMessage()
+        {
+            TableWatermark message =
+                new() { Incarnation = (ulong)Incarnation, Revision = (ulong)Revision, ChainHash = WireBytes.Hash(Chain.Value) };
+            if (OwnTimeUs is { } time)
+                message.TimeUs = time;
+            return message;
+        }
     }
 }
