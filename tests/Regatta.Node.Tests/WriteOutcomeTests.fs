@@ -98,7 +98,12 @@ let private neverRepeated =
                           let! _ = KV.KVClient(channel).PutAsync(PutRequest(Table = t, Key = request.Key, Lease = lease.Id))
                           leader.Host.Set("t", WithheldAfterWrite isKnown)
                           let! status = Status.ofCall (write channel lease.Id)
-                          Expect.equal status.StatusCode (if isKnown then StatusCode.OK else StatusCode.Unknown) status.Detail
+
+                          // A withheld table is not replicated either, so the follower site may wait in vain.
+                          if isKnown && status.StatusCode = StatusCode.DeadlineExceeded then
+                              Expect.stringContains status.Detail "was applied at the leader site" "the outcome"
+                          else
+                              Expect.equal status.StatusCode (if isKnown then StatusCode.OK else StatusCode.Unknown) status.Detail
                       })) ]
 
 /// Restores a copy of an empty table.
