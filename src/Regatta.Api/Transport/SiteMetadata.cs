@@ -40,6 +40,7 @@ internal static class SiteMetadata
 
     // One line for each site, in the format of CallerName.
     private const string SitesName = "regatta-sites-bin";
+    private const int MostSitesLength = 2048;
 
     public static Metadata.Entry Entry(Caller caller) => new(CallerName, Encoding.UTF8.GetBytes(Text(caller)));
 
@@ -64,8 +65,12 @@ internal static class SiteMetadata
     public static Caller ReadCaller(IHeaderDictionary headers) => ReadText(headers, CallerName) is { } text ? Parse(text) : Caller.Unknown;
 
     /// <summary>The sites that a call has passed before the calling one.</summary>
-    public static IEnumerable<Caller> ReadSites(IHeaderDictionary headers) =>
-        ReadText(headers, SitesName)?.Split('\n').SkipLast(1).Select(Parse) ?? [];
+    public static IEnumerable<Caller> ReadSites(IHeaderDictionary headers) => ReadText(headers, SitesName) switch
+    {
+        null => [],
+        { Length: > MostSitesLength } => throw ServerError.Invalid($"{SitesName} is too long").ToException(),
+        var text => text.Split('\n').SkipLast(1).Select(Parse),
+    };
 
     /// <summary>Null: the call is meant for this site.</summary>
     public static RelayOrder? ReadOrder(IHeaderDictionary headers)

@@ -16,10 +16,9 @@ namespace Regatta.Server.Peers;
 
 /// <summary>Answers the requests that the other nodes of this site send through <see cref="SiteRpc"/>. Thread-safe.</summary>
 internal sealed class PeerRequests(
-    CycleTrace cycles,
     SiteNodes nodes, NodeAddresses addresses, ServedTables tables, TableHashing hashing, SiteFollower follower, SiteFollowing following,
     FreshnessProbes probes, Lessor lessor, SiteReports reports, HotKeys hotKeys, TableArrivals arrivals, GoWrites goWrites,
-    NodeCheck check, PeerReports peerReports, ServerOptions options)
+    NodeCheck check, PeerReports peerReports, CycleTrace cycles, ServerOptions options)
 {
     private readonly PendingRequests _pending = new();
 
