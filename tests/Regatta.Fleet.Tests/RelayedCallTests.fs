@@ -119,4 +119,33 @@ let private rights =
                     Expect.equal e.StatusCode StatusCode.PermissionDenied what
         })
 
-let tests = testList "calls through relays" (List.map Tier.medium [ calls; rights ])
+let private releases =
+    drill "a site starts and aborts a release through a relay of another ring, and follows a restore" (fun fleet ->
+        task {
+            let! home = fleet.Leader()
+            let! relay = below fleet "relay" [ home ] []
+            let! shop = below fleet "shop" [ relay ] (blindTo [ home ])
+            let plan, backup = fleet.Path "plan.yaml", fleet.Path "backup"
+            IO.File.WriteAllText(plan, "rings:\n  - { name: canary, sites: [shop], bake: 1h }\n  - { name: world }\n")
+            do! home.Run "table create flags" |> succeeds
+
+            for line in
+                [ "kv put -t flags limit good"
+                  $"release init flags --plan {plan}"
+                  "kv put -t flags@draft limit bad"
+                  "release start flags --yes -m first" ] do
+                do! shop.Run line |> succeeds
+
+            do! says "bad" shop.Run "kv get -t flags limit"
+            do! says "good" relay.Run "kv get -t flags limit"
+            do! shop.Run "release abort flags" |> succeeds
+            do! says "good" shop.Run "kv get -t flags limit"
+
+            let! _ = shop.Put("key", "saved")
+            do! home.Run $"backup create {backup} --tables default" |> succeeds
+            let! _ = shop.Put("key", "later")
+            do! home.Run $"backup restore {backup} --tables default --replace --yes" |> succeeds
+            do! says "saved" shop.Run "kv get key"
+        })
+
+let tests = testList "calls through relays" (List.map Tier.medium [ calls; rights; releases ])
