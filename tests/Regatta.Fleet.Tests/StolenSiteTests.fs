@@ -29,6 +29,7 @@ let private answering =
                 "regatta.v1ext.Quotas", "List"
                 "regatta.v1ext.Site", "Following Nodes Sites Health RecentMetrics"
                 "replication.v1.Metadata", "Get Meet Report SendReports ListReports Inventory Revoke"
+                "replication.v1.Invitations", "Redeem"
                 "etcdserverpb.Cluster", "MemberList"
                 "etcdserverpb.Maintenance", "Alarm Status Defragment"
                 "etcdserverpb.Auth", "AuthStatus Authenticate" ] do
@@ -235,6 +236,45 @@ let private restored =
             Expect.stringContains placements "eu-*" "placements after a restore"
         })
 
+let private borrowed =
+    drill "a site can use neither the snapshot that another site has opened, nor that site's name or id" (fun fleet ->
+        task {
+            let secured = Secured fleet
+            let! home = fleet.Leader(secured.Site "home")
+            let rules = [ "access grant root * admin"; "access grant * * follow" ]
+            do! runAll (secured.Root home) (rules @ [ "table create eu-a"; "kv put key 1"; "site set eu-* --tables eu-* --yes" ])
+            use stolen = secured.Connect("eu-1", home.Ports.Replication)
+            use trusted = secured.Connect("relay", home.Ports.Replication)
+            use client = secured.Connect("root", home.Ports.Clients)
+            let! status = V1.Cluster.ClusterClient(client.Current.Invoker).StatusAsync(V1.StatusRequest(), patiently ())
+            let history = status.Tables["default"].HistoryId
+            let idOf (filler: char) = bytes (String(filler, 16))
+
+            let files (port: CallInvoker) (table: string) method (body: byte array) =
+                let request = Replication.FilesRequest(Table = bytes table, HistoryId = history, Fetch = idOf 'f', Call = method)
+                request.Incarnation <- status.Tables[table].Incarnation
+                request.Request <- ByteString.CopyFrom body
+                Replication.Snapshot.SnapshotClient(port).FilesAsync(request, patiently ()).ResponseAsync
+
+            // The layouts are those of SnapshotOpen.cs and SnapshotRead.cs.
+            let! opened = files trusted.Current.Invoker "default" 24u (Array.append [| 1uy |] (Array.zeroCreate 16))
+            let snapshot = Array.sub (opened.Reply.ToByteArray()) 10 16
+            let firstByte = Array.concat [ [| 1uy |]; snapshot; Array.zeroCreate 12; BitConverter.GetBytes 1 ]
+            let! theirs = files stolen.Current.Invoker "eu-a" 25u firstByte
+            let! ours = files trusted.Current.Invoker "default" 25u firstByte
+            Expect.equal (theirs.Reply.Length, ours.Reply.Length) (2, 11) "a reply without data, and one with a byte"
+
+            for port, id, name in [ trusted, 'r', "relay"; stolen, 'r', "eu-1"; stolen, 'x', "standby"; stolen, 'e', "eu-1" ] do
+                let metadata = Replication.Metadata.MetadataClient port.Current.Invoker
+                let node = Replication.SiteNode(Site = idOf id, NodeId = 1UL, SiteName = name, Address = "https://127.0.0.1:1")
+                let! _ = metadata.MeetAsync(Replication.Meeting(HistoryId = history, Node = node), patiently ())
+                let! _ = metadata.ReportAsync(V1Ext.SiteReport(Id = idOf id, Name = name, AgeMs = 0UL), patiently ())
+                ()
+
+            let! known = V1Ext.Site.SiteClient(client.Current.Invoker).SitesAsync(V1Ext.SitesRequest(), patiently ())
+            Expect.equal [ for site in known.Sites -> site.Name ] [ "home"; "eu-1"; "relay" ] "sites"
+        })
+
 let private promotion =
     drill "a forced promotion takes a limited site's own tables, but not its catalogue" (fun fleet ->
         task {
@@ -288,4 +328,4 @@ let private raftPort =
                 Expect.equal (received > 0) isAnswered $"{name} gets an answer"
         })
 
-let tests = testList "stolen site" [ Tier.medium everyCall; Tier.medium restored; Tier.medium promotion; Tier.medium raftPort ]
+let tests = testList "stolen site" (List.map Tier.medium [ everyCall; restored; borrowed; promotion; raftPort ])

@@ -52,6 +52,16 @@ internal sealed class SitePlacements(
     public bool IsForgotten(Guid id, string name) =>
         control.Policy is { Placements.IsEmpty: false } policy && (policy.IsForgotten(name) || policy.IsForgotten(id.ToString("N")));
 
+    /// <summary>Tells by a site's name whether a caller may report for it: a relay has all tables of the sites below it.</summary>
+    public Func<string, bool> SitesBelow(Call call)
+    {
+        AccessPolicy policy = control.Policy;
+        if (policy.LimitOf(call) is not { } limit)
+            return static _ => true;
+        Lazy<Func<string, Caller>> identityOf = new(Identities);
+        return site => call.Site!.HasName(site) || (policy.LimitOf(identityOf.Value(site)) is { } theirs && limit.Includes(theirs));
+    }
+
     /// <summary>Whether a caller may say that it is this site. A limited site is only what its certificate says.</summary>
     public bool MayClaim(Call call, Guid id, string name) => !IsForgotten(id, name)
         && call.Sites.Skip(1).All(MayVouch)

@@ -51,7 +51,10 @@ internal sealed partial class SiteAdmin(
         {
             if (!policy.Placements.ContainsKey(pattern))
                 throw ServerError.NotFound("nothing is set for these sites; `regatta site tables` shows what is").ToException();
-            Plan(call, policy, policy with { Placements = policy.Placements.Remove(pattern) }, sites, change);
+            AccessPolicy after = policy with { Placements = policy.Placements.Remove(pattern) };
+            Plan(call, policy, after, sites, change);
+            if (after.LimitOf(Caller.OfSiteName(pattern)) is null)
+                change.Plan.Add($"no wider placement limits '{pattern}', so such sites may have all tables");
             return [AccessAdmin.Delete(AccessRecords.KeyOfPlacement(pattern))];
         });
 

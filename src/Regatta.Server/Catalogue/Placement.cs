@@ -19,6 +19,9 @@ internal sealed record Placement(string Sites, ImmutableArray<string> Tables)
 
     public bool Covers(string table) => Tables.Any(pattern => Matches(pattern, StagedName.TableOf(table)));
 
+    /// <summary>Whether this covers every table that another placement does.</summary>
+    public bool Includes(Placement other) => other.Tables.All(Covers);
+
     /// <summary>The error that a limited site gives for a table; null: it has the table.</summary>
     public ServerError? Exclusion(string table) => Covers(table) ? null : new ServerError(
         ErrorKind.PermissionDenied,

@@ -15,7 +15,7 @@ namespace Regatta.Server.Health;
 /// </summary>
 internal sealed class DownstreamReports(
     LatestReports latest, SiteReports reports, PeerReports peers, UpstreamReports upstream, TablePositions positions,
-    SiteLeadership leadership, Authorizer access)
+    SiteLeadership leadership, Authorizer access, SitePlacements placements)
 {
     // A relay's batch must stay below the upstream's limit for requests, whatever one of its sites sends.
     private const int MostReportBytes = 256 << 10;
@@ -32,6 +32,9 @@ internal sealed class DownstreamReports(
         ReportDelta delta = batch.Delta ?? throw new InvalidDataException("the batch has no reports");
         Retain(delta.Reports, report => report.Id != _site && report.CalculateSize() <= MostReportBytes);
         Retain(delta.Renewals, renewal => renewal.Site != _site);
+        // A forged report could hold up the release of another table.
+        Func<string, bool> isBelow = placements.SitesBelow(call);
+        Retain(delta.Reports, report => isBelow(report.Name) && (latest.Find(report.Id) is not { } known || isBelow(known.Report.Name)));
         Redact(call, delta.Reports);
         ReportReceipt receipt = new()
         {

@@ -89,7 +89,7 @@ internal sealed class LatestReports(TimeProvider time)
         return aged;
     }
 
-    private DatedReport? Find(ByteString site) => site.Length == 16 ? _known.GetValueOrDefault(CommandMessages.Id(site)) : null;
+    public DatedReport? Find(ByteString site) => site.Length == 16 ? _known.GetValueOrDefault(CommandMessages.Id(site)) : null;
 
     private List<ByteString> Add(ReportDelta? delta, TimeSpan asOf, bool goesUp)
     {

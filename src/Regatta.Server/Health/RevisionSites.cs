@@ -101,7 +101,7 @@ internal sealed class RevisionSites(
     private RevisionAtSite? Excluded(SiteReport site, IEnumerable<SiteNodeRecord> nodes, string table)
     {
         IEnumerable<Caller> identities = nodes.Where(static node => node.Who is not null)
-            .Select(static node => new Caller(node.Who!, [.. node.Groups ?? []])).DefaultIfEmpty(Caller.OfSiteName(site.Name));
+            .Select(SitePlacements.IdentityOf).DefaultIfEmpty(Caller.OfSiteName(site.Name));
         bool hasIt = site.Leads || site.Positions.Any(position => position.Table == table && position.Incarnation != 0);
         return hasIt || identities.Any(identity => control.Policy.MayHave(identity, table))
             ? null
