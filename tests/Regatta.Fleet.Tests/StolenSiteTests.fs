@@ -28,7 +28,7 @@ let private answering =
                 "regatta.v1.Tables", "List"
                 "regatta.v1ext.Quotas", "List"
                 "regatta.v1ext.Site", "Following Nodes Sites Health RecentMetrics"
-                "replication.v1.Metadata", "Get Meet Report SendReports ListReports Inventory Revoke"
+                "replication.v1.Metadata", "Get Meet Report SendReports ListReports Inventory Revoke Offer Trace"
                 "replication.v1.Invitations", "Redeem"
                 "etcdserverpb.Cluster", "MemberList"
                 "etcdserverpb.Maintenance", "Alarm Status Defragment"
@@ -151,21 +151,28 @@ let private everyCall =
             let table = status.Tables["default"]
             let secrets = [ for one in [ bytes secret; table.ChainHash ] do yield! [ latin one; one.ToBase64() ] ]
             let leaks (text: string) = secrets |> List.exists (fun one -> text.Contains(one, StringComparison.Ordinal))
-            let headers = Metadata()
-            headers.Add("regatta-caller-bin", "root"B)
-            headers.Add("authorization", $"Bearer {token}")
+            let direct, relayed = Metadata(), Metadata()
+
+            for headers in [ direct; relayed ] do
+                headers.Add("regatta-caller-bin", "root"B)
+                headers.Add("authorization", $"Bearer {token}")
+
+            // It claims to pass on a call of the leader site, and asks a relay to do the same.
+            relayed.Add("regatta-sites-bin", "home\n"B)
+            relayed.Add("regatta-relay", $"1.repeatable.0.{Guid.Empty:N}.{Guid.Empty:N}")
 
             let values =
                 Map
                     [ for field in [ "table"; "name"; "wanted_tables" ] -> field, "default"
-                      for field in [ "leader_index"; "start_revision"; "id"; "ID"; "TTL"; "ttl_seconds"; "watch_id"; "credit" ] -> field, "1"
+                      for field in [ "leader_index"; "start_revision"; "watch_id"; "credit" ] -> field, "1"
+                      for field in [ "lease"; "id"; "ID"; "TTL"; "ttl_seconds" ] -> field, "1"
+                      for field in [ "site"; "by" ] -> field, String(char 0, 16)
                       yield "key", "key"
-                      yield "lease", "1"
                       yield "history_id", latin table.HistoryId
                       yield "incarnation", string table.Incarnation
                       yield "fetch", String('f', 16) ]
 
-            for node in [ home; relay ] do
+            for node, headers in List.allPairs [ home; relay ] [ direct; relayed ] do
                 let! grpc = overGrpc secured node headers values
                 let! http = overHttp secured node token values
                 let all = grpc @ http
@@ -184,11 +191,10 @@ let private everyCall =
 
                 for name, request: IMessage in
                     [ "Log.Replicate", List.last (requestsOf values (find "Log.Replicate"))
-                      if node = home then
-                          "Log.Follow", Replication.FollowRequest(Probe = 1UL)
-                          "Metadata.Probe", Replication.ProbeRequest()
-                          "Metadata.Report", report
-                          "Metadata.ListReports", List.head (requestsOf values (find "Metadata.ListReports")) ] do
+                      "Log.Follow", Replication.FollowRequest(Probe = 1UL)
+                      if node = home || headers = relayed then "Metadata.Probe", Replication.ProbeRequest()
+                      "Metadata.Report", report
+                      "Metadata.ListReports", List.head (requestsOf values (find "Metadata.ListReports")) ] do
                     do!
                         until $"{name} shows the table to a site that may have it" (fun () ->
                             task {
