@@ -31,7 +31,7 @@ module FaultScheduler =
 
         if context.Fleet.Hosts |> List.exists (fun host -> host.Name = target) then target
         elif begins "client-" || nemesis.Name = "isolate-clients" then "link of clients"
-        elif begins "site-" || List.contains nemesis.Name betweenSites then "link between sites"
+        elif begins "site-" || begins "relay-" || List.contains nemesis.Name betweenSites then "link between sites"
         elif nemesis.Lane = Network then "link within a site"
         elif nemesis.Lane = Nodes then "several nodes"
         else "tables, leaders, clocks"

@@ -30,7 +30,8 @@ module Planted =
           "doubled-forwarded-write", "kill-leader,kill-node,site-reset,site-limit,site-down"
           "batch-applied-twice", "pause-puller,kill-puller,node-reset,node-down,isolate-leader"
           "stale-cache-after-swap", "left-behind"
-          "renewal-forgotten", "move-leader" ]
+          "renewal-forgotten", "move-leader"
+          "relay-makes-watermarks", "relay-*" ]
 
     /// The bugs that only operators' commands trigger, each with the seed of a sequence that does, and the check that must fail.
     let ofOperators: (string * int * string) list =
@@ -63,7 +64,13 @@ module Planted =
 
     /// A short run of this build of the nodes. One without a bug must pass: a suite that always fails would find every bug.
     let options (regatta: string) (bug: string option) nemeses seed output say stop =
-        { Shape = { Sites = 2; NodesPerSite = 3 }
+        let shape, flags =
+            if List.contains "relay-*" nemeses then
+                { Sites = 4; Relays = 2; NodesPerSite = 1 }, "--sites 4 --relays 2 --nodes 1 "
+            else
+                { Sites = 2; Relays = 0; NodesPerSite = 3 }, ""
+
+        { Shape = shape
           Length = TimeSpan.FromSeconds 50.0
           TableRun = TimeSpan.FromSeconds 25.0
           Nemeses = Nemeses.select nemeses |> Result.defaultValue []
@@ -78,7 +85,8 @@ module Planted =
             fun seed ->
                 let planted = bug |> Option.map (fun name -> $"--planted {name} ") |> Option.defaultValue ""
                 let faults = String.concat "," nemeses
-                $"dotnet run -c Release --project chaos/Regatta.Chaos -- run {planted}--nemesis \"{faults}\" --time 50 --table-time 25 --seed {seed}"
+                $"dotnet run -c Release --project chaos/Regatta.Chaos -- run {planted}{flags}"
+                + $"--nemesis \"{faults}\" --time 50 --table-time 25 --seed {seed}"
           Say = say
           Stop = stop }
 

@@ -73,6 +73,7 @@ let private withNodes (planted: string option) (run: string -> int) =
 
 let private runCommand () =
     let sites = option "--sites" "sites, the leader site included" 2
+    let relays = option "--relays" "how many of the follower sites are relays, from which the others pull" 0
     let nodes = option "--nodes" "nodes of each site: 1, 3 or 5" 3
     let time = option "--time" "seconds of faults; starting, agreeing and checking come on top" 120
 
@@ -88,12 +89,13 @@ let private runCommand () =
     let quiet = option "--quiet" "only the verdict" false
     let command = Command("run", "Runs nodes, clients and faults, checks all that was seen, and writes a report.")
 
-    for each in [ sites :> Option; nodes; time; tableRun; nemeses; workloads; seed; output; planted; engine; quiet ] do
+    for each in [ sites :> Option; relays; nodes; time; tableRun; nemeses; workloads; seed; output; planted; engine; quiet ] do
         command.Options.Add each
 
     command.SetAction(fun (arguments: ParseResult) ->
         let shape =
             { Sites = arguments.GetRequiredValue sites
+              Relays = arguments.GetRequiredValue relays
               NodesPerSite = arguments.GetRequiredValue nodes }
 
         let chosen =
@@ -111,6 +113,11 @@ let private runCommand () =
             2
         | Ok _, _ when shape.Sites < 1 || not (List.contains shape.NodesPerSite [ 1; 3; 5 ]) ->
             Console.Error.WriteLine "there is at least 1 site, and a site has 1, 3 or 5 nodes"
+            2
+        | Ok _, Ok workloads when
+            shape.Relays <> 0 && (shape.Relays < 2 || shape.Leaves.IsEmpty || workloads |> List.forall (fun one -> one.Name <> "register"))
+            ->
+            Console.Error.WriteLine "a tree needs two relays, a site below them and the workload register: try --sites 4 --relays 2"
             2
         | Ok nemeses, Ok workloads ->
             let seed =

@@ -209,6 +209,7 @@ module TableRun =
             let sampling = sample plan direct lags background.Calling.Token
             plan.Recorder.Working.Start()
             let calls = clients { plan with Seed = plan.Seed + 1000 * number } table background.Calling.Token
+            if number = 1 && plan.Fleet.Shape.Relays > 0 then do! Relays.drill (context (Random plan.Seed))
             let schedulers = plan.Schedules |> List.map (fun schedule -> FaultScheduler.play context schedule background.Playing.Token)
             do! Task.Delay(length, TimeProvider.System, stop).ContinueWith(ignore<Task>, TaskScheduler.Default)
             do! background.Playing.CancelAsync()

@@ -56,7 +56,7 @@ let private alerts =
                       String.Join(" or ", code alerts)
                   | MayFire(alerts, why) -> $"""none, or {String.Join(" or ", code alerts)}. {why}"""
                   | Silent why -> $"none. {why}"
-                  | TooShort why -> $"not checked. {why}"
+                  | LeftOut why -> $"not checked. {why}"
 
               Expect.stringContains readme $"""| {alert} | {String.Join(", ", code nemeses)} |""" "its row")
       testCase "rules are made faster by dividing `for:` and the ranges of expressions, and nothing else" (fun () ->

@@ -26,7 +26,7 @@ type AlertRunOptions =
 
 /// Injects one kind of fault after the other, and compares the alerts of a real Prometheus with `ExpectedAlerts`.
 module AlertRun =
-    let private shape = { Sites = 2; NodesPerSite = 3 }
+    let private shape = { Sites = 2; Relays = 0; NodesPerSite = 3 }
     let private table = "alerts"
 
     /// For scrapes, averages and thresholds to show a fault, besides the rule's `for:`.
@@ -99,11 +99,11 @@ module AlertRun =
         | Fires alerts when firing.IsEmpty -> Error $"""no alert in %.0f{held} s, expected {String.concat " or " alerts}"""
         | MayFire _
         | Silent _
-        | TooShort _ when firing.IsEmpty -> Ok $"no alert in %.0f{held} s"
+        | LeftOut _ when firing.IsEmpty -> Ok $"no alert in %.0f{held} s"
         | Fires _
         | MayFire _
         | Silent _
-        | TooShort _ -> Error $"{names} fired after %.0f{held} s, which is not expected"
+        | LeftOut _ -> Error $"{names} fired after %.0f{held} s, which is not expected"
 
     /// Injects a fault until an alert fires. After the repair all alerts must end. If no alert is expected, none may fire until then.
     let private prove (options: AlertRunOptions) (prometheus: Prometheus) (context: FaultContext) expected inflict =
@@ -119,7 +119,7 @@ module AlertRun =
                 | Fires _ -> longest + detection
                 | MayFire _
                 | Silent _
-                | TooShort _ -> longest + margin
+                | LeftOut _ -> longest + margin
 
             let! firing = first prometheus clock limit
             let held = clock.Seconds - from
@@ -216,7 +216,7 @@ module AlertRun =
                 if not options.Stop.IsCancellationRequested then
                     match nemesis.Obstacle fleet, ExpectedAlerts.find nemesis.Name with
                     | Some why, _
-                    | None, TooShort why -> Console.WriteLine $"%-24s{nemesis.Name} left out: %s{why}"
+                    | None, LeftOut why -> Console.WriteLine $"%-24s{nemesis.Name} left out: %s{why}"
                     | None, expected ->
                         do! forgetRestarts ()
                         do! attempt nemesis.Name expected nemesis.Inflict

@@ -8,8 +8,8 @@ type ExpectedAlert =
     | MayFire of alerts: string list * why: string
     /// Nobody needs to know, or no node can: the reason.
     | Silent of why: string
-    /// It ends before the rules have waited, but not before the divided time of `alerts`, which leaves it out: the reason.
-    | TooShort of why: string
+    /// `alerts` cannot check it, with its two sites and its divided time: the reason.
+    | LeftOut of why: string
 
 /// The expected alert of docs/monitoring/alerts.yaml for each kind of fault. chaos/README.md shows the same table.
 module ExpectedAlerts =
@@ -76,7 +76,8 @@ module ExpectedAlerts =
             "isolate-follower-node"
             "isolate-source" ]
           Silent "The nodes recover by themselves within a minute.", [ "rolling-restart"; "wiped-disk"; "wiped-site"; "restored-disk" ]
-          TooShort "The site is stopped for a minute, to restore its disks by hand.", [ "restored-majority" ]
+          LeftOut "The site is stopped for a minute, to restore its disks by hand.", [ "restored-majority" ]
+          LeftOut "These two sites have no relay.", [ "relay-cut"; "relay-stall"; "relay-pause"; "relay-kill" ]
           Silent "No guarantee depends on the time of day.", [ "clock-forward"; "clock-back"; "clock-flicker"; "clocks-apart" ]
           Silent "Somebody does it on purpose.", [ "move-leader"; "move-leader-site"; "table-incarnations" ] ]
 

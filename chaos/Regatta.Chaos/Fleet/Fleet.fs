@@ -61,10 +61,11 @@ type Fleet
               for other in shape.Of place.Site do
                   if other <> place then { From = Node other; To = place }, ports[place].Raft
 
-              if place.Site = 0 then
-                  for site in shape.Followers do
-                      for follower in shape.Of site do
-                          { From = Follower follower; To = place }, ports[place].Replication ]
+              if place.Site > 0 then
+                  for upstream in shape.Upstreams place.Site do
+                      { From = Follower place; To = upstream }, ports[upstream].Replication
+              elif shape.Relays > 0 then
+                  { From = OtherSites; To = place }, ports[place].Replication ]
 
     static let start (options: FleetOptions) (ports: Map<Place, Ports>) (links: Links) (place: Place) data =
         let shape = options.Shape
@@ -75,10 +76,11 @@ type Fleet
 
         let followed =
             if place.Site = 0 then
-                []
+                // Leaf sites learn this address from the catalogue.
+                if shape.Relays > 0 then [ "--replication.advertise-address"; "http://" + to' OtherSites place ] else []
             else
                 [ "--replication.leader-address"
-                  String.concat "," [ for other in shape.Of 0 -> "http://" + to' (Follower place) other ] ]
+                  String.concat "," [ for other in shape.Upstreams place.Site -> "http://" + to' (Follower place) other ] ]
 
         let common =
             [ "--memberlist.cluster-name"

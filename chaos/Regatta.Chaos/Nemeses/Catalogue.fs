@@ -6,6 +6,7 @@ module Nemeses =
         Toxics.all
         @ Partitions.all
         @ Lag.all
+        @ Relays.all
         @ Processes.all
         @ Power.all
         @ Copies.all

@@ -23,7 +23,8 @@ let private isLeftBehind (context: FaultContext) site =
 
 let private leaveBehind (context: FaultContext) =
     task {
-        let site = Nemesis.one context.Draw context.Fleet.Shape.Followers
+        // A leaf site would pull from the leader site instead.
+        let site = Nemesis.one context.Draw (List.except context.Fleet.Shape.Leaves context.Fleet.Shape.Followers)
         let links = pulls context site
 
         for link in links do
