@@ -30,14 +30,14 @@ internal sealed class SiteTree
     public SiteView? UpstreamOf(SiteView site) => site.Report.Leads ? null : _byId.GetValueOrDefault(site.Report.Upstream);
 
     /// <summary>
-    /// The most important of these sites, each after its relays: this site, the leader site, the worst problems, then relays. A branch is
-    /// as important as its most important site.
+    /// The most important of these sites, each after its relays: this site, the leader site, the worst problems, then relays. The sites
+    /// behind a silent relay add nothing, so they come last. A branch is as important as its most important site.
     /// </summary>
     public SiteLine[] Lines(IEnumerable<SiteView> sites, int most)
     {
         ILookup<SiteView?, SiteView> children = sites
             .OrderBy(site => (!site.IsHere, !site.Report.Leads, site.Worst is < Kind.Unchecked ? (int)site.Worst : int.MaxValue,
-                Below(site) == 0, site.Worst is null))
+                Below(site) == 0, UpstreamOf(site) is { IsCurrent: false }, site.Worst is null))
             .Take(most).SelectMany(PathFrom).Distinct().ToLookup(site => _relayOf.GetValueOrDefault(site));
         List<SiteLine> lines = [];
         Stack<(SiteView Site, int Depth)> next = new(children[null].Reverse().Select(static site => (site, 0)));
