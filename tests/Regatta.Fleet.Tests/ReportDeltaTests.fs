@@ -3,10 +3,12 @@ module Regatta.Fleet.Tests.ReportDeltaTests
 
 open System
 open System.Collections.Generic
+open System.Collections.Immutable
 open System.IO
 open System.Threading
 open System.Threading.Tasks
 open Expecto
+open Regatta.Protocol.Channels
 open Regatta.Protocol.Replication
 open Regatta.Protocol.V1Ext
 open Regatta.Replication
@@ -138,4 +140,32 @@ let private partners =
             Expect.isLessThanOrEqual chosen.Length most "partners"
             Expect.containsAll chosen needed "partners")
 
-let tests = testList "report deltas" ([ merged; faults; partners ] @ blame)
+let private channels =
+    testCase "gossip keeps the channel to the upstream, at most 32 in all, and none that is idle" (fun () ->
+        let clock, opened, second = Clock(), ResizeArray<ChannelSet>(), TimeSpan.FromSeconds 1.
+
+        let settings =
+            ChannelSettings(ConnectTimeout = second, PingDelay = second, PingTimeout = second, MaxReceiveBytes = Nullable(), Clock = clock)
+
+        let connect (node: Uri) =
+            opened.Add(new ChannelSet(ImmutableArray.Create<Uri> node, settings))
+            Seq.last opened
+
+        let isOpen (channel: ChannelSet) =
+            try
+                channel.Current.Index = 0
+            with :? ObjectDisposedException ->
+                false
+
+        use gossip = new Regatta.Api.RemoteSites.GossipChannels((fun node -> connect node), clock)
+        let call (host: string) = Expect.isTrue (isOpen (gossip.To(Uri $"http://{host}"))) host
+
+        for n in 1..100 do
+            List.iter call [ "upstream"; $"edge-{n}" ]
+
+        Expect.equal (opened.Count, Seq.length (Seq.filter isOpen opened)) (101, 32) "opened, and still open"
+        clock.Advance 20_000
+        call "upstream"
+        Expect.equal (Seq.length (Seq.filter isOpen opened)) 1 "open after a quiet time")
+
+let tests = testList "report deltas" ([ merged; faults; partners; channels ] @ blame)

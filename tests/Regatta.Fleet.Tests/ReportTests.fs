@@ -75,6 +75,8 @@ let private many (size: int) =
             do! run "status --sites mars" |> expect ExitCode.Failed [ "no known site matches 'mars'" ]
             do! run "site list" |> expect ExitCode.Ok [ worst; @"\nrelay-9 " ]
             do! run "site list edge-7-* --problems" |> expect ExitCode.Ok [ @"^SITE.*\nrelay-7 .*\n  edge-7-20 .*\n$" ]
+            let! long = run "site list --all" |> output
+            Expect.equal (long.Split('\n').Length) (size + 2) "lines with --all"
             let! all = run "site list -o simple" |> output
             Expect.equal (all.Split('\n').Length) (size + 1) "programs get all sites"
             Expect.isMatch all @"edge-7-20\t.*\trelay-7\n" "with their upstreams"
@@ -147,10 +149,8 @@ let private relayed =
             do! shows hub "release status default" "1 of 1 sites have the release"
             let read = Regatta.Protocol.V1.RangeRequest(Table = bytes "default", Key = bytes "a")
             let! seen = Regatta.Protocol.V1.KV.KVClient(edge.V1).RangeAsync(read, patiently ())
-
-            let rejection =
-                AcknowledgeRequest(Table = "default", Revision = int64 seen.Header.Revision, Application = "shop", Rejected = true)
-
+            let rejection = AcknowledgeRequest(Table = "default", Application = "shop", Rejected = true, Reason = "no")
+            rejection.Revision <- int64 seen.Header.Revision
             let! _ = Releases.ReleasesClient(edge.V1).AcknowledgeAsync(rejection, patiently ())
             do! shows hub "release status default" "ring 'canary' failed"
 
@@ -201,4 +201,4 @@ let private placed =
             do! run "kv put a 1 --wait-for * --wait-timeout 1s" |> expect ExitCode.Applied [ "did not wait for 1 site"; "1 of 2 .*: us-1" ]
         })
 
-let tests = testList "reports of sites" ([ many 500; receipts ] @ List.map Tier.medium [ many 1500; waits ])
+let tests = testList "reports of sites" ([ many 500; receipts ] @ List.map Tier.medium [ many 1500; waits; relayed; placed ])
