@@ -60,6 +60,7 @@ export const sections = {
   'Design': {
     'docs/design/architecture.md': 'Architecture',
     'docs/design/comparison.md': 'Compared with others',
+    'docs/design/capacity.md': 'Capacity',
     'docs/design/decisions/readme.md': 'Decision records',
     'docs/design/track-record.md': 'Defects found so far',
     'docs/design/planted-bugs.md': 'Planted bugs',
