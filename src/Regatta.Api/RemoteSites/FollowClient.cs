@@ -30,6 +30,13 @@ internal sealed class FollowClient(ChannelSet upstream, TimeProvider time) : IDi
     /// <exception cref="LeaderSiteException">The stream has broken, or the node serves no followers now.</exception>
     public Task<ProbeResponse> ProbeAsync(CancellationToken cancellationToken) => Current().ProbeAsync(cancellationToken);
 
+    /// <summary>Ends the streams to nodes that the upstream no longer lists at once.</summary>
+    public void EndUnlisted()
+    {
+        lock (_gate)
+            _calls.FindAll(call => !upstream.Addresses.Contains(call.Address)).ForEach(static call => call.Dispose());
+    }
+
     public void Dispose()
     {
         lock (_gate)

@@ -20,7 +20,11 @@ internal sealed partial class GrpcRemoteSites
 
     public void RedirectLeaderSite(ImmutableArray<Uri> addresses) => leaderSite.Redirect(addresses, (int)options.RaftNodeId);
 
-    public void RedirectUpstream(ImmutableArray<Uri> addresses, int first) => endpoints.Redirect(addresses, first);
+    public void RedirectUpstream(ImmutableArray<Uri> addresses, int first)
+    {
+        endpoints.Redirect(addresses, first);
+        _stream.EndUnlisted();
+    }
 
     public async Task<OfferResponse?> OfferAsync(Uri node, OfferRequest request, CancellationToken cancellationToken)
     {

@@ -63,8 +63,10 @@ internal sealed partial class UpstreamSelector(
 
         all[^1] = all[^1] with { Addresses = upstream is { Relay: not null, Detours: true } ? [] : routes.LeaderAddresses() };
         await ChooseAsync(all, current, own, isWell, cancellationToken);
+        // The decision to leave falls soon after the tables have become stale.
+        bool isUrgent = _choice.IsPending || (!isWell && own.Staleness.Count > 1 && Worst(own, own) < 2 * offers.Margin);
         // At random, so that two sites that have chosen each other do not collide again.
-        return _choice.IsPending ? AskInterval / 2 : AskInterval * (1 - (Random.Shared.NextDouble() / 2));
+        return (isUrgent ? AskInterval / 2 : AskInterval) * (1 - (Random.Shared.NextDouble() / 2));
     }
 
     private TimeSpan Rest(TimeSpan interval)
