@@ -49,7 +49,8 @@ let rec private filled (values: Map<string, string>) depth (choice: FieldDescrip
 let requestsOf (values: Map<string, string>) (method: MethodDescriptor) =
     // A put cannot have both a lease and a TTL.
     let values = if method.Name = "Put" then values.Remove "lease" else values
-    let choices = [ for oneof in method.InputType.Oneofs do if not (oneof.IsSynthetic || method.IsClientStreaming) then yield! oneof.Fields ]
+    let choices =
+        [ for oneof in method.InputType.Oneofs do if not (oneof.IsSynthetic || method.IsClientStreaming) then yield! oneof.Fields ]
 
     List.distinct
         [ for choice in None :: List.map Some choices do

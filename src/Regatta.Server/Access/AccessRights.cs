@@ -16,7 +16,7 @@ internal enum AccessRights
     /// <summary>Create and delete tables, and change rules; includes all other rights of clients.</summary>
     Admin = 4,
 
-    /// <summary>For a site: copy all tables and the catalogue. Every call at the replication port needs it.</summary>
+    /// <summary>For a site: copy its tables and the catalogue. Every call at the replication port needs it.</summary>
     Follow = 8,
 
     /// <summary>For a site: make calls in the name of any client.</summary>

@@ -28,8 +28,7 @@ namespace Regatta.Server.Admin;
 internal sealed partial class Promotion(
     SiteLeadership leadership, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, SiteNodes nodes,
     SiteFollowing following, EpochGossip gossip, IRemoteSites sites, Authorizer access, CallDeadlines deadlines, TimeProvider time,
-    HistoryBreaks breaks, PromotionCatchUp catchUp, GoHandover fromGo,
-    SitePlacements placements, ILogger<Promotion> logger)
+    HistoryBreaks breaks, PromotionCatchUp catchUp, GoHandover fromGo, SitePlacements placements, ILogger<Promotion> logger)
 {
     private const string WhatNeedsLevel = "a change of the leader site";
 

@@ -21,8 +21,8 @@ internal sealed record AskedNode(Uri Address, string Site, InventoryResponse? An
 /// <summary>Lists which revisions this node has, and asks the nodes of other sites for theirs. Thread-safe.</summary>
 internal sealed class SiteInventory(
     TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, SiteFollower follower, EpochGossip gossip,
-    SitePlacements placements,
-    Freshness freshness, SiteFollowing following, IRemoteSites sites, ServerOptions options, TimeProvider time)
+    SitePlacements placements, Freshness freshness, SiteFollowing following, IRemoteSites sites, ServerOptions options,
+    TimeProvider time)
 {
     // Writes wait while a lost site does not answer.
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(3);
@@ -43,7 +43,7 @@ internal sealed class SiteInventory(
         return reply;
     }
 
-    /// <summary>As <see cref="LocalAsync(CancellationToken)"/>, with what the other nodes of this site have heard of the leader site's revisions.</summary>
+    /// <summary>This node's inventory, with what the other nodes of this site have heard of the leader site's revisions.</summary>
     public async Task<InventoryResponse> OwnAsync(CancellationToken cancellationToken)
     {
         Dictionary<string, ulong> heard = (await following.AllAsync(cancellationToken)).Tables

@@ -21,8 +21,7 @@ namespace Regatta.Server.Catalogue;
 /// <param name="placementIn">What limits this site according to a view of the catalogue.</param>
 internal sealed partial class TableReconciler(
     IGroupHost host, TableCatalogue catalogue, ServerOptions options, ServedTables served, ArrivalStore arrivals,
-    Func<long, bool> hasCreated,
-    Func<ITableView, Placement?> placementIn, TimeProvider time, ILogger<TableReconciler> logger)
+    Func<long, bool> hasCreated, Func<ITableView, Placement?> placementIn, TimeProvider time, ILogger<TableReconciler> logger)
 {
     // Opening a table is mostly waiting for its files.
     private const int StartedAtOnce = 8;

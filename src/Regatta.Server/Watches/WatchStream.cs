@@ -9,7 +9,8 @@ namespace Regatta.Server.Watches;
 /// from any watch that has changes. Changes that the client has not received yet stay in the table's changelog and are not buffered.
 /// </summary>
 internal sealed class WatchStream(
-    WatchHub hub, Call call, IWatchClient client, Signal rulesChanged, Signal placementChanged, Signal ringsChanged, TimeProvider time) : IDisposable
+    WatchHub hub, Call call, IWatchClient client, Signal rulesChanged, Signal placementChanged, Signal ringsChanged, TimeProvider time)
+    : IDisposable
 {
     // Limits the unsent answers; when it is reached, no further requests are read.
     private const int MostAnswers = 16;

@@ -192,7 +192,8 @@ internal sealed class StoredGroupState : IGroupState
         if (PathOfStaged(install.Files) is not { } directory)
             return false;
         TableStore.Rebase(directory, index, term, _environment);
-        Use(install.Files, new AppliedState(index, term, install.Revision, install.Incarnation, install.Chain), () => record(install.Files));
+        Use(install.Files, new AppliedState(index, term, install.Revision, install.Incarnation, install.Chain),
+            () => record(install.Files));
         return true;
     }
 

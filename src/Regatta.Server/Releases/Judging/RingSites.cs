@@ -18,7 +18,8 @@ internal static class RingSites
         return [.. sites.OrderBy(static site => site.Name, StringComparer.Ordinal)];
     }
 
-    public static RingStatus StatusOf(Decision decision, RingTarget ring, IReadOnlyList<SiteReport> all, Func<string, bool> hasTable) => new()
+    public static RingStatus StatusOf(
+        Decision decision, RingTarget ring, IReadOnlyList<SiteReport> all, Func<string, bool> hasTable) => new()
     {
         Name = ring.Name,
         Release = ring.Release,

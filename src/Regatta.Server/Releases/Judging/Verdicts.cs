@@ -31,7 +31,8 @@ internal static class Verdicts
     /// <param name="reports">With their ages at <paramref name="now"/> or later.</param>
     /// <param name="checks">The latest results of the plan's checks for this release.</param>
     public static Assessment Of(
-        Decision decision, IReadOnlyList<SiteReport> reports, IReadOnlyList<DatedEvidence> checks, TimeSpan now, Func<string, bool> hasTable)
+        Decision decision, IReadOnlyList<SiteReport> reports, IReadOnlyList<DatedEvidence> checks, TimeSpan now,
+        Func<string, bool> hasTable)
     {
         DatedEvidence[] all = [.. Reached(decision).SelectMany(ring => OfRing(decision, ring, SitesOf(ring), checks, now))];
         Evidence[] shown =
