@@ -190,12 +190,21 @@ let private placed =
                     return listed.ToByteString().ToStringUtf8() + older.ToByteString().ToStringUtf8()
                 }
 
-            let trusted = saying "us-1" "secret"
+            let trusted = SiteReport(saying "us-1" "secret", Edition = 1UL)
             let! _ = exchange "hub" trusted
             let! limited = exchange "eu-1" (saying "eu-1" "forged")
             let! full = exchange "hub" trusted
             Expect.equal (limited.Contains "us-1", limited.Contains "secret") (true, false) "what the limited site gets"
             Expect.equal (full.Contains "secret", full.Contains "forged") (true, false) "what the leader site keeps"
+
+            for identity, lag in [ "eu-1", 0UL; "hub", 7UL ] do
+                use port = Channels.to' hub.Ports.Replication (Some(issued.Store(Some identity, "ca")))
+                let client, batch = Metadata.MetadataClient port.Current.Invoker, batchOf []
+                batch.Delta.Renewals.Add(ReportRenewal(Site = trusted.Id, Edition = 1UL, BehindBytes = 7UL))
+                let! _ = client.SendReportsAsync(batch, patiently ())
+                let! listed = client.ListReportsAsync(ReportQuery(), patiently ())
+                let renewed = listed.Delta.Reports |> Seq.find (fun site -> site.Name = "us-1")
+                Expect.equal renewed.BehindBytes lag $"the report of us-1 after a renewal by {identity}"
 
             do! run "kv put a 1 --wait-for eu-*" |> expect ExitCode.Failed [ "no site that matches .* may have table 'default'" ]
             do! run "kv put a 1 --wait-for * --wait-timeout 1s" |> expect ExitCode.Applied [ "did not wait for 1 site"; "1 of 2 .*: us-1" ]

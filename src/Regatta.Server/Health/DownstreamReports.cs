@@ -30,11 +30,10 @@ internal sealed class DownstreamReports(
     public ReportReceipt Take(Call call, ReportBatch batch)
     {
         ReportDelta delta = batch.Delta ?? throw new InvalidDataException("the batch has no reports");
-        Retain(delta.Reports, report => report.Id != _site && report.CalculateSize() <= MostReportBytes);
-        Retain(delta.Renewals, renewal => renewal.Site != _site);
-        // A forged report could hold up the release of another table.
+        // A forged report could hold up the release of another table, and a forged renewal could let it pass.
         Func<string, bool> isBelow = placements.SitesBelow(call);
-        Retain(delta.Reports, report => isBelow(report.Name) && (latest.Find(report.Id) is not { } known || isBelow(known.Report.Name)));
+        Retain(delta.Reports, report => MayReplace(report.Id) && isBelow(report.Name) && report.CalculateSize() <= MostReportBytes);
+        Retain(delta.Renewals, renewal => MayReplace(renewal.Site));
         Redact(call, delta.Reports);
         ReportReceipt receipt = new()
         {
@@ -46,6 +45,8 @@ internal sealed class DownstreamReports(
         };
         Redact(call, receipt.Path.Reports);
         return receipt;
+
+        bool MayReplace(ByteString site) => site != _site && (latest.Find(site) is not { } known || isBelow(known.Report.Name));
     }
 
     public async Task<ReportList> ListAsync(Call call, ReportQuery query)
