@@ -3,6 +3,7 @@ using Regatta.Core;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Members;
 using Regatta.Server.Options;
+using Regatta.Server.Sites;
 
 namespace Regatta.Server.FollowerSite;
 
@@ -13,6 +14,7 @@ internal sealed partial class TableEraser(
     ServedTables served,
     TableCatalogue catalogue,
     TableReconciler reconciler,
+    SiteLeadership leadership,
     SiteNodes nodes,
     ServerOptions options,
     TimeProvider time,
@@ -32,7 +34,7 @@ internal sealed partial class TableEraser(
         IReadOnlyList<ServedTable> excluded = served.Snapshot.Excluded;
         foreach (ServedTable table in excluded.Where(one => one.Group.Reader.Revision > 0 && one.Group.LeaderNodeId == options.RaftNodeId))
         {
-            if (table.Group.Reader.Epoch == catalogue.Epoch)
+            if (leadership.IsCurrent(table))
                 await EraseAsync(table, stopping);
             else if (_kept.Add(table.Group.GroupId))
                 LogKept(table.Name);
@@ -43,9 +45,9 @@ internal sealed partial class TableEraser(
 
     private async Task EraseAsync(ServedTable table, CancellationToken stopping)
     {
-        // The other nodes may already know that the site has got the table back.
+        // The other nodes may already know that the site has got the table back, or that another site leads.
         if (await _support.FindOlderAsync(stopping) is not null || !(await catalogue.Group.ReadBarrierAsync(stopping)).Succeeded
-            || !reconciler.IsCurrent || !served.Snapshot.Excluded.Contains(table))
+            || !reconciler.IsCurrent || !served.Snapshot.Excluded.Contains(table) || !leadership.IsCurrent(table))
             return;
         if ((await table.Group.ProposeAsync(InstallCommand.Erasure(table.Incarnation), stopping)).Result is not null)
             LogErased(table.Name);
