@@ -44,9 +44,12 @@ internal sealed class SitePlacements(
         return site => policy.MayHave(identityOf(site), table);
     }
 
-    /// <summary>What limits the certified site at an address. Any site can register the address of one that has no limit.</summary>
-    public Placement? LimitAt(Uri address) => gossip.Known().Where(node => node.Who is not null && new Uri(node.Address) == address)
-        .Select(node => control.Policy.LimitOf(IdentityOf(node))).MinBy(static limit => limit is not null);
+    /// <summary>What limits the certified site at an address. A limited site may have registered it before one without a limit.</summary>
+    public Placement? LimitAt(Uri address) =>
+        CertifiedAt(address).Select(node => control.Policy.LimitOf(IdentityOf(node))).MinBy(static limit => limit is not null);
+
+    /// <summary>Whether a limited site could be at an address without a record: it may be forgotten, or have registered another.</summary>
+    public bool IsUnidentified(Uri address) => rights.Own is not null && !control.Policy.Placements.IsEmpty && !CertifiedAt(address).Any();
 
     /// <summary>A site without a name of its own is forgotten by its id.</summary>
     public bool IsForgotten(Guid id, string name) =>
@@ -67,6 +70,12 @@ internal sealed class SitePlacements(
         && call.Sites.Skip(1).All(MayVouch)
         && (call.Sites is not [var first, ..] || control.Policy.LimitOf(first) is null || (first.HasName(name) && id != leadership.Site
             && gossip.Known().All(node => node.Site != id || IdentityOf(node).HasName(name))));
+
+    private IEnumerable<SiteNodeRecord> CertifiedAt(Uri address)
+    {
+        string text = address.GetLeftPart(UriPartial.Authority);
+        return gossip.Known().Where(node => node.Who is not null && node.Address == text);
+    }
 
     /// <summary>Whether a relay is believed when it names the site that has called it.</summary>
     private bool MayVouch(Caller relay) => control.Policy is var policy && policy.LimitOf(relay) is null

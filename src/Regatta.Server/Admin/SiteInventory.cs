@@ -83,8 +83,10 @@ internal sealed class SiteInventory(
             if (answer.Node is null || answer.Catalogue is null)
                 throw new InvalidDataException("the answer is incomplete");
             site = NameOf(CommandMessages.Id(answer.Node.Site), answer.Node.SiteName);
-            return skipped.Contains(site)
-                ? new AskedNode(address, site, null, Skipped)
+            if (skipped.Contains(site))
+                return new AskedNode(address, site, null, Skipped);
+            return placements.IsUnidentified(address)
+                ? new AskedNode(address, site, null, $"it is not trusted, because no site has registered {address.Authority}")
                 : new AskedNode(address, site, Trusted(answer, address));
         }
         catch (Exception e) when (e is LeaderSiteException or InvalidDataException or OperationCanceledException)
