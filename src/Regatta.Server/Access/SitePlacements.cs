@@ -1,4 +1,6 @@
 using Regatta.Core;
+using Regatta.Protocol.Replication;
+using Regatta.Replication;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
@@ -13,6 +15,9 @@ namespace Regatta.Server.Access;
 internal sealed class SitePlacements(
     AccessControl control, PromotionRights rights, SiteLeadership leadership, EpochGossip gossip, ServerOptions options)
 {
+    // Of a limited site. This leaves room for nodes that were replaced.
+    private const int MostRecords = 32;
+
     /// <summary>This site, as other sites see it.</summary>
     public Caller Own => rights.Own ?? Caller.OfSiteName(options.ClusterName);
 
@@ -65,11 +70,23 @@ internal sealed class SitePlacements(
         return site => call.Site!.HasName(site) || (policy.LimitOf(identityOf.Value(site)) is { } theirs && limit.Includes(theirs));
     }
 
-    /// <summary>Whether a caller may say that it is this site. A limited site is only what its certificate says.</summary>
-    public bool MayClaim(Call call, Guid id, string name) => !IsForgotten(id, name)
-        && call.Sites.Skip(1).All(MayVouch)
-        && (call.Sites is not [var first, ..] || control.Policy.LimitOf(first) is null || (first.HasName(name) && id != leadership.Site
-            && gossip.Known().All(node => node.Site != id || IdentityOf(node).HasName(name))));
+    /// <summary>Whether a caller may say that it is this node. A limited site is only what its certificate says.</summary>
+    /// <exception cref="InvalidDataException">The id of its site is malformed.</exception>
+    public bool MayClaim(Call call, SiteNode claimed)
+    {
+        (Guid id, string name) = (CommandMessages.Id(claimed.Site), claimed.SiteName);
+        if (IsForgotten(id, name) || !call.Sites.Skip(1).All(MayVouch))
+            return false;
+        if (call.Sites is not [var first, ..] || control.Policy.LimitOf(first) is null)
+            return true;
+        return first.HasName(name) && id != leadership.Site
+            && gossip.Known().All(node => node.Site != id || IdentityOf(node).HasName(name))
+            && gossip.Known().Count(node => node.SiteName == name && IsAnother(node)) < MostRecords
+            && SiteAddress.TryRead(claimed.Address, out Uri? address)
+            && CertifiedAt(address).Where(IsAnother).All(node => first.HasName(node.SiteName));
+
+        bool IsAnother(SiteNodeRecord node) => node.Site != id || node.NodeId != (long)claimed.NodeId;
+    }
 
     private IEnumerable<SiteNodeRecord> CertifiedAt(Uri address)
     {

@@ -67,7 +67,7 @@ internal sealed class FollowerRequests(
         return await ReadableAsync(() =>
         {
             // It still learns which site leads, but its address is not recorded.
-            if (request.Node is { } node && !placements.MayClaim(call, CommandMessages.Id(node.Site), node.SiteName))
+            if (request.Node is { } node && !placements.MayClaim(call, node))
                 request.Node = null;
             return gossip.AnswerAsync(request, call.Sites, call.Cancellation);
         });
