@@ -1,4 +1,3 @@
-using System.Collections.Concurrent;
 using Google.Protobuf;
 using Regatta.Protocol.Replication;
 using Regatta.Protocol.V1Ext;
@@ -10,7 +9,12 @@ namespace Regatta.Server.Health;
 /// <summary>A report as it arrived. Do not change the message: it is shared.</summary>
 /// <param name="Made">No later than it was made, on the clock of <see cref="LatestReports.Now"/>.</param>
 /// <param name="GoesUp">This node made it, or got it from a downstream site. So this node passes it to its upstream.</param>
-internal sealed record DatedReport(SiteReport Report, TimeSpan Made, bool GoesUp);
+internal sealed record DatedReport(SiteReport Report, TimeSpan Made, bool GoesUp)
+{
+    public int Bytes { get; } = Report.CalculateSize();
+
+    public bool IsRecentAt(TimeSpan now) => (now - Made).TotalMilliseconds <= Diagnosis.SilentMilliseconds;
+}
 
 /// <summary>
 /// Keeps the latest report of each site, in memory. A report is dated no later than it was made, so its age, and every figure that includes
@@ -18,17 +22,16 @@ internal sealed record DatedReport(SiteReport Report, TimeSpan Made, bool GoesUp
 /// </summary>
 internal sealed class LatestReports(TimeProvider time)
 {
-    private const int MostSites = 10_000;
     private const ulong OldestMs = 1UL << 40;
 
-    private readonly ConcurrentDictionary<Guid, DatedReport> _known = new();
+    private readonly ReportStore _known = new();
     private readonly ByteString _clock = CommandMessages.Id(Guid.NewGuid());
     private readonly long _started = time.GetTimestamp();
 
     /// <summary>Monotonic time since this node started.</summary>
     public TimeSpan Now => time.GetElapsedTime(_started);
 
-    public IEnumerable<DatedReport> Stored => _known.Select(static one => one.Value);
+    public IEnumerable<DatedReport> Stored => _known.BySite.Select(static one => one.Value);
 
     /// <summary>Of the sites that are not silent.</summary>
     public IEnumerable<DatedReport> Recent => Stored.Where(IsRecent);
@@ -38,11 +41,11 @@ internal sealed class LatestReports(TimeProvider time)
 
     /// <summary>Copies of all reports, as of now.</summary>
     public Dictionary<Guid, SiteReport> All() =>
-        _known.ToDictionary(static one => one.Key, one => WithAge(one.Value.Report, Now - one.Value.Made));
+        _known.BySite.ToDictionary(static one => one.Key, one => WithAge(one.Value.Report, Now - one.Value.Made));
 
-    public bool IsRecent(DatedReport report) => (Now - report.Made).TotalMilliseconds <= Diagnosis.SilentMilliseconds;
+    public bool IsRecent(DatedReport report) => report.IsRecentAt(Now);
 
-    public bool IsSilent(Guid site) => !_known.TryGetValue(site, out DatedReport? report) || !IsRecent(report);
+    public bool IsSilent(Guid site) => !_known.BySite.TryGetValue(site, out DatedReport? report) || !IsRecent(report);
 
     /// <summary>The reports of a site, of its upstream, and so on to the leader site, as far as they are known.</summary>
     public List<DatedReport> PathFrom(ByteString site)
@@ -54,7 +57,7 @@ internal sealed class LatestReports(TimeProvider time)
     }
 
     /// <summary>Keeps a report that this node has made of its site.</summary>
-    public void AddOwn(SiteReport report, TimeSpan made) => Add(report, made, goesUp: true);
+    public void AddOwn(SiteReport report, TimeSpan made) => Add(report, made, goesUp: true, isOwn: true);
 
     /// <summary>Keeps a report that this node asked for, unless it has a newer one.</summary>
     /// <param name="asked">When it asked. Counting from the arrival would make a report younger each time it is passed on.</param>
@@ -89,7 +92,7 @@ internal sealed class LatestReports(TimeProvider time)
         return aged;
     }
 
-    public DatedReport? Find(ByteString site) => site.Length == 16 ? _known.GetValueOrDefault(CommandMessages.Id(site)) : null;
+    public DatedReport? Find(ByteString site) => site.Length == 16 ? _known.BySite.GetValueOrDefault(CommandMessages.Id(site)) : null;
 
     private List<ByteString> Add(ReportDelta? delta, TimeSpan asOf, bool goesUp)
     {
@@ -108,14 +111,13 @@ internal sealed class LatestReports(TimeProvider time)
     }
 
     /// <param name="asOf">No later than the report had its age.</param>
-    private void Add(SiteReport report, TimeSpan asOf, bool goesUp)
+    private void Add(SiteReport report, TimeSpan asOf, bool goesUp, bool isOwn = false)
     {
         Guid site = CommandMessages.Id(report.Id);
         // A report without an age only says that the site exists. An absurd age must not fail the other reports of a relay.
         if (!report.HasAgeMs || report.AgeMs > OldestMs)
             return;
         DatedReport dated = new(report, asOf - TimeSpan.FromMilliseconds(report.AgeMs), goesUp);
-        if (_known.ContainsKey(site) || _known.Count < MostSites)
-            _known.AddOrUpdate(site, dated, (_, known) => known.Made >= dated.Made ? known : dated);
+        _known.Add(site, dated, isOwn, Now);
     }
 }

@@ -44,6 +44,8 @@ internal sealed class ReportSender(LatestReports latest, Func<ReportBatch, Cance
     /// <returns>The last receipt; null: there was nothing to send.</returns>
     public async Task<ReportReceipt?> SendAsync(CancellationToken cancellationToken)
     {
+        foreach (ByteString evicted in _delivered.Keys.Where(site => latest.Find(site) is null))
+            _delivered.Remove(evicted);
         ReportReceipt? receipt = null;
         Queue<DatedReport> pending = Pending();
         for (int batches = 0; pending.Count > 0 && batches < MostBatches; batches++)
