@@ -30,6 +30,8 @@ internal sealed class TableFeeds(
 
     public ServedTable Catalogue => gate.Catalogue;
 
+    public int TableCount => tables.Snapshot.Tables.Count;
+
     /// <summary>The views of snapshots and backups. A slow follower costs one chunk and its view.</summary>
     public ViewLimit Snapshots { get; } = new((int)options.ReplicationMaxSnapshots, "Snapshot.Stream");
 

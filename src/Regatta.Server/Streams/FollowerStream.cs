@@ -15,6 +15,9 @@ internal sealed class FollowerStream(Call call, Authorizer access, AccessControl
 {
     private const int MostSubscriptions = 1 << 16;
 
+    /// <summary>Beyond one per table: for the catalogue, and for subscriptions that are about to end.</summary>
+    private const int SpareSubscriptions = 64;
+
     /// <summary>A message takes updates of further tables while it is smaller than this.</summary>
     private const int FullBytes = 64 << 10;
 
@@ -42,7 +45,11 @@ internal sealed class FollowerStream(Call call, Authorizer access, AccessControl
             Subscription added = new(wanted.Id, wanted.Credit, MarkDue);
             if (_subscriptions.Count >= MostSubscriptions || !_subscriptions.TryAdd(wanted.Id, added))
                 throw ServerError.Invalid($"a stream may have {MostSubscriptions} subscriptions, each with its own id").ToException();
-            added.Open(call, wanted.From ?? new ReplicateRequest(), gate, feeds);
+            // The stream goes on, because an honest follower may know more tables than this node.
+            if (_subscriptions.Count > gate.TableCount + SpareSubscriptions)
+                added.Fail(ServerError.Unavailable("the stream has more subscriptions than this node has tables"));
+            else
+                added.Open(call, wanted.From ?? new ReplicateRequest(), gate, feeds);
         }
 
         foreach (Credit credit in request.Credits)
