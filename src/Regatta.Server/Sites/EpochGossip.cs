@@ -24,6 +24,10 @@ internal sealed partial class EpochGossip(
     SiteLeadership leadership, TableCatalogue catalogue, IRemoteSites sites, NodeAddresses own, ServerOptions options, TimeProvider time,
     PromotionRights rights, ILogger<EpochGossip> logger)
 {
+    // After this many answers without a record in the catalogue, a registration counts as refused.
+    private const int PromptRegistrations = 10;
+
+    private static readonly TimeSpan RefusedInterval = TimeSpan.FromSeconds(30);
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(1);
 
     // Long enough to give up on the leader site, and to go through a relay instead.
@@ -34,6 +38,7 @@ internal sealed partial class EpochGossip(
 
     private volatile Believed? _believed;
     private volatile Doubted? _doubted;
+    private volatile Unrecorded? _unrecorded;
 
     /// <summary>Other sites can connect to this node.</summary>
     public bool HasAddress => own.ForSites is not null;
@@ -59,6 +64,12 @@ internal sealed partial class EpochGossip(
     {
         if (_doubted is { } doubted && doubted.Epoch > leadership.Latest && time.GetElapsedTime(doubted.At) < 2 * Memory)
             yield return $"another site announces epoch {doubted.Epoch.Number}, which this site does not believe: {doubted.Reason}";
+        if (_unrecorded is { Answers: >= PromptRegistrations } && !leadership.Leads)
+        {
+            yield return "the leader site has not recorded this node's address: check that its certificate names the site, that no other "
+                + "site has the address, and that each relay on the way has all tables and the right 'forward' ('promote' for a standby)";
+        }
+
         SiteNodeRecord[] followers = leadership.Leads ? [.. Known().Where(node => node.Site != leadership.Site)] : [];
         if (followers.Length == 0)
             yield break;
@@ -79,9 +90,9 @@ internal sealed partial class EpochGossip(
         (ImmutableArray<SiteNodeRecord> known, SiteNode self) = (Known(), Self);
         SiteNodeRecord? listed = known.FirstOrDefault(node => node.Site == leadership.Site && node.NodeId == options.RaftNodeId);
         if (!HasAddress || (listed?.Address == self.Address && listed.SiteName == self.SiteName && (!checksIdentity || IsOwn(listed))))
-            return;
-        if (!leadership.Leads && !sites.LeaderAddresses.IsEmpty)
-            await ExchangeAsync(sites.RegisterAsync, RegistrationTimeout, cancellationToken);
+            _unrecorded = null;
+        else if (!leadership.Leads && !sites.LeaderAddresses.IsEmpty)
+            await AskToRegisterAsync(cancellationToken);
         // Alone, a site needs no addresses.
         else if (leadership.Leads && known.Any(node => node.Site != leadership.Site))
             await RegisterSelfAsync(cancellationToken);
@@ -141,6 +152,20 @@ internal sealed partial class EpochGossip(
         {
             // The catalogue's state is being replaced, or the node stops.
             return [];
+        }
+    }
+
+    private Task AskToRegisterAsync(CancellationToken cancellationToken)
+    {
+        return _unrecorded is { Answers: >= PromptRegistrations } last && time.GetElapsedTime(last.At) < RefusedInterval
+            ? Task.CompletedTask
+            : ExchangeAsync(CallAsync, RegistrationTimeout, cancellationToken);
+
+        async Task<Meeting> CallAsync(Meeting message, CancellationToken token)
+        {
+            Meeting answer = await sites.RegisterAsync(message, token);
+            _unrecorded = new Unrecorded((_unrecorded?.Answers ?? 0) + 1, time.GetTimestamp());
+            return answer;
         }
     }
 
@@ -231,4 +256,7 @@ internal sealed partial class EpochGossip(
 
     /// <summary>An announcement that this node has ignored, with the timestamp of its check.</summary>
     private sealed record Doubted(SiteEpoch Epoch, string Reason, long At);
+
+    /// <summary>How often the leader site has answered a registration that the catalogue lacks, with the last timestamp.</summary>
+    private sealed record Unrecorded(int Answers, long At);
 }
