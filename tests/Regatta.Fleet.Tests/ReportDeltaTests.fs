@@ -114,6 +114,27 @@ let private faults =
 
         Expect.equal (Seq.exactlyOne (leader.Value.All().Values)).BehindBytes 2000UL "the last report has arrived")
 
+let private flooded =
+    [ "one name", (fun _ -> "thief"), 0, 1_000
+      "many names", (fun n -> $"thief-{n}"), 0, 9_999
+      "the default name", (fun _ -> Regatta.Server.Options.ServerOptions.DefaultClusterName), 0, 9_999
+      "large reports", (fun (n: int) -> $"thief-{n}"), 1 <<< 20, 63 ]
+    |> List.map (fun (what, name, size, most) ->
+        testCase $"a flood with {what} is bounded, displaces no site that reports, and makes room once it is silent" (fun () ->
+            let clock, padding = Clock(), String('x', size)
+            let latest, honest = LatestReports clock, healthy "honest"
+            let madeUp n = SiteReport(healthy (name n), Endpoint = padding)
+            let add (report: SiteReport) = latest.AddAnswer(report, latest.Now)
+            let has (report: SiteReport) = not (latest.IsSilent(CommandMessages.Id report.Id))
+            add honest
+            clock.Advance 1000
+            List.iter (madeUp >> add) [ 1 .. most + 50 ]
+            Expect.equal (Seq.length latest.Stored, has honest) (most + 1, true) "reports, and whether the honest one is kept"
+            clock.Advance 20_000
+            let late = madeUp 0
+            add late
+            Expect.isTrue (has late) "a new site is seen"))
+
 let private blame =
     let leader = SiteReport(healthy "leader", Leads = true)
     let relay = SiteReport(healthy "relay", Upstream = leader.Id)
@@ -168,4 +189,4 @@ let private channels =
         call "upstream"
         Expect.equal (Seq.length (Seq.filter isOpen opened)) 1 "open after a quiet time")
 
-let tests = testList "report deltas" ([ merged; faults; partners; channels ] @ blame)
+let tests = testList "report deltas" ([ merged; faults; partners; channels ] @ flooded @ blame)

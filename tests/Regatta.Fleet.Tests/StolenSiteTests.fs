@@ -272,7 +272,7 @@ let private borrowed =
 
             for port, id, name in [ trusted, 'r', "relay"; stolen, 'r', "eu-1"; stolen, 'x', "standby"; stolen, 'e', "eu-1" ] do
                 let metadata = Replication.Metadata.MetadataClient port.Current.Invoker
-                let node = Replication.SiteNode(Site = idOf id, NodeId = 1UL, SiteName = name, Address = "https://127.0.0.1:1")
+                let node = Replication.SiteNode(Site = idOf id, NodeId = 1UL, SiteName = name, Address = $"https://127.0.0.1:{name.Length}")
                 let! _ = metadata.MeetAsync(Replication.Meeting(HistoryId = history, Node = node), patiently ())
                 let! _ = metadata.ReportAsync(V1Ext.SiteReport(Id = idOf id, Name = name, AgeMs = 0UL), patiently ())
                 ()
@@ -301,6 +301,70 @@ let private promotion =
             let! value = secured.Root standby "kv get -t eu-a key" |> output
             let! rules = secured.Root standby "access list" |> output
             Expect.equal (value, rules.Contains "thief") ("newest", false) "the value, and whether the rule was taken"
+        })
+
+/// A leader site that limits `eu-*`, and lets `relay` be promoted.
+let private limiting (fleet: Fleet) (secured: Secured) =
+    task {
+        let! home = fleet.Leader(secured.Site "home")
+        let rules = [ "access grant root * admin"; "access grant * * follow"; "access grant relay * promote" ]
+        do! runAll (secured.Root home) (rules @ [ "table create eu-a"; "site set eu-* --tables eu-* --yes" ])
+        return home
+    }
+
+let private claims =
+    drill "a site can neither renew another site's report, nor register its address or any number of nodes" (fun fleet ->
+        task {
+            let secured = Secured fleet
+            let! home = limiting fleet secured
+            use stolen = secured.Connect("eu-1", home.Ports.Replication)
+            use trusted = secured.Connect("relay", home.Ports.Replication)
+            use client = secured.Connect("root", home.Ports.Clients)
+            let thief = Replication.Metadata.MetadataClient stolen.Current.Invoker
+            let relay = Replication.Metadata.MetadataClient trusted.Current.Invoker
+            let! status = V1.Cluster.ClusterClient(client.Current.Invoker).StatusAsync(V1.StatusRequest(), patiently ())
+            let idOf (number: int) = bytes $"%016d{number}"
+
+            // The first claim of the thief has the address of the relay.
+            for number in 0..40 do
+                let caller, name = if number = 0 then relay, "relay" else thief, "eu-1"
+                let address = $"https://127.0.0.1:{max number 1}"
+                let node = Replication.SiteNode(Site = idOf number, NodeId = 1UL, SiteName = name, Address = address)
+                let! _ = caller.MeetAsync(Replication.Meeting(HistoryId = status.Tables["default"].HistoryId, Node = node), patiently ())
+                ()
+
+            let! _ = relay.ReportAsync(V1Ext.SiteReport(Id = idOf 0, Name = "relay", AgeMs = 5000UL, Edition = 7UL), patiently ())
+
+            for sender, expected in [ thief, 0UL; relay, 9UL ] do
+                let delta = Replication.ReportDelta()
+                delta.Renewals.Add(Replication.ReportRenewal(Site = idOf 0, Edition = 7UL, BehindBytes = 9UL))
+                let! _ = sender.SendReportsAsync(Replication.ReportBatch(Delta = delta), patiently ())
+                let! known = V1Ext.Site.SiteClient(client.Current.Invoker).SitesAsync(V1Ext.SitesRequest(), patiently ())
+                Expect.equal [ for site in known.Sites do if site.Name = "relay" then site.BehindBytes ] [ expected ] "the lag"
+                let registered = [ for site in known.Sites do if site.Name = "eu-1" then int (site.Id.ToStringUtf8()) ]
+                Expect.equal (List.sort registered) [ 2..33 ] "registered ids"
+        })
+
+let private forgottenRelay =
+    drill "a forced promotion takes nothing from a forgotten site whose address is still configured" (fun fleet ->
+        task {
+            let secured = Secured fleet
+            let! home = limiting fleet secured
+            let! edge = fleet.Follower(home, secured.Site "eu-2")
+            let upstreams = [ "--replication.leader-address"; $"{home.AddressForSites},{edge.AddressForSites}" ]
+            let standby = fleet.Site("follower", 1, secured.Site "relay" @ upstreams).Head
+            do! standby.Start()
+            do! secured.Root home "site forget eu-2 --force --yes" |> succeeds
+            do! comesToSay "is not trusted" (fun () -> secured.Root standby "site promote --force --dry-run")
+        })
+
+let private unrecorded =
+    drill "a node warns if the leader site does not record its address" (fun fleet ->
+        task {
+            let secured = Secured fleet
+            let! home = limiting fleet secured
+            let! edge = fleet.Follower(home, named "eu-3" @ List.skip 2 (secured.Site "eu-2"))
+            do! comesToSay "has not recorded" (fun () -> secured.Root edge "status")
         })
 
 /// The first frame that node 1 of the site `home` sends to node 2 if its disk is empty.
@@ -334,4 +398,7 @@ let private raftPort =
                 Expect.equal (received > 0) isAnswered $"{name} gets an answer"
         })
 
-let tests = testList "stolen site" (List.map Tier.medium [ everyCall; restored; borrowed; promotion; raftPort ])
+let tests =
+    [ everyCall; restored; borrowed; promotion; claims; forgottenRelay; unrecorded; raftPort ]
+    |> List.map Tier.medium
+    |> testList "stolen site"

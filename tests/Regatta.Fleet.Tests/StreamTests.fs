@@ -42,6 +42,19 @@ let private tablesApart =
             Expect.equal (resumed.Id, resumed.State.LeaderIndex, resumed.Commands.IsEmpty) (1UL, 1UL, false) "with credit"
         })
 
+let private repeated =
+    drill "a stream cannot subscribe to one table a hundred times" (fun fleet ->
+        task {
+            let! leader = leaderWith 2 fleet
+            let! first = beginnings leader
+            use stream = new RawStream(leader)
+
+            for id in 1..100 do
+                do! stream.Subscribe(uint64 id, "t1", first["t1"], 1000u)
+                let! update = stream.Update()
+                Expect.equal ((string update).Contains "more subscriptions") (id > first.Count + 64) $"number {id} is refused"
+        })
+
 let private idle =
     drill "50 idle tables cause one small message for each probe, and an idle site gets less than 1 kB a second" (fun fleet ->
         task {
@@ -131,4 +144,4 @@ let private crowd =
             printfn $"{followers} followers of {tables} tables: the slowest write took {Seq.max waits} ms"
         })
 
-let tests = testList "stream" [ tablesApart; Tier.medium idle; Tier.medium compaction; Tier.medium crowd ]
+let tests = testList "stream" [ tablesApart; Tier.medium repeated; Tier.medium idle; Tier.medium compaction; Tier.medium crowd ]
