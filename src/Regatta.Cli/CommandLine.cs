@@ -77,7 +77,7 @@ internal static class CommandLine
             LeaseCommands.Create(common),
             LockCommand.Create(common),
             TableCommands.Create(common),
-            SiteCommands.Create(common),
+            SiteCommands.Create(common, SiteListCommand.Create(common)),
             SiteNodeCommands.Create(common),
             TopCommand.Create(common),
             BackupCommands.Create(common),

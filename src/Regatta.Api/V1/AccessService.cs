@@ -2,7 +2,6 @@ using Grpc.Core;
 using Regatta.Api.Transport;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Access;
-using Regatta.Server.Admin;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Joining;
 using AccessRule = Regatta.Server.Access.AccessRule;

@@ -1,15 +1,14 @@
 using System.CommandLine;
-using Regatta.Cli.Health;
 
 namespace Regatta.Cli.Commands;
 
 /// <summary><c>regatta site</c>: changes the leader site, and recovers sites.</summary>
 internal static class SiteCommands
 {
-    public static Command Create(CommonOptions common) =>
+    public static Command Create(CommonOptions common, Command list) =>
         common.Connected(new Command("site", "List the sites, change the leader site, or recover a site.")
         {
-            SiteListCommand.Create(common),
+            list,
             SiteInviteCommand.Create(common),
             SitePromoteCommand.Create(common),
             SiteRecoverCommand.Create(common),

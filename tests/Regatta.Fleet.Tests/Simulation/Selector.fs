@@ -109,9 +109,10 @@ type internal Selector(network: Network, site: Site) =
                 let before = running.Relay, running.MustChoose
                 do! choose routes current own isWell
 
+                let isUrgent = choice.IsPending || (not isWell && worst own < 2. * margin)
+
                 if before <> (running.Relay, running.MustChoose) then return TimeSpan.Zero
-                elif choice.IsPending then return seconds 0.5
-                else return seconds (1. - context.Random.NextDouble() / 2.)
+                else return seconds ((if isUrgent then 0.5 else 1.) * (1. - context.Random.NextDouble() / 2.))
         }
 
     member _.RunAsync() : Task =

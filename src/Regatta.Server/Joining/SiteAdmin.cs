@@ -7,7 +7,7 @@ using Regatta.Server.Health;
 using Regatta.Server.Members;
 using Regatta.Server.Sites;
 
-namespace Regatta.Server.Admin;
+namespace Regatta.Server.Joining;
 
 /// <summary>
 /// Serves <c>regatta site set</c>, <c>unset</c>, <c>tables</c> and <c>forget</c>. Each change is one transaction of the catalogue, and

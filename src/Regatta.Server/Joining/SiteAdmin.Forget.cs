@@ -9,7 +9,7 @@ using Regatta.Server.Health;
 using Regatta.Server.Options;
 using AccessRule = Regatta.Server.Access.AccessRule;
 
-namespace Regatta.Server.Admin;
+namespace Regatta.Server.Joining;
 
 // Removes a site that is gone for good. A placement without tables remains: a rule for a wider group would let its certificate back in.
 internal sealed partial class SiteAdmin
