@@ -209,7 +209,7 @@ let private request (message: MessageDescriptor) : IMessage =
                 .Success.Add(Regatta.Protocol.Etcd.RequestOp(RequestPut = Regatta.Protocol.Etcd.PutRequest(Key = Bytes.text "a")))
         | FieldType.Bytes, ("key" | "name") -> field.Accessor.SetValue(filled, Bytes.text "a")
         | FieldType.String, ("name" | "who") when message.Name <> "HealthCheckRequest" -> field.Accessor.SetValue(filled, "t")
-        | FieldType.String, ("tables" | "table") -> field.Accessor.SetValue(filled, "t")
+        | FieldType.String, ("tables" | "table") when not field.IsRepeated -> field.Accessor.SetValue(filled, "t")
         | FieldType.Message, "create" ->
             field.Accessor.SetValue(filled, CreateWatch(WatchId = 1L, Table = Bytes.text "t", Key = Bytes.text "a"))
         | FieldType.Message, "table" -> field.Accessor.SetValue(filled, RestoreTable(Name = "t"))
