@@ -39,6 +39,30 @@ let private choices =
       "does not return to one that nearly lags", move [ 0. ] 1 [ offer [ 1.5 ]; offer [ 0. ] ], None ]
     |> List.map (fun (name, found, expected) -> test $"a node {name}" { Expect.equal found expected "candidate and second" })
 
+let private flapping =
+    test "a node waits longer each time before it returns to a relay that fails under its load" {
+        let choice = UpstreamChoice(seconds 2.)
+        let now = ref 0
+
+        let secondsUntilMove (current: int) (relay: float) =
+            let began = now.Value
+            let candidates = [ UpstreamCandidate(0, offer [ relay ]); UpstreamCandidate(1, offer [ 0. ]) ]
+
+            while not (choice.Choose(offer [ relay ], candidates, current, seconds now.Value, seconds now.Value).HasValue) do
+                now.Value <- now.Value + 1
+
+            choice.Reset()
+            now.Value - began
+
+        let waits =
+            [ for wellFor in [ 0; 0; 0; 0; 0; 60 ] do
+                  now.Value <- now.Value + wellFor
+                  secondsUntilMove 0 9. |> ignore
+                  secondsUntilMove 1 0. ]
+
+        Expect.equal waits [ 2; 4; 8; 16; 16; 2 ] "seconds until each return"
+    }
+
 let private serving =
     test "a relay serves only complete, unfenced tables of the epoch that both sites follow" {
         let served hasHandedOver =
@@ -65,4 +89,4 @@ let private verdicts =
         Expect.equal other [ true; false; false ] "the relay has an earlier incarnation, the same, a later one"
     }
 
-let tests = testList "rules of relays" (serving :: verdicts :: choices)
+let tests = testList "rules of relays" (flapping :: serving :: verdicts :: choices)

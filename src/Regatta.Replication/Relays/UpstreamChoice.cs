@@ -11,10 +11,16 @@ public sealed class UpstreamChoice(TimeSpan margin)
 
     private static readonly TimeSpan ReturnAfter = TimeSpan.FromSeconds(2);
 
+    // An overloaded relay is well only while its sites are away. Each return that does not last doubles the next wait.
+    private static readonly TimeSpan LastingReturn = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan LongestReturnAfter = TimeSpan.FromSeconds(16);
+
     // Otherwise all sites would fetch each large new table from the leader site.
     private static readonly TimeSpan FetchPatience = TimeSpan.FromSeconds(30);
 
     private TimeSpan? _betterSince;
+    private TimeSpan? _returned;
+    private TimeSpan _returnAfter = ReturnAfter;
 
     /// <summary>A better upstream was seen, but not for long enough. Ask again soon.</summary>
     public bool IsPending => _betterSince is not null;
@@ -38,7 +44,18 @@ public sealed class UpstreamChoice(TimeSpan margin)
         }
 
         _betterSince ??= asked;
-        return now - _betterSince >= patience ? better : null;
+        if (now - _betterSince < patience)
+            return null;
+        if (current >= 0)
+            NoteMove(isReturn: candidates[better].Rank < candidates[current].Rank, now);
+        return better;
+    }
+
+    private void NoteMove(bool isReturn, TimeSpan now)
+    {
+        if (!isReturn && now - _returned is { } lasted)
+            _returnAfter = lasted < LastingReturn ? new(Math.Min(2 * _returnAfter.Ticks, LongestReturnAfter.Ticks)) : ReturnAfter;
+        _returned = isReturn ? now : null;
     }
 
     private (int Index, TimeSpan Patience)? FindBetter(UpstreamOffer own, IReadOnlyList<UpstreamCandidate> candidates, int current)
@@ -57,7 +74,7 @@ public sealed class UpstreamChoice(TimeSpan margin)
             return (freshest, lags.All(candidates[current].Offer.Fetching.Contains) ? FetchPatience : LeaveAfter);
         int[] preferred =
             [.. usable.Where(index => candidates[index].Rank < candidates[current].Rank && Lags(index, margin / 2).Length <= lags.Length)];
-        return preferred.Length > 0 ? (preferred.MinBy(index => candidates[index].Rank), ReturnAfter) : null;
+        return preferred.Length > 0 ? (preferred.MinBy(index => candidates[index].Rank), _returnAfter) : null;
 
         long[] Lags(int index, TimeSpan by) => [.. best.Keys.Where(table => candidates[index].Offer.Of(table) > best[table] + by)];
     }
