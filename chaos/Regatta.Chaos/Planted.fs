@@ -85,6 +85,7 @@ module Planted =
             fun seed ->
                 let planted = bug |> Option.map (fun name -> $"--planted {name} ") |> Option.defaultValue ""
                 let faults = String.concat "," nemeses
+
                 $"dotnet run -c Release --project chaos/Regatta.Chaos -- run {planted}{flags}"
                 + $"--nemesis \"{faults}\" --time 50 --table-time 25 --seed {seed}"
           Say = say

@@ -115,7 +115,8 @@ let private runCommand () =
             Console.Error.WriteLine "there is at least 1 site, and a site has 1, 3 or 5 nodes"
             2
         | Ok _, Ok workloads when
-            shape.Relays <> 0 && (shape.Relays < 2 || shape.Leaves.IsEmpty || workloads |> List.forall (fun one -> one.Name <> "register"))
+            shape.Relays <> 0
+            && (shape.Relays < 2 || shape.Leaves.IsEmpty || workloads |> List.forall (fun one -> one.Name <> "register"))
             ->
             Console.Error.WriteLine "a tree needs two relays, a site below them and the workload register: try --sites 4 --relays 2"
             2

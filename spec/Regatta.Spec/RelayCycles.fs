@@ -22,9 +22,12 @@ let private visit fault (state: State) (site, path: int list) =
     let onward = if fault = AsksOnlyTheCandidate then [] else List.except path above
 
     if List.contains site above then
-        { state with Intent = state.Intent.Remove site; Traces = state.Traces |> Set.filter (fst >> (<>) site) }
+        { state with
+            Intent = state.Intent.Remove site
+            Traces = state.Traces |> Set.filter (fst >> (<>) site) }
     else
-        { state with Traces = Set.remove (site, path) state.Traces + set [ for next in onward -> site, next :: path ] }
+        { state with
+            Traces = Set.remove (site, path) state.Traces + set [ for next in onward -> site, next :: path ] }
 
 let next (bounds: Bounds) (fault: Fault) (state: State) : State seq =
     seq {
@@ -32,11 +35,15 @@ let next (bounds: Bounds) (fault: Fault) (state: State) : State seq =
             let intent = state.Intent.TryFind site
 
             if state.Traces |> Set.forall (fst >> (<>) site) then
-                { state with Relay = Map.change site (fun _ -> intent) state.Relay; Intent = state.Intent.Remove site }
+                { state with
+                    Relay = Map.change site (fun _ -> intent) state.Relay
+                    Intent = state.Intent.Remove site }
 
             for relay in bounds.Sites do
                 if intent.IsNone && state.Intent.Count < bounds.MaxMoving && relay <> site && state.Relay.TryFind site <> Some relay then
-                    { state with Intent = state.Intent.Add(site, relay); Traces = Set.add (site, [ relay ]) state.Traces }
+                    { state with
+                        Intent = state.Intent.Add(site, relay)
+                        Traces = Set.add (site, [ relay ]) state.Traces }
 
         for trace in state.Traces do
             visit fault state trace
@@ -47,4 +54,5 @@ let rec private reachesLeaderSite (state: State) passed site =
     not (List.contains site passed) && state.Relay.TryFind site |> Option.forall (reachesLeaderSite state (site :: passed))
 
 /// The invariants with their names in TLA+.
-let rules: (string * (State -> bool)) list = [ "NoCycle", (fun state -> Seq.forall (reachesLeaderSite state []) state.Relay.Keys) ]
+let rules: (string * (State -> bool)) list =
+    [ "NoCycle", (fun state -> Seq.forall (reachesLeaderSite state []) state.Relay.Keys) ]

@@ -33,7 +33,13 @@ type Fault =
     | CountsFromTheLatestProbe
     | KeepsTheRowsOfTheLastStream
 
-let initial = [ { Revisions = [ 1 ]; Probes = []; Answer = None; Sent = None; Row = None; IsTooFresh = false } ]
+let initial =
+    [ { Revisions = [ 1 ]
+        Probes = []
+        Answer = None
+        Sent = None
+        Row = None
+        IsTooFresh = false } ]
 
 let private answers fault now (state: State) probe common =
     let ownTime time =
@@ -46,7 +52,10 @@ let private answers fault now (state: State) probe common =
     let send row =
         let isSame = row = state.Sent || (fault = NamesOnlyNewRevisions && revision row = revision state.Sent)
         let change = if isSame then Same else Replaced row
-        { state with Answer = Some { Probe = probe; Received = now; Common = common; Change = change }; Sent = row }
+
+        { state with
+            Answer = Some { Probe = probe; Received = now; Common = common; Change = change }
+            Sent = row }
 
     [ send (if fault = DoesNotWithdrawATable then state.Sent else None)
       for time in 0..now do

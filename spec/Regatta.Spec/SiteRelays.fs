@@ -36,7 +36,12 @@ let private accepts (site: Site) = leads site && epochOf site = site.Id
 let private update (site: Site) (state: State) = { state with Sites = List.updateAt site.Id site state.Sites }
 
 let initial (sites: int) =
-    let site id = { Id = id; Data = (if id = 0 then first else []); Known = 0; HasArrived = (id = 0); IsFenced = false }
+    let site id =
+        { Id = id
+          Data = (if id = 0 then first else [])
+          Known = 0
+          HasArrived = (id = 0)
+          IsFenced = false }
 
     [ { Sites = List.init sites site
         Planned = Set.empty
@@ -56,8 +61,7 @@ let private lead (bounds: Bounds) (state: State) (site: Site) =
         let data = extended (latest + 1)
         update { site with Data = data; Known = latest + 1 } { state with Truth = state.Truth @ [ data ]; Planned = planned }
 
-    [ if accepts site && state.Writes < bounds.MaxWrites then
-          { rewrite (extended site.Id) with Writes = state.Writes + 1 }
+    [ if accepts site && state.Writes < bounds.MaxWrites then { rewrite (extended site.Id) with Writes = state.Writes + 1 }
 
       if site.Id = 0 && accepts site && state.Pasts.Length < bounds.MaxForks && site.Data <> first then
           { rewrite first with Pasts = site.Data :: state.Pasts }
@@ -81,7 +85,8 @@ let private serves fault (state: State) (upstream: Site) (site: Site) =
         && (not upstream.IsFenced || fault = RelaysAFencedTable)
         && (hasHandedOver || (site.Known >= upstream.Known && isCurrent))
 
-    (site.Known <= upstream.Known || fault = ServesACallerOfALaterEpoch) && (if leads upstream then accepts upstream else relays)
+    (site.Known <= upstream.Known || fault = ServesACallerOfALaterEpoch)
+    && (if leads upstream then accepts upstream else relays)
 
 /// Pull, Install and Contradict.
 let private answer fault (state: State) (site: Site) (upstream: Site) =
@@ -95,7 +100,12 @@ let private answer fault (state: State) (site: Site) (upstream: Site) =
     let at, theirs = site.Data.Length, upstream.Data.Length
 
     let take (data: Change list) =
-        let next = { site with Data = data; HasArrived = site.HasArrived || data.Length = theirs; IsFenced = false }
+        let next =
+            { site with
+                Data = data
+                HasArrived = site.HasArrived || data.Length = theirs
+                IsFenced = false }
+
         update next { state with HasSpread = state.HasSpread || not (isValid next || isRestoreUnnoticed) }
 
     let agrees = isPrefix site.Data upstream.Data

@@ -16,7 +16,7 @@ let methods =
     [ for kind in typeof<V1.RangeRequest>.Assembly.GetTypes() do
           for property in kind.GetProperties() do
               if property.PropertyType = typeof<ServiceDescriptor> then
-                  yield! (unbox<ServiceDescriptor> (property.GetValue null)).Methods ]
+                  yield! (unbox<ServiceDescriptor>(property.GetValue null)).Methods ]
 
 /// Bytes as text in which they can be searched for.
 let latin (data: ByteString) = Encoding.Latin1.GetString(data.ToByteArray())
@@ -39,7 +39,7 @@ let rec private filled (values: Map<string, string>) depth (choice: FieldDescrip
             | _ -> None
 
         match value with
-        | Some one when field.IsRepeated -> (unbox<IList> (field.Accessor.GetValue message)).Add one |> ignore
+        | Some one when field.IsRepeated -> (unbox<IList>(field.Accessor.GetValue message)).Add one |> ignore
         | Some one -> field.Accessor.SetValue(message, one)
         | None -> ()
 
@@ -49,8 +49,10 @@ let rec private filled (values: Map<string, string>) depth (choice: FieldDescrip
 let requestsOf (values: Map<string, string>) (method: MethodDescriptor) =
     // A put cannot have both a lease and a TTL.
     let values = if method.Name = "Put" then values.Remove "lease" else values
+
     let choices =
-        [ for oneof in method.InputType.Oneofs do if not (oneof.IsSynthetic || method.IsClientStreaming) then yield! oneof.Fields ]
+        [ for oneof in method.InputType.Oneofs do
+              if not (oneof.IsSynthetic || method.IsClientStreaming) then yield! oneof.Fields ]
 
     List.distinct
         [ for choice in None :: List.map Some choices do

@@ -62,11 +62,7 @@ let private matching =
         let tables = [ "global"; "global@canary"; "globals"; "eu-a"; "lab" ]
 
         for site: string, expected in
-            [ "us", [ "global"; "global@canary" ]
-              "eu-1", [ "eu-a" ]
-              "eu-lab", [ "lab" ]
-              "eu-standby", tables
-              "eu-old", [] ] do
+            [ "us", [ "global"; "global@canary" ]; "eu-1", [ "eu-a" ]; "eu-lab", [ "lab" ]; "eu-standby", tables; "eu-old", [] ] do
             let node = Caller("10.0.0.1", ImmutableArray.Create site)
             Expect.equal (tables |> List.filter (fun table -> policy.MayHave(node, table))) expected site
     }
@@ -124,7 +120,9 @@ let private takenAndReturned =
             let! _ = Task.WhenAll [| for node in site -> node.Start() |]
 
             let states () =
-                set [ for node in site[..1] do yield! Directory.GetDirectories(Path.Combine(node.Data, "tables", "10001")) ]
+                set
+                    [ for node in site[..1] do
+                          yield! Directory.GetDirectories(Path.Combine(node.Data, "tables", "10001")) ]
 
             // The second round erases a state that came from a snapshot.
             for round in 1..2 do
@@ -168,9 +166,7 @@ let private releasesAndForget =
             do!
                 runAll
                     edge.Run
-                    [ $"release init flags --plan {plan}"
-                      "kv put -t flags@draft limit released"
-                      "release start flags --yes -m first" ]
+                    [ $"release init flags --plan {plan}"; "kv put -t flags@draft limit released"; "release start flags --yes -m first" ]
 
             for site in [ edge; home ] do
                 do! comesToSay "released" (fun () -> site.Run "kv get -t flags limit")
@@ -186,4 +182,5 @@ let private releasesAndForget =
                 Expect.equal (set [ for one in known.Sites -> one.Name ]) (set [ "home"; "eu-1" ]) "sites"
         })
 
-let tests = testList "placement" [ matching; Tier.medium limited; Tier.medium takenAndReturned; Tier.medium releasesAndForget ]
+let tests =
+    testList "placement" [ matching; Tier.medium limited; Tier.medium takenAndReturned; Tier.medium releasesAndForget ]

@@ -9,7 +9,9 @@ let private stream: Test list =
       Regatta.Fleet.Tests.StreamFaultTests.tests ]
 
 let private relays: Test list =
-    [ Regatta.Fleet.Tests.RelayRuleTests.tests; Regatta.Fleet.Tests.RelayTests.tests; Regatta.Fleet.Tests.RelayedCallTests.tests ]
+    [ Regatta.Fleet.Tests.RelayRuleTests.tests
+      Regatta.Fleet.Tests.RelayTests.tests
+      Regatta.Fleet.Tests.RelayedCallTests.tests ]
 
 let private simulation: Test list = [ Regatta.Fleet.Tests.Simulation.SimulationTests.tests ]
 

@@ -35,7 +35,9 @@ let rec private randomTxn (random: Random) depth =
             | 2 when depth > 0 -> TxnOp.Txn(randomTxn random (depth - 1)) :> TxnOp
             | _ -> put (any ()) (random.Next 200))
 
-    let exists = Compare(KeyRange.Single(key (any ())), CompareOperator.Greater, CompareTarget.Version, ReadOnlyMemory.Empty, 0L)
+    let exists =
+        Compare(KeyRange.Single(key (any ())), CompareOperator.Greater, CompareTarget.Version, ReadOnlyMemory.Empty, 0L)
+
     txn [ exists ] (branch ()) (branch ())
 
 let private scanInto (counter: SizeCounter) (view: ITableView) =

@@ -23,7 +23,9 @@ let private move (own: float list) (current: int) (offers: UpstreamOffer list) =
 
     [ 0..60 ]
     |> List.tryPick (fun now ->
-        choice.Choose(offer own, candidates, current, seconds now, seconds now) |> Option.ofNullable |> Option.map (fun next -> next, now))
+        choice.Choose(offer own, candidates, current, seconds now, seconds now)
+        |> Option.ofNullable
+        |> Option.map (fun next -> next, now))
 
 let private choices =
     let fetching = UpstreamOffer((offer [ 0. ]).Staleness, Fetching = HashSet [ 1L ])

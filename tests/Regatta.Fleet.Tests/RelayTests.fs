@@ -197,4 +197,5 @@ let private forced (promoted: string) =
             do! spreads shop [ next ]
         })
 
-let tests = testList "relays" (List.map Tier.medium [ faults; behind; cycle; fenced; planned; forced "relay"; forced "leaf" ])
+let tests =
+    testList "relays" (List.map Tier.medium [ faults; behind; cycle; fenced; planned; forced "relay"; forced "leaf" ])

@@ -207,7 +207,11 @@ let private placed =
                 Expect.equal renewed.BehindBytes lag $"the report of us-1 after a renewal by {identity}"
 
             do! run "kv put a 1 --wait-for eu-*" |> expect ExitCode.Failed [ "no site that matches .* may have table 'default'" ]
-            do! run "kv put a 1 --wait-for * --wait-timeout 1s" |> expect ExitCode.Applied [ "did not wait for 1 site"; "1 of 2 .*: us-1" ]
+
+            do!
+                run "kv put a 1 --wait-for * --wait-timeout 1s"
+                |> expect ExitCode.Applied [ "did not wait for 1 site"; "1 of 2 .*: us-1" ]
         })
 
-let tests = testList "reports of sites" ([ many 500; receipts ] @ List.map Tier.medium [ many 1500; waits; relayed; placed ])
+let tests =
+    testList "reports of sites" ([ many 500; receipts ] @ List.map Tier.medium [ many 1500; waits; relayed; placed ])

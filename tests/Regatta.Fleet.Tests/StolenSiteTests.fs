@@ -149,7 +149,11 @@ let private everyCall =
             use client = secured.Connect("root", home.Ports.Clients)
             let! status = V1.Cluster.ClusterClient(client.Current.Invoker).StatusAsync(V1.StatusRequest(), patiently ())
             let table = status.Tables["default"]
-            let secrets = [ for one in [ bytes secret; table.ChainHash ] do yield! [ latin one; one.ToBase64() ] ]
+
+            let secrets =
+                [ for one in [ bytes secret; table.ChainHash ] do
+                      yield! [ latin one; one.ToBase64() ] ]
+
             let leaks (text: string) = secrets |> List.exists (fun one -> text.Contains(one, StringComparison.Ordinal))
             let direct, relayed = Metadata(), Metadata()
 
@@ -272,7 +276,10 @@ let private borrowed =
 
             for port, id, name in [ trusted, 'r', "relay"; stolen, 'r', "eu-1"; stolen, 'x', "standby"; stolen, 'e', "eu-1" ] do
                 let metadata = Replication.Metadata.MetadataClient port.Current.Invoker
-                let node = Replication.SiteNode(Site = idOf id, NodeId = 1UL, SiteName = name, Address = $"https://127.0.0.1:{name.Length}")
+
+                let node =
+                    Replication.SiteNode(Site = idOf id, NodeId = 1UL, SiteName = name, Address = $"https://127.0.0.1:{name.Length}")
+
                 let! _ = metadata.MeetAsync(Replication.Meeting(HistoryId = history, Node = node), patiently ())
                 let! _ = metadata.ReportAsync(V1Ext.SiteReport(Id = idOf id, Name = name, AgeMs = 0UL), patiently ())
                 ()
@@ -340,8 +347,17 @@ let private claims =
                 delta.Renewals.Add(Replication.ReportRenewal(Site = idOf 0, Edition = 7UL, BehindBytes = 9UL))
                 let! _ = sender.SendReportsAsync(Replication.ReportBatch(Delta = delta), patiently ())
                 let! known = V1Ext.Site.SiteClient(client.Current.Invoker).SitesAsync(V1Ext.SitesRequest(), patiently ())
-                Expect.equal [ for site in known.Sites do if site.Name = "relay" then site.BehindBytes ] [ expected ] "the lag"
-                let registered = [ for site in known.Sites do if site.Name = "eu-1" then int (site.Id.ToStringUtf8()) ]
+
+                Expect.equal
+                    [ for site in known.Sites do
+                          if site.Name = "relay" then site.BehindBytes ]
+                    [ expected ]
+                    "the lag"
+
+                let registered =
+                    [ for site in known.Sites do
+                          if site.Name = "eu-1" then int (site.Id.ToStringUtf8()) ]
+
                 Expect.equal (List.sort registered) [ 2..33 ] "registered ids"
         })
 

@@ -112,7 +112,11 @@ let private olderVersion =
 
             do! until "the staleness is known" knowsStaleness
             do! follower.Stop()
-            Expect.containsAll paths [ for call in [ "Log/Follow"; "Log/Replicate"; "Metadata/Probe" ] -> $"/replication.v1.{call}" ] "calls"
+
+            Expect.containsAll
+                paths
+                [ for call in [ "Log/Follow"; "Log/Replicate"; "Metadata/Probe" ] -> $"/replication.v1.{call}" ]
+                "calls"
         })
 
 let tests = Tier.medium (testList "stream faults" [ moves; lateAnswer; slowLink; olderVersion ])

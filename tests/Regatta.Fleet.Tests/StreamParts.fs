@@ -32,7 +32,9 @@ let leaderWith (tables: int) (fleet: Fleet) =
     }
 
 let putBytes (node: Node) (table: string) (size: int) : Task =
-    let request = V1.PutRequest(Table = bytes table, Key = bytes "key", Value = ByteString.CopyFrom(Array.zeroCreate<byte> size))
+    let request =
+        V1.PutRequest(Table = bytes table, Key = bytes "key", Value = ByteString.CopyFrom(Array.zeroCreate<byte> size))
+
     V1.KV.KVClient(node.V1).PutAsync(request, patiently ()).ResponseAsync
 
 /// The position before the first revision of each table.
@@ -43,7 +45,10 @@ let beginnings (node: Node) : Task<Map<string, FeedPosition>> =
         let! listed = client.GetAsync(MetadataRequest(), patiently ())
         let! inventory = client.InventoryAsync(InventoryRequest(HistoryId = listed.HistoryId), patiently ())
         let history: Guid = Regatta.Replication.CommandMessages.Id listed.HistoryId
-        let first (table: InventoryTable) = FeedPosition(1L, Nullable(Regatta.Core.Incarnation(history, int64 table.Incarnation)), Nullable())
+
+        let first (table: InventoryTable) =
+            FeedPosition(1L, Nullable(Regatta.Core.Incarnation(history, int64 table.Incarnation)), Nullable())
+
         return Map [ for table in inventory.Tables -> table.Name, first table ]
     }
 

@@ -144,4 +144,5 @@ let private crowd =
             printfn $"{followers} followers of {tables} tables: the slowest write took {Seq.max waits} ms"
         })
 
-let tests = testList "stream" [ tablesApart; Tier.medium repeated; Tier.medium idle; Tier.medium compaction; Tier.medium crowd ]
+let tests =
+    testList "stream" [ tablesApart; Tier.medium repeated; Tier.medium idle; Tier.medium compaction; Tier.medium crowd ]

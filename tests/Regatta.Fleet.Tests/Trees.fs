@@ -27,7 +27,8 @@ let by (link: Relay) (target: Node) =
 
 /// Options with which a site cannot reach the targets.
 let blindTo (targets: Node list) =
-    [ "--replication.connect-to"; String.concat "," [ for node in targets -> $"{Uri(node.AddressForSites).Authority}=127.0.0.1:1" ] ]
+    [ "--replication.connect-to"
+      String.concat "," [ for node in targets -> $"{Uri(node.AddressForSites).Authority}=127.0.0.1:1" ] ]
 
 let private reportOf (node: Node) =
     task {
@@ -83,7 +84,10 @@ let observing (writer: Node) (reader: Node) (faults: unit -> Task<unit>) =
             let! revision = writer.Put("watched", "")
             let asked = clock.ElapsedMilliseconds
             written.Add((revision, asked))
-            use read = V1.KV.KVClient(reader.V1).RangeAsync(V1.RangeRequest(Table = bytes "default", Key = bytes "watched"), patiently ())
+
+            use read =
+                V1.KV.KVClient(reader.V1).RangeAsync(V1.RangeRequest(Table = bytes "default", Key = bytes "watched"), patiently ())
+
             let! reply = read.ResponseAsync
 
             match read.GetTrailers().GetValue "regatta-staleness-ms" with

@@ -312,8 +312,7 @@ let private messages =
       "regatta.v1ext.ForgetSiteRequest", [ "1 name string"; "2 dry_run bool"; "3 force bool" ]
       "regatta.v1ext.SiteChange", [ "1 revision uint64"; "2 plan repeated string" ]
       "regatta.v1ext.RevisionSitesRequest", [ "1 table bytes"; "2 revision uint64"; "3 sites repeated string"; "4 wait_ms uint32" ]
-      "regatta.v1ext.RevisionSitesResponse",
-      [ "1 revision uint64"; "2 sites repeated regatta.v1ext.RevisionAtSite"; "3 is_confirmed bool" ]
+      "regatta.v1ext.RevisionSitesResponse", [ "1 revision uint64"; "2 sites repeated regatta.v1ext.RevisionAtSite"; "3 is_confirmed bool" ]
       "regatta.v1ext.InviteRequest",
       [ "1 site string"
         "2 nodes repeated regatta.v1ext.InvitedNode"
@@ -499,7 +498,10 @@ let private messages =
       "replication.v1.Credit", [ "1 id uint64"; "2 bytes uint32" ]
       "replication.v1.FollowResponse", [ "1 updates repeated replication.v1.TableUpdate"; "2 watermarks replication.v1.Watermarks" ]
       "replication.v1.TableUpdate",
-      [ "1 id uint64"; "2 state replication.v1.ReplicateResponse"; "3 commands bytes"; "4 failure replication.v1.FollowFailure" ]
+      [ "1 id uint64"
+        "2 state replication.v1.ReplicateResponse"
+        "3 commands bytes"
+        "4 failure replication.v1.FollowFailure" ]
       "replication.v1.FollowFailure", [ "1 code uint32"; "2 message string" ]
       "replication.v1.Watermarks",
       [ "1 probe uint64"

@@ -17,7 +17,11 @@ let private faults =
           "promises-that-relays-notice-a-restore", PromisesThatRelaysNoticeARestore ]
 
 let private explore model fault isAsked =
-    let bounds = { MaxWrites = number model "MaxWrites"; MaxEpoch = number model "MaxEpoch"; MaxForks = number model "MaxForks" }
+    let bounds =
+        { MaxWrites = number model "MaxWrites"
+          MaxEpoch = number model "MaxEpoch"
+          MaxForks = number model "MaxForks" }
+
     Explorer.explore (initial (size model "Sites")) (next bounds (defaultArg fault Nothing)) id (rules |> List.filter (fst >> isAsked))
 
 let tests = testList "relays: sites that pull from each other" (agree (read "SiteRelays") faults explore)

@@ -42,7 +42,9 @@ type internal History(shape: Shape, bug: PlantedBug, seed: int) =
     let settle () =
         writeAll ()
         advanceUntil (seconds 60.) (seconds 0.5) (fun () -> fleet.Unsettled.IsNone) |> ignore
-        fleet.Unsettled |> Option.iter (fun site -> oracle.Blame(NoConvergence, $"site {site.Number} has not settled in a minute"))
+
+        fleet.Unsettled
+        |> Option.iter (fun site -> oracle.Blame(NoConvergence, $"site {site.Number} has not settled in a minute"))
 
     let failOver fault =
         time.Advance(seconds (2. + context.Random.NextDouble()))
@@ -59,7 +61,9 @@ type internal History(shape: Shape, bug: PlantedBug, seed: int) =
                 direct.Value <- max direct.Value (Array.filter isDirect fleet.Sites).Length
                 not (Array.exists lags fleet.Sites))
 
-        if delay > seconds 5. then oracle.Blame(SlowMove, $"site {victim.Number} was {fault}, and a write took {delay} to reach all others")
+        if delay > seconds 5. then
+            oracle.Blame(SlowMove, $"site {victim.Number} was {fault}, and a write took {delay} to reach all others")
+
         settle ()
         { Fault = fault; Delay = delay; AtLeaderSite = direct.Value }
 

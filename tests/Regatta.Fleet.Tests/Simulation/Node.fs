@@ -54,7 +54,10 @@ type internal Node(network: Network, site: Site) =
 
         let incarnation, log = table.Applied.Incarnation, NullLogger.Instance
         let options, random, time = PullOptions(), context.Random, context.Time
-        let puller = TablePuller(table, table.Name, incarnation, true, source, options, random, time, log, snapshots, Epoch = site.Known)
+
+        let puller =
+            TablePuller(table, table.Name, incarnation, true, source, options, random, time, log, snapshots, Epoch = site.Known)
+
         running.Pullers[table.Number] <- puller
         supervise (puller.RunAsync token)
 

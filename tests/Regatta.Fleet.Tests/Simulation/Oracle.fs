@@ -75,8 +75,7 @@ type internal Oracle(context: SimulationContext) =
             splits[before.Epoch] <- (now, now)
 
     /// The leader site of this epoch makes a watermark.
-    member _.Confirms(epoch: SiteEpoch) =
-        if splits.ContainsKey epoch then splits[epoch] <- (fst splits[epoch], context.Time.GetTimestamp())
+    member _.Confirms(epoch: SiteEpoch) = if splits.ContainsKey epoch then splits[epoch] <- (fst splits[epoch], context.Time.GetTimestamp())
 
     /// Whether a state has writes that were lost by a promotion up to this epoch.
     member _.IsLost(state: AppliedState, upTo: int64) =

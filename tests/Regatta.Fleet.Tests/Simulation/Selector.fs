@@ -64,7 +64,12 @@ type internal Selector(network: Network, site: Site) =
     let choose (routes: int option array) current (own: UpstreamOffer) isWell =
         task {
             let asked, nothing = context.Time.Now, Task.FromResult UpstreamOffer.None
-            let! present = if isWell then Task.FromResult own elif current < 0 then nothing else ask routes[current]
+
+            let! present =
+                if isWell then Task.FromResult own
+                elif current < 0 then nothing
+                else ask routes[current]
+
             let suffices = isWell || worst present <= fresh
 
             let offer rank route =
@@ -111,8 +116,10 @@ type internal Selector(network: Network, site: Site) =
 
                 let isUrgent = choice.IsPending || (not isWell && worst own < 2. * margin)
 
-                if before <> (running.Relay, running.MustChoose) then return TimeSpan.Zero
-                else return seconds ((if isUrgent then 0.5 else 1.) * (1. - context.Random.NextDouble() / 2.))
+                if before <> (running.Relay, running.MustChoose) then
+                    return TimeSpan.Zero
+                else
+                    return seconds ((if isUrgent then 0.5 else 1.) * (1. - context.Random.NextDouble() / 2.))
         }
 
     member _.RunAsync() : Task =

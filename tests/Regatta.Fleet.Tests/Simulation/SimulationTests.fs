@@ -22,7 +22,10 @@ let private holds shape count () =
     | [] -> Expect.hasLength counts (FSharpType.GetUnionCases typeof<Seen>).Length "every kind of event has occurred"
     | (seed, outcome) :: _ as failed ->
         let wrong = outcome.Trace |> List.findIndex _.Contains("WRONG")
-        let kinds = failed |> List.collect (fun (seed, one) -> [ for kind in one.Violations.Keys -> kind, seed ]) |> List.distinctBy fst
+
+        let kinds =
+            failed |> List.collect (fun (seed, one) -> [ for kind in one.Violations.Keys -> kind, seed ]) |> List.distinctBy fst
+
         let events = String.concat "\n" outcome.Trace[max 0 (wrong - 40) .. wrong]
         failtest $"{failed.Length} of {count} seeds fail: %A{kinds}. With REGATTA_TEST_SEED={seed}:\n{events}"
 

@@ -103,9 +103,12 @@ type internal Site(context: SimulationContext, oracle: Oracle, bug: PlantedBug, 
             let own = RelayedTable(table.Applied.Epoch, table.HasArrived, this.IsFenced table)
             let latest, followed = if bug = IgnoresEpochs then own.Epoch, own.Epoch else known, followed
             Option.ofNullable (RelayRules.Refusal(own, latest, followed, (known.By = siteId number)))
-        elif followed.Number > known.Number then Some RelayRefusal.OtherEpoch
-        elif this.Accepts table then None
-        else Some RelayRefusal.BeforeEpoch
+        elif followed.Number > known.Number then
+            Some RelayRefusal.OtherEpoch
+        elif this.Accepts table then
+            None
+        else
+            Some RelayRefusal.BeforeEpoch
 
     /// The watermarks for all its streams.
     member this.Round() : WatermarkRound =
@@ -136,7 +139,10 @@ type internal Site(context: SimulationContext, oracle: Oracle, bug: PlantedBug, 
 
     member this.Offer(followed: SiteEpoch) =
         let isRecent (latest: FreshnessWatermark) = context.Time.GetElapsedTime latest.Timestamp <= seconds 2.
-        let isFed = this.Process.Freshness |> Array.exists (fun freshness -> Option.exists isRecent (Option.ofNullable freshness.Latest))
+
+        let isFed =
+            this.Process.Freshness |> Array.exists (fun freshness -> Option.exists isRecent (Option.ofNullable freshness.Latest))
+
         let offered, fetching = Dictionary<int64, TimeSpan>(), HashSet<int64>()
 
         for table in tables do

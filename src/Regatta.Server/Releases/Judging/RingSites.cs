@@ -20,11 +20,11 @@ internal static class RingSites
 
     public static RingStatus StatusOf(
         Decision decision, RingTarget ring, IReadOnlyList<SiteReport> all, Func<string, bool> hasTable) => new()
-    {
-        Name = ring.Name,
-        Release = ring.Release,
-        Sites = { Of(decision.Plan, ring.Name, all, hasTable).Select(site => Describe(site, decision, ring)) },
-    };
+        {
+            Name = ring.Name,
+            Release = ring.Release,
+            Sites = { Of(decision.Plan, ring.Name, all, hasTable).Select(site => Describe(site, decision, ring)) },
+        };
 
     /// <summary>Whether all of the site's nodes that answered serve the ring's table with the ring's release.</summary>
     public static bool HasRelease(SiteReport site, string table, RingTarget ring) => ServedBy(site, table) is { Length: > 0 } served
