@@ -126,7 +126,10 @@ let witness (observations: Observations) =
     let calls = sessionCalls observations
     let find = original observations calls
 
-    [ for broken in Sessions.check observations.First observations.Records calls do
+    let byCheck = Sessions.check observations.First observations.Records calls |> List.groupBy nameOf
+
+    // Explaining a violation takes a pass over all calls, and one bug can make every read a violation.
+    [ for broken in List.collect (snd >> List.truncate 20) byCheck do
           { Check = nameOf broken
             Why = sentence broken
             Core = near observations (untold broken) (List.collect find (involved broken)) } ]
