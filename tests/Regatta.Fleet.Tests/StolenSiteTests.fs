@@ -374,6 +374,28 @@ let private forgottenRelay =
             do! comesToSay "is not trusted" (fun () -> secured.Root standby "site promote --force --dry-run")
         })
 
+let private replaced =
+    drill "a replaced leader site that a placement matches keeps its surplus writes" (fun fleet ->
+        task {
+            let secured = Secured fleet
+            let! home = limiting fleet secured
+            let limit = [ "access grant home * promote"; "site set home --tables eu-* --yes"; "access grant home * follow" ]
+            do! runAll (secured.Root home) limit
+            let! standby = fleet.Follower(home, secured.Site "relay")
+            do! comesToSay "home" (fun () -> secured.Root standby "site promote --force --dry-run")
+            do! standby.Stop()
+            do! secured.Root home "kv put only-here 1" |> succeeds
+            do! home.Stop()
+            do! standby.Start()
+            do! secured.Root standby "site promote --force --yes" |> succeeds
+            home.Launch()
+            do! secured.Root standby "access grant marker * read" |> succeeds
+            do! comesToSay "marker" (fun () -> secured.Root home "access list")
+            do! secured.Root home "kv get key" |> refusedWith "is not at this site"
+            do! secured.Root standby "site unset home --yes" |> succeeds
+            do! comesToSay "only-here" (fun () -> secured.Root home "site surplus --table default")
+        })
+
 let private unrecorded =
     drill "a node warns if the leader site does not record its address" (fun fleet ->
         task {
@@ -415,6 +437,6 @@ let private raftPort =
         })
 
 let tests =
-    [ everyCall; restored; borrowed; promotion; claims; forgottenRelay; unrecorded; raftPort ]
+    [ everyCall; restored; borrowed; promotion; claims; forgottenRelay; replaced; unrecorded; raftPort ]
     |> List.map Tier.medium
     |> testList "stolen site"
