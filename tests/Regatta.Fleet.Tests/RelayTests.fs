@@ -112,7 +112,7 @@ let private fenced =
             let! _ = Task.WhenAll [| for node in relay -> node.Start() |]
             let! shop = below fleet "shop" relay (blindTo [ home ])
             // Registered before the copy, so that the catalogues stay equal.
-            do! says "shop" relay.Head.Run "site promote --force --dry-run"
+            do! knows relay.Head [ "shop" ]
             let! _ = home.Put("key", "copied")
             do! home.Stop()
             Machine.must "cp" [ "-a"; home.Data; fleet.Path "copy" ] |> ignore
@@ -153,6 +153,7 @@ let private planned =
             let! relay = below fleet "relay" [ home ] []
             let! leaf = below fleet "leaf" [ relay ] []
             let! shop = below fleet "shop" [ relay ] (blindTo [ home; leaf ])
+            do! knows leaf [ "shop" ]
 
             do!
                 observing shop shop (fun () ->
@@ -174,6 +175,9 @@ let private forced (promoted: string) =
             let! leaf = below fleet "leaf" [ relay ] (blindTo [ home ])
             let! far = below fleet "far" [ home ] []
             let! shop = below fleet "shop" [ far ] (blindTo [ home; relay; leaf ])
+            do! knows relay [ "leaf"; "far"; "shop" ]
+            do! knows leaf [ "far"; "shop" ]
+            do! knows far [ "relay"; "leaf" ]
             let! kept = home.Put("key", "kept")
             do! leaf.Reaches kept
             uplink.Close()

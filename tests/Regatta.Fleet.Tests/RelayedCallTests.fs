@@ -19,7 +19,8 @@ let private calls =
             use uplink = new Relay()
             let! home = fleet.Leader()
             let! relay = below fleet "relay" [ home ] []
-            let! city = below fleet "city" [ relay ] (by uplink home)
+            let! city = below fleet "city" [ relay; home ] (by uplink home)
+            do! follows relay city
             let! shop = below fleet "shop" [ city ] (blindTo [ home ])
             let! before = shop.Put("key", "first")
 

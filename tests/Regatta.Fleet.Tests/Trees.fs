@@ -59,6 +59,13 @@ let says (text: string) (run: string -> Task<Outcome>) (line: string) =
             return (outcome.Output + outcome.Errors).Contains text
         })
 
+/// Waits until a node has the addresses of these sites.
+let knows (node: Node) (sites: string list) =
+    task {
+        for site in sites do
+            do! says $"site {site} answers" node.Run "site promote --force --dry-run"
+    }
+
 /// Writes at one site, and waits until the others have it.
 let spreads (source: Node) (others: Node list) =
     task {

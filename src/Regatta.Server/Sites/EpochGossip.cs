@@ -43,6 +43,9 @@ internal sealed partial class EpochGossip(
     /// <summary>Other sites can connect to this node.</summary>
     public bool HasAddress => own.ForSites is not null;
 
+    /// <summary>The leader site has answered a registration that this node's catalogue lacks.</summary>
+    public bool AwaitsRecord => _unrecorded is not null;
+
     /// <summary>This node, for other sites.</summary>
     public SiteNode Self => new()
     {

@@ -20,6 +20,9 @@ internal sealed class GossipRounds(
     private const int QuietInterval = 10;
     private const int NewEpochRounds = 10;
 
+    // Checks of the registration in the first second.
+    private const int EarlyChecks = 20;
+
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
 
     private bool _isHurried;
@@ -36,7 +39,7 @@ internal sealed class GossipRounds(
     /// <summary>Runs until it is cancelled. Call it once.</summary>
     public Task RunAsync(CancellationToken stopping) => Task.WhenAll(
         WorkLoop.RunAsync(RoundAsync, Interval, time, logger, stopping),
-        WorkLoop.RunAsync(token => gossip.EnsureRegisteredAsync(_checks++ % QuietInterval == 0, token), Interval, time, logger, stopping));
+        WorkLoop.RunAsync(RegisterAsync, [], time, logger, stopping));
 
     /// <summary>Asks whether another site was promoted while this node was stopped. Takes at most a second.</summary>
     public async Task AskAtStartAsync(CancellationToken cancellationToken)
@@ -47,6 +50,13 @@ internal sealed class GossipRounds(
 
     /// <summary>Makes the next round a large one: there are signs that another site leads.</summary>
     public void Hurry() => Volatile.Write(ref _isHurried, true);
+
+    /// <summary>Early attempts may precede the node's port or upstream. No other site can find it until one succeeds.</summary>
+    private async Task<TimeSpan> RegisterAsync(CancellationToken stopping)
+    {
+        await gossip.EnsureRegisteredAsync(_checks++ % QuietInterval == 0, stopping);
+        return _checks < EarlyChecks && !gossip.AwaitsRecord ? Interval / EarlyChecks : Interval;
+    }
 
     private Task RoundAsync(CancellationToken stopping)
     {
