@@ -1,7 +1,6 @@
 using System.Collections.Immutable;
 using System.Diagnostics.CodeAnalysis;
 using Regatta.Core;
-using Regatta.RaftLog;
 using Regatta.Tables;
 
 namespace Regatta.Replication.Watch;
@@ -182,21 +181,29 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
     /// </summary>
     private async ValueTask<bool> ComesAsync()
     {
-        while (true)
+        using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(_stopping.Token);
+        Task next = group.WaitForRevisionAsync(_next, ending.Token).AsTask();
+        try
         {
-            using TimeLimit glance = new(Glance, time, _stopping.Token);
-            try
+            // The wait outlasts each glance: cancelling it would cost every idle table several exceptions.
+            while (await Task.WhenAny(next, Task.Delay(Glance, time, ending.Token)).ConfigureAwait(false) != next)
             {
-                await group.WaitForRevisionAsync(_next, glance.Token).ConfigureAwait(false);
-                return true;
-            }
-            catch (OperationCanceledException) when (!_stopping.IsCancellationRequested)
-            {
+                ending.Token.ThrowIfCancellationRequested();
                 if (group.Reader.Revision < _next - 1)
                     return false;
             }
+
+            await next.ConfigureAwait(false);
+            return true;
+        }
+        finally
+        {
+            CancelNow(ending);
         }
     }
+
+    // Not CancelAsync, which continues on the thread pool: a simulation has one thread.
+    private static void CancelNow(CancellationTokenSource source) => source.Cancel();
 
     /// <summary>
     /// Begins at the watch's position, or at the table's newest revision if the watch waits for a later one, because others may join before
