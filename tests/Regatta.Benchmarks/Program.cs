@@ -13,6 +13,7 @@ return args switch
     ["soak", .. var rest] => await SoakRun.RunAsync(rest),
     ["release", .. var rest] => await ReleaseBenchmark.RunAsync(rest),
     ["fleet", .. var rest] => await FleetBenchmark.RunAsync(rest),
+    [FleetWriter.Command, var address] => await FleetWriter.RunAsync(address),
     _ => Usage(),
 };
 

@@ -1,5 +1,4 @@
 using System.Diagnostics;
-using Google.Protobuf;
 using Grpc.Core;
 using Grpc.Net.Client;
 using Regatta.Benchmarks.Load;
@@ -8,27 +7,22 @@ using Regatta.Protocol.V1;
 
 namespace Regatta.Benchmarks.Fleet;
 
-/// <summary>An acknowledged put, with the timestamp of its request.</summary>
-internal readonly record struct TimedWrite(int Table, long Revision, long Sent, TimeSpan Took);
-
 /// <summary>A leader site and its followers, each of one node, and a client that writes to all tables in turn. Not thread-safe.</summary>
 internal sealed class SiteFleet : IAsyncDisposable
 {
-    private static readonly ByteString Key = ByteString.CopyFromUtf8("key");
-    private static readonly ByteString Value = ByteString.CopyFrom(new byte[128]);
     private static readonly TimeSpan Patience = TimeSpan.FromMinutes(2);
 
     private readonly List<RegattaSite> _sites = [];
     private readonly List<Task> _observers = [];
     private readonly Arrivals _arrivals = new();
     private readonly CancellationTokenSource _stopping = new();
-    private readonly GrpcChannel _client;
+    private readonly FleetWriter _writer;
     private int _tables = 1;
 
     public SiteFleet(string program)
     {
         _sites.Add(new RegattaSite(program, new SiteShape(Nodes: 1)));
-        _client = GrpcChannel.ForAddress($"http://{Leader.Endpoints[0]}");
+        _writer = new FleetWriter(Leader.Endpoints[0]);
     }
 
     public RegattaSite Leader => _sites[0];
@@ -48,7 +42,8 @@ internal sealed class SiteFleet : IAsyncDisposable
         {
             foreach (int i in some)
             {
-                SiteShape shape = new(Nodes: 1, Follows: upstreams[i % upstreams.Length]);
+                // In a real fleet, followers do not compete for the processors of the sites above them.
+                SiteShape shape = new(Nodes: 1, Follows: upstreams[i % upstreams.Length]) { Niceness = upstreams[0] == Leader ? 15 : 19 };
                 _sites.Add(new RegattaSite(Leader.Program, shape with { Options = [$"--memberlist.cluster-name=site-{_sites.Count}"] }));
             }
 
@@ -70,20 +65,8 @@ internal sealed class SiteFleet : IAsyncDisposable
     /// <summary>Watches all tables of these sites, so that they count in <see cref="PropagationAsync"/>.</summary>
     public void Watch(IEnumerable<RegattaSite> sites) => _observers.AddRange(sites.Select(site => WatchAsync(site, _stopping.Token)));
 
-    /// <summary>Puts at a fixed rate per second, however long the answers take.</summary>
-    public async Task<TimedWrite[]> WriteAsync(int rate, int seconds)
-    {
-        List<Task<TimedWrite>> writes = [];
-        Task end = Task.Delay(TimeSpan.FromSeconds(seconds), TimeProvider.System);
-        for (long began = Stopwatch.GetTimestamp(); writes.Count < rate * seconds; writes.Add(PutAsync(writes.Count % _tables)))
-        {
-            if (TimeSpan.FromSeconds(writes.Count) / rate - Stopwatch.GetElapsedTime(began) is { Ticks: > 0 } early)
-                await Task.Delay(early, TimeProvider.System);
-        }
-
-        await end;
-        return await Task.WhenAll(writes);
-    }
+    /// <inheritdoc cref="FleetWriter.WriteAsync"/>
+    public Task<TimedWrite[]> WriteAsync(int rate, int seconds) => _writer.WriteAsync(_tables, rate, seconds);
 
     /// <summary>The times from each request until the last watched site or light follower had the change.</summary>
     /// <exception cref="TimeoutException">A change has not arrived everywhere.</exception>
@@ -110,7 +93,7 @@ internal sealed class SiteFleet : IAsyncDisposable
     {
         await _stopping.CancelAsync();
         await Task.WhenAll(_sites.Select(static site => site.DisposeAsync().AsTask()));
-        _client.Dispose();
+        await _writer.DisposeAsync();
         try
         {
             await Task.WhenAll(_observers);
@@ -123,22 +106,14 @@ internal sealed class SiteFleet : IAsyncDisposable
         _stopping.Dispose();
     }
 
-    private static ByteString NameOf(int table) => ByteString.CopyFromUtf8(RegattaSite.TableName(table));
-
-    private async Task<TimedWrite> PutAsync(int table)
-    {
-        long sent = Stopwatch.GetTimestamp();
-        PutResponse reply = await new KV.KVClient(_client).PutAsync(new() { Table = NameOf(table), Key = Key, Value = Value });
-        return new TimedWrite(table, (long)reply.Header.Revision, sent, Stopwatch.GetElapsedTime(sent));
-    }
-
     private async Task WatchAsync(RegattaSite site, CancellationToken stopping)
     {
         using GrpcChannel channel = GrpcChannel.ForAddress($"http://{site.Endpoints[0]}");
         using AsyncDuplexStreamingCall<WatchRequest, WatchResponse> call = new KV.KVClient(channel).Watch(cancellationToken: stopping);
         for (int table = 0; table < _tables; table++)
         {
-            CreateWatch watch = new() { WatchId = (uint)table + 1, Table = NameOf(table), Key = Key, StartRevision = 1 };
+            CreateWatch watch =
+                new() { WatchId = (uint)table + 1, Table = FleetWriter.NameOf(table), Key = FleetWriter.Key, StartRevision = 1 };
             await call.RequestStream.WriteAsync(new WatchRequest { Create = watch }, stopping);
         }
 

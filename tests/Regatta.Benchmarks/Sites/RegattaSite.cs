@@ -14,6 +14,9 @@ namespace Regatta.Benchmarks.Sites;
 internal sealed record SiteShape(int Nodes = 3, bool HasEtcdPort = false, bool IsGo = false, RegattaSite? Follows = null)
 {
     public ImmutableArray<string> Options { get; init; } = [];
+
+    /// <summary>0 to 19, as for <c>nice</c>.</summary>
+    public int Niceness { get; init; }
 }
 
 /// <summary>A site of Regatta or Go Regatta, which have the same API and nearly the same options.</summary>
@@ -39,7 +42,7 @@ internal sealed class RegattaSite : Site
                 shape.Follows is null ? "leader" : "follower", $"--raft.node-id={node + 1}", $"--raft.initial-members={members}",
                 $"--raft.address={peers[node]}", $"--api.address=http://{Endpoints[node]}", $"--rest.address=http://{FreeEndpoints(1)[0]}",
                 .. OptionsOf(node), .. shape.Options,
-            ]);
+            ], shape.Niceness);
         }
     }
 

@@ -77,8 +77,8 @@ internal abstract class Site : IAsyncDisposable
     }
 
     /// <summary>Starts the next node. What it prints goes to a file in <see cref="Directory"/>.</summary>
-    protected void Start(IEnumerable<string> arguments) => _nodes.Add(Process.Start(
-        new ProcessStartInfo("sh", ["-c", $"exec \"$@\" >{_nodes.Count}.log 2>&1", "sh", Program, .. arguments])
+    protected void Start(IEnumerable<string> arguments, int niceness = 0) => _nodes.Add(Process.Start(
+        new ProcessStartInfo("sh", ["-c", $"exec nice -n {niceness} \"$@\" >{_nodes.Count}.log 2>&1", "sh", Program, .. arguments])
         {
             WorkingDirectory = Directory,
         })!);
