@@ -12,6 +12,10 @@ namespace Regatta.Node.Startup;
 internal sealed partial class LeaderSiteHistory(
     ILeaderSite leader, StartProgress progress, TimeProvider time, ILogger<LeaderSiteHistory> logger)
 {
+    // Such a cycle cannot be traced, because none of its sites has opened its port.
+    private const string CycleHint =
+        "if the upstream is a new site that is waiting, too, check replication.leader-address at both sites for a cycle";
+
     private static readonly TimeSpan AskAgain = TimeSpan.FromMilliseconds(500);
 
     public async Task<Guid> AskAsync(CancellationToken cancellationToken)
@@ -26,10 +30,11 @@ internal sealed partial class LeaderSiteHistory(
             }
             catch (LeaderSiteException e)
             {
-                progress.Say($"the first start of a follower site needs the leader site: {e.Message}");
-                if (said != e.Message)
-                    LogWaits(e.Message);
-                said = e.Message;
+                string reason = e.Failure == LeaderSiteFailure.Unreachable ? $"{e.Message}; {CycleHint}" : e.Message;
+                progress.Say($"the first start of a follower site needs the leader site: {reason}");
+                if (said != reason)
+                    LogWaits(reason);
+                said = reason;
             }
 
             await Task.Delay(AskAgain, time, cancellationToken);
