@@ -93,7 +93,11 @@ let twoSites name (body: Shell -> Shell -> (unit -> unit) -> unit) =
             use ports = Ports.Take()
             use link = new Relay()
             link.LeadTo(Some ports.Replication)
-            let options = $"--replication.address http://127.0.0.1:0 --replication.leader-address {link.Address}"
+
+            // The follower site also learns the leader site's own address, which must not bypass the link.
+            let options =
+                $"--replication.address http://127.0.0.1:0 --replication.leader-address {link.Address} "
+                + $"--replication.connect-to 127.0.0.1:{ports.Replication}={Uri(link.Address).Authority}"
 
             withLeader scratch ports.Replication (fun leader ->
                 withNode scratch "follower" options (fun follower -> body leader follower link.Close))

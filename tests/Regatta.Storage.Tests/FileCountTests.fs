@@ -44,8 +44,9 @@ let private pileUp directory flushes =
     for number in 1..flushes do
         Store.put store (ascending number) "value"
         store.Flush()
+        // If its compactions fall behind, RocksDB merges the files of level 0.
+        settle store
 
-    settle store
     Expect.isGreaterThanOrEqual (dataFiles directory) (2 * flushes) "the pile"
 
 let private expectAll store count =
