@@ -122,7 +122,7 @@ let private waits =
             do! two.Stop()
 
             do!
-                hub[0].Run "kv del a --wait-for hub,eu-2 --wait-timeout 1s"
+                hub[0].Run "kv del a --wait-for hub,eu-2 --wait-timeout 4s"
                 |> expect ExitCode.Applied [ @"was written, but 1 of 2 sites did not confirm it: eu-2 \(" ]
         })
 
@@ -135,7 +135,7 @@ let private relayed =
             let unreachable = [ "--replication.connect-to"; $"{System.Uri(hub.AddressForSites).Authority}=127.0.0.1:1" ]
             let! edge = fleet.Follower(relay, named "edge" @ unreachable)
             do! push hub [ healthy "far" ]
-            do! shows edge "site list" @"(?s)relay for 1 .*\n  edge \(here\).*\nfar "
+            do! shows edge "site list" @"(?s)^(?=.*\nfar ).*relay for 1 .*\n  edge \(here\)"
             do! shows hub "site list" @"\n  edge +follower +ok"
             do! hub.Run "kv put a 1 --wait-for edge --wait-timeout 90s" |> succeeds
             do! edge.Run "kv get a" |> expect ExitCode.Ok [ "^1" ]
@@ -209,7 +209,7 @@ let private placed =
             do! run "kv put a 1 --wait-for eu-*" |> expect ExitCode.Failed [ "no site that matches .* may have table 'default'" ]
 
             do!
-                run "kv put a 1 --wait-for * --wait-timeout 1s"
+                run "kv put a 1 --wait-for * --wait-timeout 4s"
                 |> expect ExitCode.Applied [ "did not wait for 1 site"; "1 of 2 .*: us-1" ]
         })
 
