@@ -127,6 +127,8 @@ let private takenAndReturned =
             // The second round erases a state that came from a snapshot.
             for round in 1..2 do
                 do! site[2].Stop()
+                // A new state may get the name of a former one that was deleted meanwhile.
+                do! until "each node has one state" (fun () -> Task.FromResult((states ()).Count = 2))
                 let before = states ()
                 use watch = Etcd.Watch.WatchClient(site[0].Etcd).Watch(patiently ())
                 do! watch.RequestStream.WriteAsync(Etcd.WatchRequest(CreateRequest = Etcd.WatchCreateRequest(Key = bytes "key")))
