@@ -12,7 +12,8 @@ open Regatta.Protocol.V1Ext
 open Regatta.Storage.DataDirectory
 open Regatta.Testing
 
-let private promote (node: RunningNode) force = node.Clients.Site.PromoteAsync(PromoteRequest(Force = force)).ResponseAsync
+let private promote (node: RunningNode) force =
+    node.Clients.Site.PromoteAsync(PromoteRequest(Force = force), deadline = Nullable(DateTime.UtcNow.AddMinutes 1.)).ResponseAsync
 
 let private leads (node: RunningNode) =
     task {

@@ -206,8 +206,9 @@ internal sealed partial class Promotion(
             throw new ServerError(ErrorKind.Aborted, "another site was promoted meanwhile, and this one follows it").ToException();
         if (request.BumpRevision > 0)
             _ = breaks.Above(plan.Tables.Max(static table => (long)table.FormerLeaderRevision), request.BumpRevision);
-        await BeginAsync(
-            new SiteEpoch(leadership.Latest.Number + 1, leadership.Site, leadership.Site), deadline, (long)request.BumpRevision);
+        // A table may have reached an epoch that the catalogue has not, and a restart forgets what gossip has told.
+        long latest = served.Snapshot.Tables.Select(static table => table.Group.Reader.Epoch.Number).Append(leadership.Latest.Number).Max();
+        await BeginAsync(new SiteEpoch(latest + 1, leadership.Site, leadership.Site), deadline, (long)request.BumpRevision);
         // The epoch does not begin in these tables. So after a crash they are still missing, and the command can be repeated.
         foreach (PlannedTable missing in plan.Tables.Where(static table => table.Missing.Length > 0))
         {
