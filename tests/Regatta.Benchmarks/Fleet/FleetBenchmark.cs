@@ -73,7 +73,8 @@ internal sealed class FleetBenchmark(SiteFleet fleet)
         Gate("an idle site at its upstream, % of a core", (idle.Cpu - idleAlone.Cpu) / nodes, 0.1);
         Gate("an idle site at its upstream, bytes/s", idle.Bytes / nodes, 2000);
         Console.WriteLine($"a site in use: {(quiet.Cpu - idleAlone.Cpu) / nodes:0.000} % of a core, {quiet.Bytes / nodes:0} bytes/s");
-        double microseconds = (busy.Cpu - quiet.Cpu - (busyAlone.Cpu - idleAlone.Cpu)) * 10_000 / nodes / FullRate;
+        // With the probes: they cost a busy node less than a quiet one, so their cost cannot be subtracted.
+        double microseconds = (busy.Cpu - busyAlone.Cpu) * 10_000 / nodes / FullRate;
         Console.WriteLine($"sending a change to a site: {microseconds:0} us, {(busy.Bytes - quiet.Bytes) / nodes / FullRate:0} bytes");
     }
 
