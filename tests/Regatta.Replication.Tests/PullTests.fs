@@ -227,7 +227,7 @@ let private needing (stage: unit -> Task<InstallCommand>) check =
 
 /// A follower that needs a snapshot of a ring. The leader site's streams report these compacted revisions, and each snapshot is as old as
 /// it may be. Returns the revisions of the proposed snapshots.
-let private snapshotsOfRing (compacted: int64 list) (olderNode: string | null) =
+let private snapshotsOfRing (compacted: int64 list) =
     let context, group = SimulationContext(1, false), ScriptedGroup incarnation
     let stream revision = [ PulledItem(FeedItem.UseSnapshot(), 999L, Nullable incarnation, Compacted = revision, IsStaged = true) ]
     let leader = ScriptedLeader(List.map stream compacted)
@@ -236,12 +236,8 @@ let private snapshotsOfRing (compacted: int64 list) (olderNode: string | null) =
         { new ISnapshotSource with
             member _.StageAsync(_, _, _, least, _) = Task.FromResult(InstallCommand(incarnation, least, ChainHash(), UInt128.Zero)) }
 
-    let findOlder (command: TableCommand) _ = Task.FromResult<string | null>(if command :? ReleaseCommand then olderNode else null)
     let options, random, time, log = PullOptions(), context.Random, context.Time, NullLogger.Instance
-
-    let puller =
-        TablePuller(group, "t", incarnation, true, leader, options, random, time, log, states, FindOlderAsync = Func<_, _, _> findOlder)
-
+    let puller = TablePuller(group, "t", incarnation, true, leader, options, random, time, log, states)
     use stop = new CancellationTokenSource()
     puller.RunAsync stop.Token |> ignore
     context.Time.Advance(TimeSpan.FromSeconds 1.)
@@ -251,10 +247,8 @@ let private snapshotsOfRing (compacted: int64 list) (olderNode: string | null) =
 
 let private rings =
     [ testCase "a snapshot is fetched again if a release was aborted during the transfer" (fun () ->
-          Expect.equal (snapshotsOfRing [ 66L ] null) [ 66L ] "without an abort"
-          Expect.equal (snapshotsOfRing [ 66L; 194L ] null) [ 194L ] "with one")
-      testCase "no snapshot is installed while a node of the site is too old for releases" (fun () ->
-          Expect.isEmpty (snapshotsOfRing [ 66L ] "node 2 is older") "proposed") ]
+          Expect.equal (snapshotsOfRing [ 66L ]) [ 66L ] "without an abort"
+          Expect.equal (snapshotsOfRing [ 66L; 194L ]) [ 194L ] "with one") ]
 
 let private installations =
     [ testCase

@@ -75,7 +75,6 @@ internal static class ServerServices
         .AddAll(typeof(SiteRpc), typeof(SiteNodes), typeof(NodeAddresses), typeof(TableHashing), typeof(TableComparison),
             typeof(TableAdmission))
         .AddSingleton<ISiteCalls>(static parts => parts.Get<SiteNodes>())
-        .AddSingleton(static parts => new FeatureCheck(parts.Get<SiteNodes>(), FeatureLevel.EtcdApi, "the etcd API"))
         .AddSingleton(parts => parts.Create<NodeChanges>(
             (IEnumerable<KeyValuePair<long, string>> nodes) => SecurityRules.ProblemsWith(options, nodes).FirstOrDefault()));
 

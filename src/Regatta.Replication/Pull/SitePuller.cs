@@ -12,10 +12,6 @@ public sealed record PullTarget(string Name, Incarnation Incarnation, ITableGrou
 {
     /// <summary>The site epoch that this site follows. When it changes, another site is followed.</summary>
     public SiteEpoch Epoch { get; init; }
-
-    /// <inheritdoc cref="TablePuller.FindOlderAsync"/>
-    public Func<TableCommand, CancellationToken, Task<string?>> FindOlderAsync { get; init; } =
-        static (_, _) => Task.FromResult<string?>(null);
 }
 
 /// <summary>
@@ -110,7 +106,6 @@ public sealed partial class SitePuller(
             target.Group, target.Name, target.Incarnation, comparesHistory, site, options, random, time, logger, snapshots)
         {
             Epoch = target.Epoch,
-            FindOlderAsync = target.FindOlderAsync,
         };
         CancellationTokenSource ending = new();
         LogStarts(target.Name, target.Group.GroupId, target.Group.Reader.Revision);

@@ -16,7 +16,7 @@ public sealed partial class TablePuller
         while (IsPending())
         {
             // Asks again after the revision: applying a retraction compacts a ring.
-            if (revision <= group.Reader.Revision && IsPending() && await FindOlderAsync(compact, ending).ConfigureAwait(false) is null)
+            if (revision <= group.Reader.Revision && IsPending())
                 await group.ProposeAsync(compact, ending).ConfigureAwait(false);
             if (IsPending())
                 await PauseAsync(options.PollInterval, ending).ConfigureAwait(false);

@@ -35,10 +35,4 @@ public sealed partial class TablePuller
 
         throw new IOException("the leader site did not say whether the snapshot is still valid");
     }
-
-    /// <summary>A draft (<c>TABLE@draft</c>) is not staged, but its changelog has the releases that created it.</summary>
-    private Task ThrowIfTooOldForReleasesAsync(PulledItem item, CancellationToken cancellationToken) =>
-        item.IsStaged || name.Contains('@', StringComparison.Ordinal)
-            ? ThrowIfOlderAsync(new ReleaseCommand(incarnation, Before: 0, item.LeaderSiteRevision, Staging: default), cancellationToken)
-            : Task.CompletedTask;
 }

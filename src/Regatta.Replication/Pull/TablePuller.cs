@@ -32,10 +32,6 @@ public sealed partial class TablePuller(
     /// </summary>
     public SiteEpoch Epoch { get; init; }
 
-    /// <summary>Says which node of this site cannot read a command yet; null: all can.</summary>
-    public Func<TableCommand, CancellationToken, Task<string?>> FindOlderAsync { private get; init; } =
-        static (_, _) => Task.FromResult<string?>(null);
-
     /// <summary>How often this puller has begun to fetch a snapshot.</summary>
     public int SnapshotAttempts { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
 
@@ -100,9 +96,6 @@ public sealed partial class TablePuller(
         }
     }
 
-    private static bool HasLease(TableCommand command) =>
-        command is TxnCommand txn && txn.Success.Any(static operation => operation is TxnOp.Put { Lease: not 0 });
-
     private static PullState StateOf(LeaderSiteFailure failure) => failure switch
     {
         LeaderSiteFailure.Unreachable => PullState.LeaderUnreachable,
@@ -151,10 +144,6 @@ public sealed partial class TablePuller(
                     if (interruption.State != PullState.Snapshot || snapshots is null)
                         return null;
                     SnapshotAttempts++;
-                    BreakCommand jump = new(item.LeaderSiteRevision, Epoch, incarnation);
-                    if (HistoryBreak.MayPrecede(jump.Revision) || givesUp || adopts)
-                        await ThrowIfOlderAsync(jump, cancellationToken).ConfigureAwait(false);
-                    await ThrowIfTooOldForReleasesAsync(item, cancellationToken).ConfigureAwait(false);
                     long least = await LeastRevisionAsync(history.Revision, givesUp, cancellationToken).ConfigureAwait(false);
                     await InstallAsync(snapshots, item, least, adopts ? history.Revision : null, cancellationToken).ConfigureAwait(false);
                     ClearFork();
@@ -166,14 +155,7 @@ public sealed partial class TablePuller(
                 ClearFork();
                 OnItem(item);
                 if (item.Item is FeedItem.Commands { Items: var commands } && history.Next(commands) is { } batch)
-                {
-                    TableCommand? newest = batch.Commands.FirstOrDefault(static command => command is ReleaseCommand)
-                        ?? batch.Commands.FirstOrDefault(static command => command is BreakCommand)
-                        ?? batch.Commands.FirstOrDefault(HasLease);
-                    if (newest is not null)
-                        await ThrowIfOlderAsync(newest, ending.Token).ConfigureAwait(false);
                     await window.AddAsync(batch, ending.Token).ConfigureAwait(false);
-                }
 
                 if (item.Compacted > compacted)
                     (compacted, compacting) = (item.Compacted, CompactAsync(compacting, item.Compacted, ending.Token));
@@ -206,12 +188,6 @@ public sealed partial class TablePuller(
         using CancellationTokenRegistration cancelled = cancellationToken.UnsafeRegister(
             static over => ((TaskCompletionSource)over!).TrySetResult(), over);
         await over.Task.ConfigureAwait(false);
-    }
-
-    private async Task ThrowIfOlderAsync(TableCommand command, CancellationToken cancellationToken)
-    {
-        if (await FindOlderAsync(command, cancellationToken).ConfigureAwait(false) is { } older)
-            throw new LeaderSiteException(LeaderSiteFailure.Refused, older);
     }
 
     private FeedPosition Position(long revision)

@@ -89,7 +89,7 @@ internal sealed partial class AccessRecords : JsonSerializerContext
     /// <summary>Whether one of a backup's rules is a placement. Quotation marks within JSON strings are escaped.</summary>
     public static bool IsPlacement(string stored) => stored.Contains("\"only\":[", StringComparison.Ordinal);
 
-    /// <summary>The write that sets a placement. It needs <c>FeatureLevel.Fleet</c>: older nodes would not enforce it.</summary>
+    /// <summary>The write that sets a placement.</summary>
     public static TxnOp.Put Put(Placement placement) => new(
         KeyOfPlacement(placement.Sites), Encode(new PlacementRecord(CurrentFormat, placement.Sites, placement.Tables)),
         WantPrevious: false);

@@ -3,7 +3,6 @@ using Regatta.Raft.Core;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Members;
 using Regatta.Server.Options;
 using Regatta.Server.Sites;
 using Regatta.Tables.Site;
@@ -15,7 +14,7 @@ namespace Regatta.Server.Admin;
 /// Checks this node's security options against a proposed list of nodes (HOST:PORT by node id). Returns why they would be unsafe, or null.
 /// </param>
 internal sealed class NodeChanges(
-    Authorizer access, ServedTables tables, SiteMembership membership, SiteNodes nodes, SiteLeadership leadership, CallDeadlines deadlines,
+    Authorizer access, ServedTables tables, SiteMembership membership, SiteLeadership leadership, CallDeadlines deadlines,
     Func<IEnumerable<KeyValuePair<long, string>>, string?> exposedPort)
 {
     private const string FateUnknown = "the change may still be made; `regatta node list` shows it, and it can be repeated";
@@ -49,7 +48,6 @@ internal sealed class NodeChanges(
             .Append(KeyValuePair.Create((long)request.NodeId, request.Address));
         if (exposedPort(all) is { } exposed)
             throw ServerError.Precondition($"this node must be restarted with other options first: {exposed}").ToException();
-        await nodes.ThrowIfOlderAsync(FeatureLevel.SiteNodes, "a change of the site's nodes", deadline.Token);
         try
         {
             int id = (int)request.NodeId;

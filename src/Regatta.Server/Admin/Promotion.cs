@@ -10,7 +10,6 @@ using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.FollowerSite;
-using Regatta.Server.Members;
 using Regatta.Server.Sites;
 using Regatta.Tables;
 using SiteEpoch = Regatta.Core.SiteEpoch;
@@ -26,12 +25,10 @@ namespace Regatta.Server.Admin;
 /// (<see cref="GoHandover"/>).
 /// </summary>
 internal sealed partial class Promotion(
-    SiteLeadership leadership, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, SiteNodes nodes,
+    SiteLeadership leadership, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served,
     SiteFollowing following, EpochGossip gossip, IRemoteSites sites, Authorizer access, CallDeadlines deadlines, TimeProvider time,
     HistoryBreaks breaks, PromotionCatchUp catchUp, GoHandover fromGo, SitePlacements placements, ILogger<Promotion> logger)
 {
-    private const string WhatNeedsLevel = "a change of the leader site";
-
     private static readonly TimeSpan LookAgain = TimeSpan.FromMilliseconds(10);
 
     private static readonly TimeSpan Settling = TimeSpan.FromSeconds(2);
@@ -128,7 +125,6 @@ internal sealed partial class Promotion(
             throw ServerError.NotLeaderSite.ToException();
         if (served.Snapshot.Faults.Values.FirstOrDefault() is { } fault)
             throw ServerError.Precondition($"the leader site cannot serve all tables: {fault.Message}").ToException();
-        await nodes.ThrowIfOlderAsync(FeatureLevel.SiteEpochs, WhatNeedsLevel, deadline.Token);
         // This site would erase tables whose last writes the successor still needs.
         if (placements.OwnAsFollower is { } limit)
             throw ServerError.Precondition($"the leader site would lose tables, because {limit}; see `regatta site set`").ToException();
@@ -155,7 +151,7 @@ internal sealed partial class Promotion(
             return before;
         if (catalogue.FollowsGoRegatta)
             throw ServerError.Precondition("the leader site runs Go Regatta, which cannot hand over: use --from-go-regatta").ToException();
-        await ThrowUnlessFitAsync(deadline);
+        ThrowUnlessFit();
         ThrowIfLagging(before);
         await AskLeaderAsync(deadline);
         return before;
@@ -189,8 +185,7 @@ internal sealed partial class Promotion(
         await catchUp.BarrierAsync(deadline);
         if (LeadsAll)
             return false;
-        await ThrowUnlessFitAsync(deadline);
-        await breaks.Support.EnsureAsync(deadline.Token);
+        ThrowUnlessFit();
         return true;
     }
 
@@ -260,7 +255,7 @@ internal sealed partial class Promotion(
         table.Following.State is not (Following.Types.State.Following or Following.Types.State.CatchingUp)
             || table.Following.Reason.Length > 0;
 
-    private async Task ThrowUnlessFitAsync(CallDeadline deadline)
+    private void ThrowUnlessFit()
     {
         catchUp.ThrowIfLimited();
         // A recovered site that never had followers needs no address for them.
@@ -269,7 +264,6 @@ internal sealed partial class Promotion(
         // A recovered leader site must get back to work: until it leads, nobody can grant it a right.
         if (!leadership.MustTakeOver)
             gossip.ThrowUnlessMayLead();
-        await nodes.ThrowIfOlderAsync(FeatureLevel.SiteEpochs, WhatNeedsLevel, deadline.Token);
     }
 
     private void ThrowIfLagging(FollowingResponse before)

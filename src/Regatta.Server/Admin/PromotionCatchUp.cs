@@ -19,7 +19,7 @@ namespace Regatta.Server.Admin;
 /// </summary>
 internal sealed partial class PromotionCatchUp(
     SiteInventory inventory, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, ArrivalStore arrivals,
-    SiteFollower follower, IRemoteSites sites, IGroupHost groups, ServerOptions options, TimeProvider time,
+    IRemoteSites sites, IGroupHost groups, ServerOptions options, TimeProvider time,
     SiteLeadership leadership, ILogger<PromotionCatchUp> logger)
 {
     private const int Parallelism = 4;
@@ -144,7 +144,6 @@ internal sealed partial class PromotionCatchUp(
             keepsOwn ? null : snapshots)
         {
             Epoch = best.Position.Epoch,
-            FindOlderAsync = follower.FindOlderAsync,
         };
         using CancellationTokenSource ending = new();
         Task pulling = puller.RunAsync(ending.Token);

@@ -16,7 +16,7 @@ namespace Regatta.Server.Admin;
 /// </summary>
 internal sealed class TableAdmin(
     Authorizer access, TableCatalogue catalogue, TableReconciler reconciler, TableAdmission admission, ServedTables served,
-    SiteLeadership leadership, HistoryBreaks breaks, CallDeadlines deadlines)
+    SiteLeadership leadership, CallDeadlines deadlines)
 {
     /// <returns>The id of the table's Raft group.</returns>
     public async Task<long> CreateAsync(Call call, string name)
@@ -64,8 +64,6 @@ internal sealed class TableAdmin(
     /// <returns>The number of the table's incarnation.</returns>
     private async Task<long> CreateAsync(string name, CallDeadline deadline)
     {
-        if (catalogue.FormerRevision(name) is not null)
-            await breaks.Support.EnsureAsync(deadline.Token);
         long epoch = catalogue.Epoch.Number;
         ProposalOutcome outcome = await catalogue.CreateAsync(name, epoch, deadline.Token);
         if (outcome.Result is not TxnResult created)

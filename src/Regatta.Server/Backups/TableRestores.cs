@@ -108,7 +108,6 @@ internal sealed partial class TableRestores(
                 throw Exists.ToException();
             // Of a restore whose begin had an unknown outcome, or that could not be given up.
             await GiveUpFormerAsync(cancellationToken);
-            await breaks.Support.EnsureAsync(cancellationToken);
             long first = breaks.Above(Math.Max(manifest.Applied.Revision, KnownRevision(name)), table.BumpRevision);
             NewTable restored = new(
                 name, first, Import: null, (restore, group) => FillAsync(restore, group, manifest, read, cancellationToken),

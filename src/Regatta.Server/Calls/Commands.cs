@@ -20,7 +20,7 @@ internal static class Commands
     public static KeyRecord? Replaced(CommandResult put) =>
         put is PutResult plain ? plain.Previous : ((TxnOpResult.Put)((TxnResult)put).Responses[0]).Previous;
 
-    /// <summary>Whether Go Regatta and every version of ours know the command. The others have etcd's rules.</summary>
+    /// <summary>Whether Go Regatta knows the command. The others have etcd's rules.</summary>
     public static bool IsBasic(this TableCommand command) => command is PutCommand or DeleteRangeCommand or TxnCommand { IsEtcd: false };
 
     /// <inheritdoc cref="IsBasic(TableCommand)"/>

@@ -51,15 +51,12 @@ internal sealed class SiteFollower
 
     public SiteFollower(
         TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, SiteLeadership leadership, UpstreamRoutes routes,
-        IRemoteSites sites, RevokingSnapshots snapshots, SiteRpc rpc, FeatureCheck features, ServerOptions options, TimeProvider time,
-        IGroupHost groups, HistoryBreaks breaks, GoLeaderSite go, GoCatalogue goCatalogue, SiteNodes nodes, ILoggerFactory loggers)
+        IRemoteSites sites, RevokingSnapshots snapshots, SiteRpc rpc, ServerOptions options, TimeProvider time,
+        IGroupHost groups, GoLeaderSite go, GoCatalogue goCatalogue, ILoggerFactory loggers)
     {
         groups.LeaderChanged += _ => _targetsChanged.Raise();
         (_catalogue, _reconciler, _served, _leadership, _routes) = (catalogue, reconciler, served, leadership, routes);
         (_sites, _time, _go, _goCatalogue) = (sites, time, go, goCatalogue);
-        FeatureCheck releases = new(nodes, FeatureLevel.Releases, "staged releases");
-        FindOlderAsync = (command, token) =>
-            (command switch { ReleaseCommand => releases, BreakCommand => breaks.Support, _ => features }).FindOlderAsync(token);
         _logger = loggers.CreateLogger<SiteFollower>();
         PullOptions pulling = new() { PollInterval = options.ReplicationPollInterval };
         ILogger<SitePuller> logger = loggers.CreateLogger<SitePuller>();
@@ -72,9 +69,6 @@ internal sealed class SiteFollower
             options.RaftNodeId, comparesHistory: false, go, pulling, Random.Shared, time, logger, go);
         _handover = new PullHandover(rpc, Targets, Status, time, loggers.CreateLogger<PullHandover>());
     }
-
-    /// <inheritdoc cref="TablePuller.FindOlderAsync"/>
-    public Func<TableCommand, CancellationToken, Task<string?>> FindOlderAsync { get; }
 
     /// <summary>The node knows where to pull from.</summary>
     public bool HasUpstream => _followed.Value is not null;
@@ -150,8 +144,7 @@ internal sealed class SiteFollower
             return [];
         IEnumerable<PullTarget> tables = _served.Snapshot.Tables
             .Where(table => !_leadership.Leads || !(_leadership.HasBegun(table) || _leadership.IsNew(table)))
-            .Select(table =>
-                new PullTarget(table.Name, table.Incarnation, table.Group) { Epoch = epoch, FindOlderAsync = FindOlderAsync });
+            .Select(table => new PullTarget(table.Name, table.Incarnation, table.Group) { Epoch = epoch });
         return _leadership.Leads
             ? tables
             : tables.Prepend(new PullTarget(LeaderSiteTables.Catalogue, _catalogue.Incarnation, _catalogue.Group) { Epoch = epoch });

@@ -1,7 +1,6 @@
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Members;
 using Regatta.Server.Options;
 using Regatta.Server.Sites;
 
@@ -15,7 +14,6 @@ internal sealed partial class TableEraser(
     TableCatalogue catalogue,
     TableReconciler reconciler,
     SiteLeadership leadership,
-    SiteNodes nodes,
     ServerOptions options,
     TimeProvider time,
     ILogger<TableEraser> logger)
@@ -23,7 +21,6 @@ internal sealed partial class TableEraser(
     // Nothing signals a new Raft leader, or a change that was on its way when the table was taken.
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
 
-    private readonly FeatureCheck _support = new(nodes, FeatureLevel.Fleet, "tables per site");
     private readonly HashSet<long> _kept = [];
 
     /// <summary>Runs until it is cancelled.</summary>
@@ -46,7 +43,7 @@ internal sealed partial class TableEraser(
     private async Task EraseAsync(ServedTable table, CancellationToken stopping)
     {
         // The other nodes may already know that the site has got the table back, or that another site leads.
-        if (await _support.FindOlderAsync(stopping) is not null || !(await catalogue.Group.ReadBarrierAsync(stopping)).Succeeded
+        if (!(await catalogue.Group.ReadBarrierAsync(stopping)).Succeeded
             || !reconciler.IsCurrent || !served.Snapshot.Excluded.Contains(table) || !leadership.IsCurrent(table))
             return;
         if ((await table.Group.ProposeAsync(InstallCommand.Erasure(table.Incarnation), stopping)).Result is not null)

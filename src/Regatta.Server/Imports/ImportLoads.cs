@@ -7,7 +7,6 @@ using Regatta.Protocol.V1Ext;
 using Regatta.Server.Backups;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Members;
 using Regatta.Server.Options;
 using Regatta.Tables;
 using Regatta.Tables.Hosting;
@@ -20,12 +19,10 @@ namespace Regatta.Server.Imports;
 /// because the revisions must stay those of the other store. Thread-safe.
 /// </summary>
 internal sealed partial class ImportLoads(
-    TableImports imports, TableRestores restores, TableCatalogue catalogue, IGroupHost groups, SiteNodes nodes, CallDeadlines deadlines,
+    TableImports imports, TableRestores restores, TableCatalogue catalogue, IGroupHost groups, CallDeadlines deadlines,
     ServerOptions options, ILogger<ImportLoads> logger)
 {
     private const int MostSourceLength = 128;
-
-    private readonly FeatureCheck _support = new(nodes, FeatureLevel.Imports, "imports");
 
     /// <param name="next">Receives the request after one that has <c>more</c>.</param>
     /// <exception cref="ServerException">As <see cref="TableRestores.RestoreAsync"/>.</exception>
@@ -40,7 +37,6 @@ internal sealed partial class ImportLoads(
             throw ServerError.Invalid($"revision must be from 1 to {HistoryBreak.HighestRequested}").ToException();
         if (first is { Revision: 1 } and ({ More: true } or { Keys.Count: > 0 }))
             throw ServerError.Invalid("a state at revision 1 has no keys").ToException();
-        await _support.EnsureAsync(cancellationToken);
         NewTable table = new(
             first.Table, first.Revision, new TableImport(first.Source, Finished: 0),
             (restore, group) => FillAsync(restore, group, PagesAsync(first, next, cancellationToken), cancellationToken),

@@ -4,7 +4,6 @@ using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Health;
-using Regatta.Server.Members;
 using Regatta.Server.Sites;
 
 namespace Regatta.Server.Joining;
@@ -22,7 +21,6 @@ internal sealed partial class SiteAdmin(
     TableCatalogue catalogue,
     SiteReports reports,
     LatestReports latest,
-    SiteNodes nodes,
     CallDeadlines deadlines)
 {
     private const int MostNames = 10;
@@ -72,8 +70,6 @@ internal sealed partial class SiteAdmin(
     {
         access.AuthorizeAccessChange(call, isDryRun ? subject + " (dry run)" : subject);
         access.CheckTablesToken(call);
-        using (CallDeadline deadline = deadlines.Start(call))
-            await nodes.ThrowIfOlderAsync(FeatureLevel.Fleet, "tables per site", deadline.Token);
         SiteReport[] sites = [.. (await reports.AllAsync(call.Cancellation)).Sites];
         SiteChange change = new();
         long revision = await admin.ChangeAsync(policy => plan(policy, sites, change = new()) is var all && isDryRun ? [] : all, call);

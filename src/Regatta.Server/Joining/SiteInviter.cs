@@ -44,7 +44,6 @@ internal sealed class SiteInviter(
             throw ServerError.Precondition("only the leader site can invite sites: send this to one of its nodes").ToException();
         call.AuditDetail = request.ToString();
         using CallDeadline deadline = deadlines.Start(call);
-        await nodes.ThrowIfOlderAsync(FeatureLevel.Fleet, "join tokens", deadline.Token);
         JoinToken common = new()
         {
             Site = request.Site,

@@ -12,7 +12,7 @@ using Regatta.Tables;
 namespace Regatta.Server.Members;
 
 /// <summary>
-/// Sends administrative requests (table hashes, addresses, limits, feature levels) to the nodes of the site. This node is called directly,
+/// Sends administrative requests (table hashes, addresses, limits) to the nodes of the site. This node is called directly,
 /// the others over the connections between nodes. Thread-safe.
 /// </summary>
 internal sealed class SiteNodes(SiteRpc rpc, ISiteLink link, ServerOptions options, NodeAddresses addresses, TableHashing hashing)
@@ -86,21 +86,6 @@ internal sealed class SiteNodes(SiteRpc rpc, ISiteLink link, ServerOptions optio
         _etcdMembers[(nodeId, table)] = (name, url);
         string[] urls = url.Length > 0 ? [url] : [];
         return new Member { Id = member.Id, Name = name, PeerURLs = { member.PeerURLs }, ClientURLs = { urls } };
-    }
-
-    /// <summary>Throws unless all nodes that answer have a level. Others cannot start until they have it, too.</summary>
-    /// <param name="what">What needs it.</param>
-    /// <exception cref="ServerException">A node runs an older version.</exception>
-    public async Task ThrowIfOlderAsync(int level, string what, CancellationToken deadline)
-    {
-        foreach (long nodeId in rpc.Others)
-        {
-            NodeResponse? answer = await AskSoonAsync(nodeId, new NodeRequest { FeatureLevel = new FeatureLevelRequest() }, deadline);
-            if (answer is not null && (answer.FeatureLevel?.Level ?? 0) < level)
-                throw ServerError.Precondition(
-                    $"node {nodeId} of site {options.ClusterName} runs an older version, which does not support {what}: upgrade it first")
-                        .ToException();
-        }
     }
 
     public async Task<long> RevisionAtAsync(long nodeId, ServedTable table, DateTimeOffset time, CancellationToken deadline)

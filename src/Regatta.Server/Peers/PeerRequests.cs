@@ -57,9 +57,7 @@ internal sealed class PeerRequests(
         { HotKeys: not null } => new() { HotKeys = hotKeys.Latest() },
         { Arrivals: { } groups } => new() { Arrivals = arrivals.Answer(groups) },
         { HoldWrites: { } hold } => Hold(hold.Holds),
-        { FeatureLevel: not null } => new() { FeatureLevel = new() { Level = FeatureLevel.Current } },
-        _ => throw new ServerException(
-            ErrorKind.Unimplemented, $"node {options.RaftNodeId} does not support this call; it runs an older version"),
+        _ => throw ServerError.Invalid("the request between nodes is unknown").ToException(),
     };
 
     private async Task<NodeResponse> HashAsync(

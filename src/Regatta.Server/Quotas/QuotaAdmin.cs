@@ -3,7 +3,6 @@ using Regatta.Protocol.V1Ext;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Members;
 using Regatta.Server.Sites;
 using Regatta.Tables;
 using AccessRule = Regatta.Server.Access.AccessRule;
@@ -16,7 +15,7 @@ namespace Regatta.Server.Quotas;
 /// </summary>
 internal sealed class QuotaAdmin(
     Authorizer access, TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, QuotaCache quotas, TableSizes sizes,
-    SiteNodes nodes, CallDeadlines deadlines, TimeProvider time)
+    CallDeadlines deadlines, TimeProvider time)
 {
     private const int LongestName = 512;
 
@@ -26,8 +25,6 @@ internal sealed class QuotaAdmin(
 
     private static readonly ServerError Elsewhere =
         ServerError.Precondition("quotas are set at the leader site and apply to all sites; send this to a node of the leader site");
-
-    private readonly FeatureCheck _support = new(nodes, FeatureLevel.Fleet, "quotas");
 
     public async Task<QuotaChanged> SetAsync(Call call, SizeQuota quota)
     {
@@ -83,9 +80,6 @@ internal sealed class QuotaAdmin(
 
     private async Task<QuotaChanged> ChangeAsync(TableCommand change, CallDeadline deadline)
     {
-        // An older node would admit every write.
-        if (change is PutCommand)
-            await _support.EnsureAsync(deadline.Token);
         ProposalOutcome outcome = await catalogue.Group.ProposeAsync(change, deadline.Token);
         return outcome.Result is PutResult or DeleteRangeResult
             ? new QuotaChanged { Revision = (ulong)outcome.Result.Revision }

@@ -12,14 +12,12 @@ namespace Regatta.Server.Releases;
 
 /// <summary>Refuses a plan or a release that the site could not carry out, before anything is written. Thread-safe.</summary>
 internal sealed class ReleaseAdmission(
-    Authorizer access, ServedTables served, TableAdmission tables, SiteReports reports, SiteNodes nodes, IGroupHost groups,
+    Authorizer access, ServedTables served, TableAdmission tables, SiteReports reports, IGroupHost groups,
     ServerOptions options, TimeProvider time)
 {
     // A site that has just started reports within about two seconds.
     private static readonly TimeSpan NewSiteWait = TimeSpan.FromSeconds(4);
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(100);
-
-    private readonly FeatureCheck _support = new(nodes, FeatureLevel.Releases, "staged releases");
 
     /// <summary>Init and Remove create and delete tables, so the rules of the Tables API apply.</summary>
     public void AuthorizeSetup(Call call, string table)
@@ -33,7 +31,6 @@ internal sealed class ReleaseAdmission(
     /// <param name="plan">Must be valid according to <see cref="PlanRules.Problem"/>.</param>
     public async Task AdmitPlanAsync(string table, ReleasePlan plan, CallDeadline deadline)
     {
-        await _support.EnsureAsync(deadline.Token);
         ThrowIfDiskIsLow();
         // Obsolete rings are deleted before new ones are created.
         int existing = served.Snapshot.Tables.Count(one => StagedName.IsCompanion(one.Name) && StagedName.TableOf(one.Name) == table);

@@ -3,7 +3,6 @@ using Regatta.Core;
 using Regatta.RaftLog;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Members;
 using Regatta.Tables;
 
 namespace Regatta.Server.Sites;
@@ -14,7 +13,7 @@ namespace Regatta.Server.Sites;
 /// </summary>
 /// <remarks>See docs/design/decisions/0034.</remarks>
 internal sealed partial class HistoryBreaks(
-    TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, SiteNodes nodes, ILogger<HistoryBreaks> logger)
+    TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, ILogger<HistoryBreaks> logger)
 {
     private const ulong LargestBump = 1_000_000_000_000_000;
 
@@ -22,9 +21,6 @@ internal sealed partial class HistoryBreaks(
 
     private static readonly ServerError TooHigh = ServerError.Invalid(
         $"bump_revision must be at most {LargestBump}, and revisions must stay below {HistoryBreak.HighestRequested}");
-
-    /// <summary>Whether the nodes of this site can read breaks.</summary>
-    public FeatureCheck Support { get; } = new(nodes, FeatureLevel.Recovery, "history breaks");
 
     /// <summary>The revision for a break above a known one.</summary>
     /// <param name="bump">What the operator adds.</param>
@@ -63,12 +59,6 @@ internal sealed partial class HistoryBreaks(
     /// <returns>False: some table has no break yet, and the next start has to repeat this.</returns>
     public async Task<bool> BreakAllAsync(CancellationToken cancellationToken)
     {
-        if (await Support.FindOlderAsync(cancellationToken) is { } older)
-        {
-            LogNoBreak(older);
-            return false;
-        }
-
         // Tables may have been lost, too.
         bool isDone = await RepeatAsync(
             () => leadership.Leads, () => catalogue.Group.ProposeAsync(catalogue.NoteRecovery(bump: 0), cancellationToken));
@@ -95,11 +85,9 @@ internal sealed partial class HistoryBreaks(
         }
     }
 
-    /// <exception cref="ServerException">A node of this site runs an older version.</exception>
     public async Task<ProposalOutcome> ProposeAsync(
         string table, ITableGroup group, BreakCommand command, CancellationToken cancellationToken)
     {
-        await Support.EnsureAsync(cancellationToken);
         ProposalOutcome outcome = await group.ProposeAsync(command, cancellationToken);
         if (outcome.Result is ReplicatedResult { IsApplied: true })
             LogBreak(table, command.Revision);

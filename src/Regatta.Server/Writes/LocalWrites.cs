@@ -4,7 +4,6 @@ using Regatta.Protocol.Channels;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Members;
 using Regatta.Server.Options;
 using Regatta.Server.Quotas;
 using Regatta.Server.Reads;
@@ -15,9 +14,8 @@ using Regatta.Tables;
 namespace Regatta.Server.Writes;
 
 /// <summary>At the leader site: checks a write against the limits, and proposes it to the table's Raft group. Thread-safe.</summary>
-/// <param name="features">Checks that the site's nodes are new enough to apply the commands of the etcd API.</param>
 internal sealed class LocalWrites(
-    ServedTables tables, SiteLeadership leadership, FeatureCheck features, TxnCost cost, SortedReads sorted, WriteOrigins origins,
+    ServedTables tables, SiteLeadership leadership, TxnCost cost, SortedReads sorted, WriteOrigins origins,
     Sessions sessions, LeaseAccess leases, ReadOnlyCheck readOnly, QuotaCheck quotas, ServerOptions options)
 {
     /// <param name="seen">The revision that the call's session has seen; 0: none.</param>
@@ -35,8 +33,6 @@ internal sealed class LocalWrites(
             await leases.AuthorizeAsync(call, table, command, deadline);
         if (call.HasEtcdRules || !command.IsBasic())
             await leadership.TakeFirstRevisionAsync(table, deadline);
-        if (!command.IsBasic())
-            await features.EnsureAsync(deadline.Token);
         if (command is TxnCommand txn)
         {
             await cost.ThrowIfTooLargeAsync(reader, txn, deadline);

@@ -2,7 +2,6 @@ using System.Diagnostics;
 using Regatta.Core;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
-using Regatta.Server.Members;
 using Regatta.Server.Options;
 
 namespace Regatta.Server.Writes;
@@ -10,12 +9,10 @@ namespace Regatta.Server.Writes;
 /// <summary>
 /// Stamps a write with the time and the caller's name and message, for the table's history, and with its trace context. Thread-safe.
 /// </summary>
-internal sealed class WriteOrigins(Authorizer access, SiteNodes nodes, ServerOptions options, TimeProvider time)
+internal sealed class WriteOrigins(Authorizer access, ServerOptions options, TimeProvider time)
 {
-    private readonly FeatureCheck _traces = new(nodes, FeatureLevel.Traces, "traces of writes");
-
-    // A client's header alone must not keep the site from going back to an older version.
-    private bool MayTrace => options.TelemetryEndpoint is not null && _traces.IsKnown;
+    // A client's header alone must not make log entries larger.
+    private bool MayTrace => options.TelemetryEndpoint is not null;
 
     public TableCommand Sign(TableCommand command, Call call)
     {
