@@ -1,3 +1,4 @@
+using Regatta.Platform;
 using Regatta.Storage.Files;
 
 namespace Regatta.Backups;
@@ -49,7 +50,7 @@ internal sealed class DirectoryStorage(string root, TimeProvider time) : IBackup
                 DurableFile.Sync(file.SafeFileHandle, part);
             }
 
-            File.Move(part, path, overwrite: true);
+            FileSystem.Replace(part, path);
             DurableFile.SyncDirectory(parent);
         }
         finally

@@ -187,7 +187,9 @@ public sealed class Certificates
         X509Certificate2 certificate;
         try
         {
-            certificate = X509Certificate2.CreateFromPem(File.ReadAllText(file), File.ReadAllText(keyFile));
+            using X509Certificate2 read = X509Certificate2.CreateFromPem(File.ReadAllText(file), File.ReadAllText(keyFile));
+            // TLS on Windows cannot use a key that was read from PEM. One from PKCS #12 works on every system.
+            certificate = X509CertificateLoader.LoadPkcs12(read.Export(X509ContentType.Pkcs12), password: null);
         }
         catch (Exception e) when (e is CryptographicException or ArgumentException)
         {

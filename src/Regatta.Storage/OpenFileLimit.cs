@@ -1,3 +1,5 @@
+using Regatta.Platform;
+
 namespace Regatta.Storage;
 
 /// <summary>
@@ -43,7 +45,7 @@ public sealed record OpenFileLimit(long Files)
     private int PerTable => (int)Math.Clamp(Shared * 3 / 4 / MaxTables, LeastPerTable, UsualPerTable);
 
     /// <summary>The limit of this process: the hard limit, because .NET raises the soft limit to it at start.</summary>
-    public static OpenFileLimit OfProcess() => new(LibC.OpenFiles());
+    public static OpenFileLimit OfProcess() => new(ThisProcess.MaxOpenFiles());
 
     /// <summary>The share of one of several nodes in a process.</summary>
     public OpenFileLimit DividedAmong(int nodes) => this with { Files = Files / nodes };

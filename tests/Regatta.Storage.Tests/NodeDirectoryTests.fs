@@ -7,6 +7,7 @@ open System.Diagnostics
 open System.IO
 open System.Text
 open Expecto
+open Microsoft.Win32.SafeHandles
 open Regatta.Storage
 open Regatta.Storage.DataDirectory
 open Regatta.Storage.Files
@@ -167,7 +168,7 @@ let private files =
 
           test "a failed sync is an error" (fun scratch ->
               Expect.stringContains
-                  (Failing.message<SyncFailedException, _>(fun () -> DurableFile.Sync(-1, "the file")))
+                  (Failing.message<SyncFailedException, _>(fun () -> DurableFile.Sync(new SafeFileHandle(-1n, false), "the file")))
                   "fsync of the file failed"
                   "bad descriptor"
               // A pipe can be opened and written to, but not synced.

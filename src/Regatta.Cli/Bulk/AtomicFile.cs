@@ -1,8 +1,7 @@
-using System.ComponentModel;
-using System.Runtime.InteropServices;
-using Microsoft.Win32.SafeHandles;
 using Regatta.Cli.Input;
 using Regatta.Cli.Running;
+using Regatta.Platform;
+using Regatta.Storage.Files;
 
 namespace Regatta.Cli.Bulk;
 
@@ -10,7 +9,7 @@ namespace Regatta.Cli.Bulk;
 /// Replaces a file atomically and durably: writes a temporary file in the same directory, syncs it and renames it. Disposing without
 /// <see cref="Commit"/> deletes the temporary file. Devices and pipes are written directly.
 /// </summary>
-internal sealed partial class AtomicFile : IDisposable
+internal sealed class AtomicFile : IDisposable
 {
     private readonly string _target;
     private readonly string? _temporary;
@@ -54,13 +53,10 @@ internal sealed partial class AtomicFile : IDisposable
     {
         if (_temporary is null)
             return;
-        Sync(_stream.SafeFileHandle);
+        DurableFile.Sync(_stream.SafeFileHandle, _temporary);
         _stream.Dispose();
-        File.Move(_temporary, _target, overwrite: true);
-        if (OperatingSystem.IsWindows())
-            return;
-        using SafeFileHandle directory = OpenDirectory(Path.GetDirectoryName(_target)!);
-        Sync(directory);
+        FileSystem.Replace(_temporary, _target);
+        DurableFile.SyncDirectory(Path.GetDirectoryName(_target)!);
     }
 
     public void Dispose()
@@ -75,30 +71,9 @@ internal sealed partial class AtomicFile : IDisposable
         if (!File.Exists(path))
             return null;
         FileStream stream = new(path, FileMode.Open, FileAccess.Write, FileShare.ReadWrite, bufferSize: 0);
-        if (!stream.CanSeek || path.StartsWith("/dev/", StringComparison.Ordinal))
+        if (!stream.CanSeek || FileSystem.IsDevice(path))
             return stream;
         stream.Dispose();
         return null;
     }
-
-    // .NET's flush does not report errors of fsync.
-    private static void Sync(SafeFileHandle handle)
-    {
-        if (!OperatingSystem.IsWindows() && SyncNative(handle) != 0)
-            throw new IOException($"syncing the file failed: {new Win32Exception(Marshal.GetLastPInvokeError()).Message}");
-    }
-
-    private static SafeFileHandle OpenDirectory(string path)
-    {
-        int handle = OpenNative(path, 0);
-        return handle >= 0
-            ? new SafeFileHandle(handle, ownsHandle: true)
-            : throw new IOException($"opening {path} failed: {new Win32Exception(Marshal.GetLastPInvokeError()).Message}");
-    }
-
-    [LibraryImport("libc", EntryPoint = "fsync", SetLastError = true)]
-    private static partial int SyncNative(SafeFileHandle handle);
-
-    [LibraryImport("libc", EntryPoint = "open", SetLastError = true, StringMarshalling = StringMarshalling.Utf8)]
-    private static partial int OpenNative(string path, int flags);
 }

@@ -3,6 +3,7 @@ using System.Net;
 using Regatta.Cli.Input;
 using Regatta.Cli.Output;
 using Regatta.Cli.Running;
+using Regatta.Platform;
 using Regatta.Security;
 
 namespace Regatta.Cli.Commands;
@@ -111,10 +112,7 @@ internal static class CertsCommand
     private static void Write(string root, string name, string certificate, string key, OutputSink output)
     {
         string[] files = Files(root, name);
-        FileStreamOptions secret = new() { Mode = FileMode.CreateNew, Access = FileAccess.Write };
-        if (!OperatingSystem.IsWindows())
-            secret.UnixCreateMode = UnixFileMode.UserRead | UnixFileMode.UserWrite;
-        using (StreamWriter writer = new(files[1], secret))
+        using (StreamWriter writer = new(FileModes.OpenPrivate(files[1], FileMode.CreateNew, FileShare.None)))
             writer.Write(key);
         File.WriteAllText(files[0], certificate);
         output.WriteLine(files[0]);

@@ -1,10 +1,10 @@
 using System.CommandLine;
-using Microsoft.Win32.SafeHandles;
 using Regatta.Cli.Input;
 using Regatta.Cli.Nodes;
 using Regatta.Cli.Running;
 using Regatta.Cli.Settings;
 using Regatta.Node.Options;
+using Regatta.Platform;
 using Regatta.Storage.DataDirectory;
 
 namespace Regatta.Cli.Dev;
@@ -69,7 +69,7 @@ internal static class DevCommand
     private static async Task<int> RunAsync(
         string root, DevTopology size, NodeOptions[] options, CommandContext context, CancellationToken stop)
     {
-        using SafeFileHandle locked = Lock(root);
+        using IDisposable locked = Lock(root);
         await using DevNetwork network = new(options.Select(static node => node.ClusterName).Distinct(), context.Clock);
         using DevControl control = new();
         NodeSupervisor supervisor = new(
@@ -94,17 +94,13 @@ internal static class DevCommand
     }
 
     /// <summary>The locks of the nodes are not enough, because a killed node releases its lock.</summary>
-    private static SafeFileHandle Lock(string root)
+    private static IDisposable Lock(string root)
     {
         string path = Path.Combine(root, "dev.lock");
         try
         {
             Directory.CreateDirectory(root);
-            return File.OpenHandle(path, FileMode.OpenOrCreate, FileAccess.Read, FileShare.None);
-        }
-        catch (IOException) when (File.Exists(path))
-        {
-            throw new CommandException(ExitCode.Failed, $"`regatta dev` is already running in {root}",
+            return LockFile.TryAcquire(path) ?? throw new CommandException(ExitCode.Failed, $"`regatta dev` is already running in {root}",
                 "`regatta dev heal` restarts its killed sites; to run a second one, pass another --data-dir and --base-port");
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)

@@ -2,6 +2,7 @@ using System.Text;
 using Google.Protobuf;
 using Regatta.Cli.Output;
 using Regatta.Cli.Running;
+using Regatta.Platform;
 
 namespace Regatta.Cli.Files;
 
@@ -88,7 +89,7 @@ internal sealed class FileTree
 
     private void AddFile(FileInfo file, string path)
     {
-        if (Posix.IsSpecial(file.FullName))
+        if (FileSystem.IsSpecial(file.FullName))
             throw Refused(path, "is not a regular file", "move it out of the directory");
         if ((_bytes += file.Length) > MaxBytes)
             throw CommandException.Usage($"{_root} contains more than {MaxBytes >> 30} GiB", "check the path, or use a subdirectory");

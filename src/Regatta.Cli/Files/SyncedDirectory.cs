@@ -1,6 +1,7 @@
 using Google.Protobuf;
 using Microsoft.Win32.SafeHandles;
 using Regatta.Cli.Running;
+using Regatta.Platform;
 using Regatta.Storage.Files;
 
 namespace Regatta.Cli.Files;
@@ -109,7 +110,7 @@ internal sealed class SyncedDirectory : IDisposable
         {
             token.ThrowIfCancellationRequested();
             string target = Path.Join(snapshot, path);
-            if (existingCopy(path) is { } copy && Posix.TryHardLink(copy, target))
+            if (existingCopy(path) is { } copy && FileSystem.TryHardLink(copy, target))
                 continue;
             using SafeFileHandle file = File.OpenHandle(target, FileMode.CreateNew, FileAccess.Write);
             RandomAccess.Write(file, value.Span, 0);
@@ -139,7 +140,7 @@ internal sealed class SyncedDirectory : IDisposable
         string link = Path.Join(Root, CurrentName + ".tmp");
         File.Delete(link);
         File.CreateSymbolicLink(link, snapshot);
-        Posix.Rename(link, Path.Join(Root, CurrentName));
+        FileSystem.Replace(link, Path.Join(Root, CurrentName));
         DurableFile.SyncDirectory(Root);
     }
 

@@ -5,8 +5,8 @@ using Regatta.Cli.Running;
 using Regatta.Node;
 using Regatta.Node.Options;
 using Regatta.Node.Startup;
+using Regatta.Platform;
 using Regatta.Server.Options;
-using Regatta.Storage;
 
 namespace Regatta.Cli.Nodes;
 

@@ -1,5 +1,6 @@
 using System.Text;
 using Regatta.Cli.Output;
+using Regatta.Platform;
 
 namespace Regatta.Cli.Running;
 
@@ -40,6 +41,7 @@ internal sealed record CommandContext
 
     public static CommandContext OfThisProcess()
     {
+        ThisProcess.UseUtf8Console();
         // Console.Error would use the locale's encoding; output is UTF-8 everywhere.
         StreamWriter error = new(
             Console.OpenStandardError(), new UTF8Encoding(encoderShouldEmitUTF8Identifier: false))
@@ -48,7 +50,7 @@ internal sealed record CommandContext
         {
             Input = new InterruptibleInput(Console.OpenStandardInput()),
             InputIsTerminal = !Console.IsInputRedirected,
-            Output = OperatingSystem.IsWindows() ? Console.OpenStandardOutput() : new StandardOutput(),
+            Output = new StandardOutput(),
             OutputIsTerminal = !Console.IsOutputRedirected,
             Error = error,
             ErrorIsTerminal = !Console.IsErrorRedirected,
@@ -58,7 +60,7 @@ internal sealed record CommandContext
 
     private static Dictionary<string, string> Variables()
     {
-        Dictionary<string, string> variables = new(StringComparer.Ordinal);
+        Dictionary<string, string> variables = new(ThisProcess.VariableNames);
         foreach (System.Collections.DictionaryEntry entry in System.Environment.GetEnvironmentVariables())
             variables[(string)entry.Key] = (string?)entry.Value ?? "";
         return variables;

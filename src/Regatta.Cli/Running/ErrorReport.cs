@@ -1,6 +1,7 @@
 using Grpc.Core;
 using Regatta.Backups;
 using Regatta.Client;
+using Regatta.Platform;
 using Regatta.Security;
 using Regatta.Storage;
 

@@ -2,6 +2,7 @@ using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using System.Text;
 using Google.Protobuf;
+using Regatta.Platform;
 using Regatta.Protocol.Replication;
 using Regatta.Security;
 using Regatta.Server.Access;
@@ -54,9 +55,7 @@ internal sealed class JoinedFiles(string dataDirectory, JoinToken token)
     public void Prepare()
     {
         DurableFile.CreateDirectory(_directory);
-        if (!OperatingSystem.IsWindows())
-            File.SetUnixFileMode(
-                NodeDirectory.JoinPath(dataDirectory), UnixFileMode.UserRead | UnixFileMode.UserWrite | UnixFileMode.UserExecute);
+        FileModes.Set(NodeDirectory.JoinPath(dataDirectory), FileModes.PrivateDirectory);
         if (UsesTls)
             Write(ForSites.Authorities, PemEncoding.WriteString("CERTIFICATE", token.Authority.Span));
         if (File.Exists(ForSites.Key))

@@ -1,6 +1,5 @@
-using System.Buffers.Binary;
-using System.Globalization;
 using System.Text;
+using Regatta.Platform;
 using Regatta.Storage.Files;
 
 namespace Regatta.Storage.DataDirectory;
@@ -8,7 +7,7 @@ namespace Regatta.Storage.DataDirectory;
 /// <summary>
 /// Detects that a data directory is a copy, such as a restored backup, which may lack writes that the node acknowledged after it was made.
 /// The file <c>place</c> stores its own inode number and creation time, and these differ in a copy. Block-level clones are not detected,
-/// nor are copies on systems that do not report creation times.
+/// nor are copies outside Linux or on file systems that do not report creation times.
 /// </summary>
 internal static class CopyDetector
 {
@@ -18,8 +17,8 @@ internal static class CopyDetector
     public static bool IsCopy(string root)
     {
         string file = Path.Combine(root, FileName);
-        return File.Exists(file) && PlaceOf(file) is { } place && File.ReadAllText(file).Trim() is var written && written.Length > 0
-            && written != place;
+        return File.Exists(file) && FileSystem.IdentityOf(file) is { } place && File.ReadAllText(file).Trim() is var written
+            && written.Length > 0 && written != place;
     }
 
     /// <summary>Marks the directory as an original. Durable when it returns.</summary>
@@ -32,36 +31,12 @@ internal static class CopyDetector
         File.WriteAllBytes(staging, []);
         using (var stream = new FileStream(staging, FileMode.Open, FileAccess.Write))
         {
-            stream.Write(Encoding.ASCII.GetBytes((PlaceOf(staging) ?? "") + "\n"));
+            stream.Write(Encoding.ASCII.GetBytes((FileSystem.IdentityOf(staging) ?? "") + "\n"));
             stream.Flush();
             DurableFile.Sync(stream.SafeFileHandle, staging);
         }
 
-        File.Move(staging, file, overwrite: true);
+        FileSystem.Replace(staging, file);
         DurableFile.SyncDirectory(root);
-    }
-
-    /// <summary>Null: the system does not report it.</summary>
-    private static string? PlaceOf(string file)
-    {
-        Span<byte> status = stackalloc byte[LibC.StatusBytes];
-        try
-        {
-            if (LibC.Status(LibC.WorkingDirectory, file, 0, LibC.StatusInode | LibC.StatusBirth, ref status[0]) != 0)
-                return null;
-        }
-        catch (EntryPointNotFoundException)
-        {
-            return null;
-        }
-
-        uint known = BinaryPrimitives.ReadUInt32LittleEndian(status);
-        return (known & LibC.StatusBirth) == 0
-            ? null
-            : string.Create(
-                CultureInfo.InvariantCulture,
-                $"{BinaryPrimitives.ReadUInt64LittleEndian(status[LibC.InodeAt..])} "
-                    + $"{BinaryPrimitives.ReadInt64LittleEndian(status[LibC.BirthAt..])}."
-                    + $"{BinaryPrimitives.ReadUInt32LittleEndian(status[(LibC.BirthAt + 8)..]):d9}");
     }
 }

@@ -26,11 +26,11 @@ namespace Regatta.Storage.DataDirectory;
 /// </remarks>
 public sealed class NodeDirectory : IDisposable
 {
-    private readonly DirectoryLock _lock;
+    private readonly IDisposable _lock;
     private readonly Lock _changing = new();
     private NodeIdentity _identity;
 
-    private NodeDirectory(string path, NodeIdentity identity, bool isNew, DirectoryLock @lock)
+    private NodeDirectory(string path, NodeIdentity identity, bool isNew, IDisposable @lock)
     {
         Root = path;
         _identity = identity;
@@ -99,7 +99,7 @@ public sealed class NodeDirectory : IDisposable
         ArgumentOutOfRangeException.ThrowIfLessThan(nodeId, 1);
         string root = Path.GetFullPath(path);
         CreateRoot(root);
-        DirectoryLock held = DirectoryLock.Acquire(Path.Combine(root, "lock"));
+        IDisposable held = DirectoryLock.Acquire(Path.Combine(root, "lock"));
         try
         {
             NodeIdentity? stored = ReadIdentity(root);
@@ -135,7 +135,7 @@ public sealed class NodeDirectory : IDisposable
         string root = Path.GetFullPath(path);
         if (!File.Exists(IdentityPath(root)))
             throw new StorageRefusedException($"{root} is no data directory: it has no file node.json.");
-        DirectoryLock held = DirectoryLock.Acquire(Path.Combine(root, "lock"));
+        IDisposable held = DirectoryLock.Acquire(Path.Combine(root, "lock"));
         try
         {
             var directory = new NodeDirectory(root, ReadIdentity(root)!, isNew: false, held);

@@ -1,5 +1,5 @@
-using System.Runtime.InteropServices;
 using Microsoft.Win32.SafeHandles;
+using Regatta.Platform;
 
 namespace Regatta.Storage.Files;
 
@@ -10,38 +10,25 @@ namespace Regatta.Storage.Files;
 /// </summary>
 public static class DurableFile
 {
-    private const string Unknown = "What was written before may be lost: stop and check the disk.";
-
     /// <summary>Syncs an open file's data and metadata.</summary>
     /// <param name="path">For the error message.</param>
     public static void Sync(SafeFileHandle file, string path)
     {
-        ArgumentNullException.ThrowIfNull(file);
-        bool held = false;
         try
         {
-            file.DangerousAddRef(ref held);
-            Sync((int)file.DangerousGetHandle(), path);
+            FileSystem.Sync(file, path);
         }
-        finally
+        catch (IOException e)
         {
-            if (held) file.DangerousRelease();
+            throw new SyncFailedException($"{e.Message} What was written before may be lost: stop and check the disk.");
         }
     }
 
     /// <summary>Syncs a directory: files created, renamed and removed in it stay so.</summary>
     public static void SyncDirectory(string path)
     {
-        int descriptor = LibC.Open(path, LibC.ReadOnly | LibC.CloseOnExec, 0);
-        if (descriptor < 0) throw LibC.Error("open", path, Unknown);
-        try
-        {
-            Sync(descriptor, path);
-        }
-        finally
-        {
-            _ = LibC.Close(descriptor);
-        }
+        using SafeFileHandle? directory = FileSystem.OpenDirectory(path);
+        if (directory is not null) Sync(directory, path);
     }
 
     /// <summary>
@@ -57,7 +44,7 @@ public static class DurableFile
             Sync(file, staging);
         }
 
-        File.Move(staging, full, overwrite: true);
+        FileSystem.Replace(staging, full);
         SyncDirectory(Parent(full));
     }
 
@@ -75,7 +62,7 @@ public static class DurableFile
     /// <summary>Renames a directory, durably on both sides.</summary>
     public static void MoveDirectory(string source, string target)
     {
-        Directory.Move(source, target);
+        FileSystem.MoveDirectory(source, target);
         string from = Parent(Path.GetFullPath(source));
         string to = Parent(Path.GetFullPath(target));
         SyncDirectory(to);
@@ -87,11 +74,7 @@ public static class DurableFile
     {
         Directory.CreateDirectory(target);
         foreach (string file in Directory.EnumerateFiles(source))
-        {
-            string added = Path.Combine(target, Path.GetFileName(file));
-            if (LibC.Link(file, added) != 0)
-                throw LibC.Error("link", file, $"It was to become {added}; nothing was lost.");
-        }
+            FileSystem.HardLink(file, Path.Combine(target, Path.GetFileName(file)));
     }
 
     /// <summary>Copies a directory with its subdirectories. Not synced.</summary>
@@ -104,17 +87,9 @@ public static class DurableFile
         foreach (string file in Directory.EnumerateFiles(source))
         {
             string added = Path.Combine(target, Path.GetFileName(file));
-            if (!isImmutable(file) || LibC.Link(file, added) != 0)
+            if (!isImmutable(file) || !FileSystem.TryHardLink(file, added))
                 File.Copy(file, added);
         }
-    }
-
-    internal static void Sync(int descriptor, string path)
-    {
-        // An interrupted call is repeated: it is no failed sync.
-        while (LibC.Sync(descriptor) != 0)
-            if (Marshal.GetLastPInvokeError() != LibC.Interrupted)
-                throw new SyncFailedException(LibC.Error("fsync", path, Unknown).Message);
     }
 
     internal static string Parent(string fullPath) =>

@@ -1,10 +1,11 @@
+using Regatta.Platform;
 using static Regatta.Storage.Rocks.LibRocksDb;
 
 namespace Regatta.Storage.Rocks;
 
 /// <summary>
 /// Finds the damaged SST files of a RocksDB directory, for error messages: if a file's properties are damaged, RocksDB blames the MANIFEST
-/// instead. Runs RocksDB's repair on symbolic links to the files and reports those that it moves to <c>lost/</c>.
+/// instead. Runs RocksDB's repair on hard links to the files and reports those that it moves to <c>lost/</c>.
 /// </summary>
 internal static class DamagedTableFiles
 {
@@ -21,7 +22,7 @@ internal static class DamagedTableFiles
         {
             Directory.CreateDirectory(links);
             foreach (string file in Directory.EnumerateFiles(directory, "*.sst"))
-                File.CreateSymbolicLink(Path.Combine(links, Path.GetFileName(file)), file);
+                FileSystem.HardLink(file, Path.Combine(links, Path.GetFileName(file)));
             rocksdb_repair_db(options, links, out nint error);
             if (error != 0) RocksError.Text(error);
             return Directory.Exists(lost)

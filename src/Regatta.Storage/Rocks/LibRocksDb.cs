@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using Regatta.Platform;
 
 namespace Regatta.Storage.Rocks;
 
@@ -12,9 +13,7 @@ internal static unsafe partial class LibRocksDb
 
     // The package has the builds for glibc and musl in one directory.
     static LibRocksDb() => NativeLibrary.SetDllImportResolver(typeof(LibRocksDb).Assembly, static (name, assembly, paths) =>
-        name == Library && RuntimeInformation.RuntimeIdentifier.Contains("musl", StringComparison.Ordinal)
-            ? NativeLibrary.Load(Library + "-musl", assembly, paths)
-            : 0);
+        name == Library && ThisProcess.UsesMusl ? NativeLibrary.Load(Library + "-musl", assembly, paths) : 0);
 
     [LibraryImport(Library)]
     internal static partial void rocksdb_free(nint memory);

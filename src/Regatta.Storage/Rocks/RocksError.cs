@@ -28,7 +28,7 @@ internal static class RocksError
     /// <summary>An error while opening an existing database. Missing files and invalid references count as damage, too.</summary>
     internal static StorageException OfOpen(string text, string directory)
     {
-        if (text.Contains("lock hold", StringComparison.OrdinalIgnoreCase) || text.Contains("While lock file", StringComparison.Ordinal))
+        if (text.Contains("lock hold", StringComparison.OrdinalIgnoreCase) || text.Contains(" lock file", StringComparison.Ordinal))
             return new StorageRefusedException(
                 $"{directory} is open already, here or in another process ({text}). "
                     + "Close it there (a view that is still open keeps it open).");

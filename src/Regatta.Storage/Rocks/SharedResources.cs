@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using Regatta.Platform;
 using static Regatta.Storage.Rocks.LibRocksDb;
 
 namespace Regatta.Storage.Rocks;

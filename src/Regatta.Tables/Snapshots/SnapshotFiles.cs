@@ -1,4 +1,5 @@
 using Microsoft.Win32.SafeHandles;
+using Regatta.Platform;
 using Regatta.Storage.Files;
 
 namespace Regatta.Tables.Snapshots;
@@ -84,7 +85,7 @@ internal sealed class SnapshotFiles(SnapshotPaths paths)
 
         using (SafeFileHandle handle = File.OpenHandle(part, FileMode.Open, FileAccess.Write))
             DurableFile.Sync(handle, part);
-        File.Move(part, Path.Combine(paths.State, file.Name), overwrite: true);
+        FileSystem.Replace(part, Path.Combine(paths.State, file.Name));
         return true;
     }
 

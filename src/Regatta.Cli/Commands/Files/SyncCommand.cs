@@ -3,6 +3,7 @@ using Regatta.Cli.Files;
 using Regatta.Cli.Input;
 using Regatta.Cli.Output;
 using Regatta.Cli.Running;
+using Regatta.Platform;
 
 namespace Regatta.Cli.Commands.Files;
 
@@ -23,8 +24,8 @@ internal static class SyncCommand
         FolderOptions options = new(command, common);
         return common.Runs(command, async (run, token) =>
         {
-            if (!OperatingSystem.IsLinux())
-                throw CommandException.Usage("sync requires Linux", "use `regatta export`");
+            if (!FileSystem.CanSwitchLinks)
+                throw CommandException.Usage("sync switches a symbolic link atomically, which Windows cannot do", "use `regatta export`");
             if (!run.Get(once) && run.Format() is OutputFormat.Json or OutputFormat.Table)
                 throw CommandException.Usage("sync keeps running, so its output cannot be one document or table", "use -o jsonl");
             SyncHook? hook = run.Get(exec) is { } line

@@ -3,6 +3,7 @@ using Grpc.Core;
 using Regatta.Cli.Files;
 using Regatta.Cli.Running;
 using Regatta.Client;
+using Regatta.Platform;
 using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
 using Regatta.Storage;

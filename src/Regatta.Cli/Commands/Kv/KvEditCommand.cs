@@ -5,6 +5,7 @@ using Google.Protobuf;
 using Regatta.Cli.Input;
 using Regatta.Cli.Output;
 using Regatta.Cli.Running;
+using Regatta.Platform;
 using KeyValue = Regatta.Protocol.Mvcc.KeyValue;
 
 namespace Regatta.Cli.Commands.Kv;
@@ -76,10 +77,8 @@ internal static class KvEditCommand
     /// <summary>Runs the editor through the shell, as git does, so that the variable can include arguments.</summary>
     private static async Task RunEditorAsync(CommandContext context, string file)
     {
-        string editor = Variable("VISUAL") ?? Variable("EDITOR") ?? (OperatingSystem.IsWindows() ? "notepad" : "vi");
-        using Process process = OperatingSystem.IsWindows()
-            ? Process.Start("cmd", $"/s /c \"{editor} \"{file}\"\"")
-            : Process.Start("/bin/sh", ["-c", $"{editor} \"$1\"", "sh", file]);
+        string editor = Variable("VISUAL") ?? Variable("EDITOR") ?? Shell.DefaultEditor;
+        using Process process = Shell.Start(editor, file);
         // The editor owns the terminal until it exits.
         await process.WaitForExitAsync(CancellationToken.None);
         if (process.ExitCode != 0)

@@ -1,9 +1,9 @@
 using System.Runtime.InteropServices;
 
-namespace Regatta.Storage;
+namespace Regatta.Platform;
 
 /// <summary>Makes glibc return the memory that RocksDB has freed to the kernel. Applies to the whole process. Thread-safe.</summary>
-internal static partial class NativeHeap
+public static partial class NativeHeap
 {
     private const int MapThreshold = -3;
 
@@ -18,6 +18,8 @@ internal static partial class NativeHeap
 
     private static ITimer? Start()
     {
+        if (!OperatingSystem.IsLinux())
+            return null;
         try
         {
             // By default the threshold rises to the largest freed block: a few threads with 1 MB values held 400 MB unused.

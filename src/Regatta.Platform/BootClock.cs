@@ -1,6 +1,6 @@
 using System.Runtime.InteropServices;
 
-namespace Regatta.Storage;
+namespace Regatta.Platform;
 
 /// <summary>
 /// A clock whose monotonic timestamps keep counting while the machine is suspended (CLOCK_BOOTTIME). Those of

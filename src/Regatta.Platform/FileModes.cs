@@ -1,0 +1,24 @@
+namespace Regatta.Platform;
+
+/// <summary>Unix permissions. They have no effect on Windows, where a file inherits the access rules of its directory.</summary>
+public static class FileModes
+{
+    public const UnixFileMode PrivateFile = UnixFileMode.UserRead | UnixFileMode.UserWrite;
+    public const UnixFileMode PrivateDirectory = PrivateFile | UnixFileMode.UserExecute;
+
+    /// <summary>Opens a file for writing, without a buffer. If that creates the file, only its owner has access.</summary>
+    public static FileStream OpenPrivate(string path, FileMode mode, FileShare share)
+    {
+        FileStreamOptions options = new() { Mode = mode, Access = FileAccess.Write, Share = share, BufferSize = 0 };
+        if (!OperatingSystem.IsWindows())
+            options.UnixCreateMode = PrivateFile;
+        return new FileStream(path, options);
+    }
+
+    /// <param name="path">A file or a directory.</param>
+    public static void Set(string path, UnixFileMode mode)
+    {
+        if (!OperatingSystem.IsWindows())
+            File.SetUnixFileMode(path, mode);
+    }
+}

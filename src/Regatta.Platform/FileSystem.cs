@@ -1,0 +1,111 @@
+using Microsoft.Win32.SafeHandles;
+using static Regatta.Platform.LibC.FileStatus;
+
+namespace Regatta.Platform;
+
+/// <summary>File operations that differ between systems. They throw <see cref="IOException"/>. Thread-safe.</summary>
+public static class FileSystem
+{
+    private static readonly TimeSpan ReaderPatience = TimeSpan.FromSeconds(5);
+
+    /// <summary>Whether any user can create a symbolic link to a directory, and <see cref="Replace"/> it.</summary>
+    public static bool CanSwitchLinks => !OperatingSystem.IsWindows();
+
+    /// <summary>Writes a file's data and metadata to the disk. Unlike .NET's flush, this reports every error.</summary>
+    /// <param name="path">For the error message.</param>
+    public static void Sync(SafeFileHandle file, string path)
+    {
+        while (!TrySync(file))
+        {
+            if (OperatingSystem.IsWindows() || SystemError.Code != LibC.Interrupted)
+                throw SystemError.Last("fsync", path);
+        }
+    }
+
+    /// <summary>Opens a directory for <see cref="Sync"/>.</summary>
+    /// <returns>Null on Windows, where RocksDB does not sync directories either.</returns>
+    public static SafeFileHandle? OpenDirectory(string path) => OperatingSystem.IsWindows() ? null : LibC.OpenToRead(path);
+
+    /// <summary>Renames a file or a symbolic link, and replaces the target atomically. Not synced.</summary>
+    public static void Replace(string source, string target)
+    {
+        if (OperatingSystem.IsWindows())
+            AfterReaders(() => File.Move(source, target, overwrite: true));
+        else if (LibC.Rename(source, target) != 0)
+            throw SystemError.Last("replacement", target);
+    }
+
+    /// <summary>Renames a directory in which this process keeps no file open. Not synced.</summary>
+    public static void MoveDirectory(string source, string target)
+    {
+        if (OperatingSystem.IsWindows())
+            AfterReaders(() => Directory.Move(source, target));
+        else
+            Directory.Move(source, target);
+    }
+
+    public static void HardLink(string existing, string added)
+    {
+        if (!TryHardLink(existing, added))
+            throw SystemError.Last("link", $"{existing} as {added}");
+    }
+
+    /// <returns>False if the link was not created, for example because the file system has no hard links.</returns>
+    public static bool TryHardLink(string existing, string added) =>
+        OperatingSystem.IsWindows() ? Kernel32.CreateHardLink(added, existing, 0) : LibC.Link(existing, added) == 0;
+
+    /// <summary>Whether a file is a pipe, a socket or a device. Only detected on Linux.</summary>
+    public static bool IsSpecial(string file) => OperatingSystem.IsLinux()
+        && (LibC.TryGetStatus(file, HasType, out LibC.FileStatus status) ? !status.IsRegular : throw SystemError.Last("statx", file));
+
+    /// <summary>Whether a path names a device or an open stream, as <c>/dev/stdout</c> does.</summary>
+    public static bool IsDevice(string path) =>
+        path.StartsWith("/dev/", StringComparison.Ordinal) && !path.StartsWith("/dev/shm/", StringComparison.Ordinal);
+
+    /// <summary>A file's inode number and creation time. Writes and renames keep them, and a copy has others.</summary>
+    /// <returns>Null outside Linux, and if the system does not report them.</returns>
+    public static string? IdentityOf(string file)
+    {
+        try
+        {
+            return OperatingSystem.IsLinux() && LibC.TryGetStatus(file, HasInode | HasBirth, out LibC.FileStatus status)
+                && (status.Known & HasBirth) != 0
+                ? $"{status.Inode} {status.BirthSeconds}.{status.BirthNanoseconds:d9}"
+                : null;
+        }
+        catch (EntryPointNotFoundException)
+        {
+            return null;
+        }
+    }
+
+    private static bool TrySync(SafeFileHandle file)
+    {
+        if (OperatingSystem.IsWindows())
+            return Kernel32.FlushFileBuffers(file);
+        // There, fsync leaves the data in the drive's cache. Network file systems have nothing better.
+        if (OperatingSystem.IsMacOS())
+            return LibC.Control(file, LibC.MacFullSync) == 0 || (SystemError.Code == LibC.MacNotSupported && LibC.Sync(file) == 0);
+        return LibC.Sync(file) == 0;
+    }
+
+    /// <summary>Windows refuses a rename while an affected file is open, and virus scanners open every new file.</summary>
+    private static void AfterReaders(Action rename)
+    {
+        if (!SpinWait.SpinUntil(TryRename, ReaderPatience))
+            rename();
+
+        bool TryRename()
+        {
+            try
+            {
+                rename();
+                return true;
+            }
+            catch (Exception e) when (e.HResult is Kernel32.AccessDenied or Kernel32.SharingViolation)
+            {
+                return false;
+            }
+        }
+    }
+}

@@ -1,0 +1,98 @@
+using System.Runtime.InteropServices;
+using Microsoft.Win32.SafeHandles;
+
+namespace Regatta.Platform;
+
+/// <summary>The calls of Linux and macOS that .NET lacks, or whose errors it ignores. x86-64 and arm64 have the same values.</summary>
+/// <remarks>Never pass a variadic argument, such as the mode of <c>open</c>: on Apple's arm64, .NET puts it in the wrong place.</remarks>
+internal static partial class LibC
+{
+    internal const int Interrupted = 4;
+    internal const int BrokenPipe = 32;
+    internal const int LockExclusiveNow = 2 | 4;
+    internal const short Writable = 4;
+
+    internal const int MacFullSync = 51;
+    internal const int MacNotSupported = 45;
+
+    private const int LinuxWorkingDirectory = -100;
+
+    internal static int WouldBlock => OperatingSystem.IsMacOS() ? 35 : 11;
+
+    internal static int OpenFilesResource => OperatingSystem.IsMacOS() ? 8 : 7;
+
+    private static int ReadOnlyCloseOnExec => OperatingSystem.IsMacOS() ? 0x100_0000 : 0x8_0000;
+
+    /// <summary>Unlike .NET, this opens directories and locked files.</summary>
+    internal static SafeFileHandle OpenToRead(string path) => Open(path, ReadOnlyCloseOnExec) is >= 0 and int descriptor
+        ? new SafeFileHandle(descriptor, ownsHandle: true)
+        : throw SystemError.Last("open", path);
+
+    /// <summary>Linux only.</summary>
+    internal static bool TryGetStatus(string path, uint wanted, out FileStatus status) =>
+        Status(LinuxWorkingDirectory, path, 0, wanted, out status) == 0;
+
+    [LibraryImport("libc", EntryPoint = "fsync", SetLastError = true)]
+    internal static partial int Sync(SafeFileHandle file);
+
+    [LibraryImport("libc", EntryPoint = "fcntl", SetLastError = true)]
+    internal static partial int Control(SafeFileHandle file, int command);
+
+    [LibraryImport("libc", EntryPoint = "flock", SetLastError = true)]
+    internal static partial int Lock(SafeFileHandle file, int operation);
+
+    [LibraryImport("libc", EntryPoint = "link", SetLastError = true, StringMarshalling = StringMarshalling.Utf8)]
+    internal static partial int Link(string existing, string added);
+
+    [LibraryImport("libc", EntryPoint = "rename", SetLastError = true, StringMarshalling = StringMarshalling.Utf8)]
+    internal static partial int Rename(string source, string target);
+
+    [LibraryImport("libc", EntryPoint = "getrlimit", SetLastError = true)]
+    internal static partial int GetLimit(int resource, out ResourceLimit limit);
+
+    [LibraryImport("libc", EntryPoint = "write", SetLastError = true)]
+    internal static partial nint Write(int descriptor, ReadOnlySpan<byte> buffer, nuint count);
+
+    [LibraryImport("libc", EntryPoint = "poll")]
+    internal static partial int Poll(ref PollEntry entries, nuint count, int timeout);
+
+    [LibraryImport("libc", EntryPoint = "open", SetLastError = true, StringMarshalling = StringMarshalling.Utf8)]
+    private static partial int Open(string path, int flags);
+
+    [LibraryImport("libc", EntryPoint = "statx", SetLastError = true, StringMarshalling = StringMarshalling.Utf8)]
+    private static partial int Status(int directory, string path, int flags, uint wanted, out FileStatus status);
+
+    /// <summary><c>struct rlimit</c>.</summary>
+    [StructLayout(LayoutKind.Sequential)]
+    internal readonly struct ResourceLimit
+    {
+        public readonly ulong Soft;
+        public readonly ulong Hard;
+    }
+
+    /// <summary><c>struct pollfd</c>.</summary>
+    [StructLayout(LayoutKind.Sequential)]
+    internal struct PollEntry
+    {
+        public int Descriptor;
+        public short Events;
+        public short Returned;
+    }
+
+    /// <summary><c>struct statx</c>.</summary>
+    [StructLayout(LayoutKind.Explicit, Size = 256)]
+    internal readonly struct FileStatus
+    {
+        public const uint HasType = 0x1;
+        public const uint HasInode = 0x100;
+        public const uint HasBirth = 0x800;
+
+        [FieldOffset(0)] public readonly uint Known;
+        [FieldOffset(28)] public readonly ushort Mode;
+        [FieldOffset(32)] public readonly ulong Inode;
+        [FieldOffset(80)] public readonly long BirthSeconds;
+        [FieldOffset(88)] public readonly uint BirthNanoseconds;
+
+        public bool IsRegular => (Mode & 0xF000) == 0x8000;
+    }
+}

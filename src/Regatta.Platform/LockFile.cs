@@ -1,0 +1,45 @@
+using System.Text;
+using Microsoft.Win32.SafeHandles;
+
+namespace Regatta.Platform;
+
+/// <summary>
+/// An exclusive lock against other processes, and against a second user in this process. The system releases it when the process ends.
+/// The file stays, and contains the id of the last process that held it.
+/// </summary>
+public static class LockFile
+{
+    /// <returns>The lock; null if it is held already.</returns>
+    /// <exception cref="IOException">The file cannot be written or locked.</exception>
+    /// <exception cref="UnauthorizedAccessException">The file may not be written.</exception>
+    public static IDisposable? TryAcquire(string path)
+    {
+        FileStream? file = null;
+        try
+        {
+            // On Windows, a writer that shares only with readers is exclusive. Elsewhere, .NET would take a shared lock for it.
+            file = FileModes.OpenPrivate(path, FileMode.OpenOrCreate, OperatingSystem.IsWindows() ? FileShare.Read : FileShare.None);
+            // .NET ignores most errors of its own flock, and an environment variable can switch that call off.
+            if (!OperatingSystem.IsWindows() && LibC.Lock(file.SafeFileHandle, LibC.LockExclusiveNow) != 0)
+                throw SystemError.Last("flock", path);
+            file.SetLength(0);
+            file.Write(Encoding.ASCII.GetBytes($"{Environment.ProcessId}\n"));
+            return file;
+        }
+        catch (IOException e)
+        {
+            file?.Dispose();
+            if (e.HResult == (OperatingSystem.IsWindows() ? Kernel32.SharingViolation : LibC.WouldBlock))
+                return null;
+            throw;
+        }
+    }
+
+    /// <returns>The id of the process that holds the lock; null if it has not written it yet.</returns>
+    public static int? Holder(string path)
+    {
+        using SafeFileHandle file = OperatingSystem.IsWindows() ? File.OpenHandle(path, share: FileShare.ReadWrite) : LibC.OpenToRead(path);
+        Span<byte> text = stackalloc byte[16];
+        return int.TryParse(text[..RandomAccess.Read(file, text, 0)], out int id) ? id : null;
+    }
+}

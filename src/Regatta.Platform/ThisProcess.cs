@@ -1,0 +1,37 @@
+using System.Runtime.InteropServices;
+using System.Text;
+
+namespace Regatta.Platform;
+
+/// <summary>What the system gives this process.</summary>
+public static class ThisProcess
+{
+    /// <summary>Windows has no such setting, and allows 2^24 handles of all kinds.</summary>
+    private const long OpenFilesOnWindows = 1 << 20;
+
+    /// <summary>Whether the C library is musl, as on Alpine Linux.</summary>
+    public static bool UsesMusl => RuntimeInformation.RuntimeIdentifier.Contains("musl", StringComparison.Ordinal);
+
+    /// <summary>Compares the names of environment variables.</summary>
+    public static StringComparer VariableNames => OperatingSystem.IsWindows() ? StringComparer.OrdinalIgnoreCase : StringComparer.Ordinal;
+
+    /// <summary>The soft limit of open files (RLIMIT_NOFILE).</summary>
+    public static long MaxOpenFiles()
+    {
+        if (OperatingSystem.IsWindows())
+            return OpenFilesOnWindows;
+        return LibC.GetLimit(LibC.OpenFilesResource, out LibC.ResourceLimit limit) == 0
+            ? (long)Math.Min(limit.Soft, long.MaxValue)
+            : throw SystemError.Last("getrlimit", "open files");
+    }
+
+    /// <summary>Makes a Windows console show UTF-8 until the process exits.</summary>
+    public static void UseUtf8Console()
+    {
+        if (!OperatingSystem.IsWindows() || (Console.IsOutputRedirected && Console.IsErrorRedirected))
+            return;
+        Encoding before = Console.OutputEncoding;
+        Console.OutputEncoding = Encoding.UTF8;
+        AppDomain.CurrentDomain.ProcessExit += (_, _) => Console.OutputEncoding = before;
+    }
+}
