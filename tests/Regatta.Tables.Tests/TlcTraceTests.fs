@@ -18,7 +18,7 @@ let private specifications = Path.Combine(__SOURCE_DIRECTORY__, "..", "..", "tla
 let private jar =
     match Environment.GetEnvironmentVariable "TLA2TOOLS_JAR" with
     | null
-    | "" -> Path.Combine(Environment.GetFolderPath Environment.SpecialFolder.UserProfile, ".tlaplus", "tla2tools.jar")
+    | "" -> Path.Combine(Environment.GetFolderPath Environment.SpecialFolder.UserProfile, ".tlaplus", "tla2tools-1.7.4.jar")
     | path -> path
 
 /// What TLC prints.
@@ -39,7 +39,7 @@ let private run (directory: string) (events: RaftTrace.Event list) =
     let start =
         ProcessStartInfo(
             "java",
-            [ "-cp"; jar; "tlc2.TLC"; "-workers"; "1"; "-noGenerateSpecTE"; "-config"; "trace.cfg"; "TableRaftTrace.tla" ],
+            [ $"-Djava.io.tmpdir={directory}"; "-cp"; jar; "tlc2.TLC"; "-workers"; "1"; "-config"; "trace.cfg"; "TableRaftTrace.tla" ],
             WorkingDirectory = directory,
             RedirectStandardOutput = true
         )
