@@ -37,7 +37,7 @@ public sealed partial class RegattaNode : IAsyncDisposable
         (ApiAddress, EtcdAddresses, RestAddress) = (addresses.Api, addresses.Etcd, rest);
         ReplicationAddress = parts.Get<GrpcPorts>().ReplicationAddress;
         _reconciling = parts.Get<TablesStart>().RunAsync(_background.Token);
-        _watching = WatchAsync();
+        _watching = WatchAsync(parts.Get<LoopFailure>().Cause);
     }
 
     /// <summary>Address for clients, with the port that the system chose.</summary>
@@ -93,18 +93,18 @@ public sealed partial class RegattaNode : IAsyncDisposable
         return node;
     }
 
-    // Stops the node after the first failure: of the disk, or of following the catalogue.
-    private async Task WatchAsync()
+    // Stops the node after the first failure: of the disk, of following the catalogue, or of a background loop.
+    private async Task WatchAsync(Task<string> loopFailure)
     {
         // Never within the constructor: stopping awaits this task.
         await Task.Yield();
-        Task ended = await Task.WhenAny(_groups.Failure, _reconciling);
+        Task ended = await Task.WhenAny(_groups.Failure, _reconciling, loopFailure);
         if (_background.IsCancellationRequested)
             return;
-        // A failed disk fails the catalogue's group, too: then report the disk as the cause.
-        string cause = ended == _reconciling && !_groups.Failure.IsCompleted
-            ? $"the catalogue cannot be read: {_reconciling.Exception?.GetBaseException().Message ?? "its group has stopped"}"
-            : await _groups.Failure;
+        // A failed disk fails the others, too: then report the disk as the cause.
+        string cause = _groups.Failure.IsCompleted ? await _groups.Failure
+            : ended == loopFailure ? await loopFailure
+            : $"the catalogue cannot be read: {_reconciling.Exception?.GetBaseException().Message ?? "its group has stopped"}";
         _served.Close("the node has failed and is stopping: " + cause);
         LogFailed(cause);
         // Do not await this: stopping awaits the current task.

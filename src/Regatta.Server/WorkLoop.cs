@@ -45,6 +45,27 @@ internal static partial class WorkLoop
         },
         [], time, logger, stopping);
 
+    /// <summary>
+    /// Runs loops side by side. If one fails, this cancels the others and fails, too. <c>Task.WhenAll</c> alone would hide the failure for
+    /// as long as another loop runs.
+    /// </summary>
+    public static async Task RunAllAsync(Func<CancellationToken, Task>[] loops, CancellationToken stopping)
+    {
+        using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(stopping);
+        await Task.WhenAll(loops.Select(async loop =>
+        {
+            try
+            {
+                await loop(ending.Token);
+            }
+            catch
+            {
+                await ending.CancelAsync();
+                throw;
+            }
+        }));
+    }
+
     [LoggerMessage(LogLevel.Warning, "Background work failed; the node tries again")]
     private static partial void LogFailed(ILogger logger, Exception e);
 }

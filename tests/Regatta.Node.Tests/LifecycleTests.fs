@@ -9,11 +9,13 @@ open System.Threading.Tasks
 open Expecto
 open Grpc.Core
 open Grpc.Net.Client
+open Microsoft.Extensions.DependencyInjection
 open Microsoft.Extensions.Logging
 open Regatta.Node.Options
 open Regatta.Node.Startup
 open Regatta.Protocol.V1
 open Regatta.RaftLog
+open Regatta.Server.Catalogue
 open Regatta.Tables.Hosting
 
 let private startFails (directory: string) (settings: (string * string) list) =
@@ -181,6 +183,26 @@ let tests =
                   Expect.stringContains critical[0].Message "input/output error" "with the cause"
                   let! status = Status.ofCall (node.Put("t", "k", "v"))
                   Expect.notEqual status.StatusCode StatusCode.OK "nothing is acknowledged any more"
+              })
+
+          Nodes.test "stops with exit code 1 when it cannot read changed access rules" (fun () ->
+              task {
+                  use scratch = new Scratch()
+                  use! node = Nodes.start scratch.Path []
+                  let catalogue = node.Node.Parts.GetRequiredService<TableCatalogue>()
+                  let damage = Regatta.Core.PutCommand(ReadOnlyMemory "access/rule/a"B, ReadOnlyMemory "not a rule"B, false)
+                  let! _ = catalogue.Group.ProposeAsync(damage, CancellationToken.None)
+                  let! exit = node.Node.Stopped
+                  Expect.equal exit.Code 1 "a failure"
+                  Expect.stringContains exit.Reason "the background loop AccessControl failed" "the cause"
+              })
+
+          Nodes.test "notices a failed loop beside one that still runs" (fun () ->
+              task {
+                  let endless = Func<CancellationToken, Task>(fun token -> Task.Delay(Timeout.InfiniteTimeSpan, token))
+                  let failing = Func<CancellationToken, Task>(fun _ -> Task.FromException(IOException "input/output error"))
+                  let! ended = Task.WhenAny [ Regatta.Server.WorkLoop.RunAllAsync([| endless; failing |], CancellationToken.None) ]
+                  Expect.stringContains (string ended.Exception) "input/output error" "the cause"
               })
 
           Nodes.test "refuses a directory that another node uses, or that belongs to another one" (fun () ->

@@ -130,6 +130,7 @@ internal sealed partial class NodeHost(NodeOptions options, ILoggerFactory logge
             .AddSingleton(time).AddSingleton(options).AddSingleton<ServerOptions>(options).AddSingleton(_progress).AddSingleton(_ports)
             .AddSingleton(directory).AddSingleton(certificates).AddSingleton(catalogue).AddSingleton(arrivals).AddSingleton(_join)
             .AddSingleton(groups).AddSingleton(groups.Site).AddSingleton(groups.Membership)
+            .AddSingleton<LoopFailure>()
             .AddLoop<NodeCertificates>(static stores => stores.RunAsync)
             .AddNodeMetrics()
             .AddServer(options)

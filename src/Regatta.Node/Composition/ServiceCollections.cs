@@ -24,9 +24,13 @@ internal static class ServiceCollections
     public static IServiceCollection AddStartStep<T>(this IServiceCollection services, Func<T, CancellationToken, Task> step)
         where T : notnull => services.AddSingleton<IHostedService>(parts => new StartStep(token => step(parts.Get<T>(), token)));
 
-    /// <summary>Adds work that runs until the node stops. The start goes on when it waits for the first time.</summary>
+    /// <summary>
+    /// Adds work that runs until it is done or the node stops. The start goes on when it waits for the first time. If it fails, the node
+    /// stops.
+    /// </summary>
     public static IServiceCollection AddLoop<T>(this IServiceCollection services, Func<T, Func<CancellationToken, Task>> loop)
-        where T : notnull => services.AddSingleton<IHostedService>(parts => new Loop(token => loop(parts.Get<T>())(token)));
+        where T : notnull => services.AddSingleton<IHostedService>(
+            parts => new Loop(typeof(T).Name, token => loop(parts.Get<T>())(token), parts.Get<LoopFailure>()));
 
     /// <summary>A hosted service that runs one step of the node's startup. Later services start after it has completed.</summary>
     private sealed class StartStep(Func<CancellationToken, Task> step) : IHostedService
@@ -37,14 +41,14 @@ internal static class ServiceCollections
     }
 
     /// <summary>A hosted service that runs a background task until the node stops, and then waits for it to end.</summary>
-    private sealed class Loop(Func<CancellationToken, Task> run) : IHostedService, IDisposable
+    private sealed class Loop(string name, Func<CancellationToken, Task> run, LoopFailure failure) : IHostedService, IDisposable
     {
         private readonly CancellationTokenSource _stopping = new();
         private Task _running = Task.CompletedTask;
 
         public Task StartAsync(CancellationToken cancellationToken)
         {
-            _running = run(_stopping.Token);
+            _running = SuperviseAsync(run(_stopping.Token));
             return Task.CompletedTask;
         }
 
@@ -56,5 +60,17 @@ internal static class ServiceCollections
         }
 
         public void Dispose() => _stopping.Dispose();
+
+        private async Task SuperviseAsync(Task loop)
+        {
+            try
+            {
+                await loop;
+            }
+            catch (Exception e) when (!_stopping.IsCancellationRequested)
+            {
+                failure.Report(name, e);
+            }
+        }
     }
 }

@@ -52,7 +52,7 @@ internal sealed partial class AccessControl(
         }
     }
 
-    /// <summary>Follows the catalogue until cancelled.</summary>
+    /// <summary>Follows the catalogue until cancelled. Fails if the rules cannot be read: the former ones may be revoked.</summary>
     public async Task RunAsync(CancellationToken cancellationToken)
     {
         while (!cancellationToken.IsCancellationRequested)
@@ -65,11 +65,6 @@ internal sealed partial class AccessControl(
             catch (OperationCanceledException) when (cancellationToken.IsCancellationRequested)
             {
                 return;
-            }
-            catch (InvalidDataException e)
-            {
-                LogUnreadable(e);
-                await catalogue.WaitForChangeAsync(new CataloguePlace(catalogue.Epoch, catalogue.Group.Reader.Revision), cancellationToken);
             }
             catch (ObjectDisposedException)
             {
@@ -89,26 +84,29 @@ internal sealed partial class AccessControl(
         AccessPolicy policy = Volatile.Read(ref _policy);
         if (!policy.Rules.IsEmpty || policy.Revision >= catalogue.Group.Reader.Revision)
             return policy;
-        Receive();
-        return Volatile.Read(ref _policy);
+        return TryLoad() ? Volatile.Read(ref _policy) : AccessPolicy.Pending;
     }
 
     /// <summary>Reads the rules that have arrived meanwhile, before the first call that they decide about.</summary>
     private bool Receive()
     {
-        if (!isReceived())
-            return false;
+        if (isReceived() && TryLoad())
+            _isReceived = true;
+        return _isReceived;
+    }
+
+    private bool TryLoad()
+    {
         try
         {
             Load();
+            return true;
         }
         catch (Exception e) when (e is InvalidDataException or ObjectDisposedException)
         {
-            // RunAsync reads them again, and reports the first.
+            // RunAsync reads them again, and stops the node if they are damaged.
             return false;
         }
-
-        return _isReceived = true;
     }
 
     private void Publish(AccessPolicy policy)
@@ -123,9 +121,6 @@ internal sealed partial class AccessControl(
         LogChanged(policy.Rules.Length, policy.Revision);
         Changed.Raise();
     }
-
-    [LoggerMessage(LogLevel.Error, "Access rules cannot be read. The former ones still apply on this node")]
-    private partial void LogUnreadable(Exception e);
 
     [LoggerMessage(LogLevel.Information, "Access rules changed: {Rules} at revision {Revision} of the catalogue")]
     private partial void LogChanged(int rules, long revision);

@@ -45,6 +45,8 @@ internal sealed partial class BackupSchedule(
             Task running = Task.Run(
                 () => WorkLoop.RunAsync(token => PassAsync(backups, token), [], time, logger, cancellationToken), CancellationToken.None);
             await running.WaitAsync(cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            if (running.IsFaulted)
+                await running;
             // A network file system may hang.
             await running.WaitAsync(CloseTime, time, CancellationToken.None).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }

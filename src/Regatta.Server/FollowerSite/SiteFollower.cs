@@ -87,12 +87,15 @@ internal sealed class SiteFollower
     }
 
     /// <summary>Runs until it is cancelled. Call it after the catalogue has applied its log, and before calls are served.</summary>
-    public Task RunAsync(CancellationToken cancellationToken) => Task.WhenAll(
-        WorkLoop.RunAsync(RefreshAsync, [_leadership.Gossiped, _served.Published, _routes.Changed], _time, _logger, cancellationToken),
-        _puller.RunAsync(() => _targetsChanged.Next, cancellationToken),
-        _goPuller.RunAsync(() => _targetsChanged.Next, cancellationToken),
-        _handover.RunAsync(cancellationToken),
-        _goCatalogue.RunAsync(cancellationToken));
+    public Task RunAsync(CancellationToken cancellationToken) => WorkLoop.RunAllAsync(
+        [
+            token => WorkLoop.RunAsync(RefreshAsync, [_leadership.Gossiped, _served.Published, _routes.Changed], _time, _logger, token),
+            token => _puller.RunAsync(() => _targetsChanged.Next, token),
+            token => _goPuller.RunAsync(() => _targetsChanged.Next, token),
+            _handover.RunAsync,
+            _goCatalogue.RunAsync,
+        ],
+        cancellationToken);
 
     /// <summary>Status of this node's puller of a table; null: another node pulls it.</summary>
     public PullStatus? Status(long groupId) => !_catalogue.FollowsGoRegatta ? _puller.Status(groupId)

@@ -30,9 +30,12 @@ internal sealed partial class UpstreamSelector(
     public async Task RunAsync(CancellationToken cancellationToken)
     {
         await IdentifyAsync(cancellationToken);
-        await Task.WhenAll(
-            WorkLoop.RunAsync(IdentifyAsync, AskInterval, time, logger, cancellationToken),
-            WorkLoop.RunAsync(LookAsync, [routes.Changed], time, logger, cancellationToken));
+        await WorkLoop.RunAllAsync(
+            [
+                token => WorkLoop.RunAsync(IdentifyAsync, AskInterval, time, logger, token),
+                token => WorkLoop.RunAsync(LookAsync, [routes.Changed], time, logger, token),
+            ],
+            cancellationToken);
     }
 
     private static TimeSpan Worst(UpstreamOffer offer, UpstreamOffer own) => own.Staleness.Keys.Max(offer.Of);

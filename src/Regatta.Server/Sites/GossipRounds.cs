@@ -37,9 +37,12 @@ internal sealed class GossipRounds(
     private ImmutableArray<Uri> _formerLeaderSite = [];
 
     /// <summary>Runs until it is cancelled. Call it once.</summary>
-    public Task RunAsync(CancellationToken stopping) => Task.WhenAll(
-        WorkLoop.RunAsync(RoundAsync, Interval, time, logger, stopping),
-        WorkLoop.RunAsync(RegisterAsync, [], time, logger, stopping));
+    public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAllAsync(
+        [
+            token => WorkLoop.RunAsync(RoundAsync, Interval, time, logger, token),
+            token => WorkLoop.RunAsync(RegisterAsync, [], time, logger, token),
+        ],
+        stopping);
 
     /// <summary>Asks whether another site was promoted while this node was stopped. Takes at most a second.</summary>
     public async Task AskAtStartAsync(CancellationToken cancellationToken)

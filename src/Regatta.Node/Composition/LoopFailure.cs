@@ -1,0 +1,24 @@
+using Microsoft.Extensions.Logging;
+
+namespace Regatta.Node.Composition;
+
+/// <summary>
+/// The first failure of one of the node's background loops. It stops the node, which would otherwise serve state that nothing updates, such
+/// as outdated access rules. Thread-safe.
+/// </summary>
+internal sealed partial class LoopFailure(ILogger<LoopFailure> logger)
+{
+    private readonly TaskCompletionSource<string> _cause = new(TaskCreationOptions.RunContinuationsAsynchronously);
+
+    /// <summary>Completes with a message for the operator when a loop has failed.</summary>
+    public Task<string> Cause => _cause.Task;
+
+    public void Report(string loop, Exception error)
+    {
+        LogFailed(error, loop);
+        _cause.TrySetResult($"the background loop {loop} failed: {error.Message}");
+    }
+
+    [LoggerMessage(LogLevel.Error, "Background loop {Loop} failed")]
+    private partial void LogFailed(Exception e, string loop);
+}
