@@ -25,7 +25,13 @@ module Build =
 
         Path.GetFullPath(Path.Combine(AppContext.BaseDirectory, value))
 
-    let regatta = metadata "RegattaCommand"
+    /// The regatta.dll that tests start as a process: REGATTA_TEST_COMMAND, or the one that was built with them.
+    let regatta =
+        match Environment.GetEnvironmentVariable "REGATTA_TEST_COMMAND" with
+        | null
+        | "" -> metadata "RegattaCommand"
+        | path -> Path.GetFullPath path
+
     let repository = metadata "RepositoryRoot"
 
 /// The last lines that a process printed.
