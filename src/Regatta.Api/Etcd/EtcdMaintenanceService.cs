@@ -20,15 +20,16 @@ internal sealed class EtcdMaintenanceService(EtcdTable table, TableMaintenance m
     public override async Task<StatusResponse> Status(StatusRequest request, ServerCallContext context)
     {
         TableHealth health = await maintenance.HealthAsync(GrpcCall.Of(context), table.Name);
+        ResponseHeader header = table.Header(health.Header);
         return new StatusResponse
         {
-            Header = table.Header(health.Header),
+            Header = header,
             Version = EtcdReplies.Version,
             DbSize = health.StoreBytes,
             DbSizeInUse = health.StoreBytes,
             Leader = (ulong)health.Header.LeaderNodeId,
             RaftIndex = (ulong)health.CommitIndex,
-            RaftTerm = (ulong)health.Header.Term,
+            RaftTerm = header.RaftTerm,
             RaftAppliedIndex = (ulong)health.AppliedIndex,
             Errors = { health.Fault is { } fault ? [fault] : Array.Empty<string>() },
         };

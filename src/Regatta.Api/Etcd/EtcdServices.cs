@@ -22,7 +22,7 @@ namespace Regatta.Api.Etcd;
 /// <summary>Creates the etcd-compatible gRPC services: one set for each table that is exposed on an etcd port.</summary>
 internal sealed class EtcdServices(
     WritePipeline writes, ReadPipeline reads, LeaseOperations leases, WaitQueue queue, WatchHub watches, TableMaintenance maintenance,
-    TableCopies copies, SiteNodes nodes, TableCatalogue catalogue, HealthService health, OpenStreams streams, LeaderPresence leaders,
+    TableCopies copies, SiteNodes nodes, LocalTerms terms, HealthService health, OpenStreams streams, LeaderPresence leaders,
     Authorizer access, ServerOptions options)
 {
     public EtcdKvService Kv(ByteString table) => new(Table(table), writes, reads, options.Etcd);
@@ -52,5 +52,5 @@ internal sealed class EtcdServices(
         port.Add<ReflectionServiceImpl>(binder => ReflectionAlpha.BindService(binder, new ReflectionServiceImpl(descriptors)));
     }
 
-    private EtcdTable Table(ByteString name) => new(name, catalogue, options);
+    private EtcdTable Table(ByteString name) => new(name, terms, options);
 }

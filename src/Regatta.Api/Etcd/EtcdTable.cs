@@ -1,5 +1,3 @@
-using System.Buffers.Binary;
-using System.IO.Hashing;
 using Google.Protobuf;
 using Regatta.Protocol.Etcd;
 using Regatta.Server.Calls;
@@ -11,25 +9,14 @@ namespace Regatta.Api.Etcd;
 /// <summary>
 /// Presents one table to etcd's clients as a whole etcd cluster: holds its name and builds etcd's response headers. Thread-safe.
 /// </summary>
-internal sealed class EtcdTable(ByteString name, TableCatalogue catalogue, ServerOptions options)
+internal sealed class EtcdTable(ByteString name, LocalTerms terms, ServerOptions options)
 {
     public ByteString Name => name;
 
-    public ResponseHeader Header(in ReplyHeader header) =>
-        new()
-        {
-            ClusterId = ClusterId(header.GroupId),
-            MemberId = (ulong)options.RaftNodeId,
-            Revision = header.Revision,
-            RaftTerm = (ulong)header.Term,
-        };
-
-    /// <summary>A hash of the table's incarnation. It is the same at every site, as their revisions are comparable.</summary>
-    private ulong ClusterId(long groupId)
+    /// <summary>Takes only the revision from the reply. Its node and term are the leader site's if the call was forwarded.</summary>
+    public ResponseHeader Header(in ReplyHeader header)
     {
-        Span<byte> bytes = stackalloc byte[24];
-        catalogue.History.TryWriteBytes(bytes);
-        BinaryPrimitives.WriteInt64LittleEndian(bytes[16..], CatalogueKeys.NumberIn(groupId));
-        return XxHash3.HashToUInt64(bytes) | 1;
+        (ulong cluster, long term) = terms.Of(name);
+        return new() { ClusterId = cluster, MemberId = (ulong)options.RaftNodeId, Revision = header.Revision, RaftTerm = (ulong)term };
     }
 }

@@ -170,6 +170,7 @@ internal static class ServerServices
             .AddAll(typeof(SiteReporter), typeof(PeerReports), typeof(UpstreamReports), typeof(DownstreamReports))
             .AddSingleton(static parts => parts.Create<SiteCheck>(() => parts.Get<ReleaseHealth>().StuckReleases()))
             .AddSingleton(static parts => parts.Create<NodeCheck>(() => parts.Get<NodeCertificates>().Expiry))
+            .AddSingleton(static parts => parts.Create<LocalTerms>(parts.Get<SiteLeadership>().Site))
             .AddSingleton(parts => parts.Create<LeaderPresence>(options.Groups.ElectionTimeout))
             .AddStartStep<IServiceProvider>(static (parts, _) =>
             {
