@@ -12,7 +12,7 @@ namespace Regatta.Server.Watches;
 /// </summary>
 internal interface IWatchClient
 {
-    /// <returns>Null: the client sends no more requests. Its watches go on.</returns>
+    /// <returns>Null: the client sends no more requests. Its watches go on, and the stream ends with the last one.</returns>
     ValueTask<WatchCommand?> ReceiveAsync(CancellationToken cancellationToken);
 
     Task SendAsync(WatchMessage message, CancellationToken cancellationToken);

@@ -27,7 +27,7 @@ internal sealed class WatchHub(
     private readonly ConcurrentDictionary<long, TableWatches> _tables = new();
     private readonly WatchLimit _limit = new(options.MaxWatches);
 
-    /// <summary>Serves a client's stream until it is cancelled or a request cannot be received.</summary>
+    /// <summary>Serves a client's stream until it is cancelled, a request cannot be received, or no message can follow.</summary>
     public async Task RunAsync(Call call, IWatchClient client, CancellationToken cancellationToken)
     {
         tables.ThrowIfClosed();

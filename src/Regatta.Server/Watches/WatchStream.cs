@@ -83,6 +83,8 @@ internal sealed class WatchStream(
                     break;
             }
         }
+
+        _work.Writer.TryWrite(new Work(null, null, EndsRequests: true));
     }
 
     /// <summary>Visits all watches whenever the signal is raised.</summary>
@@ -143,12 +145,13 @@ internal sealed class WatchStream(
         _work.Writer.TryWrite(new Work(null, answer));
     }
 
-    /// <summary>Sends messages until cancelled, or until reading requests fails.</summary>
+    /// <summary>Sends messages until cancelled, until reading requests fails, or until no message can follow.</summary>
     private async Task WriteAsync(Task reading, CancellationToken cancellationToken)
     {
         _ = reading.ContinueWith(
             task => _work.Writer.TryComplete(task.Exception?.InnerException), CancellationToken.None,
             TaskContinuationOptions.NotOnRanToCompletion, TaskScheduler.Default);
+        bool hasAllRequests = false;
         await foreach (Work work in _work.Reader.ReadAllAsync(cancellationToken))
         {
             if (work.Answer is { } answer)
@@ -172,6 +175,10 @@ internal sealed class WatchStream(
 
             if (_progress is not null)
                 await ContinueProgressAsync(work.Watch, cancellationToken);
+            // Some clients, such as Patroni 3, ignore the message that ends a watch. They only notice the end of the stream.
+            hasAllRequests |= work.EndsRequests;
+            if (hasAllRequests && !HasWatches())
+                return;
         }
 
         // The loop only ends if reading requests has failed: throw its error.
@@ -303,6 +310,12 @@ internal sealed class WatchStream(
             return _open.GetValueOrDefault(id);
     }
 
+    private bool HasWatches()
+    {
+        lock (_gate)
+            return _open.Count > 0;
+    }
+
     private bool IsOpen(OpenWatch watch) => Find(watch.Id) == watch;
 
     /// <param name="only">Close the watch only if it is this one; null: any watch with the id.</param>
@@ -349,5 +362,7 @@ internal sealed class WatchStream(
     }
 
     /// <summary>An item in the queue of the sending loop: a watch with changes, an answer, or a request for progress.</summary>
-    private readonly record struct Work(OpenWatch? Watch, WatchMessage? Answer, TaskCompletionSource? Progress = null);
+    /// <param name="EndsRequests">The client sends no more requests, and all answers precede this item.</param>
+    private readonly record struct Work(
+        OpenWatch? Watch, WatchMessage? Answer, TaskCompletionSource? Progress = null, bool EndsRequests = false);
 }
