@@ -86,7 +86,7 @@ internal sealed class GrpcForwarder(LeaderSiteCalls calls, TimeProvider time) : 
     public async Task<LeaseRenewals> RenewLeasesAsync(ForwardedCall call, IReadOnlyList<long> ids, CallDeadline deadline)
     {
         EtcdCall request = new() { LeaseKeepAlive = new() { ID = ids[0] }, MoreLeases = { ids.Skip(1) } };
-        EtcdReply reply = await ReadAsync(call, request, deadline);
+        EtcdReply reply = ThrowOnError((await calls.ReadAsync(call, EtcdMethod(call, request), deadline, hedges: true)).Reply);
         return new LeaseRenewals(HeaderOf(reply), [reply.LeaseKeepAlive.TTL, .. reply.MoreTtls]);
     }
 

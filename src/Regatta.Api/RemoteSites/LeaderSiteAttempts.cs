@@ -21,14 +21,16 @@ internal sealed class LeaderSiteAttempts(ChannelSet relay, ChannelSet leaderSite
     private bool _wasAnswered;
     private int _failures;
 
+    private ChannelSet Nodes => _isRelayed ? relay : _direct;
+
     /// <summary>Without an address this site has led until now, and does not know yet where the new leader site is.</summary>
-    public ChannelRoute Next()
-    {
-        if (!_isRelayed)
-            return _direct.Count > 0 ? _direct.Current : throw ServerError.NotLeaderSite.ToException();
-        ChannelRoute route = relay.Current;
-        return route with { Invoker = route.Invoker.Intercept(headers => [.. headers, SiteMetadata.Entry(order)]) };
-    }
+    public ChannelRoute Next() => Nodes.Count > 0 ? WithOrder(Nodes.Current) : throw ServerError.NotLeaderSite.ToException();
+
+    /// <summary>The route to the next node of the same site; null: it has no other.</summary>
+    public ChannelRoute? After(ChannelRoute route) => Nodes.Count > 1 ? WithOrder(Nodes.After(route)) : null;
+
+    /// <summary>Notes that the next node answers sooner.</summary>
+    public void Skip(ChannelRoute route) => Nodes.Leave(route);
 
     /// <summary>Notes that a node is gone, or does not serve now.</summary>
     /// <returns>Whether there is another route.</returns>
@@ -52,4 +54,7 @@ internal sealed class LeaderSiteAttempts(ChannelSet relay, ChannelSet leaderSite
         _failures = 0;
         return _isRelayed = (_hadRelay || upstream.Relay is not null) && !_wasAnswered;
     }
+
+    private ChannelRoute WithOrder(ChannelRoute route) =>
+        _isRelayed ? route with { Invoker = route.Invoker.Intercept(headers => [.. headers, SiteMetadata.Entry(order)]) } : route;
 }

@@ -18,7 +18,7 @@ namespace Regatta.Api.RemoteSites;
 /// the client's session has seen the table, the table's incarnation (which changes when a table is recreated). If they do not match, the
 /// leader site refuses the call before it has any effect (guarantee G7 in docs/reference/guarantees.md). Go Regatta ignores the token.
 /// </remarks>
-internal sealed partial class LeaderSiteCalls(SiteChannels channels, Upstream upstream)
+internal sealed partial class LeaderSiteCalls(SiteChannels channels, Upstream upstream, TimeProvider time)
 {
     private const string HereInstead = "a local read is answered here";
 
@@ -49,9 +49,10 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, Upstream up
         }
     }
 
+    /// <param name="hedges">The call is cheap and urgent: see <see cref="HedgeAsync"/>.</param>
     /// <exception cref="ServerException">No node of the leader site answered, or it refused the call.</exception>
     public async Task<(TReply Reply, Metadata Trailers)> ReadAsync<TReply>(
-        ForwardedCall call, Func<CallInvoker, CallOptions, AsyncUnaryCall<TReply>> method, CallDeadline deadline)
+        ForwardedCall call, Func<CallInvoker, CallOptions, AsyncUnaryCall<TReply>> method, CallDeadline deadline, bool hedges = false)
     {
         LeaderSiteAttempts attempts = Attempts(new RelayOrder(Relays: 0, IsRepeatable: true, upstream.Epoch));
         while (true)
@@ -59,8 +60,7 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, Upstream up
             ChannelRoute route = attempts.Next();
             try
             {
-                using AsyncUnaryCall<TReply> running = method(route.Invoker, Options(call, deadline.Until, deadline.Token));
-                return (await running, running.GetTrailers());
+                return await (hedges ? HedgeAsync(SendAsync, route, attempts, deadline.Token) : SendAsync(route, deadline.Token));
             }
             catch (RpcException e)
             {
@@ -70,6 +70,12 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, Upstream up
                     ? deadline.Expired($"the leader site did not answer in time; {HereInstead}")
                     : ReadFailed(e, route, call);
             }
+        }
+
+        async Task<(TReply, Metadata)> SendAsync(ChannelRoute route, CancellationToken token)
+        {
+            using AsyncUnaryCall<TReply> running = method(route.Invoker, Options(call, deadline.Until, token));
+            return (await running, running.GetTrailers());
         }
     }
 

@@ -41,8 +41,7 @@ public sealed class ChannelSet : IDisposable
         get
         {
             Nodes nodes = _nodes;
-            int index = Volatile.Read(ref nodes.Current);
-            return new ChannelRoute(index, nodes.Addresses[index], nodes.Channels[index].Value.CreateCallInvoker());
+            return nodes.Route(Volatile.Read(ref nodes.Current));
         }
     }
 
@@ -55,6 +54,14 @@ public sealed class ChannelSet : IDisposable
     {
         ArgumentOutOfRangeException.ThrowIfZero(addresses.Length, nameof(addresses));
         _nodes = New(addresses, first);
+    }
+
+    /// <summary>The node to which <see cref="Leave"/> would switch.</summary>
+    public ChannelRoute After(ChannelRoute route)
+    {
+        ArgumentNullException.ThrowIfNull(route);
+        Nodes nodes = _nodes;
+        return nodes.Route((route.Index + 1) % nodes.Addresses.Length);
     }
 
     /// <summary>Switches to the next node, unless another caller has already done that.</summary>
@@ -141,7 +148,7 @@ public sealed class ChannelSet : IDisposable
 
         public ImmutableArray<Uri> Addresses => addresses;
 
-        public Lazy<GrpcChannel>[] Channels => channels;
+        public ChannelRoute Route(int index) => new(index, addresses[index], channels[index].Value.CreateCallInvoker());
     }
 }
 
