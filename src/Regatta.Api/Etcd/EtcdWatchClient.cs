@@ -128,7 +128,8 @@ internal sealed class EtcdWatchClient(
             long id = request.WatchId;
             bool isEmpty =
                 request.RangeEnd.Length > 0 && request.RangeEnd != Zero && key.Span.SequenceCompareTo(request.RangeEnd.Span) >= 0;
-            refusal = isEmpty ? [Refused("mvcc: watcher range is empty")]
+            refusal = request.StartRevision < 0 ? [Refused(EtcdErrors.Compacted)]
+                : isEmpty ? [Refused("mvcc: watcher range is empty")]
                 : id != 0 && _innerIds.ContainsKey(id) ? [Refused("mvcc: duplicate watch ID provided on the WatchStream")]
                 : [];
             if (refusal.Length > 0)
@@ -151,7 +152,7 @@ internal sealed class EtcdWatchClient(
             _open.Add(++_lastInner, new OpenedWatch(id, request, compacted));
             _innerIds.Add(id, _lastInner);
             WatchedKeys keys = new(KeyRange.FromWire(key.Memory, request.RangeEnd.Memory), request.PrevKv);
-            WatchStart start = new(Math.Max(0, request.StartRevision), Skip: 0, Chain: null);
+            WatchStart start = new(request.StartRevision, Skip: 0, Chain: null);
             return new WatchCommand.Create(_lastInner, table.Name, keys, start, request.ProgressNotify);
         }
     }

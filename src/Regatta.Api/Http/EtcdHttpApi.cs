@@ -1,5 +1,6 @@
 using System.Text.Json;
 using Google.Protobuf;
+using Grpc.Core;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Http.Features;
 using Regatta.Api.Messages;
@@ -15,6 +16,8 @@ namespace Regatta.Api.Http;
 internal sealed class EtcdHttpApi(
     Readiness readiness, LeaderPresence leaders, Authorizer access, RequestDelegate metrics, TimeProvider time)
 {
+    private const string UnknownMethod = "Method is unimplemented.";
+
     private static readonly EtcdGatewayProtocol Gateway = new();
 
     private static readonly string Versions = JsonSerializer.Serialize(
@@ -29,6 +32,8 @@ internal sealed class EtcdHttpApi(
         RequestDelegate guardedMetrics = CallMemory.Counting(http => MetricsAsync(http, table, port), Gateway.RefuseAsync);
         return http => (HttpMethods.IsPost(http.Request.Method), http.Request.Path.Value) switch
         {
+            (true, { } path) when IsGrpc(http) => GrpcServer.RefuseAsync(http, Unsupported(path) ?? Unimplemented(UnknownMethod)),
+            (true, { } path) when !json.Serves(path) && Unsupported(path) is { } refusal => Gateway.RefuseAsync(http, refusal),
             (true, _) => CallAsync(http, json),
             (_, "/version") => HttpBodies.WriteAsync(http, StatusCodes.Status200OK, HttpBodies.Json, Versions),
             (_, "/health") => HealthAsync(http, Problem(table, needsLeader: http.Request.Query["serializable"] != "true")),
@@ -39,6 +44,21 @@ internal sealed class EtcdHttpApi(
                 "this port has GET /version, /health, /livez, /readyz and /metrics, and etcd's API as POST /v3/...\n"),
         };
     }
+
+    private static bool IsGrpc(HttpContext http) =>
+        http.Request.ContentType?.StartsWith("application/grpc", StringComparison.Ordinal) == true;
+
+    /// <summary>The refusal of a method that this port lacks, with the command that does its job; null: there is no such command.</summary>
+    private static RpcException? Unsupported(string path) => path.Split('/') switch
+    {
+        [_, "etcdserverpb.Auth", _] or [_, _, "auth", ..] =>
+            Unimplemented("users, roles and authentication cannot be managed through the etcd API; use `regatta access`"),
+        [_, "etcdserverpb.Cluster", _] or [_, _, "cluster", ..] =>
+            Unimplemented("members cannot be changed through the etcd API; use `regatta node`"),
+        _ => null,
+    };
+
+    private static RpcException Unimplemented(string message) => new(new Status(StatusCode.Unimplemented, message));
 
     private static Task CallAsync(HttpContext http, JsonApi json)
     {

@@ -34,6 +34,8 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
     /// <inheritdoc/>
     public void Add<TService>(Action<ServiceBinderBase> bind) => bind(this);
 
+    public bool Serves(string path) => _methods.ContainsKey(path);
+
     public Task ServeAsync(HttpContext http) => _methods.TryGetValue(http.Request.Path.Value ?? "", out RequestDelegate? call)
         ? call(http)
         : protocol.RefuseAsync(http, new RpcException(

@@ -7,6 +7,8 @@ namespace Regatta.Api.Messages;
 /// <summary>Maps server errors to etcd's exact status codes and texts, because etcd's client libraries compare them.</summary>
 internal static class EtcdErrors
 {
+    public const string Compacted = "etcdserver: mvcc: required revision has been compacted";
+
     /// <summary>The status of each specific kind; null: etcd has no such error, and that of regatta.v1 is sent.</summary>
     public static readonly FrozenDictionary<ErrorKind, Status?> Table = new Dictionary<ErrorKind, Status?>
     {
@@ -23,7 +25,7 @@ internal static class EtcdErrors
         [ErrorKind.ProposalLost] = new(StatusCode.Unknown, "etcdserver: request timed out, possibly due to previous leader failure"),
         [ErrorKind.KeyNotFound] = new(StatusCode.InvalidArgument, "etcdserver: key not found"),
         [ErrorKind.FutureRevision] = new(StatusCode.OutOfRange, "etcdserver: mvcc: required revision is a future revision"),
-        [ErrorKind.Compacted] = new(StatusCode.OutOfRange, "etcdserver: mvcc: required revision has been compacted"),
+        [ErrorKind.Compacted] = new(StatusCode.OutOfRange, Compacted),
         [ErrorKind.LeaseNotFound] = new(StatusCode.NotFound, "etcdserver: requested lease not found"),
         [ErrorKind.LeaseExists] = new(StatusCode.FailedPrecondition, "etcdserver: lease already exists"),
         [ErrorKind.LeaseTtlTooLarge] = new(StatusCode.OutOfRange, "etcdserver: too large lease TTL"),

@@ -37,7 +37,7 @@ internal static class GrpcServer
     /// <param name="option">The option that contains the address.</param>
     /// <param name="tls">Null: none.</param>
     /// <param name="addServices">Adds the services.</param>
-    /// <param name="http">Serves all other requests, also over HTTP/1.1; null: there are none.</param>
+    /// <param name="http">Serves all other requests, including unknown gRPC methods and HTTP/1.1; null: there are none.</param>
     public static WebServer Build(
         string option,
         ListenAddress address,
@@ -65,6 +65,7 @@ internal static class GrpcServer
         {
             grpc.MaxReceiveMessageSize = (int)connections.Limits.RequestBytes;
             grpc.MaxSendMessageSize = null;
+            grpc.IgnoreUnknownServices = http is not null;
             grpc.CompressionProviders = [.. MessageEncodings.All];
         });
         Endpoints endpoints = new(builder.Services, port);
@@ -74,6 +75,15 @@ internal static class GrpcServer
         if (http is not null)
             application.MapFallback("{**path}", http);
         return new WebServer(option, address, application);
+    }
+
+    /// <summary>Ends a gRPC call before its request is read. The message must be ASCII.</summary>
+    public static Task RefuseAsync(HttpContext context, RpcException why)
+    {
+        context.Response.ContentType = "application/grpc";
+        context.Response.Headers.GrpcStatus = ((int)why.StatusCode).ToString(CultureInfo.InvariantCulture);
+        context.Response.Headers.GrpcMessage = why.Status.Detail;
+        return Task.CompletedTask;
     }
 
     /// <summary>Collects services before the server is built and maps their methods afterwards.</summary>
@@ -96,14 +106,6 @@ internal static class GrpcServer
         {
             foreach (Action<IEndpointRouteBuilder> map in _maps)
                 map(routes);
-        }
-
-        private static Task RefuseAsync(HttpContext context, RpcException why)
-        {
-            context.Response.ContentType = "application/grpc";
-            context.Response.Headers.GrpcStatus = ((int)why.StatusCode).ToString(CultureInfo.InvariantCulture);
-            context.Response.Headers.GrpcMessage = why.Status.Detail;
-            return Task.CompletedTask;
         }
     }
 }
