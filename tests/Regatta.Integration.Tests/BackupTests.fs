@@ -202,7 +202,7 @@ let private scheduled =
                 do until (List.exists (fun (_, revision) -> revision = 2))
                 use http = new HttpClient()
                 let! metrics = http.GetStringAsync $"http://127.0.0.1:{ports.Rest}/metrics"
-                Expect.isTrue (Regex.IsMatch(metrics, @"^regatta_backup_age_seconds\{\} \d", RegexOptions.Multiline)) metrics
+                Expect.isTrue (Regex.IsMatch(metrics, @"^regatta_backup_age_seconds \d", RegexOptions.Multiline)) metrics
                 do! node.Kill()
 
                 // The site is built again with the same options: its empty tables must not become the newest backup.

@@ -324,7 +324,7 @@ let tests =
                       let lines = text.Split('\n', StringSplitOptions.RemoveEmptyEntries)
                       let group = (node.Host :> IGroupHost).OnDisk |> Seq.max
                       Expect.contains lines $"regatta_table_revision{{shard_id=\"{group}\",table=\"t\"}} 1" "a gauge of a table"
-                      Expect.contains lines "regatta_ready{} 1" "a gauge of the node"
+                      Expect.contains lines "regatta_ready 1" "a gauge of the node"
                       Expect.contains lines putsStarted "started"
 
                       let handled code method =
@@ -338,7 +338,7 @@ let tests =
                           "grpc_server_handling_seconds_count{grpc_method=\"Put\",grpc_service=\"regatta.v1.KV\"} 1"
                           "histogram"
 
-                      Expect.exists lines (fun line -> line.StartsWith "regatta_raft_log_syncs_total{} ") "the engine's counters"
+                      Expect.exists lines (fun line -> line.StartsWith "regatta_raft_log_syncs_total ") "the engine's counters"
 
                       Exposition.read text |> ignore
                   })) ]

@@ -1,4 +1,6 @@
 using System.Diagnostics.Metrics;
+using System.Text;
+using System.Text.RegularExpressions;
 using Microsoft.AspNetCore.Http;
 using Regatta.Api.Transport;
 using Regatta.Server.Catalogue;
@@ -12,7 +14,7 @@ namespace Regatta.Node.Metrics;
 /// An OpenTelemetry exporter allocates all its time series in advance and never frees one. So each scrape creates a new exporter for the
 /// observable instruments (those read on demand), sized for the current number of tables.
 /// </remarks>
-internal sealed class MetricsEndpoint(
+internal sealed partial class MetricsEndpoint(
     PrometheusExport recorded, IMeterFactory meters, NodeMetrics node, FollowingMetrics following, ServedTables served)
 {
     // For labels other than the table, and for tables that are created during a scrape.
@@ -40,9 +42,14 @@ internal sealed class MetricsEndpoint(
             return;
         }
         http.Response.ContentType = "text/plain; version=0.0.4; charset=utf-8";
-        http.Response.ContentLength = text.Length;
-        await http.Response.Body.WriteAsync(text.GetBuffer().AsMemory(0, (int)text.Length), http.RequestAborted);
+        byte[] body = Encoding.UTF8.GetBytes(EmptyLabels().Replace(Encoding.UTF8.GetString(text.GetBuffer(), 0, (int)text.Length), "$1"));
+        http.Response.ContentLength = body.Length;
+        await http.Response.Body.WriteAsync(body, http.RequestAborted);
     }
+
+    // The exporter writes "name{} 1". Simple parsers, such as that of etcdctl check datascale, need "name 1".
+    [GeneratedRegex(@"^(\w+)\{\}", RegexOptions.Multiline)]
+    private static partial Regex EmptyLabels();
 
     private static int MostSeries(Instrument instrument, IMeterFactory own, int tables) => instrument.Meter.Name switch
     {

@@ -99,6 +99,8 @@ internal sealed class NodeMetrics
         meter.CreateObservableGauge("regatta_disk_free_bytes", () => FreeSpace.BytesAvailable(options.DataDirectory), null,
             "Free bytes on the file system of the data directory.");
         meter.CreateObservableGauge(
+            "process_resident_memory_bytes", static () => Environment.WorkingSet, null, "Resident memory of the process, in bytes.");
+        meter.CreateObservableGauge(
             "process_start_time_seconds", static () => ProcessStart, null, "Start time of the process, in seconds since the Unix epoch.");
         meter.CreateObservableCounter(
             "regatta_allocated_bytes_total", static () => GC.GetTotalAllocatedBytes(), null,
