@@ -211,6 +211,7 @@ let drawProgressWatch (random: Random) (id: int) (newest: int64) =
     request
 
 /// What etcd leaves open: who answers, and the order of records that are equal in what they are sorted by.
+/// HeaderTests.fs checks the fields that are blanked here.
 let rec private normalize (message: IMessage) =
     match message with
     | :? ResponseHeader as header ->

@@ -34,7 +34,7 @@ let private lines (address: string) (path: string) (json: string) (count: int) =
     (until $"{count} lines of {path}" (fun () -> client.Lines.Length >= count)).GetAwaiter().GetResult()
     List.take count client.Lines
 
-/// Without what differs between any two servers.
+/// Without what differs between any two servers. HeaderTests.fs checks those fields.
 let private anonymous (reply: string) = Regex.Replace(reply, "\"(cluster_id|member_id)\":\"\\d+\",|,\"raft_term\":\"\\d+\"", "").Trim()
 
 let private calls =
@@ -110,6 +110,7 @@ let private endpoints =
                 Expect.equal (get ports "/health") (200, """{"health":"true","reason":""}""") "/health"
                 Expect.equal [ get ports "/livez"; get ports "/readyz" ] [ 200, "ok\n"; 200, "ok\n" ] "/livez and /readyz"
                 Expect.stringContains (snd (get ports "/metrics")) "regatta_" "/metrics"
+                Expect.isMatch (snd (get ports "/metrics")) "\nprocess_resident_memory_bytes \\d+\n" "for etcdctl check datascale"
                 Expect.equal (fst (get ports "/v2/keys")) 404 "the API of etcd 2"
         })
 
@@ -125,6 +126,8 @@ let private badRequests =
                 [ post address "kv/put" """{"key":"not base64!"}""", 400, "base64"
                   post address "watch" "{", 400, "not JSON"
                   curl [ $"http://{address}/v3/watch"; "-d"; "@" + scratch.Sub "many" ], 400, "at most 10000 requests"
+                  post address "auth/user/list" "{}", 501, "regatta access"
+                  post address "cluster/member/add" "{}", 501, "regatta node"
                   post address "kv/get" "{}", 501, "/v3/kv/range"
                   curl [ $"http://{address}/v3/kv/put"; "-H"; "Origin: http://a.example"; "-d"; encode """{"key":'page'}""" ],
                   403,
@@ -168,6 +171,48 @@ let private probes =
         })
 
 let private patient = "--dial-timeout=50s --command-timeout=50s"
+
+let private unsupported =
+    SharedSites.test "etcdctl is told which command manages users and members" (fun sites ->
+        task {
+            for command, wanted in [ "user list", "regatta access"; "auth enable", "regatta access"; "member remove 2", "regatta node" ] do
+                let arguments = $"{patient} --endpoints 127.0.0.1:{sites.Follower.Etcd} {command}".Split ' '
+                Expect.stringContains (Machine.run (TimeSpan.FromMinutes 1.) "etcdctl" arguments).Error wanted command
+        })
+
+let private endedWatches =
+    SharedSites.test "the gateway's response ends with its last watch, and not before" (fun sites ->
+        task {
+            let address = $"127.0.0.1:{sites.Follower.Etcd}"
+            let create, cancel = """{"create_request":{"key":'ended'}}""", """{"cancel_request":{}}"""
+            let negative = """{"create_request":{"key":'ended',"start_revision":-1}}"""
+            // The answer of etcd 3.6.
+            let reason = "etcdserver: mvcc: required revision has been compacted"
+            let refusal = $"\"watch_id\":\"-1\",\"created\":true,\"canceled\":true,\"cancel_reason\":\"{reason}\""
+            Expect.stringContains (snd (post address "watch" negative)) refusal "a negative revision"
+            Expect.stringContains (snd (post address "watch" (create + cancel))) "\"canceled\":true" "a cancelled watch"
+            let body = encode (create + cancel + negative + create)
+            use rest = new Background("curl", [ "-sSN"; "--noproxy"; "*"; $"http://{address}/v3/watch"; "-d"; body ])
+            do! rest.Until("all answers", (fun () -> rest.Lines.Length = 4))
+            post address "kv/put" """{"key":'ended'}""" |> ignore
+            do! rest.Until("the event of the remaining watch", (fun () -> (List.last rest.Lines).Contains "events"))
+        })
+
+let private pausedNode =
+    Sites.test "a follower site renews a lease while any one node of the leader site is paused" (fun () ->
+        withSites 3 (fun sites ->
+            task {
+                let address = $"127.0.0.1:{sites.Follower.Etcd}"
+                do! writable sites.Follower
+                post address "lease/grant" """{"ID":7,"TTL":600}""" |> ignore
+
+                for paused, leader in [ 1, 2; 2, 3; 3, 1 ] do
+                    moveLeader sites.Leader leader
+                    sites.Nodes[paused - 1].Pause()
+                    let _, reply = post address "lease/keepalive" """{"ID":7}"""
+                    sites.Nodes[paused - 1].Resume()
+                    Expect.stringContains reply "\"TTL\":" $"without node {paused}"
+            }))
 
 let private tls =
     Sites.test "with TLS one port serves curl over HTTP/1.1 and HTTP/2, and etcdctl" (fun () ->
@@ -258,4 +303,5 @@ let tests =
     testList
         "HTTP"
         [ authority
+          Tier.medium (testList "clients" [ unsupported; endedWatches; pausedNode ])
           Tier.medium (testList "curl" [ gateway LeaderSite; gateway FollowerSite; endpoints; badRequests; probes; tls; passwords ]) ]

@@ -10,6 +10,7 @@ let main argv =
         [ Tier.medium DifferentialTests.tests
           ClientTests.tests
           HttpTests.tests
+          Tier.medium HeaderTests.tests
           StreamTests.tests
           Tier.medium LargeRevisionTests.tests
           LeaseTests.tests
@@ -18,6 +19,7 @@ let main argv =
           HeldLockTests.tests
           ImportTests.tests
           Tier.long ProgramTests.tests
+          Tier.long PatroniTests.tests
           Tier.long KubernetesTests.tests ]
 
     let code = TestEntry.run (testList "etcd" tests) argv

@@ -17,12 +17,12 @@ let private put (ports: Ports) (key: string) (value: string) =
     client.Kv.Put(PutRequest(Key = text key, Value = text value), options ()) |> ignore
 
 /// What a command prints; also if it fails, as it does while a server starts.
-let private output file arguments = (Machine.run (TimeSpan.FromMinutes 1.) file arguments).Out.Trim()
+let output file arguments = (Machine.run (TimeSpan.FromMinutes 1.) file arguments).Out.Trim()
 
-let private fetch (arguments: string list) = output "curl" ([ "-s"; "--noproxy"; "*" ] @ arguments)
-let private status (url: string) = fetch [ "-o"; "/dev/null"; "-w"; "%{http_code}"; url ]
+let fetch (arguments: string list) = output "curl" ([ "-s"; "--noproxy"; "*" ] @ arguments)
+let status (url: string) = fetch [ "-o"; "/dev/null"; "-w"; "%{http_code}"; url ]
 
-let private write (scratch: Scratch) (name: string) (content: string) =
+let write (scratch: Scratch) (name: string) (content: string) =
     File.WriteAllText(scratch.Sub name, content)
     scratch.Sub name
 
@@ -39,65 +39,6 @@ let private bothWays name (commands: string list) (test: Ports -> Ports -> strin
             }))
             .GetAwaiter()
             .GetResult())
-
-let private postgres = "/usr/lib/postgresql"
-
-/// Patroni refuses to run as root.
-let private patroniMember (scratch: Scratch) (scope: string) (name: string) (site: Ports) (own: Ports) =
-    let settings =
-        write
-            scratch
-            $"{name}.yml"
-            $"""
-scope: {scope}
-name: {name}
-etcd3: {{ hosts: "127.0.0.1:{site.Etcd}" }}
-restapi: {{ listen: "127.0.0.1:{own.Rest}", connect_address: "127.0.0.1:{own.Rest}" }}
-bootstrap:
-  dcs: {{ ttl: 20, loop_wait: 2, retry_timeout: 8 }}
-  initdb: [ {{ auth: trust }}, no-sync ]
-postgresql:
-  listen: 127.0.0.1:{own.Clients}
-  connect_address: 127.0.0.1:{own.Clients}
-  data_dir: {scratch.Sub name}
-  pgpass: {scratch.Sub $"{name}.pgpass"}
-  bin_dir: {Array.max (Directory.GetDirectories postgres)}/bin
-  parameters: {{ unix_socket_directories: "" }}
-  authentication: {{ superuser: {{ username: postgres }}, replication: {{ username: replicator, password: secret }} }}
-"""
-
-    new Background("setpriv", [ "--reuid=postgres"; "--regid=postgres"; "--clear-groups"; "patroni"; settings ])
-
-let private patroni =
-    bothWays "Patroni promotes the PostgreSQL at the other site when the primary is killed" [ "patroni"; "psql" ] (fun first second scope ->
-        task {
-            Machine.needsRoot "Patroni, which runs as the user postgres,"
-            use scratch = new Scratch()
-            use one = Ports.Take()
-            use other = Ports.Take()
-            Machine.must "chown" [ "postgres"; scratch.Sub "" ] |> ignore
-            let sql (ports: Ports) command = output "psql" [ $"postgres://postgres@127.0.0.1:{ports.Clients}/postgres"; "-Atc"; command ]
-            let has role (ports: Ports) () = status $"http://127.0.0.1:{ports.Rest}/{role}" = "200"
-
-            // PostgreSQL has left Patroni's process tree.
-            let killPostgres name =
-                let file = Path.Combine(scratch.Sub name, "postmaster.pid")
-                if File.Exists file then Machine.signal 3 (int (File.ReadAllLines file).[0]) |> ignore
-
-            try
-                use primary = patroniMember scratch scope "a" first one
-                do! primary.Until("a primary", has "primary" one)
-                use replica = patroniMember scratch scope "b" second other
-                do! replica.Until("a replica", has "replica" other)
-                sql one "create table kept as select 42 as answer" |> ignore
-                do! replica.Until("the row at the replica", (fun () -> sql other "select * from kept" = "42"))
-                primary.Kill()
-                killPostgres "a"
-                do! replica.Until("the promotion", (fun () -> sql other "insert into kept values (43)" = "INSERT 0 1"))
-                Expect.equal (sql other "select * from kept order by 1") "42\n43" "the rows at the new primary"
-            finally
-                List.iter killPostgres [ "a"; "b" ]
-        })
 
 let private etcd3gw =
     bothWays "etcd3gw reads, writes, watches and locks" [ "/usr/bin/python3" ] (fun near far name ->
@@ -205,4 +146,4 @@ let private vault =
             Expect.stringContains (fetch (token @ [ url other "cubbyhole/kept" ])) "\"answer\":\"42\"" "the secret"
         })
 
-let tests = testList "programs" [ patroni; etcd3gw; coreDns; traefik; vault ]
+let tests = testList "programs" [ etcd3gw; coreDns; traefik; vault ]

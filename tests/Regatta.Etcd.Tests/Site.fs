@@ -5,6 +5,7 @@ open System
 open System.IO
 open System.Threading.Tasks
 open Grpc.Core
+open Regatta.Protocol.Etcd
 open Regatta.Testing
 open Regatta.Testing.Nodes
 open Regatta.Etcd.Tests.Servers
@@ -18,11 +19,12 @@ type Sites(starts: NodeStart list, leader: Ports list, followers: Ports list) =
     member _.Follower = followers.Head
     member _.Nodes = List.ofArray nodes
 
-    /// Kills a node and starts it again with its data.
-    member _.Restart(index: int) =
+    /// Kills a node and starts it again with its data. `meanwhile` gets the data directory.
+    member _.Restart(index: int, ?meanwhile: string -> unit) =
         task {
             do! nodes[index].Kill()
             (nodes[index] :> IDisposable).Dispose()
+            starts[index].Arguments |> List.skipWhile ((<>) "--data-dir") |> List.item 1 |> defaultArg meanwhile ignore
             nodes[index] <- NodeProcess.Start starts[index]
             do! nodes[index].Ready()
         }
@@ -62,8 +64,13 @@ let private run (adapt: NodeStart -> NodeStart) (leaders: int, followers: int) (
                     (taken :> IDisposable).Dispose()
         })
 
+let private directly (ports: Ports) = $"http://127.0.0.1:{ports.Replication}"
+
+/// Runs a test with so many nodes at the leader site and at the follower site.
+let withSitesOf counts body = run id counts directly body
+
 /// Runs a test with a leader site of so many nodes, and a follower site of one, each node started as `adapt` says.
-let withAdaptedSites adapt count body = run adapt (count, 1) (fun ports -> $"http://127.0.0.1:{ports.Replication}") body
+let withAdaptedSites adapt count body = run adapt (count, 1) directly body
 
 let withSites count body = withAdaptedSites id count body
 
@@ -142,3 +149,24 @@ let isLoss (error: RpcException) =
         [ "etcdserver: request timed out"; "may or may not have been applied" ] |> List.exists error.Status.Detail.Contains
     | StatusCode.Internal -> not (isNull error.Status.DebugException)
     | _ -> false
+
+/// Runs a command at a node. It must succeed.
+let regatta (node: Ports) (arguments: string list) =
+    Machine.must "dotnet" (Build.regatta :: arguments @ [ "--endpoints"; $"127.0.0.1:{node.Clients}" ]) |> ignore
+
+/// Completes when a write through the node succeeds. The node then has all earlier writes.
+let writable (node: Ports) =
+    until "a node that takes writes" (fun () ->
+        use client = new EtcdClient(node.Etcd)
+
+        try
+            client.Kv.Put(PutRequest(Key = text "writable"), options ()) |> ignore
+            true
+        with :? RpcException ->
+            false)
+
+/// Makes the node with this id the table's leader in its site.
+let moveLeader (site: Ports list) (id: int) =
+    (writable site[id - 1]).GetAwaiter().GetResult()
+    use client = new EtcdClient(site[id - 1].Etcd)
+    client.Maintenance.MoveLeader(MoveLeaderRequest(TargetID = uint64 id), options ()) |> ignore
