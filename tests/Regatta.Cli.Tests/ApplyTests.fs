@@ -53,17 +53,16 @@ let private pruning =
 let private badInput =
     oneSite "refuses bad input and writes nothing" (fun shell ->
         shell.Do "kv put keep 1"
-        shell.Write [ "empty/.gitkeep", ""; "twice/A", ""; "twice/%41", ""; "link/a", ""; "pipe/a", ""; "blank/%", "" ]
+        shell.Write [ "empty/.gitkeep", ""; "link/a", ""; "pipe/a", ""; "blank/%", "" ]
         shell.Write [ "list.yaml", "a: 1\nb: [1]"; "null.yaml", "a:"; "twice.yaml", "a/b: 1\na: {b: 2}"; "loop.yaml", "a: &x {b: *x}" ]
         shell.Write [ "cut.json", "{"; "a.txt", "" ]
-        shell.Write [ "json/a.json", "{\n\"a\": 1,}"; "yaml/a.yml", "a: 1\n---\nb: c: d"; "open/a.yaml", "a: [1\nb: 2\n" ]
+        shell.Write [ "json/a.json", "{\n\"a\": 1,,}"; "yaml/a.yml", "a: 1\n---\nb: c: d"; "open/a.yaml", "a: [1\nb: 2\n" ]
         File.CreateSymbolicLink(shell.Path "link/secret", shell.Path "a.txt") |> ignore
         Machine.must "mkfifo" [ shell.Path "pipe/fifo" ] |> ignore
 
         for arguments, reason in
             [ "~/typo", "typo does not exist"
               "~/empty", "defines no keys"
-              "~/twice", "is the same key as"
               "~/link", "secret is a symbolic link"
               "~/pipe", "fifo is not a regular file"
               "~/blank", "defines an empty key"
@@ -75,9 +74,9 @@ let private badInput =
               "~/loop.yaml", "an anchor contains itself"
               "~/cut.json", "cut.json, line 1"
               "~/list.yaml", "apply its directory"
-              "~/json", "json/a.json, line 2: invalid JSON"
-              "~/yaml", "yaml/a.yml, line 3: invalid YAML"
-              "~/open", "invalid YAML"
+              "~/json", "json/a.json, line 2: this is not JSON"
+              "~/yaml", "yaml/a.yml, line 3: this is not YAML"
+              "~/open", "this is not YAML"
               "~/a.txt", "must end in .yaml" ] do
             shell.Fails(ExitCode.Usage, $"apply {arguments} --prune -y", reason)
 

@@ -1,34 +1,45 @@
 using System.Runtime.CompilerServices;
 using System.Text.Json;
+using System.Text.RegularExpressions;
 using YamlDotNet.Core;
 using YamlDotNet.RepresentationModel;
 
 namespace Regatta.Cli.Settings;
 
 /// <summary>Parses a YAML or JSON configuration file into a tree of <see cref="ConfigNode"/>.</summary>
-internal static class ConfigSyntax
+internal static partial class ConfigSyntax
 {
     /// <exception cref="FormatException">
     /// The text does not have the format of the file's extension; the message contains the position.
     /// </exception>
-    public static ConfigNode Read(string path, string text) => Path.GetExtension(path).ToUpperInvariant() switch
-    {
-        ".JSON" => ReadJson(path, text),
-        ".YAML" or ".YML" => ReadYaml(path, text),
-        _ => throw new FormatException($"{path} must end in .yaml, .yml or .json, so that its syntax is known"),
-    };
+    public static ConfigNode Read(string path, string text) =>
+        IsJson(path) ? OfJson(path, ParseJson(path, text, allowsRepeatedNames: false))
+        : IsYaml(path) ? ReadYaml(path, text)
+        : throw new FormatException($"{path} must end in .yaml, .yml or .json, so that its syntax is known");
 
-    private static ConfigNode ReadJson(string path, string text)
+    public static bool IsJson(string path) => Path.GetExtension(path).ToUpperInvariant() is ".JSON";
+
+    public static bool IsYaml(string path) => Path.GetExtension(path).ToUpperInvariant() is ".YAML" or ".YML";
+
+    /// <summary>Allows comments and trailing commas, as .NET does in appsettings.json.</summary>
+    /// <exception cref="FormatException">The text is not JSON; the message contains the position.</exception>
+    public static JsonElement ParseJson(string path, string text, bool allowsRepeatedNames)
     {
+        JsonDocumentOptions options = new()
+        {
+            CommentHandling = JsonCommentHandling.Skip,
+            AllowTrailingCommas = true,
+            AllowDuplicateProperties = allowsRepeatedNames,
+        };
         try
         {
-            using JsonDocument document = JsonDocument.Parse(text, new JsonDocumentOptions { AllowDuplicateProperties = false });
-            return OfJson(path, document.RootElement);
+            return JsonElement.Parse(text, options);
         }
         catch (JsonException e)
         {
+            // The parser's message ends with a position that counts lines from 0.
             string place = e.LineNumber is { } line ? $"{path}, line {line + 1}" : path;
-            throw new FormatException($"{place}: this is not JSON: {e.Message}", e);
+            throw new FormatException($"{place}: this is not JSON: {e.Message.Split(" LineNumber:")[0]}", e);
         }
     }
 
@@ -43,19 +54,41 @@ internal static class ConfigSyntax
     };
 
     /// <exception cref="FormatException">The text is not YAML; the message contains the position.</exception>
-    public static ConfigNode ReadYaml(string path, string text)
+    public static ConfigNode ReadYaml(string path, string text) => ParseYaml(path, text).Documents switch
+    {
+        [] => new ConfigMap(path, []),
+        [{ RootNode: var root }] => OfYaml(path, root, root.Start),
+        _ => throw new FormatException($"{path} has several documents; only one is allowed"),
+    };
+
+    /// <summary>Allows any indentation inside quotes, as Kubernetes and libyaml do.</summary>
+    /// <exception cref="FormatException">The text is not YAML; the message contains the position.</exception>
+    public static YamlStream ParseYaml(string path, string text)
+    {
+        for (long indented = -1; ;)
+        {
+            try
+            {
+                return ParseStrictYaml(path, text);
+            }
+            catch (FormatException e) when (e.InnerException is SyntaxErrorException { Start: var start } && start.Index > indented
+                && Quoted().Match(text, (int)start.Index) is { Success: true } value)
+            {
+                // This changes neither the value nor the line numbers.
+                string lines = value.Value.Replace("\n", "\n" + new string(' ', (int)start.Column), StringComparison.Ordinal);
+                (text, indented) = (text.Remove(value.Index, value.Length).Insert(value.Index, lines), start.Index);
+            }
+        }
+    }
+
+    private static YamlStream ParseStrictYaml(string path, string text)
     {
         Parser parser = new(new StringReader(text));
         try
         {
             YamlStream stream = [];
             stream.Load(parser);
-            return stream.Documents switch
-            {
-                [] => new ConfigMap(path, []),
-                [{ RootNode: var root }] => OfYaml(path, root, root.Start),
-                _ => throw new FormatException($"{path} has several documents; only one is allowed"),
-            };
+            return stream;
         }
         catch (YamlException e)
         {
@@ -91,4 +124,8 @@ internal static class ConfigSyntax
         key is YamlScalarNode { Value: { } name }
             ? name
             : throw new FormatException($"{path}, line {key.Start.Line}: a key must be a name");
+
+    /// <summary>A value in double quotes that ends within its document.</summary>
+    [GeneratedRegex(@"\G""(?:(?!\n---)[^""\\]|\\.)*""", RegexOptions.Singleline)]
+    private static partial Regex Quoted();
 }

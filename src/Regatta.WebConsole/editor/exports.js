@@ -1,7 +1,7 @@
-// The parts of CodeMirror and yaml that the console uses. After a change, run ./build.
+// The parts of CodeMirror, jsonc-parser and yaml that the console uses. After a change, run ./build.
 
 export { defaultKeymap, history, historyKeymap } from '@codemirror/commands'
-export { json, jsonParseLinter } from '@codemirror/lang-json'
+export { json } from '@codemirror/lang-json'
 export { yaml } from '@codemirror/lang-yaml'
 export { bracketMatching, HighlightStyle, indentOnInput, syntaxHighlighting } from '@codemirror/language'
 export { linter } from '@codemirror/lint'
@@ -10,4 +10,5 @@ export { searchKeymap } from '@codemirror/search'
 export { Compartment, EditorState, Text } from '@codemirror/state'
 export { EditorView, highlightSpecialChars, keymap, lineNumbers } from '@codemirror/view'
 export { tags } from '@lezer/highlight'
-export { parseAllDocuments } from 'yaml'
+export { format as formatJson, printParseErrorCode, visit as visitJson } from 'jsonc-parser'
+export { parseAllDocuments, visit as visitYaml } from 'yaml'

@@ -1,15 +1,12 @@
 // The editor and the diff view. This module pulls in CodeMirror, so others import it only when they need it.
 
 import { element } from './page.js'
+import { jsonProblems, yamlProblems } from './syntax.js'
 import * as cm from './vendor/codemirror.js'
 
 const languages = {
-  JSON: { support: cm.json, check: cm.jsonParseLinter() },
-  YAML: {
-    support: cm.yaml,
-    check: ({ state: { doc } }) => cm.parseAllDocuments(doc.toString(), { prettyErrors: false }).flatMap(parsed => parsed.errors)
-      .map(({ pos: [from, to], message }) => ({ from: Math.min(from, doc.length), to: Math.min(to, doc.length), message, severity: 'error' })),
-  },
+  JSON: { support: cm.json, check: jsonProblems },
+  YAML: { support: cm.yaml, check: yamlProblems },
   Text: { support: () => [], check: () => [] },
 }
 
@@ -62,7 +59,7 @@ export function editor(text, language, { readOnly, onChange, onCheck }) {
   const syntax = new cm.Compartment()
   const describe = ([first]) => first && `Invalid ${language} in line ${view.state.doc.lineAt(first.from).number}: ${first.message}`
   const checked = () => [languages[language].support(), cm.linter(() => {
-    const problems = languages[language].check(view)
+    const problems = languages[language].check(view.state.doc.toString())
     onCheck(describe(problems))
     return problems
   }, { delay: 250 })]
@@ -80,7 +77,7 @@ export function editor(text, language, { readOnly, onChange, onCheck }) {
     node,
     close,
     text: () => view.state.doc.toString(),
-    problem: () => describe(languages[language].check(view)),
+    problem: () => describe(languages[language].check(view.state.doc.toString())),
     replace: insert => view.dispatch({ changes: { from: 0, to: view.state.doc.length, insert } }),
     setLanguage(name) {
       language = name

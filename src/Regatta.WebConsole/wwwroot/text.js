@@ -1,14 +1,5 @@
 // How things are shown.
 
-/** Changes only white space. JSON.stringify would round large numbers, and drop repeated names. */
-export function indented(json) {
-  let depth = 0
-  const line = change => `\n${'  '.repeat(depth += change)}`
-  return json.match(/"(?:[^"\\]|\\.)*"|\[]|{}|\S/g).map(token =>
-    token === '{' || token === '[' ? token + line(1) : token === '}' || token === ']' ? line(-1) + token : token === ',' ? token + line(0) : token === ':' ? ': ' : token).join('')
-    + (json.endsWith('\n') ? '\n' : '')
-}
-
 export function duration(milliseconds) {
   const seconds = milliseconds / 1000
   if (milliseconds < 10) return `${Number(milliseconds.toFixed(1))} ms`

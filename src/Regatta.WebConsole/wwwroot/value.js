@@ -2,15 +2,14 @@
 
 import { editable, fromArray, hex, shown, toArray } from './bytes.js'
 import { button, element, write } from './page.js'
-import { indented } from './text.js'
 
 const dumpBytes = 1024
 
 // Far above the node's default limit, which gives the exact error. This one keeps a wrong file from freezing the tab.
 const mostUploadBytes = 32 << 20
 
-function languageOf(key, text) {
-  if (/\.ya?ml$/i.test(key)) return 'YAML'
+function languageOf(key, text, isTemplate) {
+  if (/\.ya?ml$/i.test(key)) return isTemplate(text) ? 'Text' : 'YAML'
   return /\.json$/i.test(key) || /^\s*(\{\s*["}]|\[\s*["{[\]\d])/.test(text) ? 'JSON' : 'Text'
 }
 
@@ -23,6 +22,7 @@ function hexDump(bytes) {
 /** @param keyOf Returns the key's name, which may change while a key is being created. */
 export async function valueField(keyOf, onChange) {
   const { editor } = await import('./editor.js')
+  const { indented, isTemplate } = await import('./syntax.js')
   const syntax = element('select', { 'aria-label': 'Syntax', onchange: () => setLanguage(syntax.value) },
     ...['Text', 'JSON', 'YAML'].map(name => element('option', {}, name)))
   const syntaxLabel = element('label', { class: 'inline' }, element('span', { class: 'wide' }, 'Syntax'), syntax)
@@ -48,7 +48,7 @@ export async function valueField(keyOf, onChange) {
     guessLanguage()
   }
 
-  const guessLanguage = () => setLanguage(text ? languageOf(keyOf(), text.text()) : 'Text')
+  const guessLanguage = () => setLanguage(text ? languageOf(keyOf(), text.text(), isTemplate) : 'Text')
 
   function setLanguage(name) {
     syntax.value = name

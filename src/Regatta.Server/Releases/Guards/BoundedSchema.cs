@@ -27,7 +27,10 @@ internal sealed class BoundedSchema
     private static readonly TimeSpan PatternTimeout = TimeSpan.FromSeconds(1);
     private static readonly Dialect[] Dialects = [Dialect.Draft202012, Dialect.Draft201909, Dialect.Draft07, Dialect.Draft06];
     private static readonly EvaluationOptions Explaining = new() { OutputFormat = OutputFormat.Hierarchical };
-    private static readonly JsonDocumentOptions Strict = new() { AllowDuplicateProperties = false };
+
+    // The syntax that `regatta apply` accepts. A repeated name is refused, because a reader might use the value that was not checked.
+    private static readonly JsonDocumentOptions Syntax =
+        new() { CommentHandling = JsonCommentHandling.Skip, AllowTrailingCommas = true, AllowDuplicateProperties = false };
 
     private readonly JsonSchema _schema;
     private readonly Checkpoint _checkpoint = new();
@@ -37,8 +40,8 @@ internal sealed class BoundedSchema
     {
         try
         {
-            JsonElement root = JsonElement.Parse(text, Strict with { MaxDepth = MostSchemaDepth });
-            if (CountReferences(text) > MostReferences)
+            JsonElement root = JsonElement.Parse(text, Syntax with { MaxDepth = MostSchemaDepth });
+            if (CountReferences(root) > MostReferences)
                 throw new FormatException($"it uses $ref more than {MostReferences} times");
             _schema = JsonSchema.Build(root, Isolated(DialectOf(root)));
             AddCheckpoints();
@@ -59,7 +62,8 @@ internal sealed class BoundedSchema
             return "it is not UTF-8 text";
         try
         {
-            using JsonDocument json = JsonDocument.Parse(value, Strict);
+            ReadOnlySpan<byte> mark = Encoding.UTF8.Preamble;
+            using JsonDocument json = JsonDocument.Parse(value.Span.StartsWith(mark) ? value[mark.Length..] : value, Syntax);
             if (Evaluate(json, EvaluationOptions.Default).IsValid)
                 return null;
             return value.Length > MostExplainedBytes ? "it is too large to show where" : Explain(Evaluate(json, Explaining));
@@ -95,14 +99,12 @@ internal sealed class BoundedSchema
         : Array.Find(Dialects, dialect => dialect.Id == new Uri(id.ToString()))
             ?? throw new FormatException("$schema must name draft 2020-12, 2019-09, 7 or 6");
 
-    private static int CountReferences(string text)
+    private static int CountReferences(JsonElement part) => part.ValueKind switch
     {
-        Utf8JsonReader reader = new(Encoding.UTF8.GetBytes(text));
-        int count = 0;
-        while (reader.Read())
-            count += reader.TokenType == JsonTokenType.PropertyName && reader.ValueTextEquals("$ref"u8) ? 1 : 0;
-        return count;
-    }
+        JsonValueKind.Object => part.EnumerateObject().Sum(static one => (one.NameEquals("$ref"u8) ? 1 : 0) + CountReferences(one.Value)),
+        JsonValueKind.Array => part.EnumerateArray().Sum(CountReferences),
+        _ => 0,
+    };
 
     /// <summary>Describes the innermost failure. A failed <c>if</c> or <c>not</c> subschema is not one.</summary>
     private static string Explain(EvaluationResults failed)

@@ -1,0 +1,58 @@
+// Checks JSON and YAML. The verdicts are those of `regatta apply` (FileSyntax.cs), and a test compares them.
+
+import * as cm from './vendor/codemirror.js'
+
+const templateTag = /^[ \t-]*([^\s:#]+:[ \t]+)?(\{\{|\{%|<%|"[^"\n]*\{\{[^}"\\\n]*")/m
+
+const problem = (text, from, to, message) =>
+  ({ from: Math.min(from, text.length), to: Math.min(to, text.length), message, severity: 'error' })
+
+export function jsonProblems(text) {
+  const problems = []
+  const report = (message, at, length) => problems.push(problem(text, at, at + length, message))
+  let awaitsColon = false
+  cm.visitJson(text.replace(/^\uFEFF/, ' '), {
+    onError: (code, at, length) => report(cm.printParseErrorCode(code).replace(/\B[A-Z]/g, ' $&').toLowerCase(), at, length),
+    // .NET allows no comment between a name and its colon.
+    onObjectProperty: () => { awaitsColon = true },
+    onSeparator: () => { awaitsColon = false },
+    onComment: (at, length) => awaitsColon && report('colon expected', at, length),
+  }, { allowTrailingComma: true })
+  return problems
+}
+
+/** Changes only white space. JSON.stringify would round large numbers, and drop comments and repeated names. */
+export function indented(json) {
+  // The library's applyEdits copies the whole text for each edit.
+  let result = '', end = 0
+  for (const { offset, length, content } of cm.formatJson(json, undefined, { insertSpaces: true, tabSize: 2 })) {
+    result += json.slice(end, offset) + content
+    end = offset + length
+  }
+  return (result + json.slice(end)).trimEnd() + (json.match(/\r?\n$/)?.[0] ?? '')
+}
+
+export function yamlProblems(text) {
+  for (;;) {
+    const documents = cm.parseAllDocuments(text, { prettyErrors: false })
+    const errors = documents.flatMap(parsed => parsed.errors)
+    const joined = errors.length > 0 && withJoinedQuote(text, documents)
+    if (!joined) return errors.map(({ pos: [from, to], message }) => problem(text, from, to, message))
+    text = joined
+  }
+}
+
+/** Whether Helm, Jinja or ERB still have to turn the text into YAML. */
+export const isTemplate = text => templateTag.test(text) && yamlProblems(text).length > 0
+
+/** Kubernetes accepts any indentation inside quotes. This joins the lines of the first value that the parser has cut short. */
+function withJoinedQuote(text, documents) {
+  let joined
+  const Scalar = (_, { range: [from, to] }) => {
+    const quoted = text.slice(from).match(/^("([^"\\]|\\.)*"|'([^']|'')*')/s)?.[0] ?? ''
+    if (from + quoted.length > to && quoted.includes('\n') && !quoted.includes('\n---'))
+      joined ??= text.slice(0, from) + quoted.replace(/[\r\n]/g, ' ') + text.slice(from + quoted.length)
+  }
+  for (const parsed of documents) cm.visitYaml(parsed, { Scalar })
+  return joined
+}
