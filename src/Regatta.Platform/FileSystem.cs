@@ -1,3 +1,4 @@
+using System.Runtime.Versioning;
 using Microsoft.Win32.SafeHandles;
 using static Regatta.Platform.LibC.FileStatus;
 
@@ -9,6 +10,7 @@ public static class FileSystem
     private static readonly TimeSpan ReaderPatience = TimeSpan.FromSeconds(5);
 
     /// <summary>Whether any user can create a symbolic link to a directory, and <see cref="Replace"/> it.</summary>
+    [UnsupportedOSPlatformGuard("windows")]
     public static bool CanSwitchLinks => !OperatingSystem.IsWindows();
 
     /// <summary>Writes a file's data and metadata to the disk. Unlike .NET's flush, this reports every error.</summary>

@@ -15,7 +15,8 @@ open Regatta.Testing
 open Workspace
 
 let private hostileNames =
-    [ yield! ". .. ../../escaped /etc/escaped / // a a/ a/b a//b a/%value A .git/config .current .state.json -rf".Split ' '
+    [ yield! ". .. ../../escaped /etc/escaped / // a a/ a/b a//b a/%value A .git/config ..data ..regatta -rf".Split ' '
+      yield! [ ".GIT"; ".g\u200Cit"; "%2Egit"; "%252Egit"; "%0A"; "%0a"; ".hidden" ]
       yield! [ "%"; "%25"; "%2E"; "%4"; "100%"; "%more"; "x%more/y"; "..\\up"; " "; "\000"; "\n"; "\027[2J"; "\uFFFD"; "é" ]
       yield!
           [ String('x', 255)
@@ -29,15 +30,16 @@ let private hostileNames =
 
 let private paths =
     let piece = Gen.frequency [ 4, Gen.elements hostileNames; 1, Bytes.nasty ]
-    let keys = Gen.listOfLength 3 piece |> Gen.map (Array.concat >> Array.truncate 1024)
+    let keys = Gen.choose (1, 3) |> Gen.bind (fun count -> Gen.listOfLength count piece) |> Gen.map (Array.concat >> Array.truncate 1024)
 
-    Property.test "every key of up to 1,024 bytes has a legal, visible path that maps back to it" 2000 keys Bytes.shrink (fun bytes ->
+    Property.test "every key of up to 1,024 bytes has a legal, safe path that maps back to it" 2000 keys Bytes.shrink (fun bytes ->
         let key = ByteString.CopyFrom bytes
         let path = KeyPaths.Layout([ key ])[key]
         Expect.equal (KeyPaths.KeyOf path) key path
 
         for name in path.Split '/' do
-            Expect.isTrue (name <> "" && name[0] <> '.' && not (name.Contains '\000') && (Bytes.ofText name).Length <= 255) path)
+            Expect.isFalse (List.contains name [ ""; "."; ".git"; ".GIT"; ".g\u200Cit" ] || name.StartsWith "..") path
+            Expect.isTrue (not (name.Contains '\000') && (Bytes.ofText name).Length <= 255) path)
 
 let private roundTrip =
     oneSite "hostile keys and binary values survive export, sync and apply, and stay inside the directory" (fun shell ->
@@ -50,11 +52,11 @@ let private roundTrip =
 
         List.iter shell.Do [ "export ~/up/up/exported"; "sync ~/up/up/synced --once"; "table create copy" ]
         Expect.equal (shell.Output(0, "diff ~/up/up/exported --prune")) "" "the export"
-        shell.Fails(ExitCode.Usage, "diff ~/up/up/synced", "synced/.current")
-        shell.Do "diff ~/up/up/synced/.current --prune"
+        shell.Fails(ExitCode.Usage, "diff ~/up/up/synced", "synced/..data")
+        shell.Do "diff ~/up/up/synced/..data --prune"
         Expect.equal (shell.Files "up/up/synced") (shell.Files "up/up/exported") "the synced files"
         Expect.hasLength (shell.Files "up/up/exported") hostileNames.Length "one file per key"
-        Expect.hasLength (shell.Files "") (2 * hostileNames.Length) "no file elsewhere"
+        Expect.hasLength (shell.Files "up") (2 * hostileNames.Length) "no file elsewhere"
         Expect.stringContains (shell.Output(1, "diff --to-table copy -o jsonl")) """{"change":"delete","key":"\\xff"}""" "JSON"
         shell.Do "apply ~/up/up/exported -t copy -y --no-validate"
         Expect.equal (shell.Output(0, "kv dump -t copy")) (shell.Output(0, "kv dump")) "the copy"
@@ -64,7 +66,7 @@ let private roundTrip =
         shell.Fails(ExitCode.Ok, "sync ~/up/up/synced --once", "too long for a path"))
 
 let private exportAgain =
-    oneSite "export asks before it overwrites, deletes only with --prune, and follows no link" (fun shell ->
+    oneSite "export asks before it overwrites, deletes only with --prune, and writes through no link" (fun shell ->
         List.iter shell.Do [ "kv put a 1"; "kv put b 1"; "kv put lock 1 --ttl 1h" ]
         shell.Write [ "out/b", "edited"; "out/mine/notes", "mine"; "out/.git/HEAD", "main" ]
         let before = shell.Files "out"
@@ -79,10 +81,15 @@ let private exportAgain =
         shell.Fails(ExitCode.Usage, "export ~/out -y", "mine/notes has no key, and is in the way")
         shell.Do "export ~/out --prune -y"
         Expect.equal (shell.Files "out") [ "a/%value", "1"; "a/x", "2"; "b", "1"; "mine", "3" ] "files and folders trade places"
-        Expect.isTrue (File.Exists(shell.Path "out/.git/HEAD")) "hidden files stay"
+        Expect.isTrue (File.Exists(shell.Path "out/.git/HEAD")) ".git stays"
 
-        File.CreateSymbolicLink(shell.Path "out/link", shell.Path "outside") |> ignore
-        shell.Fails(ExitCode.Usage, "export ~/out -y", "link is a symbolic link"))
+        File.CreateSymbolicLink(shell.Path "out/link", "b") |> ignore
+        List.iter shell.Do [ "kv put link 1"; "kv put c 1"; "export ~/out" ]
+
+        for key in [ "link"; "b" ] do
+            shell.Do $"kv put {key} 2"
+            shell.Fails(ExitCode.Usage, "export ~/out -y", $"{key} has to change, but is a symbolic link or the target of one")
+            shell.Do $"kv put {key} 1")
 
 let private text =
     oneSite "diff shows changed lines, escapes control characters, and exits with 1 only for a difference" (fun shell ->
@@ -100,6 +107,9 @@ let private text =
         Expect.stringContains (diffWith terminal) "\027[31m- 6\027[0m" "a terminal"
         Expect.equal (diffWith { terminal with Environment = ("NO_COLOR", "1") :: terminal.Environment }) expected "NO_COLOR"
         shell.Fails(ExitCode.Usage, "diff ~/in -t typo", "table not found")
+        shell.Fails(ExitCode.NotFound, "diff --prefix typo --from-revision 1", "has no keys to compare")
+        shell.Write [ "ignored/.env", "1" ]
+        shell.Fails(ExitCode.Usage, "diff ~/ignored", "defines no keys")
         shell.Fails(ExitCode.Usage, "diff", "specify either PATH")
         shell.Fails(ExitCode.Usage, "diff ~/in --to-table other", "specify either PATH"))
 

@@ -22,7 +22,7 @@ type private Printed(texts: BlockingCollection<string>) =
         ValueTask.CompletedTask
 
 /// A running `regatta sync`.
-type private Syncing(shell: Shell, arguments: string) =
+type Syncing(shell: Shell, arguments: string) =
     let texts = new BlockingCollection<string>()
     let stop = new CancellationTokenSource()
     let context = Run.context shell.Setup (new Printed(texts)) (new StreamWriter(new Printed(texts), AutoFlush = true))
@@ -61,16 +61,63 @@ let private following =
             Expect.equal (shell.Files "out") files command
 
         sync.Await "synced 2 keys at revision 3"
-        File.SetLastWriteTimeUtc(shell.Path "out/d/b", DateTime.UnixEpoch)
         after "kv put p/a 2 --ttl 1h" "synced" [ "a", "2"; "d/b", "1" ]
-        Expect.equal (File.GetLastWriteTimeUtc(shell.Path "out/d/b")) DateTime.UnixEpoch "an unchanged file keeps its time"
         after "kv del p/ --prefix -y" "synced" []
-        Expect.hasLength (Directory.GetFileSystemEntries(shell.Path "out")) 2 "only .current and .regatta are left"
+        Expect.hasLength (Directory.GetFileSystemEntries(shell.Path "out")) 3 "only the snapshot, ..data and ..regatta are left"
         after "backup restore ~/backups --tables default --replace -y" "synced 2 keys" [ "a", "1"; "d/b", "1" ]
         after "table delete default -y" "keeping the current files" [ "a", "1"; "d/b", "1" ]
         after "table create default" "is now empty" [ "a", "1"; "d/b", "1" ]
         after "kv put p/d 3" "synced 1 key" [ "d", "3" ]
-        Expect.hasLength (Directory.GetDirectories(shell.Path "out/.regatta")) 2 "older snapshots are deleted")
+        Expect.hasLength (Directory.GetFiles(shell.Path "out/..regatta")) 2 "only the lock and one state are left")
+
+let private snapshots (shell: Shell) = Directory.GetDirectories(shell.Path "out", "..2*")
+
+let private configMap =
+    oneSite "switches like a ConfigMap volume: ..data, then the links, and last the old snapshot goes" (fun shell ->
+        shell.Write [ "1/same", "1"; "1/old", "1"; "2/same", "1"; "2/new", "2" ]
+        List.iter shell.Do [ "apply ~/1 -y"; "sync ~/out --once"; "apply ~/2 --prune -y" ]
+        let previous = Path.GetFileName(Array.exactlyOne (snapshots shell))
+        use opened = File.OpenHandle(shell.Path "out/same", share = FileShare.ReadWrite)
+        File.SetLastWriteTimeUtc(opened, DateTime.UnixEpoch)
+        let events = ConcurrentQueue<string>()
+        use watcher = new FileSystemWatcher(shell.Path "out")
+        // The watcher reports a rename as two events if it reads the halves separately.
+        watcher.Renamed.Add(fun e -> events.Enqueue $"+{e.Name}")
+        watcher.Created.Add(fun e -> events.Enqueue $"+{e.Name}")
+        watcher.Deleted.Add(fun e -> events.Enqueue $"-{e.Name}")
+        watcher.EnableRaisingEvents <- true
+        shell.Do "sync ~/out --once"
+
+        let current = Array.exactlyOne (snapshots shell)
+        Expect.hasLength (Directory.GetFileSystemEntries current) 2 "the snapshot holds only keys"
+        Expect.notEqual (File.GetLastWriteTimeUtc(Path.Join(current, "same"))) DateTime.UnixEpoch "an unchanged file is replaced, too"
+        wait (Polling.until "the last event" (fun () -> Seq.contains $"-{previous}" events))
+        let switch = events |> Seq.skipWhile ((<>) "+..data") |> Seq.filter (fun name -> not (name.EndsWith "_tmp"))
+        Expect.sequenceEqual switch [ "+..data"; "+new"; "-old"; $"-{previous}" ] "the events")
+
+let private mistyped =
+    oneSite "a prefix that never had keys fails with --once, waits without it, and runs no command" (fun shell ->
+        shell.Do "kv put shop/a 1"
+        shell.Write [ "log", "" ]
+        shell.Fails(ExitCode.NotFound, $"sync ~/out --prefix shpo --once {hook shell}", "shpo/ in table default has no keys")
+        use sync = new Syncing(shell, $"~/out --prefix later {hook shell}")
+        sync.Await "waiting for the first one"
+        shell.Do "kv put later/a x"
+        wait (Polling.until "the command" (fun () -> FileInfo(shell.Path "log").Length > 0L))
+        Expect.equal (File.ReadAllText(shell.Path "log")) "2 x\n" "the runs")
+
+let private modes =
+    oneSite "--mode sets the permissions of all files or of a pattern, even if no key has changed" (fun shell ->
+        let files = [ "a"; "bin/run"; "bin/tls.key" ]
+        List.iter shell.Do [ for file in files -> $"kv put {file} 1" ]
+
+        for options, expected in [ "", "644 644 644"; " --mode bin/=755 --mode *.key=0400 --mode 666", "666 755 400" ] do
+            shell.Do $"sync ~/out --once{options}"
+            let found = [ for file in files -> Convert.ToString(int (File.GetUnixFileMode(shell.Path $"out/..data/{file}")), 8) ]
+            Expect.equal (String.concat " " found) expected options
+
+        for mode in [ "4755"; "rw"; "a=044"; "648" ] do
+            shell.Fails(ExitCode.Usage, $"sync ~/out --once --mode {mode}", "no octal mode"))
 
 let private ownership =
     oneSite "never touches other files, repairs its own, and refuses a second process or prefix" (fun shell ->
@@ -139,6 +186,8 @@ let private killed =
             let left = shell.Files "out"
             Expect.contains [ files (step - 1); files step ] left $"after a kill at fsync {step}"
             Expect.hasLength (File.ReadAllLines(shell.Path "log")) step "the command has not run yet"
+            shell.Output(ExitCode.Unreachable, "sync ~/out --once --endpoints 127.0.0.1:1") |> ignore
+            Expect.hasLength (Directory.GetFileSystemEntries(shell.Path "out")) 6 "a restart removes the leftovers, even without a node"
             shell.Do once
             Expect.equal (shell.Files "out") (files step) "after the restart"
             Expect.equal (Array.last (File.ReadAllLines(shell.Path "log"))) $"{step + 1} {step}" "the command has run"
@@ -148,4 +197,4 @@ let private killed =
         shell.Do once
         Expect.equal (killUntilSwitched 1) 9 "three files, the state and four directories are synced before the switch")
 
-let all = testList "regatta sync" [ following; ownership; exec; lagging; Tier.medium killed ]
+let all = testList "regatta sync" [ following; configMap; mistyped; modes; ownership; exec; lagging; Tier.medium killed ]

@@ -55,12 +55,14 @@ type Shell(root: string, endpoint: string) =
             Directory.CreateDirectory(nonNull (Path.GetDirectoryName(shell.Path path))) |> ignore
             File.WriteAllText(shell.Path path, text)
 
-    /// The files that a program can open under a directory, without hidden ones.
+    /// The files that a program can open under a directory, without .git and the snapshots of sync.
     member shell.Files(directory: string) =
         let top = shell.Path directory
+        let isOwn (name: string) = name.StartsWith ".." || name = ".git"
+        let isShown (file: string) = not (Array.exists isOwn (file.Split Path.DirectorySeparatorChar))
 
         List.sort
-            [ for file in Directory.EnumerateFiles(top, "*", EnumerationOptions(RecurseSubdirectories = true)) do
+            [ for file in Directory.EnumerateFiles(top, "*", SearchOption.AllDirectories) |> Seq.filter isShown do
                   match File.ResolveLinkTarget(file, true) with
                   | NonNull target when not target.Exists -> ()
                   | _ -> yield Path.GetRelativePath(top, file), File.ReadAllText file ]
@@ -77,13 +79,17 @@ let private withNode (scratch: Scratch) (role: string) (options: string) (body: 
     finally
         wait (node.Stop()) |> ignore
 
-let private withLeader scratch (port: int) =
-    withNode scratch "leader" $"--replication.address http://127.0.0.1:{port} --tables.names default --limits.max-key-bytes 8192"
+let private withLeader scratch (port: int) (limits: string) =
+    withNode scratch "leader" $"--replication.address http://127.0.0.1:{port} --tables.names default {limits}"
 
-let oneSite name (body: Shell -> unit) =
+let private longKeys = "--limits.max-key-bytes 8192"
+
+let oneSiteWith limits name (body: Shell -> unit) =
     testCase name (fun () ->
         use scratch = new Scratch()
-        withLeader scratch 0 body)
+        withLeader scratch 0 limits body)
+
+let oneSite name body = oneSiteWith longKeys name body
 
 /// The body gets the leader site, a follower site, and a function that cuts the link between them.
 let twoSites name (body: Shell -> Shell -> (unit -> unit) -> unit) =
@@ -99,6 +105,6 @@ let twoSites name (body: Shell -> Shell -> (unit -> unit) -> unit) =
                 $"--replication.address http://127.0.0.1:0 --replication.leader-address {link.Address} "
                 + $"--replication.connect-to 127.0.0.1:{ports.Replication}={Uri(link.Address).Authority}"
 
-            withLeader scratch ports.Replication (fun leader ->
+            withLeader scratch ports.Replication longKeys (fun leader ->
                 withNode scratch "follower" options (fun follower -> body leader follower link.Close))
         })

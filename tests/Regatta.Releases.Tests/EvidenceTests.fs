@@ -163,6 +163,7 @@ let private busySync (fleet: Fleet) (node: Node) =
         let stop, started = new CancellationTokenSource(), fleet.Path "started"
         let options = $"--prefix other --endpoints 127.0.0.1:{node.Ports.Clients} --exec-timeout 1h --exec"
         let arguments = [ "sync"; fleet.Path "files"; yield! options.Split ' '; $"touch {started}; sleep 3600" ]
+        let! _ = node.Put("other/b", "1")
         let running = start arguments Stream.Null TextWriter.Null stop.Token
         do! until "the hook runs" (fun () -> Task.FromResult(File.Exists started))
 
@@ -192,7 +193,7 @@ let private watchers =
             use! _stranded = get site[2] "watch/default" false
             let! crashing = get site[1] "watch/default" false
             do! node.Release("a", "1")
-            do! Task.WhenAll [| for one in site -> one.Gets("default", "a=1") |]
+            do! Task.WhenAll [| for one in site -> one.Gets("default", "a=1 other/b=1") |]
             use! _answer = waiting
             use! _moved = get site[1] "watch/default" false
             observer.Dispose()

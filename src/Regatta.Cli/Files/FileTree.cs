@@ -6,22 +6,36 @@ using Regatta.Platform;
 
 namespace Regatta.Cli.Files;
 
-/// <summary>The files under a directory, read as keys and values. Hidden files and directories are not part of it.</summary>
+/// <summary>The files under a directory, read as keys and values. A link is read as a copy of its target.</summary>
 internal sealed class FileTree
 {
     /// <summary>Stops a mistyped directory from filling the memory.</summary>
     private const long MaxBytes = 1 << 30;
 
+    /// <summary>What an entry counts for besides its content. Links to directories can multiply entries that have none.</summary>
+    private const int EntryBytes = 1 << 10;
+
+    private const string OrIgnore = $"or list it in {IgnoreRules.FileName}";
+
     private readonly string _root;
+    private readonly string _realRoot;
+    private readonly IgnoreRules _rules;
     private readonly Dictionary<ByteString, string> _paths = [];
+    private readonly HashSet<string> _listed = [];
+
+    /// <summary>The relative paths that links point to.</summary>
+    private readonly HashSet<string> _targets = [];
+
+    /// <summary>The directories that are being read. A link to one of them is a loop.</summary>
+    private readonly HashSet<string> _open = [];
     private long _bytes;
 
-    private FileTree(string root) => _root = root;
+    private FileTree(string root) => (_root, _realRoot, _rules) = (root, RealPath.Of(root) ?? root, new IgnoreRules(root));
 
     public Dictionary<ByteString, ByteString> Values { get; } = [];
 
-    /// <summary>The relative paths of the hidden entries that were skipped.</summary>
-    public List<string> Hidden { get; } = [];
+    /// <summary>The relative paths of the entries that were skipped.</summary>
+    public List<string> Ignored { get; } = [];
 
     /// <summary>A directory that does not exist is empty.</summary>
     /// <exception cref="CommandException">An entry cannot be a key.</exception>
@@ -29,16 +43,20 @@ internal sealed class FileTree
     {
         FileTree tree = new(root);
         if (Directory.Exists(root))
-            tree.AddDirectory(new DirectoryInfo(root), "", token);
+            tree.AddDirectory("", "", token);
         return tree;
     }
 
     /// <summary>File names can contain terminal escapes.</summary>
     public static string Printable(string path) => EscapedText.Of(Encoding.UTF8.GetBytes(path));
 
+    /// <summary>Whether a key has no file here, and the rules would ignore that file.</summary>
+    public bool Ignores(ByteString key) =>
+        !Values.ContainsKey(key) && KeyPaths.Layout([key]).TryGetValue(key, out string? path) && _rules.Ignores(path, isDirectory: false);
+
     /// <summary>Makes the changes on disk, one file at a time.</summary>
     /// <param name="layout">The paths of the table's keys.</param>
-    /// <exception cref="CommandException">A file that has to stay is in the way; nothing was changed.</exception>
+    /// <exception cref="CommandException">A link, or a file that has to stay, is in the way; nothing was changed.</exception>
     public void Write(IReadOnlyList<Change> changes, Dictionary<ByteString, string> layout)
     {
         HashSet<string> folders = [.. layout.Values.SelectMany(KeyPaths.Folders)];
@@ -54,6 +72,7 @@ internal sealed class FileTree
                 : throw Refused(path, "has no key, and is in the way of another file", "delete it, or add --prune");
         }
 
+        ThrowOnLinks(writes.Keys.Select(key => layout.GetValueOrDefault(key) ?? _paths[key]));
         foreach (ByteString key in writes.Keys)
         {
             if (_paths.TryGetValue(key, out string? path) && path != layout.GetValueOrDefault(key))
@@ -67,36 +86,89 @@ internal sealed class FileTree
         }
     }
 
-    private void AddDirectory(DirectoryInfo directory, string folder, CancellationToken token)
+    /// <param name="folder">Empty, or ends with a slash.</param>
+    /// <param name="realFolder">The same folder with its links resolved.</param>
+    private void AddDirectory(string folder, string realFolder, CancellationToken token)
     {
-        foreach (FileSystemInfo entry in directory.GetFileSystemInfos())
+        if (!_open.Add(realFolder))
+            throw Refused(folder[..^1], "leads back to a directory that contains it", $"remove the link, {OrIgnore}");
+        foreach (FileSystemInfo entry in new DirectoryInfo(Path.Join(_realRoot, realFolder)).GetFileSystemInfos())
         {
             token.ThrowIfCancellationRequested();
-            string path = folder + entry.Name;
-            if (entry.Name.StartsWith('.'))
-                Hidden.Add(path);
-            else if (entry.Name.Contains('\uFFFD', StringComparison.Ordinal))
+            Count(EntryBytes);
+            (string path, string real, bool isDirectory) = (folder + entry.Name, realFolder + entry.Name, entry is DirectoryInfo);
+            if (_rules.Ignores(path, isDirectory) || (real != path && _rules.Ignores(real, isDirectory)))
+            {
+                Ignored.Add(path);
+                continue;
+            }
+
+            if (entry.Name.Contains('\uFFFD', StringComparison.Ordinal))
                 throw Refused(path, "has a name that is not UTF-8", "rename it, and write such bytes as %NN");
-            // A link in a pull request could make CI upload, or overwrite, any file on its machine.
-            else if (entry.Attributes.HasFlag(FileAttributes.ReparsePoint))
-                throw Refused(path, "is a symbolic link", "links are not followed; `cp -rL` makes a copy without them");
-            else if (entry is FileInfo file)
-                AddFile(file, path);
+            if (entry.LinkTarget is not null)
+                real = Follow(entry, path);
+            if (isDirectory)
+                AddDirectory(path + "/", real.Length > 0 ? real + "/" : "", token);
             else
-                AddDirectory((DirectoryInfo)entry, path + "/", token);
+                AddFile(new FileInfo(Path.Join(_realRoot, real)), path);
         }
+
+        _open.Remove(realFolder);
+    }
+
+    /// <summary>A link in a pull request must not make CI upload a file that is not part of the tree.</summary>
+    /// <returns>The relative path of the final target.</returns>
+    private string Follow(FileSystemInfo link, string path)
+    {
+        const string Hint = $"replace the link with a copy, {OrIgnore}";
+        string full = RealPath.Of(link.FullName) ?? throw Refused(path, "is a broken symbolic link", $"delete it, {OrIgnore}");
+        if (full == _realRoot)
+            return "";
+        string inside = Path.EndsInDirectorySeparator(_realRoot) ? _realRoot : _realRoot + Path.DirectorySeparatorChar;
+        if (!full.StartsWith(inside, StringComparison.Ordinal))
+            throw Refused(path, "is a symbolic link that leaves the directory", Hint);
+        string target = full[inside.Length..].Replace(Path.DirectorySeparatorChar, '/');
+        if (_rules.Ignores(target, link is DirectoryInfo) || !KeyPaths.Folders(target).Prepend(target).All(IsListed))
+            throw Refused(path, $"is a symbolic link to {Printable(target)}, which is ignored", Hint);
+        _targets.Add(target);
+        return target;
+    }
+
+    /// <summary>False for another spelling that the file system accepts, such as .ENV for .env. The rules would miss it.</summary>
+    private bool IsListed(string path)
+    {
+        string full = Path.GetFullPath(path, _realRoot);
+        if (!_listed.Contains(full))
+            _listed.UnionWith(Directory.EnumerateFileSystemEntries(Path.GetDirectoryName(full)!));
+        return _listed.Contains(full);
     }
 
     private void AddFile(FileInfo file, string path)
     {
         if (FileSystem.IsSpecial(file.FullName))
-            throw Refused(path, "is not a regular file", "move it out of the directory");
-        if ((_bytes += file.Length) > MaxBytes)
-            throw CommandException.Usage($"{_root} contains more than {MaxBytes >> 30} GiB", "check the path, or use a subdirectory");
+            throw Refused(path, "is not a regular file", $"move it out of the directory, {OrIgnore}");
+        Count(file.Length);
         ByteString key = KeyPaths.KeyOf(path);
-        if (!_paths.TryAdd(key, path))
-            throw Refused(path, $"is the same key as {Printable(_paths[key])}", "delete one of the two files");
+        if (!KeyPaths.IsPathOf(key, path))
+            throw Refused(path, $"would be synced as {Printable(KeyPaths.PathOf(key.Span))}", $"rename it, {OrIgnore}");
+        _paths.Add(key, path);
         Values[key] = UnsafeByteOperations.UnsafeWrap(File.ReadAllBytes(file.FullName));
+    }
+
+    private void Count(long bytes)
+    {
+        if ((_bytes += bytes) > MaxBytes)
+            throw CommandException.Usage($"{_root} contains more than {MaxBytes >> 30} GiB", "check the path, or use a subdirectory");
+    }
+
+    /// <summary>A write at either end of a link would also change the file of another key.</summary>
+    private void ThrowOnLinks(IEnumerable<string> written)
+    {
+        foreach (string path in written.SelectMany(static file => KeyPaths.Folders(file).Prepend(file)).Distinct())
+        {
+            if (_targets.Contains(path) || new FileInfo(Path.Join(_root, path)).LinkTarget is not null)
+                throw Refused(path, "has to change, but is a symbolic link or the target of one", "delete the link, and export again");
+        }
     }
 
     private void Delete(string path)

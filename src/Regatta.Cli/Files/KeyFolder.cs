@@ -1,6 +1,7 @@
 using Google.Protobuf;
 using Regatta.Cli.Input;
 using Regatta.Cli.Output;
+using Regatta.Cli.Running;
 using Regatta.Protocol.V1;
 
 namespace Regatta.Cli.Files;
@@ -19,6 +20,9 @@ internal sealed record KeyFolder(ByteString Table, ByteString Prefix)
 
     /// <summary>The full key, for an error message.</summary>
     public string Describe(ByteString relative) => EscapedText.Shortened(FullKey(relative).Span, ShownKeyLength);
+
+    /// <summary>The error for a command that would otherwise succeed with a mistyped prefix.</summary>
+    public CommandException HasNoKeys(string verb) => new(ExitCode.NotFound, $"{this} has no keys to {verb}", "check --prefix and --table");
 
     public CreateWatch WatchAfter(ulong revision) =>
         new() { Table = Table, Key = Keys.Key, RangeEnd = Keys.RangeEnd, StartRevision = revision + 1, Progress = true };

@@ -1,15 +1,16 @@
 using System.Buffers;
 using System.Globalization;
 using System.Text;
+using System.Text.RegularExpressions;
 using Google.Protobuf;
 
 namespace Regatta.Cli.Files;
 
 /// <summary>
-/// Converts keys to relative paths and back. No name in such a path is empty or starts with a dot, so a key can neither leave its
-/// directory nor reach a hidden file. docs/how-to/files.md lists the escapes.
+/// Converts keys to relative paths and back, in the same way on every system. Only a name that is unsafe or ambiguous is escaped, so
+/// a key can neither leave its directory nor reach .git or the state of <c>sync</c>. docs/how-to/files.md lists the escapes.
 /// </summary>
-internal static class KeyPaths
+internal static partial class KeyPaths
 {
     /// <summary>Linux allows 4,095 bytes; the rest is for the directory. Every key of up to 1,024 bytes fits.</summary>
     private const int MaxPathBytes = 3500;
@@ -43,19 +44,22 @@ internal static class KeyPaths
             yield return path[..end];
     }
 
-    /// <summary>Accepts any path: a percent sign that starts no escape stands for itself.</summary>
+    /// <summary>Accepts any path: a name that <see cref="Layout"/> would not write as an escape stands for itself.</summary>
     public static ByteString KeyOf(string path)
     {
         string[] names = path.Split('/');
         if (names is [_, .., FolderValue])
             names = names[..^1];
         List<byte> key = [];
+        bool continues = false;
         for (int i = 0; i < names.Length; i++)
         {
             bool isLast = i == names.Length - 1;
-            bool continues = !isLast && names[i].EndsWith(Continued, StringComparison.Ordinal);
-            if (names[i] != EmptyName)
-                Unescape(Encoding.UTF8.GetBytes(continues ? names[i][..^Continued.Length] : names[i]), key);
+            bool isContinuation = continues;
+            continues = !isLast && names[i].EndsWith(Continued, StringComparison.Ordinal);
+            string name = continues ? names[i][..^Continued.Length] : names[i];
+            if (name != EmptyName)
+                key.AddRange(continues || isContinuation || IsEscaped(name) ? Unescape(name) : Encoding.UTF8.GetBytes(name));
             if (!isLast && !continues)
                 key.Add((byte)'/');
         }
@@ -63,12 +67,29 @@ internal static class KeyPaths
         return ByteString.CopyFrom(key.ToArray());
     }
 
-    private static string PathOf(ReadOnlySpan<byte> key)
+    /// <summary>Whether <see cref="Layout"/> can give a key this path.</summary>
+    public static bool IsPathOf(ByteString key, string path) =>
+        PathOf(key.Span) is var own && (path == own || path == $"{own}/{FolderValue}");
+
+    /// <summary>Some file systems ignore case, and HFS+ also ignores invisible characters.</summary>
+    public static bool IsGit(string name) => Invisible().Replace(name, "").Equals(".git", StringComparison.OrdinalIgnoreCase);
+
+    /// <summary>False if Windows would refuse the path, or open another directory, a stream or a device.</summary>
+    public static bool IsSafeOnWindows(string path) => !path.Split('/').Any(SpecialOnWindows().IsMatch);
+
+    /// <summary>The path of a key that is not also a folder.</summary>
+    public static string PathOf(ReadOnlySpan<byte> key)
     {
         List<string> names = [];
         foreach (Range segment in key.Split((byte)'/'))
         {
             ReadOnlySpan<byte> rest = key[segment];
+            if (!NeedsEscape(rest))
+            {
+                names.Add(Encoding.UTF8.GetString(rest));
+                continue;
+            }
+
             string name = Escape(rest, MaxNameBytes, out int used);
             while (used < rest.Length)
             {
@@ -83,6 +104,21 @@ internal static class KeyPaths
         return string.Join('/', names);
     }
 
+    private static bool NeedsEscape(ReadOnlySpan<byte> segment)
+    {
+        string name = Encoding.UTF8.GetString(segment);
+        return segment.Length > MaxNameBytes || name is "" or "." or ['.', '.', ..] or EmptyName or FolderValue || IsGit(name)
+            || name.EndsWith(Continued, StringComparison.Ordinal) || !name.EnumerateRunes().All(IsPrintable) || IsEscaped(name);
+    }
+
+    /// <summary>True for <c>%2Egit</c>, but not for <c>a%20b</c>, because a space needs no escape.</summary>
+    private static bool IsEscaped(string name) =>
+        Unescape(name) is var segment && segment.Length < Encoding.UTF8.GetByteCount(name)
+        && Escape(segment, int.MaxValue, out _) == name && NeedsEscape(segment);
+
+    /// <summary>.NET decodes invalid UTF-8 as U+FFFD, also in file names.</summary>
+    private static bool IsPrintable(Rune rune) => rune != Rune.ReplacementChar && !Rune.IsControl(rune);
+
     /// <summary>Escapes as much of a segment as fits into <paramref name="room"/> bytes.</summary>
     private static string Escape(ReadOnlySpan<byte> segment, int room, out int used)
     {
@@ -93,11 +129,8 @@ internal static class KeyPaths
             bool isPlain = Rune.DecodeFromUtf8(rest, out Rune rune, out int length) == OperationStatus.Done && rune.Value switch
             {
                 '.' => used > 0,
-                '%' => !(StartsWithEscape(rest, out _) || StartsWith(rest, FolderValue) || StartsWith(rest, Continued)
-                    || segment.Length == 1),
-                // .NET reports invalid UTF-8 in file names as U+FFFD.
-                '\\' or '\uFFFD' => false,
-                _ => !Rune.IsControl(rune),
+                '%' => false,
+                _ => IsPrintable(rune) && Rune.GetUnicodeCategory(rune) != UnicodeCategory.Format,
             };
             if ((room -= isPlain ? length : 3) < 0)
                 break;
@@ -108,14 +141,17 @@ internal static class KeyPaths
         return name.ToString();
     }
 
-    private static void Unescape(ReadOnlySpan<byte> name, List<byte> key)
+    private static byte[] Unescape(string name)
     {
-        while (!name.IsEmpty)
+        List<byte> segment = [];
+        for (ReadOnlySpan<byte> rest = Encoding.UTF8.GetBytes(name); !rest.IsEmpty;)
         {
-            bool isEscape = StartsWithEscape(name, out byte value);
-            key.Add(isEscape ? value : name[0]);
-            name = name[(isEscape ? 3 : 1)..];
+            bool isEscape = StartsWithEscape(rest, out byte value);
+            segment.Add(isEscape ? value : rest[0]);
+            rest = rest[(isEscape ? 3 : 1)..];
         }
+
+        return [.. segment];
     }
 
     private static bool StartsWithEscape(ReadOnlySpan<byte> text, out byte value)
@@ -125,6 +161,11 @@ internal static class KeyPaths
             && byte.TryParse(text[1..3], NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out value);
     }
 
-    private static bool StartsWith(ReadOnlySpan<byte> text, string marker) =>
-        text.Length >= marker.Length && Ascii.Equals(text[..marker.Length], marker);
+    [GeneratedRegex(@"\p{Cf}")]
+    private static partial Regex Invisible();
+
+    /// <summary>Windows drops a final dot or space, and GIT~1 is the short name of .git.</summary>
+    [GeneratedRegex("""[\\:*?"<>|]|[. ]$|^(CON|CONIN\$|CONOUT\$|PRN|AUX|NUL|(COM|LPT)[0-9¹²³]|GIT~[0-9]+) *(\.|$)""",
+        RegexOptions.IgnoreCase | RegexOptions.CultureInvariant)]
+    private static partial Regex SpecialOnWindows();
 }

@@ -5,17 +5,14 @@ using Regatta.Storage.Files;
 
 namespace Regatta.Cli.Files;
 
-/// <summary>What <c>regatta sync</c> needs after a restart. It is stored next to the files it describes, and switches with them.</summary>
+/// <summary>What <c>regatta sync</c> needs after a restart. Each snapshot has its own, so it switches with the files.</summary>
 /// <param name="Session">The session token, which keeps a lagging site from serving an older revision.</param>
 /// <param name="ExecPending">The command of --exec has not yet succeeded for these files.</param>
 internal sealed record SyncState(string Table, string Prefix, ulong Revision, string Session, bool ExecPending)
 {
-    private const string FileName = ".state.json";
-
     /// <exception cref="CommandException">The file is damaged.</exception>
-    public static SyncState Load(string directory)
+    public static SyncState Load(string path)
     {
-        string path = Path.Join(directory, FileName);
         try
         {
             SyncState state = JsonSerializer.Deserialize(File.ReadAllBytes(path), SyncStateJson.Default.SyncState)
@@ -29,8 +26,7 @@ internal sealed record SyncState(string Table, string Prefix, ulong Revision, st
         }
     }
 
-    public void Save(string directory) =>
-        DurableFile.Replace(Path.Join(directory, FileName), JsonSerializer.SerializeToUtf8Bytes(this, SyncStateJson.Default.SyncState));
+    public void Save(string path) => DurableFile.Replace(path, JsonSerializer.SerializeToUtf8Bytes(this, SyncStateJson.Default.SyncState));
 }
 
 [JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.KebabCaseLower, WriteIndented = true,

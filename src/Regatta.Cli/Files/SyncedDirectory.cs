@@ -1,38 +1,51 @@
+using System.Globalization;
+using System.Runtime.Versioning;
+using System.Security.Cryptography;
 using Google.Protobuf;
 using Microsoft.Win32.SafeHandles;
 using Regatta.Cli.Running;
 using Regatta.Platform;
+using Regatta.Storage;
 using Regatta.Storage.Files;
 
 namespace Regatta.Cli.Files;
 
 /// <summary>A directory whose files all change in one step, which survives a crash. One process owns it. Not thread-safe.</summary>
 /// <remarks>
-/// <c>NAME</c> links to <c>.current/NAME</c>, and <c>.current</c> links to a snapshot under <c>.regatta/</c>. Replacing <c>.current</c> is
-/// the only step that readers notice: a link for a name that the snapshot lacks opens like a missing file.
+/// Programs depend on the names and inotify events of a Kubernetes ConfigMap volume, so this follows kubelet's AtomicWriter.
+/// <c>NAME</c> links to <c>..data/NAME</c>, and <c>..data</c> links to the snapshot <c>..TIME</c>. A switch replaces <c>..data</c>, and
+/// ends by deleting the old snapshot. Snapshots share no files, because a watcher of a file waits for its deletion.
 /// </remarks>
+[UnsupportedOSPlatform("windows")]
 internal sealed class SyncedDirectory : IDisposable
 {
-    private const string CurrentName = ".current";
-    private const string StoreName = ".regatta";
+    public const string DataName = "..data";
 
+    /// <summary>Holds the lock, and a <see cref="SyncState"/> under each snapshot's name. Snapshots hold only keys.</summary>
+    private const string StateName = "..regatta";
+
+    private const string LockName = "..lock";
+    private const string NewLinkName = "..data_tmp";
+
+    private readonly SyncModes _modes;
+    private readonly TimeProvider _clock;
     private readonly SafeFileHandle _lock;
 
     /// <exception cref="CommandException">The directory has other content, or another process owns it.</exception>
-    public SyncedDirectory(string root)
+    public SyncedDirectory(string root, SyncModes modes, TimeProvider clock)
     {
-        Root = Path.GetFullPath(root);
+        (Root, _modes, _clock) = (Path.GetFullPath(root), modes, clock);
         DurableFile.CreateDirectory(Root);
-        if (!Directory.Exists(Store) && VisibleNames(Root).FirstOrDefault(static name => name != "lost+found") is { } other)
+        if (!IsAt(Root) && NamesIn(Root).FirstOrDefault(static name => name is not ("lost+found" or ['.', not '.', ..])) is { } other)
         {
             throw CommandException.Usage(
                 $"{root} already contains other files, such as {FileTree.Printable(other)}", "sync into a new or empty directory");
         }
 
-        DurableFile.CreateDirectory(Store);
+        CreateReadableDirectory(States);
         try
         {
-            _lock = File.OpenHandle(Path.Join(Store, "lock"), FileMode.OpenOrCreate, FileAccess.Write, FileShare.None);
+            _lock = File.OpenHandle(Path.Join(States, LockName), FileMode.OpenOrCreate, FileAccess.Write, FileShare.None);
         }
         catch (IOException e)
         {
@@ -42,107 +55,135 @@ internal sealed class SyncedDirectory : IDisposable
 
     public string Root { get; }
 
-    private string Store => Path.Join(Root, StoreName);
+    private string States => Path.Join(Root, StateName);
 
-    /// <summary>The path of the snapshot in use; null before the first switch.</summary>
-    private string? Current => new FileInfo(Path.Join(Root, CurrentName)).LinkTarget is { } target ? Path.Join(Root, target) : null;
+    /// <summary>The name of the snapshot in use; null before the first switch.</summary>
+    private string? Current => new FileInfo(Path.Join(Root, DataName)).LinkTarget;
 
-    /// <summary>The link to the files of a synced directory; null for any other directory.</summary>
-    public static string? FilesLink(string root) => Directory.Exists(Path.Join(root, StoreName)) ? Path.Join(root, CurrentName) : null;
+    public static bool IsAt(string root) => Directory.Exists(Path.Join(root, StateName));
 
-    public SyncState? LoadState() => Current is { } snapshot ? SyncState.Load(snapshot) : null;
+    public SyncState? LoadState() => Current is { } snapshot ? SyncState.Load(Path.Join(States, snapshot)) : null;
 
-    public void SaveState(SyncState state) => state.Save(Current!);
+    public void SaveState(SyncState state) => state.Save(Path.Join(States, Current));
 
     /// <summary>Switches to these files and this state, unless the directory has the same files already.</summary>
     /// <param name="files">By paths from <see cref="KeyPaths"/>.</param>
     /// <returns>Whether it has switched.</returns>
     public bool Publish(Dictionary<string, ByteString> files, SyncState state, CancellationToken token)
     {
-        string? previous = Current;
-        HashSet<string> names = [.. files.Keys.Select(static path => path.Split('/', 2)[0])];
-        AddLinks(names);
-        // Comparing with the disk rather than with the last revision also repairs local edits.
-        string[] present = previous is null ? [] : FilesOf(previous);
-        HashSet<string> unchanged = [.. present.Where(path =>
-            files.TryGetValue(path, out ByteString? value) && value.Span.SequenceEqual(File.ReadAllBytes(Path.Join(previous, path))))];
-        bool differs = previous is null || unchanged.Count != files.Count || unchanged.Count != present.Length;
-        if (differs)
-        {
-            // The previous snapshot stays until the next change, for programs that are still reading it.
-            foreach (string old in Directory.GetDirectories(Store).Where(snapshot => snapshot != previous))
-                Directory.Delete(old, recursive: true);
-            string next = $"{StoreName}/{state.Revision}-{Guid.NewGuid():N}";
-            Stage(Path.Join(Root, next), files, path => unchanged.Contains(path) ? Path.Join(previous, path) : null, token);
-            state.Save(Path.Join(Root, next));
-            SwitchTo(next);
-        }
-
-        foreach (string name in VisibleNames(Root).Where(name => !names.Contains(name) && IsOurLink(name)))
-            File.Delete(Path.Join(Root, name));
-        return differs;
-    }
-
-    public void Dispose() => _lock.Dispose();
-
-    private static IEnumerable<string> VisibleNames(string directory) =>
-        new DirectoryInfo(directory).GetFileSystemInfos().Select(static entry => entry.Name).Where(static name => !name.StartsWith('.'));
-
-    private static string[] FilesOf(string snapshot)
-    {
-        EnumerationOptions options = new()
-        {
-            RecurseSubdirectories = true,
-            AttributesToSkip = FileAttributes.Hidden | FileAttributes.ReparsePoint,
-        };
-        return [.. Directory.EnumerateFiles(snapshot, "*", options).Select(file => Path.GetRelativePath(snapshot, file))];
-    }
-
-    /// <param name="existingCopy">A file that has a path's content already. Linking to it keeps its modification time.</param>
-    private static void Stage(
-        string snapshot, Dictionary<string, ByteString> files, Func<string, string?> existingCopy, CancellationToken token)
-    {
-        DurableFile.CreateDirectory(snapshot);
-        string[] folders = [.. files.Keys.SelectMany(KeyPaths.Folders).Distinct().Select(folder => Path.Join(snapshot, folder))];
-        foreach (string folder in folders)
-            Directory.CreateDirectory(folder);
-        foreach ((string path, ByteString value) in files)
-        {
-            token.ThrowIfCancellationRequested();
-            string target = Path.Join(snapshot, path);
-            if (existingCopy(path) is { } copy && FileSystem.TryHardLink(copy, target))
-                continue;
-            using SafeFileHandle file = File.OpenHandle(target, FileMode.CreateNew, FileAccess.Write);
-            RandomAccess.Write(file, value.Span, 0);
-            DurableFile.Sync(file, target);
-        }
-
-        foreach (string folder in folders)
-            DurableFile.SyncDirectory(folder);
-    }
-
-    private void AddLinks(HashSet<string> names)
-    {
-        string[] missing = [.. names.Where(name => !IsOurLink(name))];
-        if (missing.Select(name => Path.Join(Root, name)).FirstOrDefault(Path.Exists) is { } foreign)
+        string[] unlinked = [.. files.Keys.Select(static path => path.Split('/', 2)[0]).Distinct().Where(name => !IsOurLink(name))];
+        if (unlinked.Select(name => Path.Join(Root, name)).FirstOrDefault(Path.Exists) is { } foreign)
         {
             throw new CommandException(
                 ExitCode.Failed, $"{FileTree.Printable(foreign)} was not created by sync, and a key has the same name", "move it away");
         }
 
-        foreach (string name in missing)
-            File.CreateSymbolicLink(Path.Join(Root, name), $"{CurrentName}/{name}");
-        DurableFile.SyncDirectory(Root);
+        bool differs = unlinked.Length > 0 || Current is not { } current || !Holds(Path.Join(Root, current), files);
+        try
+        {
+            if (differs)
+                SwitchTo(Stage(files, state, token), unlinked);
+        }
+        catch (Exception e) when (e is not SyncFailedException)
+        {
+            RemoveUnused();
+            throw;
+        }
+
+        RemoveUnused();
+        return differs;
     }
 
-    private void SwitchTo(string snapshot)
+    /// <summary>Deletes what the current snapshot does not need. A program that reads subdirectories would load it.</summary>
+    public void RemoveUnused()
     {
-        string link = Path.Join(Root, CurrentName + ".tmp");
-        File.Delete(link);
-        File.CreateSymbolicLink(link, snapshot);
-        FileSystem.Replace(link, Path.Join(Root, CurrentName));
+        string? current = Current;
+        string[] names = NamesIn(Root);
+        // The switch must be on disk before the old snapshot goes, even if a killed process made it.
+        if (names.Any(IsUnused))
+            DurableFile.SyncDirectory(Root);
+        foreach (string link in names.Where(name => name == NewLinkName || (IsOurLink(name) && !HasFile(name))))
+            File.Delete(Path.Join(Root, link));
+        foreach (string state in NamesIn(States).Where(IsUnused))
+            File.Delete(Path.Join(States, state));
+        foreach (string snapshot in names.Where(IsUnused))
+            Directory.Delete(Path.Join(Root, snapshot), recursive: true);
+
+        bool HasFile(string name) => Path.Exists(Path.Join(Root, DataName, name));
+
+        bool IsUnused(string name) => name is ['.', '.', >= '0' and <= '9', ..] && name != current;
+    }
+
+    public void Dispose() => _lock.Dispose();
+
+    private static string[] NamesIn(string directory) =>
+        [.. new DirectoryInfo(directory).EnumerateFileSystemInfos().Select(static entry => entry.Name)];
+
+    /// <summary>Keeps an inherited setgid bit, which gives the files their group.</summary>
+    private static void CreateReadableDirectory(string path)
+    {
+        DirectoryInfo directory = Directory.CreateDirectory(path);
+        if (!directory.UnixFileMode.HasFlag(SyncModes.OfDirectories))
+            directory.UnixFileMode |= SyncModes.OfDirectories;
+    }
+
+    /// <summary>Comparing with the disk rather than with the last revision also repairs local edits.</summary>
+    private bool Holds(string snapshot, Dictionary<string, ByteString> files)
+    {
+        EnumerationOptions options = new() { RecurseSubdirectories = true, AttributesToSkip = FileAttributes.ReparsePoint };
+        string[] present = Directory.Exists(snapshot) ? Directory.GetFiles(snapshot, "*", options) : [];
+        return present.Length == files.Count && present.All(file => Path.GetRelativePath(snapshot, file) is var path
+            && files.TryGetValue(path, out ByteString? value)
+            && File.GetUnixFileMode(file) == _modes.Of(path)
+            && value.Span.SequenceEqual(File.ReadAllBytes(file)));
+    }
+
+    /// <returns>The name of the new snapshot.</returns>
+    private string Stage(Dictionary<string, ByteString> files, SyncState state, CancellationToken token)
+    {
+        string name = string.Create(
+            CultureInfo.InvariantCulture, $"..{_clock.GetUtcNow():yyyy_MM_dd_HH_mm_ss}.{RandomNumberGenerator.GetInt32(int.MaxValue)}");
+        string[] folders = [.. files.Keys.SelectMany(KeyPaths.Folders).Distinct().Prepend("").Select(path => Path.Join(Root, name, path))];
+        Array.ForEach(folders, CreateReadableDirectory);
+        foreach ((string path, ByteString value) in files)
+        {
+            token.ThrowIfCancellationRequested();
+            UnixFileMode mode = _modes.Of(path);
+            using FileStream file = new(
+                Path.Join(Root, name, path),
+                new FileStreamOptions { Mode = FileMode.CreateNew, Access = FileAccess.Write, BufferSize = 0, UnixCreateMode = mode });
+            // The umask may have removed bits.
+            File.SetUnixFileMode(file.SafeFileHandle, mode);
+            file.Write(value.Span);
+            DurableFile.Sync(file.SafeFileHandle, file.Name);
+        }
+
+        Array.ForEach(folders, DurableFile.SyncDirectory);
+        state.Save(Path.Join(States, name));
+        return name;
+    }
+
+    private void SwitchTo(string snapshot, string[] newNames)
+    {
+        // Until the switch, these links open like missing files. So a crash never leaves a revision without its new files.
+        foreach (string name in newNames)
+            File.CreateSymbolicLink(Path.Join(Root, name), TargetOf(name));
+        DurableFile.SyncDirectory(Root);
+        ReplaceLink(DataName, snapshot);
+        // A watcher of a new name needs an event at which it can read the file.
+        foreach (string name in newNames)
+            ReplaceLink(name, TargetOf(name));
         DurableFile.SyncDirectory(Root);
     }
 
-    private bool IsOurLink(string name) => new FileInfo(Path.Join(Root, name)).LinkTarget == $"{CurrentName}/{name}";
+    private void ReplaceLink(string name, string target)
+    {
+        string link = Path.Join(Root, NewLinkName);
+        File.CreateSymbolicLink(link, target);
+        FileSystem.Replace(link, Path.Join(Root, name));
+    }
+
+    private static string TargetOf(string name) => $"{DataName}/{name}";
+
+    private bool IsOurLink(string name) => new FileInfo(Path.Join(Root, name)).LinkTarget == TargetOf(name);
 }

@@ -20,7 +20,7 @@ internal static class ExitCode
         (Failed, "The request was rejected or failed, and nothing was written. For a node: it stopped after a failure. "
             + "For `diff`: there are differences. For `release status --watch`: the release was aborted."),
         (Usage, "The command line, configuration or input is invalid. Nothing was written. `diff` also uses it for a rejected request."),
-        (NotFound, "`kv get` or `export` found no matching keys."),
+        (NotFound, "`kv get`, `diff`, `export` or `sync --once` found no matching keys."),
         (Unreachable, "No node was reachable or responded in time. Nothing was changed."),
         (OutcomeUnknown, "A write was sent, but the response was lost. The write may have been applied."),
         (Applied, "A write was applied, but a later step failed, as described in the message. Do not retry the write."),

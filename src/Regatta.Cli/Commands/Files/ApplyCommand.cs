@@ -21,8 +21,9 @@ internal static partial class ApplyCommand
 
     public static Command Create(CommonOptions common)
     {
-        Positional<string> path = new("PATH", "A directory with one file per key, or a YAML or JSON file with many keys.");
-        Flag prune = new("--prune", "Also delete the keys under the prefix that PATH does not define. Keys with a lease are kept.");
+        Positional<string> path = new("PATH",
+            "A directory with one file per key, or a YAML or JSON file with many keys. Skips .git, .env and what .regattaignore lists.");
+        Flag prune = new("--prune", "Also delete the keys under the prefix that PATH does not define. Keeps leased and ignored keys.");
         Flag noValidate = new("--no-validate", "Store the .json, .yaml and .yml files of a directory even if they do not parse.");
         Flag release = new("--release",
             "For a table with staged releases: write to its draft, and start a release. Writes nothing if a release is in progress, "
@@ -84,12 +85,6 @@ internal static partial class ApplyCommand
 
     private static void ThrowIfUnsafe(FilePlan plan, string path)
     {
-        if (plan.SourceKeys.Count == 0)
-        {
-            throw CommandException.Usage(
-                $"{path} defines no keys; nothing was written", "check the path; to delete all keys, use `regatta kv del --prefix`");
-        }
-
         if (plan.SourceKeys.FirstOrDefault(key => plan.Seen.Pairs.GetValueOrDefault(key) is { Lease: not 0 }) is { } leased)
         {
             throw new CommandException(ExitCode.Failed, $"key {plan.Seen.Folder.Describe(leased)} has a lease; nothing was written",
@@ -99,11 +94,19 @@ internal static partial class ApplyCommand
 
     private static void ThrowIfMalformed(FilePlan plan, string directory)
     {
+        List<string> templates = [];
         foreach (Change change in plan.Changes)
         {
-            if (change.New is { } content && FileSyntax.Problem(Path.Join(directory, change.Key.ToStringUtf8()), content) is { } problem)
+            string file = Path.Join(directory, change.Key.ToStringUtf8());
+            if (change.New is not { } content || FileSyntax.Problem(file, content) is not { } problem)
+                continue;
+            if (!FileSyntax.IsTemplate(file, content))
                 throw CommandException.Usage($"{FileTree.Printable(problem)}; nothing was written", "fix the file, or add --no-validate");
+            templates.Add(plan.Seen.Folder.Describe(change.Key));
         }
+
+        if (templates.Count > 0)
+            plan.Notes.Add("warning: storing templates that are not valid YAML: " + FilePlan.ListSome(templates));
     }
 
     private static async Task SuggestUndoAsync(Invocation run, RegattaClient client, ulong revision, CancellationToken token)

@@ -83,6 +83,8 @@ internal sealed class DiffCommand
         KeyFolder otherFolder = folder with { Table = ByteString.CopyFromUtf8(run.Get(_toTable) ?? run.Table) };
         FolderState from = await ReadAsync(run, run.Client, folder, run.Get(_fromRevision), token);
         FolderState to = await ReadAsync(run, other, otherFolder, run.Get(_toRevision), token);
+        if (!folder.Prefix.IsEmpty && from.Pairs.Count == 0 && to.Pairs.Count == 0)
+            throw folder.HasNoKeys("compare");
         return (Change.Between(from.UnleasedValues(), to.UnleasedValues(), prune: true), $"from {from} to {to}");
     }
 

@@ -13,7 +13,7 @@ internal static class ExportCommand
     public static Command Create(CommonOptions common)
     {
         Positional<string> directory = new("DIR", "Directory to write to. Created if missing.");
-        Flag prune = new("--prune", "Also delete the files that have no key. Hidden files, such as .git, are kept.");
+        Flag prune = new("--prune", "Also delete the files that have no key. Ignored files, such as .git, are kept.");
         Flag local = new("--local", "Export the node's own data, which may be stale. Works without the leader site.");
         Command command = new("export",
             "Write the keys of one revision to files that `regatta apply` can read. Ignores keys with a lease. "
@@ -29,14 +29,13 @@ internal static class ExportCommand
             KeyFolder folder = options.Folder(run);
             Consistency consistency = run.Get(local) ? Consistency.Local : Consistency.Global;
             FolderState state = await FolderState.ReadAsync(run.Client, folder, consistency, token);
-            Dictionary<ByteString, ByteString> values = state.UnleasedValues();
+            List<string> notes = [];
+            Dictionary<ByteString, ByteString> values = FilePlan.ManagedValues(state, tree.Ignores, notes);
             Dictionary<ByteString, string> layout = Layout(folder, [.. values.Keys]);
 
             Change[] changes = Change.Between(tree.Values, values, run.Get(prune));
             ChangeReport report = new(run, folder, changes);
-            List<string> plan = [$"files in {root}, from {state}: {report.Summary}"];
-            if (state.Pairs.Count > values.Count)
-                plan.Add($"ignoring {KeyCount.Of(state.Pairs.Count - values.Count)} with a lease");
+            List<string> plan = [$"files in {root}, from {state}: {report.Summary}", .. notes];
             if (!run.Get(prune) && tree.Values.Keys.Any(key => !values.ContainsKey(key)))
                 plan.Add("keeping the files that have no key; --prune deletes them");
             if (!await report.ConfirmAsync(confirmation, plan, ask: changes.Any(static change => change.Old is not null), token))
@@ -49,10 +48,20 @@ internal static class ExportCommand
     private static Dictionary<ByteString, string> Layout(KeyFolder folder, ByteString[] keys)
     {
         if (keys.Length == 0)
-            throw new CommandException(ExitCode.NotFound, $"{folder} has no keys to export", "check --prefix and --table");
+            throw folder.HasNoKeys("export");
         Dictionary<ByteString, string> layout = KeyPaths.Layout(keys);
-        return keys.FirstOrDefault(key => !layout.ContainsKey(key)) is not { } tooLong ? layout : throw new CommandException(
-            ExitCode.Failed, $"key {folder.Describe(tooLong)} is too long for a path; nothing was exported",
+        foreach (ByteString key in keys)
+        {
+            if (!layout.TryGetValue(key, out string? path))
+                throw Refused(key, "is too long for a path");
+            if (OperatingSystem.IsWindows() && !KeyPaths.IsSafeOnWindows(path))
+                throw Refused(key, "cannot be a file name on Windows");
+        }
+
+        return layout;
+
+        CommandException Refused(ByteString key, string problem) => new(
+            ExitCode.Failed, $"key {folder.Describe(key)} {problem}; nothing was exported",
             "export another prefix, or use `regatta kv dump`");
     }
 }

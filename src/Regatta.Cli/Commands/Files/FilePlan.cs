@@ -2,6 +2,7 @@ using Google.Protobuf;
 using Regatta.Cli.Files;
 using Regatta.Cli.Running;
 using Regatta.Client;
+using Regatta.Platform;
 using Regatta.Protocol.V1;
 
 namespace Regatta.Cli.Commands.Files;
@@ -13,43 +14,70 @@ internal sealed record FilePlan(FolderState Seen, IReadOnlyCollection<ByteString
 {
     private const int ListedNames = 3;
 
+    /// <summary>Whether the ignore rules protect a relative key from --prune.</summary>
+    public required Func<ByteString, bool> Ignores { get; init; }
+
     public static async Task<FilePlan> CreateAsync(
         RegattaClient client, string path, KeyFolder folder, bool prune, Consistency consistency, CancellationToken token)
     {
         List<string> notes = [];
-        Dictionary<ByteString, ByteString> source = ReadSource(path, notes, token);
+        (Dictionary<ByteString, ByteString> source, Func<ByteString, bool> ignores) = ReadSource(path, notes, token);
+        // A placeholder such as .gitkeep must not let --prune delete everything.
+        if (source.All(static file => file.Key.Span is [(byte)'.', ..] && file.Value.IsEmpty))
+        {
+            throw CommandException.Usage(
+                $"{path} defines no keys", "check the path and its ignore rules; to delete all keys, use `regatta kv del --prefix`");
+        }
+
         if (folder.Prefix.IsEmpty && source.ContainsKey(ByteString.Empty))
             throw CommandException.Usage($"{path} defines an empty key", "remove it, or add --prefix");
 
         FolderState seen = await FolderState.ReadAsync(client, folder, consistency, token);
-        Dictionary<ByteString, ByteString> stored = seen.UnleasedValues();
-        if (seen.Pairs.Count > stored.Count)
-            notes.Add($"ignoring {KeyCount.Of(seen.Pairs.Count - stored.Count)} with a lease");
+        Dictionary<ByteString, ByteString> stored = ManagedValues(seen, ignores, notes);
         if (!prune && stored.Keys.Count(key => !source.ContainsKey(key)) is > 0 and int extra)
             notes.Add($"ignoring {KeyCount.Of(extra)} not in {path}; --prune includes such keys as deletions");
-        return new FilePlan(seen, source.Keys, Change.Between(stored, source, prune), notes);
+        return new FilePlan(seen, source.Keys, Change.Between(stored, source, prune), notes) { Ignores = ignores };
+    }
+
+    /// <summary>The keys that files stand for. Adds notes about the others.</summary>
+    public static Dictionary<ByteString, ByteString> ManagedValues(FolderState state, Func<ByteString, bool> ignores, List<string> notes)
+    {
+        Dictionary<ByteString, ByteString> values = state.UnleasedValues();
+        if (state.Pairs.Count > values.Count)
+            notes.Add($"ignoring {KeyCount.Of(state.Pairs.Count - values.Count)} with a lease");
+        ByteString[] ignored = [.. values.Keys.Where(ignores)];
+        if (ignored.Length > 0)
+            notes.Add("ignoring keys that match the ignore rules: " + ListSome([.. ignored.Select(state.Folder.Describe)]));
+        foreach (ByteString key in ignored)
+            values.Remove(key);
+        return values;
     }
 
     /// <summary>Such as "a, b, c and 4 more".</summary>
     public static string ListSome(IReadOnlyCollection<string> names) =>
         string.Join(", ", names.Take(ListedNames)) + (names.Count > ListedNames ? $" and {names.Count - ListedNames} more" : "");
 
-    private static Dictionary<ByteString, ByteString> ReadSource(string path, List<string> notes, CancellationToken token)
+    private static (Dictionary<ByteString, ByteString> Values, Func<ByteString, bool> Ignores) ReadSource(
+        string path, List<string> notes, CancellationToken token)
     {
         if (File.Exists(path))
         {
             notes.Add(KeyDocument.Explanation);
-            return KeyDocument.Read(path);
+            return (KeyDocument.Read(path), static _ => false);
         }
 
         if (!Directory.Exists(path))
             throw CommandException.Usage($"{path} does not exist", "check the path");
         // Following the link unasked would let a crafted directory point anywhere.
-        if (SyncedDirectory.FilesLink(path) is { } link)
-            throw CommandException.Usage($"{path} is managed by `regatta sync`", $"to read its files, use {link}");
+        if (FileSystem.CanSwitchLinks && SyncedDirectory.IsAt(path))
+        {
+            throw CommandException.Usage(
+                $"{path} is managed by `regatta sync`", $"to read its files, use {Path.Join(path, SyncedDirectory.DataName)}");
+        }
+
         FileTree tree = FileTree.Read(path, token);
-        if (tree.Hidden.Count > 0)
-            notes.Add("ignoring hidden files: " + ListSome([.. tree.Hidden.Select(FileTree.Printable).Order(StringComparer.Ordinal)]));
-        return tree.Values;
+        if (tree.Ignored.Count > 0)
+            notes.Add("ignoring files: " + ListSome([.. tree.Ignored.Select(FileTree.Printable).Order(StringComparer.Ordinal)]));
+        return (tree.Values, tree.Ignores);
     }
 }

@@ -49,7 +49,7 @@ internal sealed class FileRelease(Invocation run, StagedTable table, FilePlan pl
         ByteString[] others =
         [
             .. unreleased.Select(static change => change.Key).Except(plan.SourceKeys.Select(_folder.FullKey))
-                .Where(key => !(prune && key.Span.StartsWith(_folder.Prefix.Span))),
+                .Where(key => !(prune && key.Span.StartsWith(_folder.Prefix.Span) && !plan.Ignores(_folder.RelativeKey(key)))),
         ];
         if (others.Length > 0)
         {

@@ -17,10 +17,13 @@ internal static class SyncCommand
             "Shell command to run after the files have changed. Retried until it succeeds, even across restarts. "
                 + "REGATTA_SYNC_DIR and REGATTA_SYNC_REVISION are set for it. If it fails, a staged release is rejected.");
         ValueOption<string> timeout = new("--exec-timeout", "DURATION", "Kill the command after this time.", defaultValue: "1m");
-        Flag once = new("--once", "Update the directory once and exit. Fail instead of retrying.");
+        Flag once = new("--once", "Update the directory once and exit. Fail instead of retrying, or of waiting for the first key.");
+        ValueOption<string[]> modes = new("--mode", "[PATTERN=]MODE",
+            "Octal permissions of all files, or of those that match a pattern as in .gitignore, such as '*.key=600'. "
+                + "Can be repeated; the last matching pattern wins. Default: 644.");
         Command command = new("sync",
             "Keep a directory equal to the keys under a prefix, until Ctrl-C. All files switch in one step and never go back to an "
-                + "older revision. They stay as they are while no node answers.") { directory, exec, timeout, once };
+                + "older revision. They stay as they are while no node answers.") { directory, exec, timeout, once, modes };
         FolderOptions options = new(command, common);
         return common.Runs(command, async (run, token) =>
         {
@@ -32,7 +35,7 @@ internal static class SyncCommand
                 ? new SyncHook(line, Duration.Parse(run.Get(timeout), timeout.Name), run.Context.Clock)
                 : null;
             KeyFolder folder = options.Folder(run);
-            using SyncedDirectory target = new(run.Get(directory));
+            using SyncedDirectory target = new(run.Get(directory), new SyncModes(run.Get(modes)), run.Context.Clock);
             using SyncLoop loop = new(run, folder, target, hook);
             try
             {

@@ -1,3 +1,4 @@
+using System.Runtime.Versioning;
 using Google.Protobuf;
 using Grpc.Core;
 using Regatta.Cli.Files;
@@ -14,6 +15,7 @@ namespace Regatta.Cli.Commands.Files;
 /// Reads the folder, publishes it, runs the hook, and waits for the next change. The watch only ends the wait, so a burst of changes,
 /// a compaction and a restore all take the same path: read again.
 /// </summary>
+[UnsupportedOSPlatform("windows")]
 internal sealed class SyncLoop : IDisposable
 {
     private static readonly TimeSpan FirstPause = TimeSpan.FromMilliseconds(100);
@@ -46,13 +48,15 @@ internal sealed class SyncLoop : IDisposable
                 $"{directory.Root} is synced from {owner}, not from {folder}", "check --prefix and --table, or delete the directory");
         }
 
+        // The leftovers of a crash must go even if no node answers.
+        directory.RemoveUnused();
         _session = Session.Resume(state?.Session ?? "");
         _client = new RegattaClient(run.Connection with { Session = _session });
     }
 
     public async Task RunOnceAsync(CancellationToken token)
     {
-        await UpdateAsync(token);
+        await UpdateAsync(waitsForKeys: false, token);
         await RunHookAsync(acknowledges: true, token);
     }
 
@@ -61,7 +65,7 @@ internal sealed class SyncLoop : IDisposable
         TimeSpan pause = FirstPause;
         while (true)
         {
-            bool isUpdated = await TryAsync("keeping the current files", UpdateAsync(token), token);
+            bool isUpdated = await TryAsync("keeping the current files", UpdateAsync(waitsForKeys: true, token), token);
             _isAnnounced &= isUpdated;
             // The watch stays open while the hook runs. Otherwise a staged release would take a slow hook for a crash.
             using CancellationTokenSource watching = CancellationTokenSource.CreateLinkedTokenSource(token);
@@ -90,9 +94,21 @@ internal sealed class SyncLoop : IDisposable
 
     public void Dispose() => _client.Dispose();
 
-    private async Task UpdateAsync(CancellationToken token)
+    private async Task UpdateAsync(bool waitsForKeys, CancellationToken token)
     {
         FolderState read = await ReadAsync(token);
+        // Once a prefix has had keys, it is no typo, and the deletion of its last key is a change like any other.
+        if (read.Pairs.Count > 0 || _directory.LoadState() is not null)
+            await PublishAsync(read, token);
+        else if (!waitsForKeys)
+            throw _folder.HasNoKeys("sync");
+        else if (!_isAnnounced)
+            _run.Warn($"{_folder} has no keys; waiting for the first one", "check --prefix and --table");
+        (_revision, _isAnnounced, _tableWasReplaced) = (read.Revision, true, false);
+    }
+
+    private async Task PublishAsync(FolderState read, CancellationToken token)
+    {
         if (_tableWasReplaced && read.Pairs.Count == 0)
         {
             throw new CommandException(
@@ -109,7 +125,6 @@ internal sealed class SyncLoop : IDisposable
             _run.Warn($"skipping key {_folder.Describe(key)}: it is too long for a path");
         if (hasSwitched || !_isAnnounced)
             await AnnounceAsync(read.Revision, layout.Count);
-        (_revision, _isAnnounced, _tableWasReplaced) = (read.Revision, true, false);
     }
 
     private async Task<FolderState> ReadAsync(CancellationToken token)

@@ -1,0 +1,57 @@
+using Regatta.Cli.Running;
+using Regatta.Platform;
+
+namespace Regatta.Cli.Files;
+
+/// <summary>The ignore files of a tree. As in git, the last match wins, and an ignored directory hides all it contains.</summary>
+internal sealed class IgnoreRules(string root)
+{
+    public const string FileName = ".regattaignore";
+
+    private static readonly Rule[] Defaults = Parse([".env", ".env.*"], "", "the default rules");
+
+    /// <summary>By folder, which is empty or ends with a slash. Null for a folder that is ignored.</summary>
+    private readonly Dictionary<string, Rule[]?> _rules = [];
+
+    /// <param name="path">Relative to the root, with slashes. It need not exist.</param>
+    /// <exception cref="CommandException">An ignore file is malformed.</exception>
+    public bool Ignores(string path, bool isDirectory)
+    {
+        int name = path.LastIndexOf('/') + 1;
+        // No rule includes .git: in CI it holds credentials, and a pull request can change the rules.
+        return KeyPaths.IsGit(path[name..]) || path[name..].Equals(FileName, StringComparison.OrdinalIgnoreCase)
+            || RulesIn(path[..name]) is not { } rules
+            || Array.FindLast(rules, rule => rule.Pattern.Matches(path[rule.Folder.Length..], isDirectory)) is { Includes: false };
+    }
+
+    private static Rule[] Parse(string[] lines, string folder, string file) =>
+    [
+        .. from line in lines.Index()
+           let text = line.Item.EndsWith("\\ ", StringComparison.Ordinal) ? line.Item : line.Item.TrimEnd(' ')
+           where text is [not '#', ..]
+           let includes = text[0] == '!'
+           select new Rule(folder, new PathPattern(includes ? text[1..] : text, $"{file}, line {line.Index + 1}"), includes),
+    ];
+
+    private Rule[]? RulesIn(string folder)
+    {
+        if (_rules.TryGetValue(folder, out Rule[]? known))
+            return known;
+        Rule[]? inherited = folder.Length == 0 ? Defaults
+            : Ignores(folder[..^1], isDirectory: true) ? null
+            : RulesIn(folder[..(folder[..^1].LastIndexOf('/') + 1)]);
+        return _rules[folder] = inherited is null ? null : [.. inherited, .. Read(folder)];
+    }
+
+    private Rule[] Read(string folder)
+    {
+        string file = Path.Join(root, folder, FileName);
+        if (!File.Exists(file))
+            return [];
+        if (new FileInfo(file).LinkTarget is not null || FileSystem.IsSpecial(file))
+            throw CommandException.Usage($"{FileTree.Printable(file)} is not a regular file", "replace it with a copy of the rules");
+        return Parse(File.ReadAllLines(file), folder, file);
+    }
+
+    private sealed record Rule(string Folder, PathPattern Pattern, bool Includes);
+}

@@ -1,0 +1,50 @@
+using System.Text.RegularExpressions;
+using MAB.DotIgnore;
+using Regatta.Cli.Running;
+
+namespace Regatta.Cli.Files;
+
+/// <summary>A pattern in the syntax of gitignore(5), without the negation.</summary>
+/// <remarks>The library only translates the wildcards. Its own rules differ from git's: there, <c>/*.c</c> matches <c>a/b.c</c>.</remarks>
+internal sealed partial class PathPattern
+{
+    private readonly Regex _paths;
+    private readonly bool _needsDirectory;
+
+    /// <param name="place">Where the user wrote it.</param>
+    /// <exception cref="CommandException">The pattern is malformed or unsupported.</exception>
+    public PathPattern(string text, string place)
+    {
+        _needsDirectory = text.EndsWith('/');
+        _paths = Translate(text.TrimEnd('/')) ?? throw CommandException.Usage(
+            FileTree.Printable($"{place}: cannot use the pattern '{text}'"), "check its brackets, and write ? for a special character");
+    }
+
+    public bool Matches(string path, bool isDirectory) => (isDirectory || !_needsDirectory) && _paths.IsMatch(path);
+
+    /// <summary>Whether it matches a file, or a directory that contains the file.</summary>
+    public bool Covers(string file) =>
+        Matches(file, isDirectory: false) || KeyPaths.Folders(file).Any(folder => Matches(folder, isDirectory: true));
+
+    private static Regex? Translate(string text)
+    {
+        if (text.Length == 0 || Mistranslated().IsMatch(text))
+            return null;
+        string fromRoot = text.Contains('/', StringComparison.Ordinal) ? text.TrimStart('/') : "**/" + text;
+        try
+        {
+            return Matcher.ToRegex(StarsInName().Replace(fromRoot, "*")) is { } expression ? new Regex(expression) : null;
+        }
+        catch (Exception e) when (e is ArgumentException or IndexOutOfRangeException)
+        {
+            return null;
+        }
+    }
+
+    /// <summary>Literals and open brackets that the library gets wrong. A rule that never matches could upload a secret.</summary>
+    [GeneratedRegex(@"(?<!\[)[!^]|\\[.${}()|+]|(?<!\\)\[[^\]]*$")]
+    private static partial Regex Mistranslated();
+
+    [GeneratedRegex(@"(?<=[^/*])\*{2,}|\*{2,}(?=[^/*])")]
+    private static partial Regex StarsInName();
+}

@@ -1,0 +1,30 @@
+namespace Regatta.Cli.Files;
+
+/// <summary>realpath(3). .NET resolves only a path's last name, and removes <c>..</c> without looking for links before it.</summary>
+internal static class RealPath
+{
+    /// <summary>The limit of Linux.</summary>
+    private const int MostLinks = 40;
+
+    /// <returns>A full path that contains no link; null if the path does not exist, or its links form a loop.</returns>
+    public static string? Of(string path)
+    {
+        int links = 0;
+        return Walk("", Path.GetFullPath(path));
+
+        string? Walk(string directory, string route)
+        {
+            string root = Path.GetPathRoot(route) ?? "";
+            string? reached = root.Length > 0 ? root : directory;
+            foreach (string name in route[root.Length..].Split(['/', Path.DirectorySeparatorChar], StringSplitOptions.RemoveEmptyEntries))
+            {
+                FileInfo next = new(Path.Join(reached, name));
+                reached = next.LinkTarget is not { } target ? next.FullName : ++links <= MostLinks ? Walk(reached, target) : null;
+                if (!Path.Exists(reached))
+                    return null;
+            }
+
+            return reached;
+        }
+    }
+}

@@ -1,0 +1,29 @@
+using Regatta.Cli.Running;
+
+namespace Regatta.Cli.Files;
+
+/// <summary>The permissions of synced files. The defaults are those of a ConfigMap volume.</summary>
+/// <param name="options">The values of <c>--mode</c>: <c>[PATTERN=]MODE</c>.</param>
+internal sealed class SyncModes(IEnumerable<string> options)
+{
+    public const UnixFileMode OfDirectories = Default | UnixFileMode.UserExecute | UnixFileMode.GroupExecute | UnixFileMode.OtherExecute;
+
+    private const UnixFileMode Default = UnixFileMode.UserRead | UnixFileMode.UserWrite | UnixFileMode.GroupRead | UnixFileMode.OtherRead;
+
+    /// <summary>The last match wins. A mode without a pattern comes first, so it cannot expose a file that a pattern protects.</summary>
+    private readonly Rule[] _rules = [.. options.Select(Parse).OrderBy(static rule => rule.Pattern is not null)];
+
+    public UnixFileMode Of(string path) => Array.FindLast(_rules, rule => rule.Pattern?.Covers(path) ?? true)?.Mode ?? Default;
+
+    private static Rule Parse(string option)
+    {
+        int separator = option.LastIndexOf('=');
+        string digits = option[(separator + 1)..].TrimStart('0');
+        // sync has to read its own files.
+        if (digits is not [>= '4' and <= '7', >= '0' and <= '7', >= '0' and <= '7'])
+            throw CommandException.Usage($"--mode {option} has no octal mode from 400 to 777", "write it as 640, or as '*.key=600'");
+        return new Rule(separator < 0 ? null : new PathPattern(option[..separator], "--mode"), (UnixFileMode)Convert.ToInt32(digits, 8));
+    }
+
+    private sealed record Rule(PathPattern? Pattern, UnixFileMode Mode);
+}
