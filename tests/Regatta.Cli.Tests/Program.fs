@@ -38,6 +38,9 @@ let main argv =
               ApplyTests.all
               DiffAndExportTests.all
               SyncTests.all
+              FileTreeTests.all
+              FileSyntaxTests.all
+              RealFileTests.all
               BackupTests.all
               Tier.medium BackupSetTests.all
               HistoryTests.all

@@ -1,0 +1,84 @@
+/// Every command and the console judge a JSON or YAML file alike.
+module FileSyntaxTests
+
+open System.IO
+open System.Text.Json
+open Expecto
+open Regatta.Cli.Running
+open Regatta.Testing
+open Regatta.Testing.Nodes
+open Workspace
+
+let private json =
+    [ """{"a": 1,}""", "valid"
+      "\uFEFF// one\n{/* two */ \"a\": \"//,}\", // three\n} // four", "valid"
+      """{"a": 1,,}""", "invalid"
+      """{"a" /* here */: 1}""", "invalid"
+      """{"a": 1} /* open""", "invalid"
+      """{"a": 1} {}""", "invalid"
+      """{"a": 01}""", "invalid"
+      "{'a': 1}", "invalid"
+      "{,}", "invalid"
+      "// nothing", "invalid"
+      "", "invalid" ]
+
+let private yaml =
+    [ "a:\n  b: \"one\n  two\"\n  c: \"three\r\nfour\"\n  d: 'five\n  six'\n", "valid"
+      "a:\n  b: \"one\n  two\"\n  c: d: e\n", "invalid"
+      "a: \"open\nb: 1\n", "invalid"
+      "a: \"open\nb: \"closed\"\n", "invalid"
+      "a: \"{{ $labels.pod }} is down\"\nb: Pod {{ $labels.pod }}\n", "valid"
+      "a: \"{{ $labels.pod }} is down\"\nb: Pod {{ $labels.pod }}\nc: [\n", "invalid"
+      "{{- if .Values.on }}\na: 1\n{{- end }}\n", "template"
+      "name: {{ .Release.Name }}-web\n", "template"
+      "name: \"{{ include \"name\" . }}\"\n", "template"
+      "{% if on %}\na: 1\n{% endif %}\n", "template" ]
+
+let private commands =
+    oneSite "apply gives one verdict for a file in a directory and for the file alone" (fun shell ->
+        for extension, cases in [ "json", json; "yaml", yaml ] do
+            for text, expected in cases do
+                shell.Write [ $"{extension}/a.{extension}", text ]
+                let result = shell.Run $"apply ~/{extension} --dry-run"
+                Expect.equal result.Code (if expected = "invalid" then ExitCode.Usage else ExitCode.Ok) (text + result.Errors)
+                Expect.equal (result.Errors.Contains "storing templates") (expected = "template") text
+                let alone = shell.Run $"apply ~/{extension}/a.{extension} --dry-run"
+                Expect.equal alone.Code (if expected = "valid" then ExitCode.Ok else ExitCode.Usage) (text + alone.Errors)
+
+        shell.Write [ "quoted.yaml", fst yaml.Head ]
+        shell.Do "apply ~/quoted.yaml -y"
+        Expect.equal shell.Keys "a/b=one two a/c=three four a/d=five six" "the values in quotes")
+
+let private guard =
+    oneSite "the schema of a staged table gives the same verdicts" (fun shell ->
+        let rings = "rings: [{name: canary, sites: [default], bake: 1h}, {name: world, bake: 1h}]"
+        shell.Write [ "plan.yaml", rings + "\nguards: {schemas: {a: schema.json}}" ]
+        shell.Write [ "schema.json", """{/* comment */ "required": ["a",]}""" ]
+        shell.Do "release init default --plan ~/plan.yaml"
+
+        for text, expected in json do
+            shell.Write [ "value", text ]
+            shell.Do "kv put a @~/value -t default@draft"
+            let result = shell.Run "release diff default"
+            Expect.equal (result.Errors.Contains "not valid JSON") (expected = "invalid") (text + result.Errors))
+
+let private console =
+    testCase "the console gives the same verdicts, and keeps comments when it formats" (fun () ->
+        Machine.needsCommand "the console's syntax checks" "node"
+        use scratch = new Scratch()
+        let shell = Shell(scratch.Path, "")
+        let source (name: string) = name, File.ReadAllText(Path.Join(Build.repository, "src/Regatta.WebConsole/wwwroot", name))
+        shell.Write [ source "syntax.js"; source "vendor/codemirror.js"; "package.json", """{"type": "module"}""" ]
+
+        let each (texts: string list) (expression: string) =
+            let results = $"{JsonSerializer.Serialize texts}.map(text => {expression})"
+            shell.Write [ "run.js", $"import * as syntax from './syntax.js'; process.stdout.write({results}.join('|'))" ]
+            List.zip texts (List.ofArray ((Machine.must "node" [ shell.Path "run.js" ]).Split '|'))
+
+        Expect.equal (each (List.map fst json) "syntax.jsonProblems(text).length ? 'invalid' : 'valid'") json "JSON"
+        let verdict = "syntax.isTemplate(text) ? 'template' : syntax.yamlProblems(text).length ? 'invalid' : 'valid'"
+        Expect.equal (each (List.map fst yaml) verdict) yaml "YAML"
+        let formats = [ "{\"a\":9007199254740993, // b, c\n\"d\":[],}\n", "{\n  \"a\": 9007199254740993, // b, c\n  \"d\": [],\n}\n" ]
+        Expect.equal (each (List.map fst formats) "syntax.indented(text)") formats "formatting")
+
+let all = testList "file syntax" [ commands; guard; Tier.medium console ]
