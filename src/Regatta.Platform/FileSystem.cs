@@ -24,6 +24,18 @@ public static class FileSystem
         }
     }
 
+    /// <summary>Syncs the whole file system that contains a directory.</summary>
+    /// <returns>False if the system has no such call that reports errors. Linux has had one since 5.8.</returns>
+    public static bool TrySyncAll(string directory)
+    {
+        if (!OperatingSystem.IsLinux() || Environment.OSVersion.Version < new Version(5, 8))
+            return false;
+        using SafeFileHandle handle = LibC.OpenToRead(directory);
+        if (LibC.LinuxSyncFileSystem(handle) != 0)
+            throw SystemError.Last("syncfs", directory);
+        return true;
+    }
+
     /// <summary>Opens a directory for <see cref="Sync"/>.</summary>
     /// <returns>Null on Windows, where RocksDB does not sync directories either.</returns>
     public static SafeFileHandle? OpenDirectory(string path) => OperatingSystem.IsWindows() ? null : LibC.OpenToRead(path);

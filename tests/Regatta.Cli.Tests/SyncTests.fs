@@ -197,4 +197,19 @@ let private killed =
         shell.Do once
         Expect.equal (killUntilSwitched 1) 9 "three files, the state and four directories are synced before the switch")
 
-let all = testList "regatta sync" [ following; configMap; mistyped; modes; ownership; exec; lagging; Tier.medium killed ]
+let private failedDisk =
+    oneSite "keeps the old files and no others if a large snapshot cannot be synced to disk" (fun shell ->
+        Machine.needsRoot "failing a system call"
+        Machine.needsCommand "failing a system call" "strace"
+        shell.Write [ for number in 1..101 -> $"in/{number}", "2" ]
+        let once = $"sync ~/out --once --endpoints {shell.Endpoint} --timeout 60s"
+        List.iter shell.Do [ "kv put a 1"; once; "apply ~/in --prune -y" ]
+        let strace = shell.Words "-f -o /dev/null -e trace=syncfs -e inject=syncfs:error=EIO dotnet"
+        let result = Machine.run Launched.patience "strace" (strace @ Build.regatta :: shell.Words once)
+        Expect.stringContains result.Error "Input/output error" "the reason"
+        Expect.equal (result.ExitCode, shell.Files "out", (snapshots shell).Length) (ExitCode.Failed, [ "a", "1" ], 1) "after the failure"
+        shell.Do once
+        Expect.equal (shell.Files "out") (shell.Files "in") "after the next run")
+
+let all =
+    testList "regatta sync" [ following; configMap; mistyped; modes; ownership; exec; lagging; Tier.medium killed; Tier.medium failedDisk ]

@@ -27,6 +27,9 @@ internal sealed class SyncedDirectory : IDisposable
     private const string LockName = "..lock";
     private const string NewLinkName = "..data_tmp";
 
+    /// <summary>For more files, one sync of the file system is faster, although it also waits for the data of other programs.</summary>
+    private const int MostSingleSyncs = 100;
+
     private readonly SyncModes _modes;
     private readonly TimeProvider _clock;
     private readonly SafeFileHandle _lock;
@@ -155,10 +158,20 @@ internal sealed class SyncedDirectory : IDisposable
             // The umask may have removed bits.
             File.SetUnixFileMode(file.SafeFileHandle, mode);
             file.Write(value.Span);
-            DurableFile.Sync(file.SafeFileHandle, file.Name);
         }
 
-        Array.ForEach(folders, DurableFile.SyncDirectory);
+        if (files.Count <= MostSingleSyncs || !FileSystem.TrySyncAll(Root))
+        {
+            foreach (string path in files.Keys.Select(path => Path.Join(Root, name, path)))
+            {
+                token.ThrowIfCancellationRequested();
+                using SafeFileHandle file = File.OpenHandle(path);
+                DurableFile.Sync(file, path);
+            }
+
+            Array.ForEach(folders, DurableFile.SyncDirectory);
+        }
+
         state.Save(Path.Join(States, name));
         return name;
     }
