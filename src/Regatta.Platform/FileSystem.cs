@@ -13,6 +13,9 @@ public static class FileSystem
     [UnsupportedOSPlatformGuard("windows")]
     public static bool CanSwitchLinks => !OperatingSystem.IsWindows();
 
+    /// <summary>Whether names such as <c>NUL</c> and <c>a:b</c> mean something other than a file.</summary>
+    public static bool HasWindowsNames => OperatingSystem.IsWindows();
+
     /// <summary>Writes a file's data and metadata to the disk. Unlike .NET's flush, this reports every error.</summary>
     /// <param name="path">For the error message.</param>
     public static void Sync(SafeFileHandle file, string path)

@@ -68,6 +68,27 @@ let private protocols =
         forbid "Regatta.Api" (fun one ->
             List.allPairs all all |> List.exists (fun (from, other) -> from <> other && within from one.From && within other one.To)))
 
+let private nativeCalls =
+    testCase "only Regatta.Platform calls the system's libraries, and only Regatta.Storage calls RocksDB" (fun () ->
+        let calls =
+            [ for project in List.filter _.IsProduct projects do
+                  for library in nativeLibraries project -> project.Name, library ]
+
+        Expect.equal (List.sort calls) [ "Regatta.Platform", "kernel32"; "Regatta.Platform", "libc"; "Regatta.Storage", "rocksdb" ] "calls")
+
+/// The analyzer CA1416 demands such a question before any call that some system lacks. Packages for applications must ask by themselves.
+let private systems =
+    testCase "of the node and the command, only Regatta.Platform asks which system it runs on" (fun () ->
+        let asks (file: SourceFile) = captures @"(OperatingSystem\b|IsOSPlatform|OSVersion|RuntimeIdentifier|""/(proc|sys|dev)/)" file.Text
+        let platform = named "Regatta.Platform"
+        Expect.isNonEmpty (List.collect asks platform.Files) "the questions are recognized"
+
+        expectNone
+            [ for project in projects do
+                  if project.IsProduct && not project.IsLibraryPackage && project <> platform then
+                      for file in project.Files do
+                          for found in asks file -> $"{file.Path} uses {found}" ])
+
 let private cycleFinder =
     testCase "the search for cycles finds a cycle of three namespaces, and nothing beside it" (fun () ->
         let uses (from, target) = { From = from; User = from; To = target; Used = target }
@@ -75,4 +96,4 @@ let private cycleFinder =
         let beside = List.map uses [ "top", "a"; "a", "a"; "c", "bottom"; "top", "bottom" ]
         Expect.equal (onCycles (beside @ cycle)) cycle "on the cycle")
 
-let all = testList "architecture" (cycles @ [ cycleFinder; folders; lineLength; server; api; protocols ])
+let all = testList "architecture" (cycles @ [ cycleFinder; folders; lineLength; server; api; protocols; nativeCalls; systems ])

@@ -94,6 +94,11 @@ let serviceStubs (protocol: Project) =
         [ for defined in assembly.Types do
               if defined.Fields |> Seq.exists (fun field -> field.Name = "__ServiceName") then defined.FullName ]
 
+/// The native libraries that a project calls.
+let nativeLibraries (project: Project) =
+    use assembly = ModuleDefinition.ReadModule project.Assembly
+    [ for library in assembly.ModuleReferences -> library.Name ]
+
 /// The dependencies that lie on a cycle of namespaces.
 let onCycles (dependencies: Dependency list) =
     let between = dependencies |> List.filter (fun one -> one.From <> one.To)

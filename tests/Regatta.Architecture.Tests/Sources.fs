@@ -35,7 +35,13 @@ type SourceFile =
         Text: string
     }
 
-type Project = { Name: string; RootNamespace: string; Assembly: string; Files: SourceFile list }
+type Project =
+    { Name: string
+      IsProduct: bool
+      IsLibraryPackage: bool
+      RootNamespace: string
+      Assembly: string
+      Files: SourceFile list }
 
 let private project (file: string) =
     let directory = folderOf file
@@ -48,6 +54,8 @@ let private project (file: string) =
         { Path = relative path; FolderNamespace = root + folders; Text = File.ReadAllText path }
 
     { Name = name
+      IsProduct = relative (folderOf directory) = "src"
+      IsLibraryPackage = File.Exists(Path.Combine(directory, "PublicAPI.Shipped.txt"))
       RootNamespace = root
       Assembly = Path.Combine(directory, outputFolder, property "AssemblyName" + ".dll")
       Files = List.map source (find "*.cs" directory) }

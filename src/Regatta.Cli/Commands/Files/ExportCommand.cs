@@ -3,6 +3,7 @@ using Google.Protobuf;
 using Regatta.Cli.Files;
 using Regatta.Cli.Input;
 using Regatta.Cli.Running;
+using Regatta.Platform;
 using Regatta.Protocol.V1;
 
 namespace Regatta.Cli.Commands.Files;
@@ -54,7 +55,7 @@ internal static class ExportCommand
         {
             if (!layout.TryGetValue(key, out string? path))
                 throw Refused(key, "is too long for a path");
-            if (OperatingSystem.IsWindows() && !KeyPaths.IsSafeOnWindows(path))
+            if (FileSystem.HasWindowsNames && !KeyPaths.IsSafeOnWindows(path))
                 throw Refused(key, "cannot be a file name on Windows");
         }
 
