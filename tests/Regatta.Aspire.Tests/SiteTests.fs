@@ -60,6 +60,8 @@ let private client (site: IResourceBuilder<IRegattaSite>) =
 
 let private follows =
     testCaseTask "Aspire runs a leader site and a follower site, which keep their data if they have a volume" (fun () ->
+        Needs.linux "Aspire's orchestrator"
+
         task {
             use scratch = new Scratch()
             let directory = scratch.Sub "application"
@@ -140,6 +142,8 @@ let private answers (application: Process) (call: unit -> Task<HttpResponseMessa
 
 let private sample =
     testCaseTask "the sample apphost.cs runs two sites and an application, of which the dashboard can be seen" (fun () ->
+        Needs.linux "signals"
+
         AsyncDisposal.run (fun () ->
             task {
                 use ports = Ports.Take()

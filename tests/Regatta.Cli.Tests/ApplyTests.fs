@@ -57,7 +57,7 @@ let private badInput =
         shell.Write [ "list.yaml", "a: 1\nb: [1]"; "null.yaml", "a:"; "twice.yaml", "a/b: 1\na: {b: 2}"; "loop.yaml", "a: &x {b: *x}" ]
         shell.Write [ "cut.json", "{"; "a.txt", "" ]
         shell.Write [ "json/a.json", "{\n\"a\": 1,,}"; "yaml/a.yml", "a: 1\n---\nb: c: d"; "open/a.yaml", "a: [1\nb: 2\n" ]
-        File.CreateSymbolicLink(shell.Path "link/secret", shell.Path "a.txt") |> ignore
+        shell.Link("link/secret", shell.Path "a.txt")
         Machine.must "mkfifo" [ shell.Path "pipe/fifo" ] |> ignore
 
         for arguments, reason in

@@ -117,6 +117,7 @@ let private dump =
                               let file = Path.Combine(directory, "file")
                               let link = Path.Combine(directory, "link")
                               File.WriteAllText(file, "old")
+                              Needs.unix "symbolic links"
                               File.CreateSymbolicLink(link, "file") |> ignore
                               let! linked = Run.at site [ "kv"; "dump"; link ]
                               Expect.equal linked.Code ExitCode.Ok linked.Errors

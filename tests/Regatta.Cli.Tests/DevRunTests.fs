@@ -160,6 +160,8 @@ let private quiet =
 
 let private onPath =
     testCaseTask "regatta dev prints the line that makes the command available in another terminal, unless it is available" (fun () ->
+        Needs.unix "sh"
+
         inDirectory (fun directory ->
             task {
                 let! first = dev directory

@@ -43,6 +43,7 @@ let private paths =
 
 let private roundTrip =
     oneSite "hostile keys and binary values survive export, sync and apply, and stay inside the directory" (fun shell ->
+        Needs.linux "long paths, and names that differ only in case"
         use client = ClientCalls.connect Launched.patience [ shell.Endpoint ]
 
         for index, key in List.indexed hostileNames do
@@ -83,7 +84,7 @@ let private exportAgain =
         Expect.equal (shell.Files "out") [ "a/%value", "1"; "a/x", "2"; "b", "1"; "mine", "3" ] "files and folders trade places"
         Expect.isTrue (File.Exists(shell.Path "out/.git/HEAD")) ".git stays"
 
-        File.CreateSymbolicLink(shell.Path "out/link", "b") |> ignore
+        shell.Link("out/link", "b")
         List.iter shell.Do [ "kv put link 1"; "kv put c 1"; "export ~/out" ]
 
         for key in [ "link"; "b" ] do

@@ -176,6 +176,7 @@ let private problem command format (result: Run.Result) =
     let codes =
         if command = "kv watch" && (format = "table" || format = "json") then [ ExitCode.Usage ]
         elif command = "diff" then [ ExitCode.Failed ]
+        elif command = "sync" && OperatingSystem.IsWindows() then [ ExitCode.Usage ]
         else [ ExitCode.Ok ]
 
     if not (List.contains result.Code codes) || result.Errors.Contains "this is a bug" then

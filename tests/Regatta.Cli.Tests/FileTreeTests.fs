@@ -7,6 +7,7 @@ open System.Threading
 open Expecto
 open Regatta.Cli.Files
 open Regatta.Cli.Running
+open Regatta.Testing
 open Regatta.Testing.Nodes
 open Workspace
 
@@ -23,6 +24,7 @@ let private expectRefusal (root: string) (reason: string) =
 
 let private names =
     oneSite "a name is the same in the directory, in the table and after sync, or it is refused" (fun shell ->
+        Needs.unix "names with a colon or a backslash"
         let names = @".htpasswd .well-known/a .gitignore a%20b.txt feature%2Ffoo.conf mnt-my\x2ddisk.mount 100%cache.txt %41 %2Eenv a:b"
         let files = List.sort [ for name in names.Split ' ' -> name, name ]
         shell.Write [ for name, text in files -> $"in/{name}", text ]
@@ -88,7 +90,7 @@ let private ignoredKeys =
 
 let private links =
     inScratch "a link is read as a copy, unless it leaves the tree, reaches an ignored file or loops" (fun shell ->
-        let link (name: string) (target: string) = File.CreateSymbolicLink(shell.Path name, target) |> ignore
+        let link (name: string) (target: string) = shell.Link(name, target)
         shell.Write [ "in/d/a", "1"; "in/d/private", ""; "in/.env", ""; "in/.git/config", ""; "in2/a", ""; "d/a", "outside" ]
         shell.Write [ "in/.regattaignore", "/d/private\n/exit" ]
         link "root" "in"

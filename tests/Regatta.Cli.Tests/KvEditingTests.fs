@@ -7,6 +7,7 @@ open System.Text.RegularExpressions
 open System.Threading.Tasks
 open Expecto
 open Regatta.Cli.Running
+open Regatta.Testing
 open Launched
 
 /// Runs command lines whose arguments contain no spaces.
@@ -52,6 +53,7 @@ let private editing =
     withShell "edit saves a change, and keeps the text in a file if someone else wrote first" (fun shell ->
         inDirectory (fun directory ->
             task {
+                Needs.unix "editors that are shell commands"
                 do! shell.Edit("a", "echo one >") |> prints [ "revision 1" ]
                 do! shell.Edit("a", "echo >>") |> ends ExitCode.Ok "no changes"
                 do! shell.Edit("a", "false") |> ends ExitCode.Failed "exited with code 1"

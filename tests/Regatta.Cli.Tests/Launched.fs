@@ -9,6 +9,7 @@ open System.Threading.Tasks
 open Expecto
 open Regatta.Cli
 open Regatta.Cli.Running
+open Regatta.Testing
 
 /// Time limit for everything that should happen at once.
 let patience = TimeSpan.FromSeconds 60.
@@ -77,7 +78,7 @@ let inDirectory (body: string -> Task<unit>) =
         try
             do! body directory.FullName
         finally
-            directory.Delete true
+            OpenFiles.deleteDirectory directory.FullName
     }
 
 /// Ignores the message that a site of several nodes is not ready yet: on a busy machine an election may need several tries.
@@ -100,9 +101,11 @@ let withNode (body: ((string * string) list -> string list -> Task<Run.Result>) 
             let regatta more arguments =
                 Run.withSetup { Run.plain with Environment = ("REGATTA_ENDPOINTS", node.Site.Endpoint) :: more } arguments
 
+            use _ =
+                { new IAsyncDisposable with
+                    member _.DisposeAsync() = ValueTask(node.Stop()) }
+
             do! body regatta
-            let! _ = node.Stop()
-            ()
         })
 
 /// What a command that must succeed has printed.

@@ -6,6 +6,7 @@ open System.Threading
 open System.Threading.Tasks
 open Expecto
 open Regatta.Cli.Running
+open Regatta.Testing
 open Launched
 
 let private leases =
@@ -59,6 +60,8 @@ let private leases =
 
 let private locks =
     testCaseTask "commands with the same lock run one after the other, and end with it" (fun () ->
+        Needs.unix "sh"
+
         withNode (fun regatta ->
             task {
                 let file = Path.GetTempFileName()

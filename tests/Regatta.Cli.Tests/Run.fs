@@ -43,6 +43,8 @@ let contextWith (input: Stream) (setup: Setup) (output: Stream) (errors: TextWri
     for name, value in setup.Environment do
         environment[name] <- value
 
+    errors.NewLine <- "\n"
+
     CommandContext(
         Input = input,
         InputIsTerminal = setup.InputIsTerminal,

@@ -74,6 +74,7 @@ let private snapshots (shell: Shell) = Directory.GetDirectories(shell.Path "out"
 
 let private configMap =
     oneSite "switches like a ConfigMap volume: ..data, then the links, and last the old snapshot goes" (fun shell ->
+        Needs.linux "the order of inotify events"
         shell.Write [ "1/same", "1"; "1/old", "1"; "2/same", "1"; "2/new", "2" ]
         List.iter shell.Do [ "apply ~/1 -y"; "sync ~/out --once"; "apply ~/2 --prune -y" ]
         let previous = Path.GetFileName(Array.exactlyOne (snapshots shell))

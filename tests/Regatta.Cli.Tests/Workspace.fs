@@ -26,7 +26,11 @@ type Shell(root: string, endpoint: string) =
     member _.Endpoint = endpoint
     member _.Setup = { Run.plain with Environment = [ "REGATTA_ENDPOINTS", endpoint ] }
     member _.Path(relative: string) = Path.Join(root, relative)
-    member _.Words(line: string) = [ for word in line.Split ' ' -> word.Replace("~", root) ]
+
+    member _.Words(line: string) =
+        if line.StartsWith "sync " then Needs.unix "`regatta sync`"
+        [ for word in line.Split ' ' -> word.Replace("~", root) ]
+
     member shell.Run(line: string) = wait (Run.withSetup shell.Setup (shell.Words line))
 
     /// The standard output of a command that must exit with this code.
@@ -55,6 +59,10 @@ type Shell(root: string, endpoint: string) =
             Directory.CreateDirectory(nonNull (Path.GetDirectoryName(shell.Path path))) |> ignore
             File.WriteAllText(shell.Path path, text)
 
+    member shell.Link(path: string, target: string) =
+        Needs.unix "symbolic links"
+        File.CreateSymbolicLink(shell.Path path, target) |> ignore
+
     /// The files that a program can open under a directory, without .git and the snapshots of sync.
     member shell.Files(directory: string) =
         let top = shell.Path directory
@@ -65,7 +73,7 @@ type Shell(root: string, endpoint: string) =
             [ for file in Directory.EnumerateFiles(top, "*", SearchOption.AllDirectories) |> Seq.filter isShown do
                   match File.ResolveLinkTarget(file, true) with
                   | NonNull target when not target.Exists -> ()
-                  | _ -> yield Path.GetRelativePath(top, file), File.ReadAllText file ]
+                  | _ -> yield Path.GetRelativePath(top, file).Replace(Path.DirectorySeparatorChar, '/'), File.ReadAllText file ]
 
     /// The content of the default table, as KEY=VALUE separated by spaces.
     member shell.Keys = shell.Run("kv range --all -o simple").Output.Replace('\t', '=').Replace('\n', ' ').Trim()

@@ -276,6 +276,8 @@ let private nonsense (draw: Random) (port: int) =
     }
 
 let private residentBytes (node: NodeProcess) =
+    Needs.linux "/proc"
+
     File.ReadLines $"/proc/{node.Id}/status"
     |> Seq.pick (fun line ->
         if line.StartsWith("VmRSS:", StringComparison.Ordinal) then

@@ -19,6 +19,8 @@ let private largeValue = String('x', 2_000_000)
 
 /// Bytes of a process in memory.
 let private resident (node: NodeProcess) =
+    Needs.linux "/proc"
+
     File.ReadLines $"/proc/{node.Id}/status"
     |> Seq.find (fun line -> line.StartsWith("VmRSS:", StringComparison.Ordinal))
     |> fun line -> 1024L * int64 (line.Replace("VmRSS:", "").Replace("kB", "").Trim())

@@ -149,6 +149,7 @@ let private tellsSystemd =
         task {
             use scratch = new Scratch()
             use ports = Ports.Take()
+            Needs.linux "systemd"
             use socket = new Socket(AddressFamily.Unix, SocketType.Dgram, ProtocolType.Unspecified)
             socket.Bind(UnixDomainSocketEndPoint(scratch.Sub "notify"))
             let asService = [ "env"; $"""NOTIFY_SOCKET={scratch.Sub "notify"}""" ]

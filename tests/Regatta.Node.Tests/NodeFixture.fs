@@ -21,6 +21,7 @@ open Regatta.Protocol.Compression
 open Regatta.Protocol.Replication
 open Regatta.Protocol.V1
 open Regatta.Storage.DataDirectory
+open Regatta.Testing
 
 /// What a node has logged.
 type Logged = { Level: LogLevel; Category: string; Message: string }
@@ -54,7 +55,7 @@ type Scratch() =
     member _.Path = path
 
     interface IDisposable with
-        member _.Dispose() = if Directory.Exists path then Directory.Delete(path, true)
+        member _.Dispose() = if Directory.Exists path then OpenFiles.deleteDirectory path
 
 /// Clients of one node.
 type Clients(node: RegattaNode) =

@@ -9,6 +9,7 @@ open Regatta.Core
 open Regatta.Storage
 open Regatta.Storage.Stores
 open Regatta.Storage.Tests
+open Regatta.Testing
 
 let private withStore body =
     use scratch = new Scratch()
@@ -170,6 +171,7 @@ let tests =
               check ())
 
           test "a hundred tables share caches and threads" (fun directory environment ->
+              Needs.linux "/proc"
               let handles () = Directory.GetFiles("/proc/self/fd").Length
               let resident () = use me = Process.GetCurrentProcess() in me.WorkingSet64
               let handlesBefore, residentBefore, watch = handles (), resident (), Stopwatch.StartNew()

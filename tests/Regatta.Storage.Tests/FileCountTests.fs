@@ -117,6 +117,7 @@ let tests =
               Expect.isLessThan rewritten (10L <<< 30) "rewritten bytes")
 
           testCase "a table with a pile of files opens within a low limit of open files, and merges them" (fun () ->
+              Needs.linux "/proc"
               use scratch = new Scratch()
               let directory = scratch.Path "table"
               pileUp directory 60
@@ -139,6 +140,7 @@ let tests =
               store.Verify())
 
           testCase "tables that outgrow the limit of open files keep only their share open, and a closed table returns it" (fun () ->
+              Needs.linux "/proc"
               use scratch = new Scratch()
               use environment = Store.environment (StorageOptions(OpenFiles = OpenFileLimit 500L))
 
@@ -164,6 +166,7 @@ let tests =
               Expect.equal (openDataFiles scratch.Root) (dataFiles third.Directory) "the next table keeps all its files open")
 
           testCase "with the highest limit of tables, each keeps two data files open and can read all others" (fun () ->
+              Needs.linux "/proc"
               use scratch = new Scratch()
               let limit = OpenFileLimit(420L, WantedTables = 100)
               Expect.equal (limit.MaxTables, limit.Connections) (2, 4) "tables and connections"

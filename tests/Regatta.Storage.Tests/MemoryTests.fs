@@ -6,6 +6,7 @@ open System.Runtime.InteropServices
 open Expecto
 open Regatta.Storage
 open Regatta.Storage.Tests
+open Regatta.Testing
 
 /// glibc marks a block that has a mapping of its own, and so goes back to the kernel when it is freed, in the word before it.
 let private hasOwnMapping (block: nativeint) = Marshal.ReadInt64(block, -8) &&& 2L <> 0L
@@ -19,6 +20,7 @@ let private withBlocks count (bytes: int) look =
 
 let private returnsLargeBlocks =
     testCase "blocks for large values go back to the kernel, also after larger ones were freed" (fun () ->
+        Needs.linux "glibc"
         if not (File.ReadAllText("/proc/self/maps").Contains "/libc.so.6") then skiptest "this is not glibc"
 
         use _ = Store.environment StorageOptions.Default

@@ -12,6 +12,7 @@ open Regatta.Storage
 open Regatta.Storage.DataDirectory
 open Regatta.Storage.Files
 open Regatta.Storage.Tests
+open Regatta.Testing
 
 let private open' path = NodeDirectory.Open(path, NodeRole.Leader, 1L, Nullable())
 
@@ -65,6 +66,7 @@ let private directories =
               Expect.equal again.Identity identity "refusals change nothing")
 
           test "a copy is reported until it is accepted, and a moved directory is not a copy" (fun scratch ->
+              Needs.linux "the detection of copies"
               let path, copied, moved = scratch.Path "data", scratch.Path "copy", scratch.Path "moved"
               (open' path).Dispose()
               let start = ProcessStartInfo("cp", [ "-a"; path; copied ])
@@ -91,6 +93,7 @@ let private directories =
               (open' path).Dispose())
 
           test "another process's lock is respected, and ends with the process" (fun scratch ->
+              Needs.linux "the command flock"
               let path = scratch.Path "data"
               (open' path).Dispose()
               let start = ProcessStartInfo("flock", [ "--nonblock"; Path.Combine(path, "lock"); "--command"; "echo locked; read line" ])
@@ -171,6 +174,8 @@ let private files =
                   (Failing.message<SyncFailedException, _>(fun () -> DurableFile.Sync(new SafeFileHandle(-1n, false), "the file")))
                   "fsync of the file failed"
                   "bad descriptor"
+
+              Needs.linux "a file that cannot be synced"
               // A pipe can be opened and written to, but not synced.
               let pipe = scratch.Path "pipe"
               use made = Process.Start("mkfifo", pipe)
@@ -208,6 +213,7 @@ let private files =
               using (openInSite ()) (fun directory -> Expect.equal directory.Identity.State NodeState.Member "admitted"))
 
           test "a directory that cannot be synced is an error" (fun scratch ->
+              Needs.unix "syncs of directories"
               let missing = scratch.Path "missing"
 
               Expect.stringContains
@@ -220,13 +226,14 @@ let private files =
                   "no parent")
 
           test "a full disk is an error" (fun _ ->
+              Needs.linux "/dev/full"
               // Everything written to it fails with ENOSPC; a rename over it would need root.
               use full = File.OpenHandle("/dev/full", FileMode.Open, FileAccess.Write)
               Expect.throwsT<IOException> (fun () -> RandomAccess.Write(full, ReadOnlySpan "x"B, 0L)) "no space")
 
           test "free space is reported by file system" (fun scratch ->
               Expect.isGreaterThan (FreeSpace.BytesAvailable scratch.Root) 0L "here"
-              Expect.equal (FreeSpace.BytesAvailable "/proc") 0L "on a file system without any"
+              if OperatingSystem.IsLinux() then Expect.equal (FreeSpace.BytesAvailable "/proc") 0L "on a file system without any"
 
               Expect.stringContains
                   (Failing.message<DirectoryNotFoundException, _>(fun () -> FreeSpace.BytesAvailable(scratch.Path "missing")))

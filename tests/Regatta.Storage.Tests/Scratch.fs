@@ -9,6 +9,7 @@ open Regatta.Core.Changes
 open Regatta.Storage
 open Regatta.Storage.Rocks
 open Regatta.Storage.Stores
+open Regatta.Testing
 
 /// A directory of this test's own, gone with it.
 type Scratch() =
@@ -17,7 +18,7 @@ type Scratch() =
     member _.Path(name: string) = Path.Combine(root, name)
 
     interface IDisposable with
-        member _.Dispose() = Directory.Delete(root, true)
+        member _.Dispose() = OpenFiles.deleteDirectory root
 
 module Bytes =
     let ofText (text: string) = Encoding.UTF8.GetBytes text
@@ -39,7 +40,7 @@ module StillOpen =
             let before = listing source
 
             for file, _ in before do
-                File.Copy(file, Path.Combine(target, string (Path.GetFileName file)))
+                OpenFiles.copy file (Path.Combine(target, string (Path.GetFileName file)))
 
             listing source = before
         with :? FileNotFoundException ->

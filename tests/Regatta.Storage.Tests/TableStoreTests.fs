@@ -99,6 +99,7 @@ let tests =
               Expect.equal (Store.content store.Latest |> List.map (fun (k, _, v) -> k, v)) [ "a", "2"; "b", "2" ] "latest")
 
           test "a view can be read after its store was closed and its directory deleted" (fun directory environment ->
+              Needs.unix "deleting a directory with open files"
               let store = Store.openAt directory environment
               Store.put store "a" "1"
               store.Flush()

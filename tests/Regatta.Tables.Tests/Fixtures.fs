@@ -11,6 +11,7 @@ open Regatta.Core
 open Regatta.RaftLog.Engines
 open Regatta.RaftLog.Log
 open Regatta.Raft.DotNext
+open Regatta.Testing
 
 /// Time limit for everything that should happen at once.
 let patience = TimeSpan.FromSeconds 60.
@@ -46,7 +47,7 @@ type TemporaryDirectory() =
     member _.Sub(name: string) = Path.Combine(path, name)
 
     interface IDisposable with
-        member _.Dispose() = Directory.Delete(path, true)
+        member _.Dispose() = OpenFiles.deleteDirectory path
 
 /// One closed period of the gate: it holds the group commits that arrive in it.
 type private Passage(isOpen: bool) =

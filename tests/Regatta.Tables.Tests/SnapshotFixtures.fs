@@ -20,6 +20,7 @@ open Regatta.Storage.Rocks
 open Regatta.Storage.Stores
 open Regatta.Tables.Tests.Fixtures
 open Regatta.Tables.Tests.NodeGroups
+open Regatta.Testing
 
 let group = 10001L
 
@@ -82,7 +83,7 @@ let rec copyDirectory (source: string) (target: string) =
     Directory.CreateDirectory target |> ignore
 
     for path in Directory.GetFiles source |> Array.filter (fun path -> Path.GetFileName path <> "lock") do
-        File.Copy(path, Path.Combine(target, nonNull (Path.GetFileName path)))
+        OpenFiles.copy path (Path.Combine(target, nonNull (Path.GetFileName path)))
 
     for path in Directory.GetDirectories source do
         copyDirectory path (Path.Combine(target, nonNull (Path.GetFileName path)))

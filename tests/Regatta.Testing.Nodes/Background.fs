@@ -17,6 +17,7 @@ module Polling =
 
 /// A program that runs until it is disposed.
 type Background(file: string, arguments: string list) =
+    do Machine.needsSystemFor file
     let lines = Collections.Concurrent.ConcurrentQueue<string>()
 
     let start =

@@ -7,20 +7,18 @@ open System.IO
 open System.Runtime.InteropServices
 open System.Threading
 open Expecto
+open Regatta.Testing
 
 /// The operating system's calls that .NET has no name for.
 module private Native =
     [<DllImport("libc", SetLastError = true)>]
     extern int kill(int pid, int signal)
 
-    [<DllImport("libc")>]
-    extern uint geteuid()
-
 type CommandOutput = { ExitCode: int; Out: string; Error: string }
 
 /// The machine that the tests run on: its commands, and what it lets us do.
 module Machine =
-    let isRoot = Native.geteuid () = 0u
+    let isRoot = OperatingSystem.IsLinux() && Environment.IsPrivilegedProcess
 
     /// Whether a command is installed.
     let isThere name =
@@ -33,8 +31,12 @@ module Machine =
         Seq.append directories [ "/usr/sbin"; "/sbin" ]
         |> Seq.exists (fun directory -> File.Exists(Path.Combine(directory, name)))
 
+    /// Outside Linux, skips a test that starts a program which a .NET developer need not have, or which has other options there.
+    let needsSystemFor (program: string) = if program <> "dotnet" && program <> "git" then Needs.linux $"the command {program}"
+
     /// Runs a command to its end and returns what it printed. A command that is still running at the deadline is killed, and that is an error.
     let run (deadline: TimeSpan) (file: string) (arguments: string seq) =
+        needsSystemFor file
         let start = ProcessStartInfo(file, arguments, RedirectStandardOutput = true, RedirectStandardError = true)
 
         let command =
@@ -69,6 +71,8 @@ module Machine =
 
     /// Sends a signal to one process by its id. False when the process is gone.
     let signal (number: int) (pid: int) =
+        Needs.linux "signals"
+
         if Native.kill (pid, number) = 0 then
             true
         else
@@ -77,10 +81,12 @@ module Machine =
             | code -> raise (Win32Exception code)
 
     /// Skips the test with a message if a command is not installed.
-    let needsCommand what name = if not (isThere name) then skiptest $"left out: {what} needs the command {name}, which is not installed"
+    let needsCommand what name =
+        needsSystemFor name
+        if not (isThere name) then skiptest $"left out: {what} needs the command {name}, which is not installed"
 
     /// Skips the test with a message if we are not root.
-    let needsRoot what = if not isRoot then skiptest $"left out: {what} needs root"
+    let needsRoot what = if not isRoot then skiptest $"left out: {what} needs root on Linux"
 
 /// Signals by their numbers on Linux.
 module Signal =

@@ -44,7 +44,7 @@ type private Tail(capacity: int) =
 
             lines.Enqueue line)
 
-    member _.Text = lock lines (fun () -> String.Join(Environment.NewLine, lines))
+    member _.Text = lock lines (fun () -> String.concat "\n" lines)
 
 /// How to start a node: `Prefix` is what runs it (strace and its options, or nothing), `Regatta` is the path of regatta.dll, `Arguments` is
 /// what follows it.
@@ -112,6 +112,7 @@ type NodeProcess private (running: Process, rest: Uri, tail: Tail, mistakes: Con
     /// Starts the process and returns at once.
     static member Start(start: NodeStart) =
         let command = start.Prefix @ [ "dotnet"; start.Regatta ] @ start.Arguments
+        Machine.needsSystemFor command.Head
 
         let info =
             ProcessStartInfo(
@@ -187,7 +188,7 @@ type NodeProcess private (running: Process, rest: Uri, tail: Tail, mistakes: Con
     /// kill -9, and waits until it is gone.
     member node.Kill() =
         task {
-            Machine.signal Signal.kill running.Id |> ignore
+            running.Kill()
             let! code = node.Exit patience
             ignore code
         }

@@ -2,6 +2,7 @@ namespace Regatta.Testing.Nodes
 
 open System
 open System.IO
+open Regatta.Testing
 
 /// A temporary directory that is removed, whatever is in it, when the test is over.
 type Scratch() =
@@ -10,4 +11,4 @@ type Scratch() =
     member _.Sub name = Path.Combine(path, name)
 
     interface IDisposable with
-        member _.Dispose() = Directory.Delete(path, true)
+        member _.Dispose() = OpenFiles.deleteDirectory path

@@ -6,6 +6,7 @@ open System.Collections.Generic
 open System.IO
 open Expecto
 open Regatta.Spec
+open Regatta.Testing
 
 /// So many events before a mismatch are shown.
 let private shown = 40
@@ -88,7 +89,7 @@ let verifyFollower (leader: RaftTrace.Event seq) (follower: RaftTrace.Event seq)
         failtestf "node %d of the follower site did what the specification does not allow, %A: %A" event.Node reason event.Act
 
 let private endsWhole (path: string) =
-    use file = File.OpenRead path
+    use file = OpenFiles.read path
 
     file.Length > 0L
     && (file.Seek(-1L, SeekOrigin.End) |> ignore
@@ -96,7 +97,7 @@ let private endsWhole (path: string) =
 
 /// The complete lines of a file. A killed process may leave an incomplete one, whose event had no effect on others.
 let private wholeLines (path: string) =
-    let lines = File.ReadLines path
+    let lines = OpenFiles.lines path
     if endsWhole path then lines else lines |> Seq.pairwise |> Seq.map fst
 
 /// All traces of a directory, in the order of time.

@@ -64,9 +64,10 @@ type internal ExpectoFramework(root: Test, settings: RunSettings) =
                 if not (Object.ReferenceEquals(first, running)) then failtest $"it has not ended after {settings.TimeLimit}"
                 do! running
                 return TestPassed
-            with
-            | :? IgnoreException as e -> return TestSkipped e.Message
-            | e -> return TestFailed e
+            with e ->
+                match e.GetBaseException() with
+                | :? IgnoreException as skip -> return TestSkipped skip.Message
+                | _ -> return TestFailed e
         }
 
     let execute (publish: TestNode -> Task) (token: CancellationToken) (test: FlatTest) : Task =
