@@ -52,7 +52,7 @@ public static class FileSystem
             throw SystemError.Last("replacement", target);
     }
 
-    /// <summary>Renames a directory in which this process keeps no file open. Not synced.</summary>
+    /// <summary>Renames a directory. On Windows, its open files must be closed within seconds. Not synced.</summary>
     public static void MoveDirectory(string source, string target)
     {
         if (OperatingSystem.IsWindows())
