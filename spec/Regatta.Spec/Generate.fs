@@ -75,7 +75,8 @@ module Generate =
         gen {
             let! range = Gen.frequency [ 3, Gen.map KeyRange.single key; 2, range ]
             let! relation = Gen.elements [ Relation.Equal; Relation.NotEqual; Relation.Greater; Relation.Less ]
-            let found = Reading.select range state.Entries |> List.tryHead |> Option.map _.Entry
+            let selected = Reading.select range state.Entries
+            let found = selected |> List.tryHead |> Option.map _.Entry
             let of' field = near (found |> Option.map field |> Option.defaultValue 0L)
             let stored = found |> Option.map _.Value |> Option.defaultValue Bytes.Empty
 
@@ -85,6 +86,7 @@ module Generate =
                       of' _.Version |> Gen.map Operand.Version
                       of' _.CreateRevision |> Gen.map Operand.CreateRevision
                       of' _.ModRevision |> Gen.map Operand.ModRevision
+                      near (int64 selected.Length) |> Gen.map Operand.Count
                       Gen.constant Operand.Exists ]
 
             return { Range = range; Relation = relation; Operand = operand }

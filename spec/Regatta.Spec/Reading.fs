@@ -45,28 +45,20 @@ module Reading =
         | Relation.Greater -> order > 0
         | Relation.Less -> order < 0
 
-    let private matches (compared: Compare) (entry: Entry) =
-        let against operand stored = related compared.Relation (compare stored operand)
-
-        match compared.Operand with
-        | Operand.Value value -> against value entry.Value
-        | Operand.Version version -> against version entry.Version
-        | Operand.CreateRevision revision -> against revision entry.CreateRevision
-        | Operand.ModRevision revision -> against revision entry.ModRevision
-        | Operand.Exists -> true
-
+    /// Whether a compare holds. A count is about the whole range. For other operands every key must match, and an empty range is false.
     /// A missing single key has no value, so even NotEqual is false. Its version and revisions are 0, so "create if absent" can be a
     /// compare.
-    let private matchesMissing (compared: Compare) =
-        match compared.Operand with
-        | Operand.Value _
-        | Operand.Exists -> false
-        | Operand.Version number
-        | Operand.CreateRevision number
-        | Operand.ModRevision number -> related compared.Relation (compare 0L number)
-
-    /// Whether a compare holds. For a range every key must match; an empty range is false for every operand.
     let holds (compared: Compare) entries =
-        match select compared.Range entries with
-        | [] -> KeyRange.isSingle compared.Range && matchesMissing compared
-        | found -> List.forall (fun kv -> matches compared kv.Entry) found
+        let found = select compared.Range entries |> List.map _.Entry
+        let against operand stored = related compared.Relation (compare stored operand)
+        let all matches = not found.IsEmpty && List.forall matches found
+        let isMissing = found.IsEmpty && KeyRange.isSingle compared.Range
+        let number (field: Entry -> int64) operand = if isMissing then against operand 0L else all (field >> against operand)
+
+        match compared.Operand with
+        | Operand.Value value -> all (fun entry -> against value entry.Value)
+        | Operand.Version version -> number _.Version version
+        | Operand.CreateRevision revision -> number _.CreateRevision revision
+        | Operand.ModRevision revision -> number _.ModRevision revision
+        | Operand.Count count -> against count (int64 found.Length)
+        | Operand.Exists -> not found.IsEmpty

@@ -52,6 +52,8 @@ type Operand =
     | Version of int64
     | CreateRevision of Revision
     | ModRevision of Revision
+    /// The number of keys in the range.
+    | Count of int64
     | Exists
 
 type Compare = { Range: KeyRange; Relation: Relation; Operand: Operand }

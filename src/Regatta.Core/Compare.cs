@@ -3,7 +3,7 @@ namespace Regatta.Core;
 /// <summary>
 /// A condition of a transaction: <c>stored OPERATOR operand</c>. For a range it must hold for every key; for an empty range it is false.
 /// For a missing single key <see cref="CompareTarget.Value"/> and <see cref="CompareTarget.Exists"/> are false for every operator; the
-/// numeric targets compare as 0.
+/// numeric targets compare as 0. <see cref="CompareTarget.Count"/> is the exception: it is about the range as a whole.
 /// </summary>
 /// <param name="Keys">The key or range to compare.</param>
 /// <param name="Operator">The relation of the stored value to the operand.</param>
@@ -34,4 +34,7 @@ public enum CompareTarget : byte
 
     /// <summary>Only in etcd's API.</summary>
     Lease = 5,
+
+    /// <summary>The number of keys in the range, which may be 0. Not in etcd's API.</summary>
+    Count = 6,
 }

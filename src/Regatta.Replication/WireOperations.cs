@@ -43,6 +43,7 @@ public static class WireOperations
                 new Compare(keys, relation, CompareTarget.CreateRevision, default, compare.CreateRevision),
             WireCompare.TargetUnionOneofCase.ModRevision =>
                 new Compare(keys, relation, CompareTarget.ModRevision, default, compare.ModRevision),
+            WireCompare.TargetUnionOneofCase.Count => new Compare(keys, relation, CompareTarget.Count, default, compare.Count),
             _ => new Compare(keys, relation, CompareTarget.Exists, default, 0),
         };
     }

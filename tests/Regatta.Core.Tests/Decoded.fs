@@ -44,6 +44,7 @@ let private compare (compare: Core.Compare) =
         | Core.CompareTarget.Version -> Operand.Version compare.Number
         | Core.CompareTarget.CreateRevision -> Operand.CreateRevision compare.Number
         | Core.CompareTarget.ModRevision -> Operand.ModRevision compare.Number
+        | Core.CompareTarget.Count -> Operand.Count compare.Number
         | other -> failtestf "target %A" other
 
     { Range = Translation.rangeBack compare.Keys; Relation = relation; Operand = operand }

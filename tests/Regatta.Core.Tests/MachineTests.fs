@@ -147,6 +147,9 @@ let private branches =
       fails "versions of a range all equal to 1, one is 2" (version everything CompareOperator.Equal 1L)
       holds "create revision equals" (compareNumber (single "b") CompareOperator.Equal CompareTarget.CreateRevision 2L)
       holds "mod revision equals" (compareNumber (single "b") CompareOperator.Equal CompareTarget.ModRevision 3L)
+      holds "count of a range without keys equals 0" (compareNumber (interval "x" "z") CompareOperator.Equal CompareTarget.Count 0L)
+      holds "count of two keys equals 2" (compareNumber (interval "a" "c") CompareOperator.Equal CompareTarget.Count 2L)
+      fails "count of two keys equals 3" (compareNumber (interval "a" "c") CompareOperator.Equal CompareTarget.Count 3L)
       fails "an operator of another version" (compareNumber (single "a") (LanguagePrimitives.EnumOfValue 9uy) CompareTarget.Version 1L)
       fails "a target of another version" (compareNumber (single "a") CompareOperator.Equal (LanguagePrimitives.EnumOfValue 9uy) 1L)
       fails

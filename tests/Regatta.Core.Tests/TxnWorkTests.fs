@@ -33,6 +33,7 @@ let private reads most name (transaction: TxnCommand) check =
 
 let private succeeds (result: TxnResult) = Expect.isTrue result.Succeeded "the compares hold"
 let private exists range = compareNumber range CompareOperator.Greater CompareTarget.Version 0L
+let private hasKeys number range = compareNumber range CompareOperator.Equal CompareTarget.Count (int64 (number: int))
 let private count range = TxnOp.Range(range, 0L, false, true) :> TxnOp
 
 let private isTooLarge (transaction: TxnCommand) =
@@ -57,7 +58,7 @@ let private tablesAndCompares =
     let compare =
         gen {
             let! range = Regatta.Spec.Generate.range |> Gen.map Translation.range
-            let! target = Gen.elements [ CompareTarget.Version; CompareTarget.ModRevision; CompareTarget.Value ]
+            let! target = Gen.elements [ CompareTarget.Version; CompareTarget.ModRevision; CompareTarget.Value; CompareTarget.Count ]
             let! number = Gen.frequency [ 9, Gen.constant 0L; 1, Gen.constant 3L ]
             return Compare(range, CompareOperator.Greater, target, System.ReadOnlyMemory.Empty, number)
         }
@@ -109,6 +110,18 @@ let tests =
               (fun result ->
                   let deleted = [ for response in result.Responses -> (response :?> TxnOpResult.DeleteRange).Deleted ]
                   Expect.equal deleted (int64 records :: List.replicate (parts - 1) 0L) "the first one deletes all")
+
+          reads
+              records
+              "counts of overlapping ranges read each record once"
+              (txn (hasKeys records everything :: [ for i in 1..20 -> hasKeys i (interval $"k%03d{i}" $"k%03d{2 * i}") ]) [] [])
+              succeeds
+
+          testCase "a count adds no cost to the previous compare of the same range" (fun () ->
+              let pairs first = txn (List.concat (many 1_500 [ first; hasKeys records everything ])) [] []
+              Expect.isFalse (isTooLarge (pairs (exists everything))) "the same range"
+              Expect.isTrue (isTooLarge (pairs (exists (from "k001")))) "another range"
+              Expect.isTrue (isTooLarge (pairs (hasKeys records everything))) "only counts")
 
           together
 

@@ -129,7 +129,7 @@ let rows: Row list =
           Plain
           "a compare's `target` is not a value of the enum"
           invalid
-          "compare[0].target has the unknown value 7; it must be VALUE, VERSION, CREATE or MOD"
+          "compare[0].target has the unknown value 7; it must be VALUE, VERSION, CREATE, MOD or COUNT"
           (compare (Compare(Key = a, Target = enum<Compare.Types.CompareTarget> 7)))
       row
           "Txn"

@@ -23,7 +23,8 @@ let private messages =
         "64 range_end bytes"
         "100 version oneof target_union int64"
         "101 create_revision oneof target_union int64"
-        "102 mod_revision oneof target_union int64" ]
+        "102 mod_revision oneof target_union int64"
+        "103 count oneof target_union int64" ]
       "mvcc.v1.RequestOp",
       [ "1 request_range oneof request mvcc.v1.RequestOp.Range"
         "2 request_put oneof request mvcc.v1.RequestOp.Put"
@@ -866,7 +867,7 @@ let private enums =
         "14 RELEASE_STUCK"
         "15 QUOTA" ]
       "mvcc.v1.Compare.CompareResult", [ "0 EQUAL"; "1 GREATER"; "2 LESS"; "3 NOT_EQUAL" ]
-      "mvcc.v1.Compare.CompareTarget", [ "0 VALUE"; "100 VERSION"; "101 CREATE"; "102 MOD" ]
+      "mvcc.v1.Compare.CompareTarget", [ "0 VALUE"; "100 VERSION"; "101 CREATE"; "102 MOD"; "103 COUNT" ]
       "mvcc.v1.Command.CommandType",
       [ "0 PUT"; "1 DELETE"; "2 DUMMY"; "3 PUT_BATCH"; "4 DELETE_BATCH"; "5 TXN"; "6 SEQUENCE"; "100 RELEASE" ]
       "regatta.v1.Consistency", [ "0 LOCAL"; "1 SITE"; "2 GLOBAL" ]

@@ -70,7 +70,7 @@ let private coverage scripts =
     seen
 
 let private expected =
-    [ for target in [ "Value"; "Version"; "CreateRevision"; "ModRevision" ] do
+    [ for target in [ "Value"; "Version"; "CreateRevision"; "ModRevision"; "Count" ] do
           for relation in [ "Equal"; "NotEqual"; "Greater"; "Less" ] do
               for holds in [ true; false ] -> $"{target} {relation} {holds}"
       yield! [ "Exists Equal True"; "Exists Equal False"; "a compare of a range True"; "a compare of a range False" ]

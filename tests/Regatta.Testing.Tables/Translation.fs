@@ -38,6 +38,7 @@ let private compare (compare: Compare) =
     | Operand.Version number -> on Core.CompareTarget.Version Bytes.Empty number
     | Operand.CreateRevision number -> on Core.CompareTarget.CreateRevision Bytes.Empty number
     | Operand.ModRevision number -> on Core.CompareTarget.ModRevision Bytes.Empty number
+    | Operand.Count number -> on Core.CompareTarget.Count Bytes.Empty number
 
 let private list item items = ImmutableArray.CreateRange(List.map item items)
 

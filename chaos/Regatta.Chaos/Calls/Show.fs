@@ -46,6 +46,7 @@ let private compared (compare: Compare) =
     | Operand.Version version -> $"version of {range compare.Range} {relation} {version}"
     | Operand.CreateRevision revision -> $"create revision of {range compare.Range} {relation} {revision}"
     | Operand.ModRevision revision -> $"mod revision of {range compare.Range} {relation} {revision}"
+    | Operand.Count count -> $"count of {range compare.Range} {relation} {count}"
     | Operand.Exists -> $"{range compare.Range} exists"
 
 let private txn (txn: Txn) =

@@ -43,6 +43,9 @@ let private compared (compare: Compare) =
     | Operand.ModRevision revision ->
         message.Target <- Mvcc.Compare.Types.CompareTarget.Mod
         message.ModRevision <- revision
+    | Operand.Count count ->
+        message.Target <- Mvcc.Compare.Types.CompareTarget.Count
+        message.Count <- count
     | Operand.Exists -> ()
 
     message

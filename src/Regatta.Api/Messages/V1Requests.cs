@@ -100,15 +100,16 @@ internal static class V1Requests
         if (compare.Result is < WireResult.Equal or > WireResult.NotEqual)
             throw Invalid(
                 $"compare[{position}].result has the unknown value {(int)compare.Result}; it must be EQUAL, GREATER, LESS or NOT_EQUAL");
-        if (compare.Target is not (WireTarget.Value or WireTarget.Version or WireTarget.Create or WireTarget.Mod))
+        if (!Enum.IsDefined(compare.Target))
             throw Invalid(
-                $"compare[{position}].target has the unknown value {(int)compare.Target}; it must be VALUE, VERSION, CREATE or MOD");
+                $"compare[{position}].target has the unknown value {(int)compare.Target}; it must be VALUE, VERSION, CREATE, MOD or COUNT");
         bool agrees = compare.TargetUnionCase switch
         {
             WireCompare.TargetUnionOneofCase.None => true,
             WireCompare.TargetUnionOneofCase.Value => compare.Target == WireTarget.Value,
             WireCompare.TargetUnionOneofCase.Version => compare.Target == WireTarget.Version,
             WireCompare.TargetUnionOneofCase.CreateRevision => compare.Target == WireTarget.Create,
+            WireCompare.TargetUnionOneofCase.Count => compare.Target == WireTarget.Count,
             _ => compare.Target == WireTarget.Mod,
         };
         return agrees
@@ -132,6 +133,7 @@ internal static class V1Requests
             CompareTarget.Version => new() { Target = WireTarget.Version, Version = compare.Number },
             CompareTarget.CreateRevision => new() { Target = WireTarget.Create, CreateRevision = compare.Number },
             CompareTarget.ModRevision => new() { Target = WireTarget.Mod, ModRevision = compare.Number },
+            CompareTarget.Count => new() { Target = WireTarget.Count, Count = compare.Number },
             _ => new() { Target = WireTarget.Value },
         };
         (request.Key, request.RangeEnd) = (WireBytes.Bytes(compare.Keys.Start), CommandMessages.End(compare.Keys));

@@ -51,16 +51,17 @@ public static class CommandValidation
 
         foreach (ref readonly Compare compare in txn.Compares.AsSpan())
         {
-            if (CheckCompare(compare, txn.IsEtcd ? CompareTarget.Lease : CompareTarget.ModRevision, limits) is { } wrong)
+            if (CheckCompare(compare, txn.IsEtcd, limits) is { } wrong)
                 return wrong;
         }
 
         return CheckOperations(txn.Success, limits) ?? CheckOperations(txn.Failure, limits);
     }
 
-    private static Violation? CheckCompare(in Compare compare, CompareTarget last, Limits limits)
+    private static Violation? CheckCompare(in Compare compare, bool isEtcd, Limits limits)
     {
-        if (compare.Operator > CompareOperator.NotEqual || compare.Target > last)
+        CompareTarget ofOtherApi = isEtcd ? CompareTarget.Count : CompareTarget.Lease;
+        if (compare.Operator > CompareOperator.NotEqual || compare.Target > CompareTarget.Count || compare.Target == ofOtherApi)
         {
             return new Violation(
                 ViolationKind.UnknownCompare,

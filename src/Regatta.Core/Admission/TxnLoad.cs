@@ -66,8 +66,18 @@ public sealed class TxnLoad : IDisposable
     private static IEnumerable<Part> Compares(IEnumerable<Compare> compares)
     {
         PageBudget budget = new(0);
-        return compares.Select(
-            compare => new Part(new RangeQuery(compare.Keys, 0, KeysOnly: false, CountOnly: !compare.Keys.IsSingle), budget));
+        Compare? previous = null;
+        foreach (Compare compare in compares)
+        {
+            // Counting the keys that the previous compare examines costs nothing.
+            if (compare.Target != CompareTarget.Count || previous is not { Target: not CompareTarget.Count, Keys: var keys }
+                || !AreSame(keys, compare.Keys))
+                yield return new Part(new RangeQuery(compare.Keys, 0, KeysOnly: false, CountOnly: !compare.Keys.IsSingle), budget);
+            previous = compare;
+        }
+
+        static bool AreSame(KeyRange left, KeyRange right) =>
+            left.Kind == right.Kind && left.Start.Span.SequenceEqual(right.Start.Span) && left.End.Span.SequenceEqual(right.End.Span);
     }
 
     private static IEnumerable<Part> Ranges(ImmutableArray<TxnOp> branch, int pageBytes)

@@ -37,6 +37,9 @@ internal sealed class CompareScan : IDisposable
     /// <summary>The compares whose ranges contain the cursor's position.</summary>
     private readonly List<Compare> _active = [];
 
+    /// <summary>Records that the cursors have passed. The operand of an active count includes those before its range.</summary>
+    private long _passed;
+
     /// <summary>The smallest end of their ranges; null: none of them ends.</summary>
     private ReadOnlyMemory<byte>? _firstEnd;
 
@@ -101,6 +104,8 @@ internal sealed class CompareScan : IDisposable
             work.Examine(key.Length, _value.Length);
         }
 
+        if (compare.Target == CompareTarget.Count)
+            return HasCount(compare, _exists ? 1 : 0);
         return _exists ? Matches(compare, _header, _value.Span) : HoldsForMissing(compare);
     }
 
@@ -123,6 +128,8 @@ internal sealed class CompareScan : IDisposable
             {
                 _cursor.Dispose();
                 _cursor = null;
+                if (!_active.TrueForAll(HoldsAtEnd))
+                    return false;
                 _active.Clear();
                 _firstEnd = null;
                 // A range without any record is empty.
@@ -131,9 +138,9 @@ internal sealed class CompareScan : IDisposable
                 return _next == _end;
             }
 
-            Leave(_cursor.Key);
-            if (!Enter(_cursor.Key) || !ActiveMatch(_cursor))
+            if (!Leave(_cursor.Key) || !Enter(_cursor.Key) || !ActiveMatch(_cursor))
                 return false;
+            _passed++;
             work.Examine(_cursor.Key.Length, _cursor.Value.Length, _active.Count);
         }
 
@@ -150,22 +157,29 @@ internal sealed class CompareScan : IDisposable
     }
 
     /// <summary>Leaves the ranges that end before a record.</summary>
-    private void Leave(ReadOnlySpan<byte> key)
+    /// <returns>False: one of them has the wrong number of keys.</returns>
+    private bool Leave(ReadOnlySpan<byte> key)
     {
         if (_firstEnd is not { } end || end.Span.SequenceCompareTo(key) > 0)
-            return;
+            return true;
         _firstEnd = null;
         int kept = 0;
         Span<Compare> active = CollectionsMarshal.AsSpan(_active);
         foreach (ref readonly Compare compare in active)
         {
-            if (!compare.Keys.Contains(key))
-                continue;
-            NoteEnd(compare.Keys);
-            active[kept++] = compare;
+            if (compare.Keys.Contains(key))
+            {
+                NoteEnd(compare.Keys);
+                active[kept++] = compare;
+            }
+            else if (!HoldsAtEnd(compare))
+            {
+                return false;
+            }
         }
 
         _active.RemoveRange(kept, _active.Count - kept);
+        return true;
     }
 
     /// <summary>Enters the ranges that begin at a record or before it.</summary>
@@ -181,14 +195,22 @@ internal sealed class CompareScan : IDisposable
                 continue;
             }
 
-            NoteEnd(_compares[_next].Keys);
-            _active.Add(_compares[_next]);
+            Compare compare = _compares[_next];
+            NoteEnd(compare.Keys);
+            _active.Add(compare.Target == CompareTarget.Count
+                ? compare with { Number = Math.Min(compare.Number, long.MaxValue - _passed) + _passed }
+                : compare);
         }
 
         return true;
     }
 
-    private bool HoldsForEmpty(in Compare compare) => _emptyIsMissing && HoldsForMissing(compare);
+    private bool HoldsForEmpty(in Compare compare) =>
+        compare.Target == CompareTarget.Count ? HasCount(compare, 0) : _emptyIsMissing && HoldsForMissing(compare);
+
+    private bool HoldsAtEnd(Compare active) => active.Target != CompareTarget.Count || HasCount(active, _passed);
+
+    private static bool HasCount(in Compare compare, long count) => Related(compare.Operator, count.CompareTo(compare.Number));
 
     private void NoteEnd(KeyRange range)
     {
@@ -212,7 +234,7 @@ internal sealed class CompareScan : IDisposable
     /// <summary>The stored side stands on the left.</summary>
     private static bool Matches(in Compare compare, in RecordHeader header, ReadOnlySpan<byte> value) => compare.Target switch
     {
-        CompareTarget.Exists => true,
+        CompareTarget.Exists or CompareTarget.Count => true,
         CompareTarget.Value => Related(compare.Operator, value.SequenceCompareTo(compare.Value.Span)),
         CompareTarget.Version => Related(compare.Operator, header.Version.CompareTo(compare.Number)),
         CompareTarget.CreateRevision => Related(compare.Operator, header.CreateRevision.CompareTo(compare.Number)),
