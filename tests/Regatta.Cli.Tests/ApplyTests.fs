@@ -6,6 +6,7 @@ open System.IO
 open Expecto
 open Grpc.Core
 open Regatta.Cli.Running
+open Regatta.Testing
 open Regatta.Testing.Nodes
 open Workspace
 
@@ -87,35 +88,96 @@ let private badInput =
         shell.Do "apply ~/json -y")
 
 let private conflicts =
-    oneSite "fails cleanly if another apply or any other write changes its keys after the plan" (fun shell ->
+    oneSite "fails cleanly if another apply or any other write changes its prefix after the plan" (fun shell ->
         shell.Write
             [ "old.yaml", "{b: 1, d: 1, f: 1}"; "mine.yaml", "{b: 2, d: 1, n: 1}"; "theirs.yaml", "{b: 1, d: 3}"; "z.yaml", "z: 1" ]
 
         expectConflict shell "apply ~/mine.yaml --prune" [ "apply ~/z.yaml --prune -y" ] "z changed"
-        let always = [ "apply ~/theirs.yaml -y", "d"; "kv put b 1", "b"; "kv put n 9", "n"; "kv del b", "b"; "kv del d", "d" ]
-        let withPrune = [ "kv put a 9", "a"; "kv put c 9", "c"; "kv put z 9", "z"; "kv put f 9", "f"; "kv del f", "f" ]
+        let ofFiles = [ "apply ~/theirs.yaml -y", "d"; "kv put b 1", "b"; "kv put n 9", "n"; "kv del b", "b"; "kv del d", "d" ]
 
-        for apply, writes in [ "apply ~/mine.yaml", always; "apply ~/mine.yaml --prune", always @ withPrune ] do
-            for write, key in writes do
+        for apply in [ "apply ~/mine.yaml"; "apply ~/mine.yaml --prune" ] do
+            for write, key in ofFiles @ [ "kv put a 9", "a"; "kv put f 9", "f"; "kv del f", "f" ] do
                 shell.Do "apply ~/old.yaml --prune -y"
                 expectConflict shell apply [ write ] $"{key} changed"
 
-        let code, errors = shell.Confirm("apply ~/mine.yaml", fun () -> shell.Do "kv put c 9")
-        Expect.equal (code, shell.Keys) (ExitCode.Ok, "b=2 c=9 d=1 n=1") $"other keys are no conflict: {errors}")
+        expectConflict shell "apply ~/mine.yaml" [ "kv del d"; "kv put e 1" ] "d, e changed"
+        let code, errors = shell.Confirm("apply ~/z.yaml --prefix app --prune", fun () -> shell.Do "kv put apple 9")
+        Expect.equal (code, shell.Keys) (ExitCode.Ok, "app/z=1 apple=9 b=1 e=1") $"other prefixes are no conflict: {errors}")
+
+let private racingPrunes =
+    twoSites "of two prunes that each keep half of 12,000 keys, the leader site refuses the second" (fun leader follower _ ->
+        leader.Write [ "k.yaml", manyKeys 6_000 "1"; "m.yaml", (manyKeys 6_000 "1").Replace('k', 'm') ]
+        List.iter leader.Do [ "apply ~/k.yaml -y"; "apply ~/m.yaml -y" ]
+        let code, errors = follower.Confirm("apply ~/k.yaml --prune", fun () -> leader.Do "apply ~/m.yaml --prune -y")
+        Expect.stringContains errors "and 5997 more changed after the plan was made" "the reason"
+        Expect.equal code ExitCode.Failed "the exit code"
+        // A failed transaction takes a revision. A check by the command itself would take none, and could lose a race.
+        Expect.equal (leader.Output(0, "apply ~/m.yaml --prune")) "revision 4\ncreated 0\nupdated 0\ndeleted 0\n" "one half remains")
+
+let private expectTooLarge (shell: Shell) (apply: string) (reason: string) =
+    let result = shell.Run apply
+    Expect.stringContains result.Errors reason apply
+    Expect.equal (result.Code, result.Output, result.Errors.Trim().Split('\n').Length) (ExitCode.Failed, "", 2) "an error, and no plan"
 
 let private large =
     oneSite "changes up to 10,000 keys, refuses a larger change, and detects conflicts in a larger folder" (fun shell ->
         let megabytes count = String('\000', count * 1_000_000)
         shell.Write [ "1.yaml", manyKeys 10_000 "1"; "2.yaml", manyKeys 10_000 "2"; "more.yaml", manyKeys 10_001 "2" ]
         shell.Write [ "value/a", ""; "value/big", megabytes 3; "sum/a", megabytes 2; "sum/b", megabytes 2; "sum/c", megabytes 2 ]
-        shell.Fails(ExitCode.Ok, "apply ~/more.yaml --dry-run", "too large for nodes with the default limits")
-        shell.Fails(ExitCode.Failed, "apply ~/more.yaml -y", "or raise limits.max-txn-operations")
-        shell.Fails(ExitCode.Failed, "apply ~/sum -y", "or raise limits.max-request-bytes")
-        shell.Fails(ExitCode.Failed, "apply ~/value -y", "big: the value has 3000000 bytes")
+        expectTooLarge shell "apply ~/more.yaml --dry-run" "or raise limits.max-txn-operations to at least 10001"
+        expectTooLarge shell "apply ~/sum -y" "or raise limits.max-request-bytes to at least 6MiB"
+        expectTooLarge shell "apply ~/value -y" "big: the value has 3000000 bytes"
         Expect.stringStarts (shell.Output(0, "apply ~/1.yaml -y")) "revision 1\ncreated 10000\n" "nothing was written before"
         Expect.stringContains (shell.Output(0, "apply ~/2.yaml --prune -y")) "updated 10000\n" "all keys at once"
         expectConflict shell "apply ~/more.yaml" [ "kv del k7" ] "k7 changed"
         Expect.stringContains (shell.Output(0, "apply ~/more.yaml -y")) "created 2\n" "a small change in a large folder")
+
+let private raisedLimit =
+    testCase "with the option that the error names, 16 MiB are one revision on three nodes and at a follower site" (fun () ->
+        use scratch = new Scratch()
+        use first = Ports.Take()
+        use second = Ports.Take()
+        use third = Ports.Take()
+        let ports = List.zip [ 1; 2; 3 ] [ first; second; third ]
+        let members = String.concat "," [ for id, port in ports -> $"{id}=127.0.0.1:{port.Raft}" ]
+        let raised = "--limits.max-request-bytes 17MiB"
+
+        // On a busy machine, a write of this size can delay heartbeats for seconds.
+        let leading = $"{raised} --tables.names default --raft.election-timeout 8s"
+
+        let nodes =
+            [ yield "follower", $"{raised} --replication.leader-address http://127.0.0.1:{first.Replication}"
+              for id, port in ports do
+                  let raft = $"--raft.node-id {id} --raft.address 127.0.0.1:{port.Raft} --raft.initial-members {members}"
+                  yield "leader", $"{leading} {raft} --replication.address http://127.0.0.1:{port.Replication}" ]
+
+        withNodes scratch nodes (fun shells ->
+            let random = Random 1
+
+            for revision, writer in [ 1, shells[1]; 2, shells[0] ] do
+                writer.Write [ for file in 1..256 -> $"in/{file}", random.GetHexString(64 * 1024) ]
+                let applied = writer.Output(0, "apply ~/in --prune -y")
+                Expect.stringStarts applied $"revision {revision}\n" "one revision"
+
+                for reader in shells do
+                    reader.Do $"kv get 1 --min-revision {revision}"
+                    reader.Do "diff ~/in --prune --local"))
+
+let private limitOfLeaderSite =
+    testCase "a follower site with a raised limit reports that of the leader site before the plan" (fun () ->
+        use scratch = new Scratch()
+        use ports = Ports.Take()
+        let address = $"http://127.0.0.1:{ports.Replication}"
+
+        let nodes =
+            [ "follower", $"--limits.max-request-bytes 17MiB --replication.leader-address {address}"
+              "leader", $"--tables.names default --replication.address {address}" ]
+
+        withNodes scratch nodes (fun shells ->
+            shells.Head.Write [ for file in 1..16 -> $"in/{file}", String('x', 1 <<< 20) ]
+
+            for shell in shells do
+                expectTooLarge shell "apply ~/in -y" "raise limits.max-request-bytes to at least 17MiB on the nodes of all sites"))
 
 let private atFollower =
     twoSites "at a follower site notices a replaced table, and never plans from stale data" (fun leader follower cut ->
@@ -154,4 +216,4 @@ let private unknownOutcome =
             Expect.equal (List.ofSeq site.State.Calls) [ "IterateRange"; "Page"; "Txn" ] "the calls"
         })
 
-let all = testList "regatta apply" [ basics; pruning; badInput; conflicts; large; atFollower; unknownOutcome ]
+let all = testList "regatta apply" [ basics; pruning; badInput; conflicts; racingPrunes; large; Tier.medium raisedLimit; limitOfLeaderSite; atFollower; unknownOutcome ]

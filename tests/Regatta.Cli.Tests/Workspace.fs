@@ -24,6 +24,8 @@ type private SlowUser(meanwhile: unit -> unit) =
 /// Runs command lines against one node. Words are separated by spaces, and `~` is the scratch directory.
 type Shell(root: string, endpoint: string) =
     member _.Endpoint = endpoint
+    /// The URL of the node's HTTP port.
+    member val Rest = "" with get, set
     member _.Setup = { Run.plain with Environment = [ "REGATTA_ENDPOINTS", endpoint ] }
     member _.Path(relative: string) = Path.Join(root, relative)
 
@@ -78,14 +80,20 @@ type Shell(root: string, endpoint: string) =
     /// The content of the default table, as KEY=VALUE separated by spaces.
     member shell.Keys = shell.Run("kv range --all -o simple").Output.Replace('\t', '=').Replace('\n', ' ').Trim()
 
-let private withNode (scratch: Scratch) (role: string) (options: string) (body: Shell -> unit) =
-    let common = $"--data-dir ~/.{role} --api.address http://127.0.0.1:0 --rest.address http://127.0.0.1:0 --log-level ERROR"
-    let node = wait (Launched.launch [] (Shell(scratch.Path, "").Words $"{role} {common} {options}"))
+/// Starts nodes together, each with a role and options. The body gets a shell for each.
+let withNodes (scratch: Scratch) (nodes: (string * string) list) (body: Shell list -> unit) =
+    let launch (role: string, options: string) =
+        let common = $"--data-dir ~/.{Guid.NewGuid()} --api.address http://127.0.0.1:0 --rest.address http://127.0.0.1:0 --log-level ERROR"
+        Launched.launch [] (Shell(scratch.Path, "").Words $"{role} {common} {options}")
+
+    let running = wait (Task.WhenAll(List.map launch nodes))
 
     try
-        body (Shell(scratch.Path, node.Site.Endpoint))
+        body [ for node in running -> Shell(scratch.Path, node.Site.Endpoint, Rest = node.Rest) ]
     finally
-        wait (node.Stop()) |> ignore
+        wait (Task.WhenAll [ for node in running -> node.Stop() ]) |> ignore
+
+let withNode scratch role options (body: Shell -> unit) = withNodes scratch [ role, options ] (List.exactlyOne >> body)
 
 let private withLeader scratch (port: int) (limits: string) =
     withNode scratch "leader" $"--replication.address http://127.0.0.1:{port} --tables.names default {limits}"

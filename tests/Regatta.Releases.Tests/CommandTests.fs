@@ -97,7 +97,11 @@ let private applied =
         user.Sees(apply, "nothing to release")
         user.Write("keys.yaml", "a: 2")
         user.Exits(ExitCode.Failed, "apply ~/keys.yaml -y", "add --release")
-        user.Races(apply, "plan:", [ "kv put -t default@draft theirs 1" ], ExitCode.Applied, "someone else wrote to the draft")
+        let put, delete = "kv put -t default@draft theirs 1", "kv del -t default@draft theirs"
+        user.Races(apply, "plan:", [ put ], ExitCode.Failed, "theirs changed after the plan")
+        user.Does delete
+        user.Races(apply, "plan:", [ put; delete ], ExitCode.Applied, "someone else wrote to the draft")
+        user.Does put
         user.Finds("default@canary", "a=1")
 
         user.Write("keys.yaml", "a: 3")

@@ -1,13 +1,10 @@
 using System.CommandLine;
-using System.Globalization;
-using System.Text.RegularExpressions;
 using Google.Protobuf;
 using Regatta.Cli.Commands.Releases;
 using Regatta.Cli.Files;
 using Regatta.Cli.Input;
 using Regatta.Cli.Running;
 using Regatta.Client;
-using Regatta.Core.Admission;
 using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
 using StatusCode = Grpc.Core.StatusCode;
@@ -15,7 +12,7 @@ using StatusCode = Grpc.Core.StatusCode;
 namespace Regatta.Cli.Commands.Files;
 
 /// <summary><c>regatta apply</c>: makes keys match files, in one revision.</summary>
-internal static partial class ApplyCommand
+internal static class ApplyCommand
 {
     private const string PlanAgain = "run the command again to see a new plan";
 
@@ -49,9 +46,9 @@ internal static partial class ApplyCommand
             ThrowIfUnsafe(plan, run.Get(path));
             if (!run.Get(noValidate) && Directory.Exists(run.Get(path)))
                 ThrowIfMalformed(plan, run.Get(path));
-            ApplyTransaction transaction = new(plan.Seen, plan.SourceKeys, plan.Changes, run.Get(prune));
-            if (ExceedsDefaultLimits(plan, transaction))
-                plan.Notes.Add($"warning: this change ({Size(plan, transaction)}) is too large for nodes with the default limits");
+            ApplyTransaction transaction = new(plan.Seen, plan.Changes);
+            ApplySize size = new(plan, transaction);
+            await size.ThrowIfTooLargeAsync(client, token);
             await (status is null
                 ? ApplyAsync()
                 : new FileRelease(run, staged, plan, run.Get(prune)).RunAsync(confirmation, status, CommitAsync, token));
@@ -75,7 +72,7 @@ internal static partial class ApplyCommand
                 {
                     return plan.Changes.Length > 0 ? await WriteAsync(client, folder, transaction, token) : plan.Seen.Revision;
                 }
-                catch (RegattaException e) when (Explain(e, plan, transaction, sessionWasReset: session.Token != planned) is { } explained)
+                catch (RegattaException e) when (Explain(e, size, sessionWasReset: session.Token != planned) is { } explained)
                 {
                     throw explained;
                 }
@@ -130,64 +127,27 @@ internal static partial class ApplyCommand
     private static async Task<ulong> WriteAsync(
         RegattaClient client, KeyFolder folder, ApplyTransaction transaction, CancellationToken token)
     {
-        if (transaction.MissesDeletions)
-            await ThrowOnConflictsAsync();
         TxnResponse reply = await client.Kv.TxnAsync(transaction.Request, token);
-        if (ApplyTransaction.WasApplied(reply))
+        if (reply.Succeeded)
             return reply.Header.Revision;
-        await ThrowOnConflictsAsync();
-        throw Conflict("a key");
-
-        async Task ThrowOnConflictsAsync()
-        {
-            ByteString[] keys = transaction.Conflicts(await FolderState.ReadAsync(client, folder, Consistency.Global, token));
-            if (keys.Length > 0)
-                throw Conflict(FilePlan.ListSome([.. keys.Select(folder.Describe)]));
-        }
+        ByteString[] keys = transaction.Conflicts(await FolderState.ReadAsync(client, folder, Consistency.Global, token));
+        string changed = keys.Length > 0 ? FilePlan.ListSome([.. keys.Select(folder.Describe)]) : "a key";
+        throw new CommandException(ExitCode.Failed, $"{changed} changed after the plan was made; nothing was written",
+            $"{PlanAgain}; if programs keep writing there, give the files a --prefix of their own");
     }
-
-    private static CommandException Conflict(string keys) =>
-        new(ExitCode.Failed, $"{keys} changed after the plan was made; nothing was written", PlanAgain);
-
-    /// <summary>Only a warning: the limits are options of the nodes, which have the last word.</summary>
-    private static bool ExceedsDefaultLimits(FilePlan plan, ApplyTransaction transaction) =>
-        plan.Changes.Length > Limits.Default.TxnOperations || transaction.Request.CalculateSize() > Limits.Default.RequestBytes
-        || plan.Changes.Any(static change => change.New?.Length > Limits.Default.ValueBytes);
-
-    private static string Size(FilePlan plan, ApplyTransaction transaction) =>
-        $"{KeyCount.Of(plan.Changes.Length)}, {transaction.Request.CalculateSize()} bytes";
 
     /// <returns>Null if the error needs no translation.</returns>
-    private static CommandException? Explain(RegattaException e, FilePlan plan, ApplyTransaction transaction, bool sessionWasReset)
+    private static CommandException? Explain(RegattaException e, ApplySize size, bool sessionWasReset) => e switch
     {
-        const string Split = "apply one subdirectory at a time with --prefix";
-        return e switch
-        {
-            // Even if the transaction is known to have run, its compares may have failed.
-            { Kind: FailureKind.OutcomeUnknown or FailureKind.Applied } => new CommandException(
-                ExitCode.OutcomeUnknown, e.Message, "either all changes were written or none; it is safe to run the command again"),
-            { Kind: not FailureKind.Refused } => null,
-            _ when OversizedOperation().Match(e.Message) is { Success: true } match => new CommandException(
-                ExitCode.Failed,
-                $"{plan.Seen.Folder.Describe(plan.Changes[int.Parse(match.Groups["index"].Value, CultureInfo.InvariantCulture)].Key)}: "
-                    + $"the {match.Groups["problem"]}; nothing was written",
-                $"make it smaller, or raise limits.max-{match.Groups["part"]}-bytes on the nodes"),
-            _ when Says("uses staged releases") => new CommandException(
-                ExitCode.Failed, e.Message, "nothing was written; add --release to do both in one step"),
-            _ when Says("compares or operations") => TooLarge($"{Split}, or raise limits.max-txn-operations on the nodes"),
-            _ when Says("message exceeds") => TooLarge($"{Split}, or raise limits.max-request-bytes on the nodes"),
-            _ when Says("compares and ranges read") => TooLarge($"there is too much under the prefix to check for conflicts; {Split}"),
-            { Status: StatusCode.FailedPrecondition } when sessionWasReset => new CommandException(
-                ExitCode.Failed, "the table was replaced or recovered after the plan was made; nothing was written", PlanAgain),
-            _ => null,
-        };
-
-        bool Says(string text) => e.Message.Contains(text, StringComparison.Ordinal);
-
-        CommandException TooLarge(string hint) =>
-            new(ExitCode.Failed, $"the change ({Size(plan, transaction)}) is too large for one revision; nothing was written", hint);
-    }
-
-    [GeneratedRegex(@"(success|failure)\[(?<index>\d+)\]\.(?<problem>(?<part>key|value) has .*)")]
-    private static partial Regex OversizedOperation();
+        // Even if the transaction is known to have run, its compares may have failed.
+        { Kind: FailureKind.OutcomeUnknown or FailureKind.Applied } => new CommandException(
+            ExitCode.OutcomeUnknown, e.Message, "either all changes were written or none; it is safe to run the command again"),
+        { Kind: not FailureKind.Refused } => null,
+        _ when size.Explain(e) is { } tooLarge => tooLarge,
+        _ when e.Message.Contains("uses staged releases", StringComparison.Ordinal) => new CommandException(
+            ExitCode.Failed, e.Message, "nothing was written; add --release to do both in one step"),
+        { Status: StatusCode.FailedPrecondition } when sessionWasReset => new CommandException(
+            ExitCode.Failed, "the table was replaced or recovered after the plan was made; nothing was written", PlanAgain),
+        _ => null,
+    };
 }
