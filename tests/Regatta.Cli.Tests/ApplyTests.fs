@@ -114,6 +114,15 @@ let private racingPrunes =
         // A failed transaction takes a revision. A check by the command itself would take none, and could lose a race.
         Expect.equal (leader.Output(0, "apply ~/m.yaml --prune")) "revision 4\ncreated 0\nupdated 0\ndeleted 0\n" "one half remains")
 
+let private racingRevert =
+    oneSite "a revert keeps an apply that came after its plan, and says so" (fun shell ->
+        shell.Write [ "in/b", "1" ]
+        List.iter shell.Do [ "kv put a 1"; "kv put a 2" ]
+        let code, errors = shell.Confirm("table revert default --to 1", (fun () -> shell.Do "apply ~/in -y"), "default")
+        Expect.equal (code, shell.Keys) (ExitCode.Ok, "a=1 b=1") errors
+        Expect.stringContains errors "others wrote to the table after the plan" "the warning"
+        Expect.isFalse (shell.Run("table revert default --to 1 -y").Errors.Contains "others wrote") "no warning without a race")
+
 let private expectTooLarge (shell: Shell) (apply: string) (reason: string) =
     let result = shell.Run apply
     Expect.stringContains result.Errors reason apply
@@ -216,4 +225,17 @@ let private unknownOutcome =
             Expect.equal (List.ofSeq site.State.Calls) [ "IterateRange"; "Page"; "Txn" ] "the calls"
         })
 
-let all = testList "regatta apply" [ basics; pruning; badInput; conflicts; racingPrunes; large; Tier.medium raisedLimit; limitOfLeaderSite; atFollower; unknownOutcome ]
+let all =
+    testList
+        "regatta apply"
+        [ basics
+          pruning
+          badInput
+          conflicts
+          racingPrunes
+          racingRevert
+          large
+          Tier.medium raisedLimit
+          limitOfLeaderSite
+          atFollower
+          unknownOutcome ]

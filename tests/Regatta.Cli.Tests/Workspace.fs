@@ -13,9 +13,9 @@ open Regatta.Testing.Nodes
 
 let wait (running: Task<'a>) = running.WaitAsync(Launched.patience).GetAwaiter().GetResult()
 
-/// Standard input of a user who types "yes" after something else has happened.
-type private SlowUser(meanwhile: unit -> unit) =
-    inherit MemoryStream(Bytes.ofText "yes\n")
+/// Standard input of a user who answers after something else has happened.
+type private SlowUser(meanwhile: unit -> unit, answer: string) =
+    inherit MemoryStream(Bytes.ofText $"{answer}\n")
 
     override _.ReadAsync(buffer: Memory<byte>, token: CancellationToken) =
         meanwhile ()
@@ -49,9 +49,9 @@ type Shell(root: string, endpoint: string) =
         Expect.equal result.Code code line
 
     /// Runs `meanwhile` between a command's plan and its confirmation. Returns the exit code and standard error.
-    member shell.Confirm(line: string, meanwhile: unit -> unit) =
+    member shell.Confirm(line: string, meanwhile: unit -> unit, ?answer: string) =
         use errors = new StringWriter()
-        use input = new SlowUser(meanwhile)
+        use input = new SlowUser(meanwhile, defaultArg answer "yes")
         let context = Run.contextWith input { shell.Setup with InputIsTerminal = true } Stream.Null errors
         let code = wait (CommandLine.RunAsync(Array.ofList (shell.Words line), context, CancellationToken.None))
         code, errors.ToString()

@@ -54,6 +54,11 @@ internal static class TableRevertCommand
             RevertResponse reply = await run.Client.History.RevertAsync(state, token);
             await run.PrintFieldsAsync(("revision", reply.Header.Revision), ("changed", reply.Changed), ("skipped", reply.Skipped),
                 ("as_of_revision", reply.Revision > 0 || state.StateCase != PastState.StateOneofCase.OtherTable ? reply.Revision : null));
+            if (reply.Header.Revision > state.PlannedAt + (reply.Changed > 0 ? 1UL : 0))
+            {
+                await run.Context.Error.WriteLineAsync("warning: others wrote to the table after the plan was made, and their changes "
+                    + "were kept; run the command with --dry-run to see what still differs");
+            }
         });
     }
 
