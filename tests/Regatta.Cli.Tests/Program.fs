@@ -47,6 +47,7 @@ let main argv =
               LeaseTests.all
               Tier.medium TopTests.all
               EveryCommandTests.all
+              HttpCacheTests.all
               Tier.medium ConsoleTests.all
               Tier.medium TelemetryTests.all ])
         argv

@@ -78,12 +78,14 @@ let private history =
         use scratch = new Scratch()
         use node = new Node(Launch.leader, [ "--changelog.max-count"; "1" ])
         let table = node.Table
-        let first = table.List("").EventId
+        let listing = table.List "prefix=idle/"
+        let first = listing.EventId
         let kept = List.last [ for value in 1..4 -> table.Put("k", string value).ETag ]
         regatta node "" $"backup create {scratch.Path}" |> ignore
         use grpc = table.Grpc()
         until "the changelog is compacted" (fun () -> (await (grpc.Status())).Tables[table.Name].OldestRevision > 1UL)
         table.Watch $"after={first}" |> isProblem 410 "history_gone"
+        table.With("If-None-Match", listing.ETag).List "prefix=idle/" |> is 200
         let lost = table.Put("k", "lost").ETag
         let last = table.List("").EventId
         regatta node "" $"backup restore {scratch.Path} --replace --yes" |> ignore

@@ -17,7 +17,7 @@ internal sealed class BlockingReads(ReadPipeline reads, WatchHub watches, TimePr
     /// <param name="isKnown">Whether the client already has a result.</param>
     /// <param name="wait">The longest wait. It ends early if the table is replaced.</param>
     public async Task<ReadResult> ReadAsync(
-        Call call, ByteString table, Query.Paged query, Recency recency, Func<RangePage, bool> isKnown, TimeSpan wait,
+        Call call, ByteString table, Query.Paged query, Recency recency, Func<ReadResult, bool> isKnown, TimeSpan wait,
         CancellationToken cancellationToken)
     {
         using CancellationTokenSource timeout = new(wait, time);
@@ -26,7 +26,7 @@ internal sealed class BlockingReads(ReadPipeline reads, WatchHub watches, TimePr
         while (true)
         {
             ReadResult read = await reads.ExecuteAsync(call, table, query, recency);
-            if (!mayWait || !isKnown(read.Page!))
+            if (!mayWait || !isKnown(read))
                 return read;
             if (read.Page!.More)
                 throw ServerError.Invalid("cannot wait for more than one page of keys; raise the limit, or watch them").ToException();

@@ -53,6 +53,17 @@ internal sealed class Listings(ServedTables tables, Sessions sessions, RingAlias
         return origin.Incarnation == incarnation ? origin : throw OtherHistory.ToException();
     }
 
+    /// <summary>Whether a watch at this node can still start at the origin of an earlier listing. False if in doubt.</summary>
+    public bool CanResume(ByteString table, ResumePoint origin)
+    {
+        if (tables.Find(table) is not { } here || here.Incarnation != origin.Incarnation)
+            return false;
+        ITableReader source = alias.Serving(here).Group.Reader;
+        long listed = origin.Start.Revision - 1;
+        return listed >= Math.Max(source.Break.Revision, source.Compacted) && source.Staging.Owns(listed)
+            && Math.Max(listed, 1) >= source.ReadChain(source.Revision).Oldest;
+    }
+
     /// <summary>The table's history does not continue from the point, so waiting for its revision would be in vain.</summary>
     private static bool HasLeft(ServedTable table, ResumePoint point) =>
         table.Incarnation.History != point.Incarnation.History || point.Start.Revision < table.Group.Reader.Break.Revision;

@@ -28,7 +28,7 @@ internal sealed class KvHandlers(
     public async Task<Reply> GetAsync(KvRequest request)
     {
         RangeQuery query = new(KeyRange.Single(request.Key()), Limit: 0, KeysOnly: false, CountOnly: false);
-        ReadResult read = await ReadAsync(request, query, request.Recency(), TagOf);
+        ReadResult read = await ReadAsync(request, query, request.Recency(), one => request.Preconditions.IsKnown(TagOf(one.Page!)));
         if (TagOf(read.Page!) is not { } tag)
             return Reply.Of(request.KeyNotFound()) with { Revision = read.Header.Revision };
         if (!request.Preconditions.PassesIfMatch(tag))
@@ -45,14 +45,23 @@ internal sealed class KvHandlers(
         (KeyRange keys, Recency recency) = listings.Next(request.Table, request.Bytes(Parameter.Prefix), request.Recency(), cursor);
         long limit = request.Number(Parameter.Limit, 1, Parameter.MaxLimit) ?? Parameter.DefaultLimit;
         RangeQuery query = new(keys, limit, request.Flag(Parameter.KeysOnly), CountOnly: false);
-        ReadResult read = await ReadAsync(request, query, recency, RecordTag.Of);
+        ReadResult read = await ReadAsync(request, query, recency, one => request.Preconditions.IsKnown(TagOf(one)));
         ResumePoint origin = listings.OriginOf(request.Table, read.Header, cursor);
-        string tag = RecordTag.Of(read.Page!);
+        string tag = TagOf(read);
         Reply reply = request.Preconditions.IsKnown(tag)
             ? Reply.NotModified
             : new Reply(StatusCodes.Status200OK, Page.Of(read, origin, query.KeysOnly), Page.SizeOf(read.Page!));
         // Weak, because the body also has the table's revision, which changes with other keys.
         return reply with { ETag = "W/" + Preconditions.Quote(tag), Revision = read.Header.Revision };
+
+        // After a 304 the client uses the event id of its copy. So its ETag stays valid only while a watch can start there.
+        string TagOf(ReadResult result)
+        {
+            string content = RecordTag.Of(result.Page!);
+            return request.Preconditions.KnownTags.FirstOrDefault(
+                    known => ResumeTokens.OriginIn(known, content) is { } earlier && listings.CanResume(request.Table, earlier))
+                ?? ResumeTokens.ListingTag(listings.OriginOf(request.Table, result.Header, cursor), content);
+        }
     }
 
     public async Task<Reply> PutAsync(KvRequest request)
@@ -119,7 +128,7 @@ internal sealed class KvHandlers(
             : writes.ExecuteAsync(call, request.Table, new DeleteRangeCommand(keys, WantPrevious: false, WantCount: false))));
     }
 
-    private async Task<ReadResult> ReadAsync(KvRequest request, RangeQuery range, Recency recency, Func<RangePage, string?> tagOf)
+    private async Task<ReadResult> ReadAsync(KvRequest request, RangeQuery range, Recency recency, Func<ReadResult, bool> isKnown)
     {
         Query.Paged query = new(range, At: 0);
         TimeSpan wait = request.Duration(Parameter.Wait, MaxWait);
@@ -131,7 +140,7 @@ internal sealed class KvHandlers(
         else
         {
             await streams.RunAsync(request.Context, async token => read = await blocking.ReadAsync(
-                request.Call, request.Table, query, recency, page => request.Preconditions.IsKnown(tagOf(page)), wait, token));
+                request.Call, request.Table, query, recency, isKnown, wait, token));
         }
 
         staleness.Add(request.Context, read.Origin);

@@ -14,6 +14,9 @@ internal sealed class Preconditions(Route route, IHeaderDictionary headers)
     private readonly IList<EntityTagHeaderValue>? _match = Parse(route, headers, HeaderNames.IfMatch);
     private readonly IList<EntityTagHeaderValue>? _noneMatch = Parse(route, headers, HeaderNames.IfNoneMatch);
 
+    /// <summary>The ETags of the client's copies, without quotes.</summary>
+    public IEnumerable<string> KnownTags => (_noneMatch ?? []).Select(Unquote);
+
     public static string Quote(string tag) => $"\"{tag}\"";
 
     public bool PassesIfMatch(string tag) => _match is null || Contains(_match, tag, isStrong: true);
@@ -31,6 +34,8 @@ internal sealed class Preconditions(Route route, IHeaderDictionary headers)
         ({ } tags, null) => new KeyCondition(Exists: true, [.. from tag in tags where !tag.IsWeak select tag.Tag.Value!.Trim('"')]),
         _ => throw KvRequest.Invalid("a write accepts either If-Match or `If-None-Match: *`"),
     };
+
+    private static string Unquote(EntityTagHeaderValue tag) => tag.Tag.Value!.Trim('"');
 
     private static bool Contains(IList<EntityTagHeaderValue> tags, string tag, bool isStrong) =>
         tags.Any(one => one.Tag == "*" || one.Compare(new EntityTagHeaderValue(Quote(tag)), isStrong));

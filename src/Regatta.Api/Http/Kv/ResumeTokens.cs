@@ -8,7 +8,8 @@ namespace Regatta.Api.Http.Kv;
 
 /// <summary>
 /// The text of event ids and cursors, which is opaque to clients and safe in a URL. An event id is
-/// <c>HISTORY-INCARNATION-CHAIN-REVISION-SKIP</c>, where the chain hash may be empty. A cursor is <c>ID.KEY</c>.
+/// <c>HISTORY-INCARNATION-CHAIN-REVISION-SKIP</c>, where the chain hash may be empty. A cursor is <c>ID.KEY</c>. The ETag of a listing is
+/// <c>ID.CONTENT</c>.
 /// </summary>
 internal static class ResumeTokens
 {
@@ -16,6 +17,12 @@ internal static class ResumeTokens
         $"{point.Incarnation.History:N}-{point.Incarnation.Number}-{point.Start.Chain}-{point.Start.Revision}-{point.Start.Skip}";
 
     public static string Format(ListCursor cursor) => $"{Format(cursor.Origin)}.{Base64Url.EncodeToString(cursor.LastKey.Span)}";
+
+    public static string ListingTag(ResumePoint origin, string content) => $"{Format(origin)}.{content}";
+
+    /// <returns>Null: it is not the ETag of a listing with this content.</returns>
+    public static ResumePoint? OriginIn(string tag, string content) =>
+        tag.Split('.') is [var id, var of] && of == content ? Point(id) : null;
 
     public static ResumePoint ParseEventId(string text) =>
         Point(text) ?? throw KvRequest.Invalid("malformed event id; send the id of an event, or the event_id of a listing, unchanged");
