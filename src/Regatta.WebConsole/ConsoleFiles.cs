@@ -3,7 +3,6 @@ using System.Security.Cryptography;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Routing;
-using Microsoft.Extensions.Primitives;
 
 namespace Regatta.WebConsole;
 
@@ -56,7 +55,8 @@ public static class ConsoleFiles
             // The next version of the node may have other files.
             http.Response.Headers.CacheControl = "no-cache";
             http.Response.Headers.ETag = Tag;
-            if (http.Request.Headers.IfNoneMatch == new StringValues(Tag))
+            // A proxy that compresses the file makes its ETag weak.
+            if (http.Request.GetTypedHeaders().IfNoneMatch.Any(known => known.Tag == Tag))
             {
                 http.Response.StatusCode = StatusCodes.Status304NotModified;
                 return Task.CompletedTask;

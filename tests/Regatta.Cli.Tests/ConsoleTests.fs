@@ -53,7 +53,9 @@ let all =
                       let! follower = start "follower" "south" [ "--replication.leader-address"; "http://" + sites.Substring(6).Trim() ]
 
                       uses [ "releases"; "fleet" ] leader
-                      uses [ "browse"; "edit"; "formats"; "overview" ] follower
+                      // Under a sub-path.
+                      use nginx = new Proxy.Nginx(follower.Rest)
+                      uses [ "browse"; "edit"; "formats"; "overview" ] { follower with Rest = nginx.Guided }
                       let! _ = leader.Stop()
 
                       // Meanwhile the leader site's last report grows old.

@@ -48,6 +48,7 @@ let main argv =
               Tier.medium TopTests.all
               EveryCommandTests.all
               HttpCacheTests.all
+              Tier.medium ProxyTests.all
               Tier.medium ConsoleTests.all
               Tier.medium TelemetryTests.all ])
         argv

@@ -45,7 +45,7 @@ let private conditions =
           absent.Put("k", "other") |> fails
           absent.Put("k?ttl=1h", "other") |> fails
           table.With("If-None-Match", $"\"x\", W/{first}").Get "k" |> is 304
-          ifMatch($"W/{first}").Put("k", "other") |> fails
+          ifMatch($"W/{first}").Get "k" |> is 200
           let second = ifMatch($"\"x\", {first}").Put("k", "v").ETag
           table.With("If-None-Match", first).Get "k" |> is 200
           List.iter fails [ ifMatch(first).Get "k"; ifMatch(first).Put("k", "other"); ifMatch(first).Delete "k" ]

@@ -32,8 +32,6 @@ internal sealed class ConnectProtocol : IJsonProtocol
 
     public ServerError? Objection(HttpContext http, bool isStream)
     {
-        if (HttpAdmission.CheckHost(http) is { } rebound)
-            return rebound;
         // Browsers ask before they send this type to another site, and are refused.
         string type = isStream ? StreamType : HttpBodies.Json;
         return http.Request.ContentType?.Split(';')[0].Trim() == type ? null : ServerError.Invalid($"content-type must be {type}");

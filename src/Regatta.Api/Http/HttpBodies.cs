@@ -48,11 +48,18 @@ internal static class HttpBodies
         await http.Response.Body.WriteAsync(body, http.RequestAborted);
     }
 
+    /// <summary>Marks a response as a stream, so that nginx does not hold its parts back.</summary>
+    public static void SetStreamHeaders(HttpContext http, string contentType)
+    {
+        http.Response.ContentType = contentType;
+        http.Response.Headers["X-Accel-Buffering"] = "no";
+    }
+
     /// <summary>Sends a part of a response at once.</summary>
     public static async Task WritePartAsync(HttpContext http, string contentType, byte[] part, CancellationToken cancellationToken)
     {
         if (!http.Response.HasStarted)
-            http.Response.ContentType = contentType;
+            SetStreamHeaders(http, contentType);
         await http.Response.Body.WriteAsync(part, cancellationToken);
         await http.Response.Body.FlushAsync(cancellationToken);
     }

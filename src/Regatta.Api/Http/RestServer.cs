@@ -33,8 +33,8 @@ internal static class RestServer
     /// <param name="notStarted">Why the node has not started yet.</param>
     /// <param name="mapMore">Adds further routes.</param>
     public static WebServer Build(
-        ListenAddress address, TlsPort? tls, TimeSpan readTimeout, Func<RestHandlers?> handlers, Func<string> notStarted,
-        Action<WebApplication> mapMore, ClientConnections connections, ILoggerFactory loggers)
+        ListenAddress address, TlsPort? tls, AllowedHosts hosts, TimeSpan readTimeout, Func<RestHandlers?> handlers,
+        Func<string> notStarted, Action<WebApplication> mapMore, ClientConnections connections, ILoggerFactory loggers)
     {
         WebApplication application = WebServer.NewBuilder(address, tls, HttpProtocols.Http1, connections, loggers, limits =>
         {
@@ -48,8 +48,9 @@ internal static class RestServer
             : Answer(context, StatusCodes.Status503ServiceUnavailable, Lines([notStarted()]))));
         application.MapGet(
             "/metrics", (RequestDelegate)(context => handlers()?.Metrics(context) ?? Answer(context, StatusCodes.Status200OK, "")));
-        application.MapPost("/{service}/{method}", (RequestDelegate)(context =>
-            handlers()?.Json.ServeAsync(context) ?? ConnectProtocol.Instance.RefuseAsync(context, Starting.ToRpcException())));
+        application.MapPost("/{service}/{method}", (RequestDelegate)(context => hosts.Refusal(context) is { } refusal
+            ? ConnectProtocol.Instance.RefuseAsync(context, refusal.ToRpcException())
+            : handlers()?.Json.ServeAsync(context) ?? ConnectProtocol.Instance.RefuseAsync(context, Starting.ToRpcException())));
         mapMore(application);
         return new WebServer("rest.address", address, application);
     }

@@ -35,6 +35,7 @@ internal sealed partial class NodeHost(NodeOptions options, ILoggerFactory logge
 {
     private readonly Stack<Func<CancellationToken, Task>> _close = new();
     private readonly StartProgress _progress = new();
+    private readonly AllowedHosts _hosts = new(options.RestAllowedHosts);
     private readonly PortFactory _ports = new(options, time, loggers);
     private readonly SiteJoin _join = new(new GrpcInvitations(options, time).RedeemAsync, options, time, loggers.CreateLogger<SiteJoin>());
     private readonly ILogger _logger = loggers.CreateLogger<NodeHost>();
@@ -94,7 +95,7 @@ internal sealed partial class NodeHost(NodeOptions options, ILoggerFactory logge
 
         NodeCertificates certificates = new(options, time, loggers.CreateLogger<CertificateStore>());
         WebServer rest = RestServer.Build(
-            options.RestAddress, _ports.Tls("rest.address", certificates.Rest), options.RestReadTimeout, () => _started,
+            options.RestAddress, _ports.Tls("rest.address", certificates.Rest), _hosts, options.RestReadTimeout, () => _started,
             () => "the node is starting: " + _progress.WaitsFor, MapRoutes, _ports.ForTools(), loggers);
         _close.Push(_ => _ports.CloseAsync(rest));
         await _ports.StartAsync(rest, "rest.address", cancellationToken);
@@ -156,7 +157,7 @@ internal sealed partial class NodeHost(NodeOptions options, ILoggerFactory logge
         SiteLeadership leadership = parts.Get<SiteLeadership>();
         return new RestHandlers(
             parts.Get<Readiness>(), () => leadership.Leads ? "" : staleness.Stalest(), parts.Get<MetricsEndpoint>().ServeAsync, json,
-            parts.Create<KvApi>(ports.V1, needsName).Handler());
+            parts.Create<KvApi>(ports.V1, needsName, _hosts).Handler());
     }
 
     // The configuration counts at the first start only. An operator who changes it later expects something else.

@@ -38,6 +38,8 @@ public sealed record NodeOptions : ServerOptions
 
     public ListenAddress RestAddress { get; init; } = new(IPAddress.Loopback, 8079);
 
+    public ImmutableArray<string> RestAllowedHosts { get; init; } = [];
+
     public TimeSpan RestReadTimeout { get; init; } = TimeSpan.FromSeconds(5);
 
     /// <summary>Follower sites may pull from this node.</summary>

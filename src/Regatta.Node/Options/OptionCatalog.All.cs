@@ -143,6 +143,9 @@ public static partial class OptionCatalog
         Option("rest.address", OptionKinds.Address, o => o.RestAddress, (o, v) => o with { RestAddress = v },
             "Address to listen on for the web console, /healthz, /readyz, /metrics and the HTTP API. Uses HTTPS if tls.cert is set, and "
                 + "HTTP otherwise."),
+        Option("rest.allowed-hosts", OptionKinds.List, o => o.RestAllowedHosts, (o, v) => o with { RestAllowedHosts = v },
+            "Host names by which clients and proxies may call the APIs at rest.address, besides localhost and IP addresses. If empty, "
+                + "other names are refused only on loopback connections without TLS."),
         Ranged("rest.read-timeout", OptionKinds.Duration, o => o.RestReadTimeout, (o, v) => o with { RestReadTimeout = v },
             Millisecond, TimeSpan.FromHours(1), "Timeout for receiving the headers of an HTTP request."),
         Option("replication.enabled", OptionKinds.Flag, o => o.ReplicationEnabled, (o, v) => o with { ReplicationEnabled = v },

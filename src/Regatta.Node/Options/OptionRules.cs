@@ -26,6 +26,8 @@ internal static class OptionRules
         if (options.Groups.HeartbeatInterval * 2 >= options.Groups.ElectionTimeout)
             yield return $"raft.heartbeat-interval must be less than half of raft.election-timeout, "
                 + $"which is {DurationText.Format(options.Groups.ElectionTimeout)}; otherwise healthy leaders would be replaced";
+        foreach (string host in options.RestAllowedHosts.Where(static host => Uri.CheckHostName(host) == UriHostNameType.Unknown))
+            yield return $"rest.allowed-hosts: '{host}' is not a host name; list each name without a scheme, a port or a wildcard";
         bool joins = JoinSettings.Joins(options);
         if (options.Role == NodeRole.Follower && options.ReplicationLeaderAddress.IsEmpty && !joins)
             yield return "replication.leader-address must be set: the replication addresses of the leader site's nodes, "

@@ -1,6 +1,7 @@
 // Calls of the node's API, by the Connect protocol with JSON. Numbers of 64 bits are strings there, and bytes are in base64.
 
-const tokenKey = 'regatta-token'
+// A proxy may serve the consoles of unrelated sites under one origin.
+const tokenKey = `regatta-token:${location.pathname}`
 
 export class ApiError extends Error {
   constructor({ code, message }) {
@@ -51,7 +52,7 @@ async function post(method, type, body, signal, more) {
   const token = sessionStorage.getItem(tokenKey)
   const headers = { 'content-type': type, ...(token && { authorization: `Bearer ${token}` }), ...more }
   try {
-    return await fetch(`/${method}`, { method: 'POST', body, signal, headers })
+    return await fetch(method, { method: 'POST', body, signal, headers })
   } catch (error) {
     if (error.name === 'AbortError') throw error
     throw new ApiError({ code: 'unavailable', message: 'This node is not responding. Try again, or open the console of another node.' })

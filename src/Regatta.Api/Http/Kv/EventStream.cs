@@ -69,9 +69,7 @@ internal sealed class EventStream(HttpContext http, WatchCommand.Create watch) :
     {
         if (http.Response.HasStarted)
             return Task.CompletedTask;
-        http.Response.ContentType = MediaTypeNames.Text.EventStream;
-        // Tells nginx not to hold events back.
-        http.Response.Headers["X-Accel-Buffering"] = "no";
+        HttpBodies.SetStreamHeaders(http, MediaTypeNames.Text.EventStream);
         return http.Response.StartAsync(cancellationToken);
     }
 

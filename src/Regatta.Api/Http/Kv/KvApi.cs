@@ -13,7 +13,7 @@ namespace Regatta.Api.Http.Kv;
 /// same guards as a gRPC call. Thread-safe.
 /// </summary>
 /// <param name="needsName">Anonymous calls are refused; see <see cref="JsonApi"/>.</param>
-internal sealed class KvApi(Port port, bool needsName, KvHandlers handlers, Authorizer access, TimeProvider time)
+internal sealed class KvApi(Port port, bool needsName, AllowedHosts hosts, KvHandlers handlers, Authorizer access, TimeProvider time)
 {
     private readonly Port _port = port with
     {
@@ -46,7 +46,7 @@ internal sealed class KvApi(Port port, bool needsName, KvHandlers handlers, Auth
         headers.ContentSecurityPolicy = "default-src 'none'; frame-ancestors 'none'; sandbox";
         headers["Cross-Origin-Resource-Policy"] = "same-origin";
         headers.CacheControl = "private, no-cache";
-        if (HttpAdmission.CheckHost(http) is { } rebound)
+        if (hosts.Refusal(http) is { } rebound)
             return Problems.SendAsync(http, rebound.ToRpcException());
 
         Target target = Target.Of(http);

@@ -26,7 +26,6 @@ internal sealed class KvRequest
     public KvRequest(Route route, Target target, ServerCallContext context)
     {
         (_target, Context, Table) = (target, context, WireBytes.Bytes(Target.DecodePath(target.Table)));
-        Preconditions = new Preconditions(route, Http.Request.Headers);
         IEnumerable<string> known = route.Parameters.Where(static one => one.In == Place.Query).Select(static one => one.Name);
         foreach (QueryStringEnumerable.EncodedNameValuePair pair in new QueryStringEnumerable(target.Query))
         {
@@ -36,6 +35,8 @@ internal sealed class KvRequest
             if (!_query.TryAdd(name, Target.DecodeQuery(pair.EncodedValue.ToString())))
                 throw Invalid($"the query parameter {name} may appear only once");
         }
+
+        Preconditions = new Preconditions(route, Http.Request.Headers, Text(Parameter.KnownTag));
     }
 
     public ServerCallContext Context { get; }

@@ -30,7 +30,8 @@ internal sealed class OpenApiDocument
         // Generators support 3.0 better than later versions.
         ("openapi", "3.0.3"),
         ("info", Map(("title", "Regatta"), ("version", "1"), ("description", "Read, write and watch keys over HTTP."))),
-        ("servers", List(Map(("url", "/")))),
+        // Relative to this document, which a proxy may serve under any path.
+        ("servers", List(Map(("url", ".")))),
         // The empty requirement makes the token optional.
         ("security", List(Map(("token", List())), Map())),
         ("paths", Map(

@@ -40,6 +40,8 @@ internal sealed record Parameter(Place In, string Name, Type Type, string Descri
     public static readonly Parameter Wait = Query<string>(
         "wait", "Wait up to this long, such as 30s, for the ETag to differ from If-None-Match. Without it, wait for the key to exist.");
 
+    public static readonly Parameter KnownTag = Query<string>("etag", "Overrides If-None-Match, which a caching proxy may remove.");
+
     public static readonly Parameter Consistency = Query<ReadConsistency>(
         "consistency", "Which writes the read must see: this node's (the default), this site's, or those of all sites.");
 

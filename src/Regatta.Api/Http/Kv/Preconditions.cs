@@ -9,21 +9,26 @@ namespace Regatta.Api.Http.Kv;
 /// The headers If-Match and If-None-Match of a request (RFC 9110, section 13). A condition that is malformed or does not apply is an error,
 /// because ignoring it could overwrite a key.
 /// </summary>
-internal sealed class Preconditions(Route route, IHeaderDictionary headers)
+/// <remarks>
+/// Unlike in the RFC, If-Match accepts weak ETags. A proxy that compresses a value weakens its ETag, which still names one exact state.
+/// </remarks>
+/// <param name="knownTag">The query's replacement for If-None-Match; null: none.</param>
+internal sealed class Preconditions(Route route, IHeaderDictionary headers, string? knownTag)
 {
-    private readonly IList<EntityTagHeaderValue>? _match = Parse(route, headers, HeaderNames.IfMatch);
-    private readonly IList<EntityTagHeaderValue>? _noneMatch = Parse(route, headers, HeaderNames.IfNoneMatch);
+    private readonly IList<EntityTagHeaderValue>? _match = Parse(route, HeaderNames.IfMatch, headers.IfMatch);
+    private readonly IList<EntityTagHeaderValue>? _noneMatch =
+        Parse(route, HeaderNames.IfNoneMatch, knownTag is null ? headers.IfNoneMatch : new StringValues(knownTag));
 
     /// <summary>The ETags of the client's copies, without quotes.</summary>
     public IEnumerable<string> KnownTags => (_noneMatch ?? []).Select(Unquote);
 
     public static string Quote(string tag) => $"\"{tag}\"";
 
-    public bool PassesIfMatch(string tag) => _match is null || Contains(_match, tag, isStrong: true);
+    public bool PassesIfMatch(string tag) => _match is null || Contains(_match, tag);
 
     /// <summary>Whether the client already has this state.</summary>
     /// <param name="tag">Null: the key is missing, which is what a client without an ETag knows.</param>
-    public bool IsKnown(string? tag) => _noneMatch is null ? tag is null : tag is not null && Contains(_noneMatch, tag, isStrong: false);
+    public bool IsKnown(string? tag) => _noneMatch is null ? tag is null : tag is not null && Contains(_noneMatch, tag);
 
     /// <returns>Null: the write is unconditional.</returns>
     public KeyCondition? OfWrite() => (_match, _noneMatch) switch
@@ -31,19 +36,18 @@ internal sealed class Preconditions(Route route, IHeaderDictionary headers)
         (null, null) => null,
         (null, [{ Tag.Value: "*" }]) => new KeyCondition(Exists: false),
         ([{ Tag.Value: "*" }], null) => new KeyCondition(Exists: true),
-        ({ } tags, null) => new KeyCondition(Exists: true, [.. from tag in tags where !tag.IsWeak select tag.Tag.Value!.Trim('"')]),
+        ({ } tags, null) => new KeyCondition(Exists: true, [.. tags.Select(Unquote)]),
         _ => throw KvRequest.Invalid("a write accepts either If-Match or `If-None-Match: *`"),
     };
 
     private static string Unquote(EntityTagHeaderValue tag) => tag.Tag.Value!.Trim('"');
 
-    private static bool Contains(IList<EntityTagHeaderValue> tags, string tag, bool isStrong) =>
-        tags.Any(one => one.Tag == "*" || one.Compare(new EntityTagHeaderValue(Quote(tag)), isStrong));
+    private static bool Contains(IList<EntityTagHeaderValue> tags, string tag) => tags.Any(one => one.Tag == "*" || Unquote(one) == tag);
 
-    private static IList<EntityTagHeaderValue>? Parse(Route route, IHeaderDictionary headers, string name)
+    private static IList<EntityTagHeaderValue>? Parse(Route route, string name, StringValues values)
     {
         // A polling loop starts with an empty variable.
-        if (!headers.TryGetValue(name, out StringValues values) || (route.IsRead && name == HeaderNames.IfNoneMatch && values == ""))
+        if (values.Count == 0 || (route.IsRead && name == HeaderNames.IfNoneMatch && values == ""))
             return null;
         if (!route.Parameters.Any(parameter => parameter.Name == name))
             throw KvRequest.Invalid($"{route.Verb} {route.Path} does not support {name}");

@@ -37,7 +37,7 @@ internal static class Routes
     private const string OneKey = "/v1/kv/{table}/{key}";
     private const string ManyKeys = "/v1/kv/{table}";
 
-    private static readonly Parameter[] OfReads = [Wait, Consistency, MinRevision, MaxStaleness, IfNoneMatch, Session, Forward];
+    private static readonly Parameter[] OfReads = [Wait, KnownTag, Consistency, MinRevision, MaxStaleness, IfNoneMatch, Session, Forward];
 
     public static Route[] All { get; } =
     [
