@@ -289,7 +289,7 @@ let private borrowed =
         })
 
 let private promotion =
-    drill "a forced promotion takes a limited site's own tables, but not its catalogue" (fun fleet ->
+    drill "a forced promotion that trusts a limited site takes its tables, but not its catalogue" (fun fleet ->
         task {
             let secured = Secured fleet
             let! home = fleet.Leader(secured.Site "home")
@@ -304,7 +304,7 @@ let private promotion =
             do! comesToSay "newest" (fun () -> secured.Root edge "kv get -t eu-a key")
             do! home.Stop()
             do! standby.Start()
-            do! secured.Root standby "site promote --force --yes" |> succeeds
+            do! secured.Root standby "site promote --force --yes --trust-sites eu-2" |> succeeds
             let! value = secured.Root standby "kv get -t eu-a key" |> output
             let! rules = secured.Root standby "access list" |> output
             Expect.equal (value, rules.Contains "thief") ("newest", false) "the value, and whether the rule was taken"

@@ -178,7 +178,8 @@ let private messages =
         "3 give_up_tables repeated string"
         "4 skip_sites repeated string"
         "5 planned repeated regatta.v1ext.PlannedTable"
-        "6 from_go_regatta bool" ]
+        "6 from_go_regatta bool"
+        "7 trust_sites repeated string" ]
       "regatta.v1ext.ChangeNodeRequest", [ "1 node_id uint64"; "2 address string" ]
       "regatta.v1ext.ChangeNodeResponse", [ "1 nodes repeated regatta.v1ext.SiteNode" ]
       "regatta.v1ext.NodesRequest", []
@@ -190,7 +191,7 @@ let private messages =
         "4 votes uint32"
         "5 tables uint32"
         "6 is_connected bool" ]
-      "regatta.v1ext.PlanPromotionRequest", [ "1 skip_sites repeated string"; "2 from_go_regatta bool" ]
+      "regatta.v1ext.PlanPromotionRequest", [ "1 skip_sites repeated string"; "2 from_go_regatta bool"; "3 trust_sites repeated string" ]
       "regatta.v1ext.PromotionPlan",
       [ "1 leads bool"; "2 tables repeated regatta.v1ext.PlannedTable"; "3 sites repeated regatta.v1ext.AskedSite" ]
       "regatta.v1ext.PlannedTable",

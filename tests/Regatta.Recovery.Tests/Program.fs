@@ -10,7 +10,7 @@ let private missingData = [ ArrivalTests.tests; ForcedPromotionTests.tests ]
 
 let private commands = [ PlanTests.tests; BackupTests.tests; KeyCommandTests.tests ]
 
-let private access = [ AccessTests.tests; SiteRightsTests.tests ]
+let private access = [ AccessTests.tests; SiteRightsTests.tests; EdgeTrustTests.tests ]
 
 let private lastDisk = [ LastDiskTests.tests ]
 

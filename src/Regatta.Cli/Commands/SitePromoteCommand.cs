@@ -31,6 +31,11 @@ internal static class SitePromoteCommand
         ValueOption<string> skip = new(
             "--skip-sites", "NAMES", "With --force, a comma-separated list of sites not to catch up from. Use the names shown in the plan.",
             defaultValue: "");
+        ValueOption<string> trust = new(
+            "--trust-sites", "NAMES",
+            "With --force, a comma-separated list of sites to catch up from although they lack the right to be promoted. Anyone who "
+                + "controls such a site can plant data and access rules.",
+            defaultValue: "");
         ValueOption<ulong> bump = BumpRevision.Create();
         Command command = new(
             "promote",
@@ -38,7 +43,7 @@ internal static class SitePromoteCommand
                 + "pause for less than two seconds. For each table, prints the last revision received from the old leader site and the "
                 + "last revision that site is known to have had. Safe to run again.")
         {
-            force, fromGo, giveUp, skip, bump,
+            force, fromGo, giveUp, skip, trust, bump,
         };
         Confirmation confirmation = new(command);
         return common.Runs(command, async (run, token) =>
@@ -50,6 +55,7 @@ internal static class SitePromoteCommand
                 BumpRevision = run.Get(bump),
                 GiveUpTables = { CommaList.Split(run.Get(giveUp)) },
                 SkipSites = { CommaList.Split(run.Get(skip)) },
+                TrustSites = { CommaList.Split(run.Get(trust)) },
             };
             bool hasPlan = request.Force || request.FromGoRegatta;
             if (request.FromGoRegatta && (request.Force || request.SkipSites.Count > 0))
@@ -58,6 +64,8 @@ internal static class SitePromoteCommand
             if (!hasPlan && (confirmation.IsDryRun(run) || request.GiveUpTables.Count + request.SkipSites.Count > 0))
                 throw CommandException.Usage("--dry-run, --give-up-tables and --skip-sites need --force",
                     "a promotion without --force loses no writes");
+            if (!request.Force && request.TrustSites.Count > 0)
+                throw CommandException.Usage("--trust-sites needs --force", "only a forced promotion catches up from other sites");
             string site = (await run.Client.Site.SitesAsync(token)).Sites[0].Name;
             if (hasPlan && !await ConfirmAsync(run, confirmation, request, site, token))
                 return ExitCode.Ok;
@@ -83,7 +91,7 @@ internal static class SitePromoteCommand
     {
         using RegattaClient client = PatientClient.Of(run, request.FromGoRegatta ? PatientClient.FetchTimeout : LeastPlanTimeout);
         PromotionPlan plan = await client.Site.PlanPromotionAsync(
-            new() { SkipSites = { request.SkipSites }, FromGoRegatta = request.FromGoRegatta }, token);
+            new() { SkipSites = { request.SkipSites }, TrustSites = { request.TrustSites }, FromGoRegatta = request.FromGoRegatta }, token);
         if (plan.Leads)
         {
             run.Warn("this site is the leader site and accepts writes; nothing was changed");

@@ -77,6 +77,8 @@ internal static class SiteRecoverCommand
         yield return disk.OtherSites.IsEmpty
             ? "no other site is known; another node's disk may have newer data: compare them with --dry-run"
             : $"it will first catch up from any sites it can reach at {string.Join(", ", disk.OtherSites)}";
+        if (!disk.OtherSites.IsEmpty)
+            yield return "with TLS and access rules, writes that exist only at sites without the right `promote` will be discarded";
         if (disk.Tables.Any(static table => table.Problem is not null))
             yield return "if no other site has a missing table, the site accepts no writes until you give that table up: /readyz says how";
     }

@@ -57,6 +57,24 @@ internal sealed partial record AccessPolicy
     /// <summary>Whether a rule gives a site this right.</summary>
     public bool Grants(Caller site, AccessRights right) => Rules.Any(rule => rule.Rights.HasFlag(right) && rule.Concerns(site));
 
+    /// <summary>Names the missing right and what it allows. The suggested command adds only that right.</summary>
+    private string SiteLacks(Caller site, AccessRights right)
+    {
+        string lack = $"the node {site} lacks the right '{AccessRule.Text(right)}'";
+        // No command: a stolen site can provoke this text, and the grant would make its forged history the real one.
+        if (right == AccessRights.Promote)
+            return $"{lack}, which is only for sites that are trusted to read and replace all tables and access rules";
+        string who = site.Groups.IsEmpty || RightsOf(site.Name) != AccessRights.None ? site.Name : AccessRule.GroupPrefix + site.Groups[0];
+        string action = right == AccessRights.Follow ? "copy" : "act as any client on";
+        // A grant replaces the rule, so it repeats the rule's rights.
+        return $"{lack}; to let it {action} {(LimitOf(site) is null ? "all" : "its")} tables, an administrator can run "
+            + $"`regatta access grant {who} '*' {AccessRule.Text(RightsOf(who) | right)}` at the leader site";
+
+        AccessRights RightsOf(string name) =>
+            Rules.FirstOrDefault(rule => rule.Who == name && rule is { Tables: AccessRule.AllTables, Prefix.IsEmpty: true })?.Rights
+                ?? AccessRights.None;
+    }
+
     private Placement? PlacementOf(string name)
     {
         Placement? found = Placements.GetValueOrDefault(name);

@@ -73,11 +73,4 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
                         + "and let another administrator revoke it"
                     : "afterwards you could not change the rules: identify yourself with a client certificate or a token (`regatta access "
                         + "token create YOU`), and grant that name admin on '*' first");
-
-    private static string SiteLacks(Caller site, AccessRights right)
-    {
-        string who = site.Groups.IsEmpty ? site.Name : AccessRule.GroupPrefix + site.Groups[0];
-        return $"the node {site} lacks the right '{AccessRule.Text(right)}'; at the leader site an administrator can give it all rights "
-            + $"of a site with `regatta access grant {who} '*' {AccessRule.Text(AccessRights.OfSites)}`";
-    }
 }

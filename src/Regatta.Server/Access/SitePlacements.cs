@@ -49,13 +49,6 @@ internal sealed class SitePlacements(
         return site => policy.MayHave(identityOf(site), table);
     }
 
-    /// <summary>What limits the certified site at an address. A limited site may have registered it before one without a limit.</summary>
-    public Placement? LimitAt(Uri address) =>
-        CertifiedAt(address).Select(node => control.Policy.LimitOf(IdentityOf(node))).MinBy(static limit => limit is not null);
-
-    /// <summary>Whether a limited site could be at an address without a record: it may be forgotten, or have registered another.</summary>
-    public bool IsUnidentified(Uri address) => rights.Own is not null && !control.Policy.Placements.IsEmpty && !CertifiedAt(address).Any();
-
     /// <summary>A site without a name of its own is forgotten by its id.</summary>
     public bool IsForgotten(Guid id, string name) =>
         control.Policy is { Placements.IsEmpty: false } policy && (policy.IsForgotten(name) || policy.IsForgotten(id.ToString("N")));

@@ -36,13 +36,33 @@ internal sealed class KnownCopies(InventoryResponse own, IReadOnlyList<AskedNode
         InventoryResponse newest = Best(own.Catalogue).Node?.Answer ?? own;
         PromotionPlan plan = new() { Tables = { newest.Tables.Prepend(own.Catalogue).Select(table => Row(table, faults)) } };
         plan.Sites.AddRange(others.GroupBy(static node => node.Site).OrderBy(static site => site.Key, StringComparer.Ordinal).Select(
-            static site => new AskedSite
+            site => new AskedSite
             {
                 Name = site.Key,
-                Problem = site.Any(static node => node.Answer is not null) ? "" : site.First().Problem,
+                Problem = site.Select(Distrust).FirstOrDefault(static problem => problem is not null)
+                    ?? (site.Any(static node => (node.Answer ?? node.Claim) is not null) ? "" : site.First().Problem),
                 Leads = site.Any(static node => node.Answer is { Leads: true }),
             }));
         return plan;
+    }
+
+    /// <summary>What the operator must know about an untrusted node; null: it claims nothing that trusted ones lack.</summary>
+    private string? Distrust(AskedNode node)
+    {
+        if (node.Claim is not { } claim)
+            return null;
+        KnownCopy[] ahead = [.. claim.Tables.Prepend(claim.Catalogue).Where(table => _byIncarnation.Contains(table.Incarnation))
+            .Select(table => new KnownCopy(node, table)).Where(IsAhead)];
+        if (ahead.Length == 0)
+            return null;
+        string tables = $"'{Best(ahead[0].State).State.Name}'{(ahead.Length > 1 ? $" and {ahead.Length - 1} more" : "")}";
+        return $"it is ahead in {tables}, but is not trusted, because it may not be promoted" + (
+            ahead.Any(copy => copy.Position.Epoch > Best(own.Catalogue).Position.Epoch)
+                ? "; it claims a promotion that no trusted site knows, so its data may be forged"
+                : $" (if you are sure that nobody has tampered with it, add --trust-sites {node.Site})");
+
+        bool IsAhead(KnownCopy copy) =>
+            copy.Position.CompareTo(Best(copy.State).Position) > 0 || (copy.State.HasArrived && CompleteAt(copy.State) is null);
     }
 
     private PlannedTable Row(InventoryTable table, IReadOnlyDictionary<string, ServerError> faults)
@@ -61,7 +81,7 @@ internal sealed class KnownCopies(InventoryResponse own, IReadOnlyList<AskedNode
             FormerLeaderRevision = sameEpoch.Max(static state => Math.Max(state.Revision, state.LeaderRevision)),
             Missing = here is not null && faults.TryGetValue(table.Name, out ServerError? fault)
                 ? $"{fault.Message}; another node of this site may have it"
-                : CompleteAt(table) is null ? "it has not arrived here, nor at any site that answers" : "",
+                : CompleteAt(table) is null ? "it has not arrived here, nor at any trusted site that answers" : "",
         };
         if (sameEpoch.Where(static state => state.HasStalenessMs).Min(static state => (ulong?)state.StalenessMs) is { } staleness)
             row.StalenessMs = staleness;

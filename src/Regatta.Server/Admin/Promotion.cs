@@ -20,7 +20,7 @@ namespace Regatta.Server.Admin;
 /// <summary>
 /// Makes a follower site the leader site (<c>regatta site promote</c>). In a planned handover no write is lost: the old leader site writes
 /// a marker that starts the successor's epoch (its period as leader site) into each table, and accepts no writes after it. The successor
-/// accepts writes to a table once it has received the marker. In a forced promotion the successor first catches up with all sites that
+/// accepts writes to a table once it has received the marker. In a forced promotion the successor first catches up with trusted sites that
 /// answer (<see cref="PromotionCatchUp"/>), and then writes the markers itself. It also does when it takes over from Go Regatta
 /// (<see cref="GoHandover"/>).
 /// </summary>
@@ -55,7 +55,7 @@ internal sealed partial class Promotion(
                 return new PromotionPlan { Leads = true };
             return await (request.FromGoRegatta
                 ? fromGo.PlanAsync([], deadline.Token)
-                : catchUp.PlanAsync(request.SkipSites, deadline.Token));
+                : catchUp.PlanAsync(request, deadline.Token));
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {

@@ -67,31 +67,37 @@ internal sealed partial class PromotionCatchUp(
     }
 
     /// <summary>What <see cref="RunAsync"/> would do. Changes nothing.</summary>
-    public async Task<PromotionPlan> PlanAsync(IList<string> skipped, CancellationToken deadline)
+    public async Task<PromotionPlan> PlanAsync(PlanPromotionRequest request, CancellationToken deadline)
     {
-        AskedNode[] others = await inventory.AskAsync(before: [], skipped, deadline);
-        return new KnownCopies(await inventory.OwnAsync(deadline), others).Plan(served.Snapshot.Faults);
+        AskedNode[] others = await inventory.AskAsync(before: [], request.SkipSites, deadline);
+        KnownCopies copies = await inventory.CompareAsync(await inventory.OwnAsync(deadline), others, request.TrustSites, deadline);
+        return copies.Plan(served.Snapshot.Faults);
     }
 
-    /// <summary>Catches up with all sites that answer: the catalogue first, then its tables.</summary>
+    /// <summary>Catches up with all trusted sites that answer: the catalogue first, then its tables.</summary>
     /// <returns>What this site has afterwards.</returns>
     /// <exception cref="ServerException">A newer copy could not be fetched, or the result is worse than the request allows.</exception>
     public async Task<PromotionPlan> RunAsync(PromoteRequest request, CallDeadline deadline)
     {
         List<AskedNode> others = [];
-        // A newer catalogue may name further sites.
-        while (await inventory.AskAsync(others, request.SkipSites, deadline.Token) is { Length: > 0 } asked)
+        KnownCopy newest;
+        // A newer catalogue may name further sites, and trust other ones.
+        do
         {
-            others.AddRange(asked);
+            others.AddRange(await inventory.AskAsync(others, request.SkipSites, deadline.Token));
             InventoryResponse before = await inventory.LocalAsync(deadline.Token);
-            await PullAsync(catalogue.Group, catalogue.Incarnation, new KnownCopies(before, others).Best(before.Catalogue), deadline);
+            newest = (await inventory.CompareAsync(before, others, request.TrustSites, deadline.Token)).Best(before.Catalogue);
+            await PullAsync(catalogue.Group, catalogue.Incarnation, newest, deadline);
         }
+        while (newest.Node is not null);
 
         await BarrierAsync(deadline);
         InventoryResponse own = await inventory.OwnAsync(deadline.Token);
-        KnownCopies copies = new(own, others);
+        KnownCopies copies = await inventory.CompareAsync(own, others, request.TrustSites, deadline.Token);
         PromotionPlan plan = copies.Plan(served.Snapshot.Faults);
         ThrowUnlessAccepted(plan, request);
+        foreach (AskedSite site in plan.Sites.Where(static site => site.Problem.Length > 0))
+            LogLeftOut(site.Name, site.Problem);
         await Parallel.ForEachAsync(own.Tables, new ParallelOptions { MaxDegreeOfParallelism = Parallelism }, async (listed, _) =>
         {
             if (served.Snapshot.Faults.ContainsKey(listed.Name) || copies.CompleteAt(listed) is not { } complete)
@@ -182,6 +188,9 @@ internal sealed partial class PromotionCatchUp(
             await pulling;
         }
     }
+
+    [LoggerMessage(LogLevel.Warning, "Forced promotion takes nothing from site {Site}: {Reason}")]
+    private partial void LogLeftOut(string site, string reason);
 
     [LoggerMessage(LogLevel.Information, "Table {Table} catches up from revision {Revision} to {Best} of site {Site}, for a promotion")]
     private partial void LogCatchingUp(string table, long revision, long best, string site);

@@ -2,7 +2,6 @@ using Regatta.Protocol.Replication;
 using Regatta.RaftLog;
 using Regatta.Replication;
 using Regatta.Replication.Pull;
-using Regatta.Server.Access;
 using Regatta.Server.Catalogue;
 using Regatta.Server.FollowerSite;
 using Regatta.Server.Options;
@@ -14,14 +13,18 @@ namespace Regatta.Server.Admin;
 
 /// <summary>What a node of another site has answered to the question which revisions it has.</summary>
 /// <param name="Site">The name of its site, for the operator.</param>
-/// <param name="Answer">Null: there is none, or the operator skips the site.</param>
+/// <param name="Answer">Null: there is none, or the site is skipped or not trusted.</param>
 /// <param name="Problem">Why there is no answer.</param>
-internal sealed record AskedNode(Uri Address, string Site, InventoryResponse? Answer, string Problem = "");
+internal sealed record AskedNode(Uri Address, string Site, InventoryResponse? Answer, string Problem = "")
+{
+    /// <summary>The answer of an untrusted site. It only appears in the plan.</summary>
+    public InventoryResponse? Claim { get; init; }
+}
 
 /// <summary>Lists which revisions this node has, and asks the nodes of other sites for theirs. Thread-safe.</summary>
 internal sealed class SiteInventory(
     TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, SiteFollower follower, EpochGossip gossip,
-    SitePlacements placements, Freshness freshness, SiteFollowing following, IRemoteSites sites, ServerOptions options,
+    PromotionRights rights, Freshness freshness, SiteFollowing following, IRemoteSites sites, ServerOptions options,
     TimeProvider time)
 {
     // Writes wait while a lost site does not answer.
@@ -56,23 +59,42 @@ internal sealed class SiteInventory(
 
     /// <summary>Asks all known nodes of other sites, except for those that were asked before.</summary>
     /// <param name="skipped">Names of sites whose answers do not count.</param>
-    public Task<AskedNode[]> AskAsync(IEnumerable<AskedNode> before, IList<string> skipped, CancellationToken cancellationToken)
+    public async Task<AskedNode[]> AskAsync(IEnumerable<AskedNode> before, IList<string> skipped, CancellationToken cancellationToken)
     {
+        SiteTrust trust = await TrustAsync(cancellationToken);
+        // An untrusted site can register any address under this site's id. That must not hide the site at that address.
         ILookup<bool, SiteNodeRecord> isOwn = catalogue.SiteNodes().ToLookup(node => node.Site == leadership.Site);
-        IEnumerable<(Uri Address, string Site)> nodes = isOwn[false]
+        IEnumerable<Uri> own = isOwn[true].Where(rights.MayLead).Select(static node => new Uri(node.Address));
+        IEnumerable<(Uri Address, string Site)> nodes = isOwn[false].OrderByDescending(rights.MayLead)
             .Select(static node => (Address: new Uri(node.Address), Site: NameOf(node.Site, node.SiteName)))
             .Concat(options.ReplicationLeaderAddress.Select(static address => (Address: address, Site: address.Authority)))
-            .ExceptBy(
-                before.Select(static node => node.Address).Concat(isOwn[true].Select(static node => new Uri(node.Address))),
-                static node => node.Address);
-        return Task.WhenAll(nodes.Select(node => AskAsync(node.Address, node.Site, skipped, cancellationToken)));
+            .ExceptBy(before.Select(static node => node.Address).Concat(own), static node => node.Address);
+        return await Task.WhenAll(nodes.Select(node => AskAsync(node.Address, node.Site, trust, skipped, cancellationToken)));
     }
+
+    /// <summary>Compares this node's inventory with the answers that its present rules let it believe.</summary>
+    /// <param name="trusted">Names of further sites whose answers count.</param>
+    /// <exception cref="ServerException">One of these names is unknown.</exception>
+    public async Task<KnownCopies> CompareAsync(
+        InventoryResponse own, IEnumerable<AskedNode> others, IList<string> trusted, CancellationToken cancellationToken)
+    {
+        SiteTrust trust = await TrustAsync(cancellationToken);
+        AskedNode[] judged = [.. others.Select(node => trust.Judge(node, trusted))];
+        return trusted.Except(judged.Select(static node => node.Site)).FirstOrDefault() is { } unknown
+            ? throw ServerError.Invalid($"there is no site '{unknown}' to trust: use the names in the plan").ToException()
+            : new KnownCopies(own, judged);
+    }
+
+    private ValueTask<SiteTrust> TrustAsync(CancellationToken cancellationToken) =>
+        catalogue.ReadAsync(view => new SiteTrust(view, rights.Own is not null, options.ReplicationLeaderAddress), cancellationToken);
 
     private static string NameOf(Guid site, string name) => name == ServerOptions.DefaultClusterName ? site.ToString("N") : name;
 
-    private async Task<AskedNode> AskAsync(Uri address, string site, IList<string> skipped, CancellationToken cancellationToken)
+    private async Task<AskedNode> AskAsync(
+        Uri address, string site, SiteTrust trust, IList<string> skipped, CancellationToken cancellationToken)
     {
         const string Skipped = "it is skipped";
+        site = trust.UntrustedName(address) ?? site;
         if (skipped.Contains(site))
             return new AskedNode(address, site, null, Skipped);
         using TimeLimit limit = new(AskTimeout, time, cancellationToken);
@@ -82,12 +104,11 @@ internal sealed class SiteInventory(
                 address, new InventoryRequest { HistoryId = CommandMessages.Id(catalogue.History) }, limit.Token);
             if (answer.Node is null || answer.Catalogue is null)
                 throw new InvalidDataException("the answer is incomplete");
-            site = NameOf(CommandMessages.Id(answer.Node.Site), answer.Node.SiteName);
-            if (skipped.Contains(site))
-                return new AskedNode(address, site, null, Skipped);
-            return placements.IsUnidentified(address)
-                ? new AskedNode(address, site, null, $"it is not trusted, because no site has registered {address.Authority}")
-                : new AskedNode(address, site, Trusted(answer, address));
+            // A malformed epoch must fail this answer, not the promotion.
+            foreach (InventoryTable table in answer.Tables.Prepend(answer.Catalogue))
+                _ = CommandMessages.Read(table.Epoch);
+            site = trust.UntrustedName(address) ?? NameOf(CommandMessages.Id(answer.Node.Site), answer.Node.SiteName);
+            return skipped.Contains(site) ? new AskedNode(address, site, null, Skipped) : new AskedNode(address, site, answer);
         }
         catch (Exception e) when (e is LeaderSiteException or InvalidDataException or OperationCanceledException)
         {
@@ -95,16 +116,6 @@ internal sealed class SiteInventory(
             string cause = e is OperationCanceledException ? $"no answer within {AskTimeout.TotalSeconds} s" : e.Message;
             return new AskedNode(address, site, null, $"it does not answer at {address.Authority} ({cause})");
         }
-    }
-
-    /// <summary>A limited site may be stolen, and could offer a catalogue that lifts its limit, or content for other tables.</summary>
-    private InventoryResponse Trusted(InventoryResponse answer, Uri address)
-    {
-        if (placements.LimitAt(address) is not { } limit)
-            return answer;
-        IEnumerable<InventoryTable> own =
-            answer.Tables.Where(table => limit.Covers(table.Name) && catalogue.Find(table.Name)?.Number == (long)table.Incarnation);
-        return new InventoryResponse { Node = answer.Node, Catalogue = new() { Name = LeaderSiteTables.Catalogue }, Tables = { own } };
     }
 
     private InventoryTable Row(CatalogueTable listed)

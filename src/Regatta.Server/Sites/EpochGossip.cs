@@ -66,7 +66,11 @@ internal sealed partial class EpochGossip(
     public IEnumerable<string> Warnings()
     {
         if (_doubted is { } doubted && doubted.Epoch > leadership.Latest && time.GetElapsedTime(doubted.At) < 2 * Memory)
-            yield return $"another site announces epoch {doubted.Epoch.Number}, which this site does not believe: {doubted.Reason}";
+        {
+            yield return $"another site announces epoch {doubted.Epoch.Number}, which this site does not believe: {doubted.Reason}. "
+                + "Unless an administrator has promoted that site, treat it as stolen: see `regatta site forget`";
+        }
+
         if (_unrecorded is { Answers: >= PromptRegistrations } && !leadership.Leads)
         {
             yield return "the leader site has not recorded this node's address: check that its certificate names the site, that no other "
@@ -77,7 +81,7 @@ internal sealed partial class EpochGossip(
         if (followers.Length == 0)
             yield break;
         if (!followers.Any(rights.MayLead))
-            yield return "no follower site may be promoted if this site is lost: give one the right 'promote' with `regatta access grant`";
+            yield return "no follower site may be promoted if this site is lost: grant 'promote' to one that you trust as much as this";
         if (rights.Objection(rights.Own) is { } objection)
             yield return $"other sites would not follow this one after `regatta site recover`: {objection.Message}";
     }

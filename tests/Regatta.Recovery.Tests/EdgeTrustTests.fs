@@ -1,0 +1,150 @@
+/// A site that may only follow supplies nothing at a forced promotion, and no error suggests that it should.
+module Regatta.Recovery.Tests.EdgeTrustTests
+
+open System.Text.RegularExpressions
+open Expecto
+open Regatta.Recovery.Tests.AccessTests
+open Regatta.Recovery.Tests.SiteRightsTests
+open Regatta.Testing
+open Regatta.Testing.Nodes
+
+/// A CA with certificates for an administrator and three sites.
+type private Authority(directory: string) =
+    let issued = IssuedCertificates directory
+
+    do
+        issued.Found "ca"
+        issued.Issue("ca", "root", [])
+
+        for name in [ "home"; "standby"; "edge" ] do
+            issued.Issue("ca", name, [ "127.0.0.1" ])
+
+    member _.Tls(name: string) = tls (issued.Files(Some name, "ca"))
+    member _.Root (node: Node) (line: string) = runAs (issued.Files(Some "root", "ca")) node line
+
+let private named name = [ "--memberlist.cluster-name"; name ]
+
+let private limit = [ "site set edge --tables default --yes" ]
+
+/// A leader site, a standby site and an edge site, which all have tea=3.
+let private threeSites (fleet: Fleet) (edgeName: string) (setUp: string list) =
+    task {
+        let ca = Authority(fleet.Path "certificates")
+        let! home = fleet.Leader(named "home" @ ca.Tls "home")
+
+        for rule in [ "root * admin"; "home * follow,forward,promote"; "standby * follow,forward,promote"; "edge * follow" ] do
+            do! ca.Root home $"access grant {rule}" |> succeeds
+
+        for line in "kv put tea 3" :: setUp do
+            do! ca.Root home line |> succeeds
+
+        let! standby = fleet.Follower(home, named "standby" @ ca.Tls "standby")
+        let edge = fleet.Site("follower", 1, named edgeName @ [ "--replication.leader-address"; home.AddressForSites ]).Head
+        do! edge.Start(ca.Tls "edge")
+        do! untilPrints "site edge" (fun () -> ca.Root standby "site promote --force --dry-run")
+        return ca, home, standby, edge
+    }
+
+/// The holder of the edge's disk promotes it under a CA of their own, and then returns with the real certificate.
+let private forge (fleet: Fleet) (ca: Authority) (edge: Node) =
+    task {
+        let own = Authority(fleet.Path "forged")
+        do! edge.Stop()
+        do! edge.Start(own.Tls "standby")
+
+        for line in
+            [ "site promote --force --yes --bump-revision 9000000000000"
+              "kv put tea forged"
+              "access grant mallory * admin"
+              "access grant edge * follow,forward,promote" ] do
+            do! own.Root edge line |> succeeds
+
+        do! edge.Stop()
+        do! edge.Start(ca.Tls "edge")
+    }
+
+let private expectHonest (ca: Authority) (leader: Node) =
+    task {
+        let! tea = ca.Root leader "kv get tea" |> output
+        let! rules = ca.Root leader "access list" |> output
+        Expect.equal (tea, rules.Contains "mallory") ("3", false) "the value, and whether the forged rule was taken"
+    }
+
+let private promoted (site: string, setUp) =
+    drill $"a forced promotion takes no forged data from {site}, and the status suggests no grant for it" (fun fleet ->
+        task {
+            let! ca, home, standby, edge = threeSites fleet "edge" setUp
+            do! forge fleet ca edge
+            do! untilPrints "does not believe" (fun () -> ca.Root home "status --all")
+            let! status = ca.Root home "status --all"
+            Expect.isFalse ((status.Output + status.Errors).Contains "access grant") "the status suggests a grant"
+            do! home.Stop()
+            let! plan = ca.Root standby "site promote --force --dry-run" |> output
+            Expect.stringContains plan "may be forged" "the plan"
+            Expect.isFalse (plan.Contains "--trust-sites" || plan.Contains "are lost") $"the plan believes the edge: {plan}"
+            do! ca.Root standby "site promote --force --yes" |> succeeds
+            do! expectHonest ca standby
+        })
+
+let private recovered (site: string, setUp) =
+    drill $"a recovered leader site takes no forged data from {site}" (fun fleet ->
+        task {
+            let! ca, home, _, edge = threeSites fleet "edge" setUp
+            do! forge fleet ca edge
+            do! home.Stop()
+            do! regatta $"site recover --data-dir {home.Data} --yes" |> succeeds
+            do! home.Start()
+            do! expectHonest ca home
+        })
+
+/// The leader site is lost, and only the edge has its last write. The edge calls itself "vault".
+let private edgeIsAhead (fleet: Fleet) =
+    task {
+        let! ca, home, standby, edge = threeSites fleet "vault" []
+        do! standby.Stop()
+        do! ca.Root home "kv put tea newest" |> succeeds
+        do! untilPrints "newest" (fun () -> ca.Root edge "kv get tea")
+        do! home.Stop()
+        do! standby.Start()
+        return ca, standby, edge
+    }
+
+let private surplus =
+    drill "writes that only an edge has appear in the plan of a forced promotion, and become surplus" (fun fleet ->
+        task {
+            let! ca, standby, edge = edgeIsAhead fleet
+            let! plan = ca.Root standby "site promote --force --dry-run" |> output
+            Expect.isMatch plan "site edge: it is ahead in .* --trust-sites edge" "the plan"
+            do! ca.Root standby "site promote --force --yes" |> succeeds
+            do! expectHonest ca standby
+            do! untilPrints "newest" (fun () -> ca.Root edge "site surplus")
+        })
+
+let private trusted =
+    drill "a forced promotion catches up from an edge that the operator trusts by the name in its certificate" (fun fleet ->
+        task {
+            let! ca, standby, _ = edgeIsAhead fleet
+            let! refused = ca.Root standby "site promote --force --yes --trust-sites vault"
+            Expect.stringContains refused.Errors "no site 'vault'" "the name that the edge has chosen"
+            do! ca.Root standby "site promote --force --yes --trust-sites edge" |> succeeds
+            let! tea = ca.Root standby "kv get tea" |> output
+            Expect.equal tea "newest" "the edge's write"
+        })
+
+let private hint =
+    drill "the grant that a refused write suggests lets a limited edge write, and keeps its limit" (fun fleet ->
+        task {
+            let! ca, home, _, edge = threeSites fleet "edge" ("table create secret" :: limit)
+            let! refused = ca.Root edge "kv put tea 4"
+            let grant = Regex.Match(refused.Errors, "access grant [^`]*").Value.Replace("'", "")
+            Expect.equal grant "access grant edge * follow,forward" "the suggestion"
+            do! ca.Root home grant |> succeeds
+            do! ca.Root edge "kv put tea 4" |> succeeds
+            let! secret = ca.Root edge "kv get -t secret key"
+            Expect.stringContains secret.Errors "is not at this site" "another table"
+        })
+
+let private edges = [ "an edge", []; "a limited edge", limit ]
+
+let tests =
+    List.map promoted edges @ List.map recovered edges @ [ surplus; trusted; hint ] |> List.map Tier.medium |> testList "trust in edges"
