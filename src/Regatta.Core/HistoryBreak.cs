@@ -13,20 +13,17 @@ public readonly record struct HistoryBreak(long Revision, long Previous, long Ea
     /// <summary>The most that may be asked for. It leaves room for thousands of breaks below 2^53, up to which JSON is exact.</summary>
     public const long HighestRequested = 9_000_000_000_000_000;
 
-    /// <summary>More writes than a lost site can have accepted unnoticed.</summary>
-    private const long Margin = 1_000_000_000;
+    /// <summary>No break is lower, whatever the time is.</summary>
+    public const long Lowest = Margin;
+
+    /// <summary>More writes than a lost site can have accepted unnoticed. On the clock it is 17 minutes.</summary>
+    private const long Margin = 1000 * RevisionClock.PerSecond;
 
     /// <summary>The margin while the revisions follow the clock, which is ahead of any writes.</summary>
-    private const long SmallMargin = 100_000;
-
-    /// <summary>In microseconds. A revision that is further ahead of the clock says that the clock cannot be relied on.</summary>
-    private const long ClockSkew = 60_000_000;
-
-    /// <summary>In the year 2223. A clock that is wrong must not use up the revisions.</summary>
-    private const long LatestTime = 8_000_000_000_000_000;
+    private const long SmallMargin = RevisionClock.PerSecond / 10;
 
     /// <summary>
-    /// The revision for a new break: the time in microseconds. No table takes a revision every microsecond, so a later break is above all
+    /// The revision for a new break: the <see cref="RevisionClock"/>. No table outruns that clock, so a later break is above all
     /// earlier revisions at all sites, also those that nobody knows. A margin must not lift it far above the clock, or the next break,
     /// made by a site that has missed this one, would be lower.
     /// </summary>
@@ -34,13 +31,16 @@ public readonly record struct HistoryBreak(long Revision, long Previous, long Ea
     /// <param name="clockOffset">Added to the time.</param>
     public static long Above(long known, DateTimeOffset now, long clockOffset)
     {
-        long time = Math.Min((now - DateTimeOffset.UnixEpoch).Ticks / TimeSpan.TicksPerMicrosecond, LatestTime) + clockOffset;
-        bool followsClock = MayPrecede(known) && known <= time + ClockSkew;
+        long time = RevisionClock.At(now) + clockOffset;
+        bool followsClock = RevisionClock.RunsAt(now) && known >= Lowest && known <= time + RevisionClock.Skew;
         return Math.Max(time, known + (followsClock ? SmallMargin : Margin));
     }
 
-    /// <summary>Whether a table at this revision may have had a break.</summary>
-    public static bool MayPrecede(long revision) => revision >= Margin;
+    /// <summary>How long a break waits for the clock, so that the margins of repeated breaks do not add up. At most 0.1 s.</summary>
+    public static TimeSpan Delay(long revision, DateTimeOffset now, long clockOffset) =>
+        revision - RevisionClock.At(now) - clockOffset is > 0 and <= RevisionClock.Skew + SmallMargin and var lead
+            ? RevisionClock.Duration(Math.Min(lead, SmallMargin))
+            : TimeSpan.Zero;
 
     /// <summary>Whether this break has jumped over a revision. A client that has seen it has seen a write that was given up.</summary>
     public bool Skips(long revision) => Previous < revision && revision < Revision;

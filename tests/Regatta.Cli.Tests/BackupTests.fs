@@ -71,7 +71,7 @@ let private roundTrip =
                 let! present = ok regatta [ "kv"; "get"; "a" ]
                 Expect.equal (copied, present) ("1\n", "2\n") "the copy, and the table that it was made of"
                 let! revision = ok regatta [ "kv"; "put"; "a"; "3"; "-t"; "copy" ]
-                Expect.isMatch revision @"\d{16}" "the copy continues after a history break"
+                Expect.isMatch revision @"\d{13,14}" "the copy continues after a history break"
                 let! _ = ok regatta (restore [ "--replace"; "--yes" ])
                 let! replaced = ok regatta [ "kv"; "get"; "a" ]
                 Expect.equal replaced "1\n" "the older state"

@@ -94,7 +94,7 @@ let private snapshots =
                     regatta [ "backup"; "restore"; directory; "--tables"; Launch.table; "--replace"; "--yes" ] |> ignore
                     Expect.equal (regatta [ "kv"; "get"; "key" ]) $"{number}\n" "what was saved"
                     // Revisions before the restore's history break are compacted; later ones can be read.
-                    let found = Regex.Match(regatta [ "kv"; "put"; "mark"; "v" ], @"\d{16}").Value
+                    let found = Regex.Match(regatta [ "kv"; "put"; "mark"; "v" ], @"\d{13,14}").Value
                     etcdctl leader "put key later" |> ignore
                     Expect.equal (regatta [ "kv"; "get"; "key"; "--revision"; found ]) $"{number}\n" "an earlier revision"
 

@@ -26,7 +26,7 @@ type Printed() =
     override _.Write(part: string | null) = lock text (fun () -> text.Append part |> ignore)
     override _.ToString() = lock text (fun () -> text.ToString())
 
-let start (arguments: string list) (output: Stream) (errors: TextWriter) (interrupted: CancellationToken) =
+let startAt (clock: TimeProvider) (arguments: string list) (output: Stream) (errors: TextWriter) (interrupted: CancellationToken) =
     let context =
         CommandContext(
             Input = Stream.Null,
@@ -35,11 +35,13 @@ let start (arguments: string list) (output: Stream) (errors: TextWriter) (interr
             OutputIsTerminal = false,
             Error = errors,
             ErrorIsTerminal = false,
-            Clock = TimeProvider.System,
+            Clock = clock,
             Environment = readOnlyDict [ "REGATTA_TIMEOUT", "60s"; "XDG_CONFIG_HOME", "/nowhere" ]
         )
 
     Task.Run<int>(fun () -> CommandLine.RunAsync(Array.ofList arguments, context, interrupted))
+
+let start arguments (output: Stream) (errors: TextWriter) interrupted = startAt TimeProvider.System arguments output errors interrupted
 
 /// Runs a command line whose arguments contain no spaces.
 let regatta (line: string) =

@@ -9,7 +9,7 @@ open Grpc.Core
 open Regatta.Protocol
 open Regatta.Testing
 
-let private margin = 1_000_000_000L
+let private margin = 100_000_000L
 
 let private putMany (node: Node) count =
     task {
@@ -105,9 +105,9 @@ let private restore =
             let! value = follower.Run "kv get key" |> output
             Expect.equal value "saved" "but keeps its key for its full time"
 
-            do! leader.Run $"""backup restore --replace --yes --bump-revision 900000000000000 {fleet.Path "backups"}""" |> succeeds
+            do! leader.Run $"""backup restore --replace --yes --bump-revision 9000000000000 {fleet.Path "backups"}""" |> succeeds
             let! bumped = leader.Put("other", "2")
-            Expect.isGreaterThan bumped (next + 900_000_000_000_000L) "with --bump-revision"
+            Expect.isGreaterThan bumped (next + 9_000_000_000_000L) "with --bump-revision"
             do! leader.Run "table delete --yes default" |> succeeds
             do! leader.Run "table create default" |> succeeds
             let! recreated = follower.Put("other", "3")
@@ -159,7 +159,7 @@ let private forcedPromotion =
 
             do! follower.Run "table create unknown" |> succeeds
             let! first = follower.Run "kv put -t unknown -o json a 1" |> output
-            Expect.isMatch first @"""revision"": ?\d{16}" "the lost site may have had a table of that name"
+            Expect.isMatch first @"""revision"": ?\d{13,14}" "the lost site may have had a table of that name"
 
             do! follower.Stop()
             do! follower.Start()
@@ -356,11 +356,77 @@ let private clock =
         let now = DateTimeOffset(2026, 12, 27, 0, 0, 0, TimeSpan.Zero)
         let first = above 14L now
         let missed = above (first + 5L) (now.AddSeconds 1.)
-        Expect.isGreaterThan (above (first + 3L) (now.AddSeconds 2.)) (missed + 100_000L) "a site that has missed the second break"
+        Expect.isGreaterThan (above (first + 3L) (now.AddSeconds 2.)) (missed + 50_000L) "a site that has missed the second break"
         Expect.isGreaterThan (above first now) (first + 1L) "at the same time"
         Expect.isGreaterThanOrEqual (above first (now.AddDays -1.)) (first + margin) "with a clock that is behind"
         Expect.isGreaterThanOrEqual (above 14L DateTimeOffset.UnixEpoch) margin "with a clock that was never set"
         Expect.isLessThan (above first DateTimeOffset.MaxValue) (1L <<< 53) "with a clock that is far ahead")
+
+let private digits =
+    testCase "a break has at most 14 digits until 2057, which Lua's JSON keeps" (fun () ->
+        let late = DateTimeOffset(2057, 1, 1, 0, 0, 0, TimeSpan.Zero)
+        Expect.isLessThan (Regatta.Core.HistoryBreak.Above(14L, late, 0L)) (pown 10L 14) "the revision")
+
+let private margins =
+    testCase "the margins of repeated breaks do not add up, because each break waits for the clock" (fun () ->
+        let next (known, now: DateTimeOffset) _ =
+            let revision = Regatta.Core.HistoryBreak.Above(known, now, 0L)
+            revision, now + Regatta.Core.HistoryBreak.Delay(revision, now, 0L)
+
+        let revision, now = List.fold next (14L, DateTimeOffset(2027, 1, 1, 0, 0, 0, TimeSpan.Zero)) [ 1..1000 ]
+        Expect.equal revision (Regatta.Core.RevisionClock.At now) "the last break")
+
+let private repeated =
+    drill "a table that is recreated in quick succession does not outrun the clock" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let tables = V1.Tables.TablesClient leader.V1
+
+            for _ in 1..10 do
+                let! _ = tables.DeleteAsync(V1.DeleteTableRequest(Name = "default"), patiently ())
+                let! _ = tables.CreateAsync(V1.CreateTableRequest(Name = "default"), patiently ())
+                let! revision = leader.Put("key", "value")
+                Expect.isLessThan revision (Regatta.Core.RevisionClock.At(DateTimeOffset.UtcNow.AddSeconds 0.1)) "the revision"
+        })
+
+let private imported =
+    drill "an import whose revision is ahead of the clock is refused" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            use call = V1Ext.Import.ImportClient(leader.V1).Load(patiently ())
+            do! call.RequestStream.WriteAsync(V1Ext.ImportLoadRequest(Table = "imported", Source = "etcd", Revision = pown 10L 15))
+
+            try
+                let! _ = call.ResponseStream.MoveNext CancellationToken.None
+                failtest "it was imported"
+            with :? RpcException as error ->
+                Expect.stringContains error.Status.Detail "ahead of the clock" "the error"
+        })
+
+let private unsetClock =
+    drill "a forced promotion and a restore are refused under a clock before 2026, unless the operator bumps revisions" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let! follower = fleet.Follower leader
+            let backups = fleet.Path "backups"
+            do! leader.Run $"backup create {backups}" |> succeeds
+            do! leader.Stop()
+            do! follower.Stop()
+
+            follower.Clock <-
+                { new TimeProvider() with
+                    override _.GetUtcNow() = DateTimeOffset.UtcNow.AddYears(2025 - DateTimeOffset.UtcNow.Year) }
+
+            do! follower.Start()
+
+            for line in [ "site promote --force --yes"; $"backup restore --replace --yes {backups}" ] do
+                let! refused = follower.Run line
+                Expect.stringContains refused.Errors "clock shows the year 2025" line
+                do! follower.Run $"{line} --bump-revision 1000000000000" |> succeeds
+
+            let! revision = follower.Put("key", "value")
+            Expect.isGreaterThan revision 2_000_000_000_000L "the revision after both bumps"
+        })
 
 let private planned =
     drill "a planned promotion continues with the next revisions" (fun fleet ->
@@ -378,5 +444,10 @@ let tests =
     testList
         "revisions"
         [ clock
+          digits
+          margins
+          Tier.medium repeated
+          imported
+          Tier.medium unsetClock
           forcedPromotion
           yield! List.map Tier.medium [ restore; library; twoLeaders; restoredUnnoticed; copied; waiter; fencing; planned ] ]

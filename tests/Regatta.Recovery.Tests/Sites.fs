@@ -33,6 +33,9 @@ type Node(command: string, options: string list, ports: Ports) =
 
     let connect () = clients <- Some(Channels.to' ports.Clients None, Channels.to' ports.Etcd None)
 
+    /// Applies from the next start.
+    member val Clock = TimeProvider.System with get, set
+
     member _.Ports = ports
     member _.Link = link
     member _.AddressForSites = link.Address.Replace("http", scheme)
@@ -91,7 +94,7 @@ type Node(command: string, options: string list, ports: Ports) =
 
         let arguments = [ command; "--data-dir"; node.Data; yield! addresses.Split ' '; yield! options; yield! defaultArg more [] ]
         let interrupt = new CancellationTokenSource()
-        running <- Some(interrupt, start arguments Stream.Null log interrupt.Token)
+        running <- Some(interrupt, startAt node.Clock arguments Stream.Null log interrupt.Token)
         link.LeadTo(Some ports.Replication)
         connect ()
 

@@ -24,6 +24,7 @@ let main argv =
               BatcherTests.tests
               BatcherCancellationTests.tests
               LingerTests.tests
+              RevisionPaceTests.tests
               CommitNoticeTests.tests
               HeartbeatTests.tests
               BarrierTests.tests

@@ -36,6 +36,7 @@ type Log(options: GroupOptions, time: TimeProvider) =
         Batcher(
             options,
             time,
+            (fun () -> 0L),
             (fun payload batch -> propose payload batch),
             (fun _ -> refusal),
             ignore,

@@ -7,6 +7,6 @@ internal static class BumpRevision
 {
     public static ValueOption<ulong> Create() => new(
         "--bump-revision", "COUNT",
-        "Advance revisions by this additional amount. A recovery already advances them to at least the current time in microseconds, so "
+        "Advance revisions by this additional amount. A recovery already advances them to 100,000 for each second since 2026, so "
             + "you only need this if the clock is wrong or an earlier recovery used this option.");
 }

@@ -13,7 +13,7 @@ internal static class PromotionPlanText
         .. plan.Tables.Skip(1).Select(static table => table.Missing.Length > 0
             ? $"table {table.Name} is missing: {table.Missing}. If you give it up, it is removed, and sites that have a copy quarantine it"
             : Line($"table {table.Name}", table, isCatalogue: false)),
-        "revisions jump to 16-digit numbers, so that none of the old leader site's revisions is used again",
+        "revisions jump to numbers of 13 or 14 digits, so that none of the old leader site's revisions is used again",
     ];
 
     public static string[] FromGoRegatta(PromotionPlan plan, string site) =>

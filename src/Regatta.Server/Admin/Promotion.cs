@@ -195,6 +195,7 @@ internal sealed partial class Promotion(
         if (!await NeedsForceAsync(deadline))
             return new FollowingResponse();
         _ = breaks.Above(known: 0, request.BumpRevision);
+        breaks.ThrowIfClockIsWrong(request.BumpRevision);
         bool isRecovered = leadership.MustTakeOver;
         PromotionPlan plan = await catchUp.RunAsync(request, deadline);
         if (isRecovered && !leadership.MustTakeOver)

@@ -100,6 +100,7 @@ internal sealed partial class TableRestores(
         CancellationToken cancellationToken)
     {
         (string name, bool replaces) = (table.Name, table.Replace);
+        breaks.ThrowIfClockIsWrong(table.BumpRevision);
         await Turn.WaitAsync(cancellationToken);
         try
         {

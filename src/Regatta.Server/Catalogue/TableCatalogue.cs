@@ -102,7 +102,10 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     }
 
     /// <summary>The revision for a history break that is made now.</summary>
-    public long BreakAbove(long known) => HistoryBreak.Above(known, time.GetUtcNow(), Recovery?.ClockOffset ?? 0);
+    public long BreakAbove(long known) => HistoryBreak.Above(known, time.GetUtcNow(), ClockOffset);
+
+    /// <summary>What operators have added to all history breaks.</summary>
+    public long ClockOffset => Recovery?.ClockOffset ?? 0;
 
     /// <summary>What the operator has added to the history breaks of the latest forced promotion.</summary>
     public long Bump => Recovery?.Bump ?? 0;
@@ -115,7 +118,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     /// <param name="bump">Raises all later history breaks.</param>
     public PutCommand NoteRecovery(long bump) => new(
         CatalogueKeys.Recovery,
-        CatalogueRecords.Encode(new RecoveryRecord(CatalogueRecords.CurrentFormat, (Recovery?.ClockOffset ?? 0) + bump, bump)),
+        CatalogueRecords.Encode(new RecoveryRecord(CatalogueRecords.CurrentFormat, ClockOffset + bump, bump)),
         WantPrevious: false);
 
     /// <summary>

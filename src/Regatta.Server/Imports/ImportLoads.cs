@@ -35,6 +35,13 @@ internal sealed partial class ImportLoads(
             throw ServerError.Invalid($"source must have 1 to {MostSourceLength} characters").ToException();
         if (first.Revision is < 1 or > HistoryBreak.HighestRequested)
             throw ServerError.Invalid($"revision must be from 1 to {HistoryBreak.HighestRequested}").ToException();
+        if (first.Revision > catalogue.BreakAbove(0) + RevisionClock.Skew)
+        {
+            throw ServerError.Precondition(
+                $"revision {first.Revision} is ahead of the clock to which revisions jump at a recovery, so some could be used twice: "
+                    + "check this node's clock, or copy the keys without their revisions").ToException();
+        }
+
         if (first is { Revision: 1 } and ({ More: true } or { Keys.Count: > 0 }))
             throw ServerError.Invalid("a state at revision 1 has no keys").ToException();
         NewTable table = new(

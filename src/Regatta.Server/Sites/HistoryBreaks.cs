@@ -13,11 +13,11 @@ namespace Regatta.Server.Sites;
 /// </summary>
 /// <remarks>See docs/design/decisions/0034.</remarks>
 internal sealed partial class HistoryBreaks(
-    TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, ILogger<HistoryBreaks> logger)
+    TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, TimeProvider time, ILogger<HistoryBreaks> logger)
 {
-    private const ulong LargestBump = 1_000_000_000_000_000;
+    private const ulong LargestBump = 10_000_000_000_000;
 
-    private const long MicrosecondsPerDay = 86_400_000_000;
+    private const long RevisionsPerDay = TimeSpan.SecondsPerDay * RevisionClock.PerSecond;
 
     private static readonly ServerError TooHigh = ServerError.Invalid(
         $"bump_revision must be at most {LargestBump}, and revisions must stay below {HistoryBreak.HighestRequested}");
@@ -31,11 +31,23 @@ internal sealed partial class HistoryBreaks(
             ? revision
             : throw TooHigh.ToException();
 
+    /// <summary>Only the clock puts a recovery above revisions that nobody knows, unless the operator does so with a bump.</summary>
+    /// <exception cref="ServerException">This node's clock is certainly wrong.</exception>
+    public void ThrowIfClockIsWrong(ulong bump)
+    {
+        if (bump == 0 && time.GetUtcNow() is var now && !RevisionClock.RunsAt(now))
+        {
+            throw ServerError.Precondition(
+                $"this node's clock shows the year {now.Year}, so revisions could be used twice: set the clock, "
+                    + "or use --bump-revision to get above all revisions that clients have seen").ToException();
+        }
+    }
+
     /// <summary>
     /// Whether a revision needs a new break more than a day ahead of the clock. Such breaks can use up the revisions, and cannot be undone.
     /// </summary>
     public bool IsFarAhead(ServedTable table, ulong revision) => revision > (ulong)Math.Max(
-        Math.Max(catalogue.BreakAbove(0), table.First) + MicrosecondsPerDay, table.Group.Reader.Break.Revision - 2);
+        Math.Max(catalogue.BreakAbove(0), table.First) + RevisionsPerDay, table.Group.Reader.Break.Revision - 2);
 
     /// <summary>Completes when the table has a break above a revision that another site gives up.</summary>
     /// <exception cref="ServerException">It is refused, or was not done in time.</exception>
@@ -88,6 +100,8 @@ internal sealed partial class HistoryBreaks(
     public async Task<ProposalOutcome> ProposeAsync(
         string table, ITableGroup group, BreakCommand command, CancellationToken cancellationToken)
     {
+        await Task.Delay(HistoryBreak.Delay(command.Revision, time.GetUtcNow(), catalogue.ClockOffset), time, cancellationToken)
+            .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         ProposalOutcome outcome = await group.ProposeAsync(command, cancellationToken);
         if (outcome.Result is ReplicatedResult { IsApplied: true })
             LogBreak(table, command.Revision);

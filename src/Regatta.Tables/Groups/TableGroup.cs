@@ -78,7 +78,8 @@ internal sealed partial class TableGroup : ITableGroup
             NeedSnapshot = (leader, index) => context.NeedSnapshot(new SnapshotNeed(spec.GroupId, leader, index)),
         });
         _batcher = new Batcher(
-            context.Options, context.Time, _consensus.ReplicateAsync, Refusal, _consensus.TellCommit, _consensus.Schedule);
+            context.Options, context.Time, () => Reader.Revision, _consensus.ReplicateAsync, Refusal, _consensus.TellCommit,
+            _consensus.Schedule);
         _leaderBarrier = new ReadBarrier(ConfirmAsync);
         _siteBarrier = new ReadBarrier(CatchUpAsync);
         LeadershipToken leadership = new();

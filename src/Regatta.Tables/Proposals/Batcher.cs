@@ -18,6 +18,7 @@ internal sealed class Batcher : IThreadPoolWorkItem
     private readonly Action _idle;
     private readonly Action<IThreadPoolWorkItem> _schedule;
     private readonly Linger _linger;
+    private readonly RevisionPace _pace;
     private readonly Lock _gate = new();
     private readonly Queue<Proposal> _queue = new();
     private readonly EntryWriter _writer = new();
@@ -33,6 +34,7 @@ internal sealed class Batcher : IThreadPoolWorkItem
     private bool _isHeld;
     private ProposalOutcome? _closed;
 
+    /// <param name="revision">Returns the table's applied revision.</param>
     /// <param name="propose">Hands an entry to the log and completes when it is applied, or with a failure.</param>
     /// <param name="refuse">Returns the reason why a command may not be proposed now (such as a full disk); null: it may.</param>
     /// <param name="idle">Called when an entry was committed and the next one is not proposed at once.</param>
@@ -40,6 +42,7 @@ internal sealed class Batcher : IThreadPoolWorkItem
     public Batcher(
         GroupOptions options,
         TimeProvider time,
+        Func<long> revision,
         Func<ReadOnlyMemory<byte>, ProposalBatch, Task> propose,
         Func<TableCommand, ProposalOutcome?> refuse,
         Action idle,
@@ -51,6 +54,7 @@ internal sealed class Batcher : IThreadPoolWorkItem
         _idle = idle;
         _schedule = schedule;
         _linger = new Linger(time, OnLingered);
+        _pace = new RevisionPace(time, revision, OnPaced);
     }
 
     /// <summary>Callers that have no outcome yet.</summary>
@@ -228,6 +232,12 @@ internal sealed class Batcher : IThreadPoolWorkItem
     /// <summary>Builds and proposes the next entry. Only one run at a time: the one that has set _isBusy.</summary>
     void IThreadPoolWorkItem.Execute()
     {
+        if (_pace.Delay())
+        {
+            _idle();
+            return;
+        }
+
         TakeCallers();
         if (_taken.Count == 0)
         {
@@ -238,6 +248,7 @@ internal sealed class Batcher : IThreadPoolWorkItem
 
         _linger.EntryBegins();
         Proposal[] callers = [.. _taken];
+        _pace.Count(callers);
         ReadOnlyMemory<byte> payload;
         try
         {
@@ -286,6 +297,15 @@ internal sealed class Batcher : IThreadPoolWorkItem
             go = _isBusy = _queue.Count > 0 && !_isHeld;
         }
 
+        if (go)
+            _schedule(this);
+    }
+
+    private void OnPaced()
+    {
+        bool go;
+        lock (_gate)
+            go = _isBusy = _queue.Count > 0 && !_isHeld;
         if (go)
             _schedule(this);
     }
