@@ -3,6 +3,7 @@ using System.Globalization;
 using Regatta.Cli.Input;
 using Regatta.Cli.Output;
 using Regatta.Cli.Running;
+using Regatta.Client;
 using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
 
@@ -65,8 +66,7 @@ internal static class SiteNodeCommands
             ulong id = run.Get(removed);
             if (!await confirmation.ConfirmAsync(run, RemovalPlan(id, await NodesAsync(run, token)), $"{id}", token))
                 return;
-            await RemoveAsync(run, id, token);
-            await PrintAsync(run, await NodesAsync(run, token));
+            await PrintAsync(run, await RemoveAsync(run, id, token));
         });
     }
 
@@ -116,10 +116,9 @@ internal static class SiteNodeCommands
             {
                 await WaitAsync(
                     run, nodes => nodes.Any(known => known.NodeId == node.Id && known.State == SiteNode.Types.State.Member), token);
-                await RemoveAsync(run, old, token);
             }
 
-            await PrintAsync(run, await NodesAsync(run, token));
+            await PrintAsync(run, node.Id != old ? await RemoveAsync(run, old, token) : await NodesAsync(run, token));
         });
     }
 
@@ -149,16 +148,23 @@ internal static class SiteNodeCommands
     private static async Task<SiteNode[]> NodesAsync(Invocation run, CancellationToken token) =>
         [.. (await run.Client.Site.NodesAsync(token)).Nodes];
 
-    private static async Task RemoveAsync(Invocation run, ulong node, CancellationToken token)
+    /// <returns>The remaining nodes.</returns>
+    private static async Task<IEnumerable<SiteNode>> RemoveAsync(Invocation run, ulong node, CancellationToken token)
     {
-        await run.Client.Site.ChangeNodeAsync(node, "", token);
-        await WaitAsync(run, nodes => nodes.All(known => known.NodeId != node), token);
+        // A node that removes itself replies only when it has left, and answers no further call.
+        using RegattaClient client = PatientClient.Of(run, PatientClient.FetchTimeout);
+        ChangeNodeResponse reply = await client.Site.ChangeNodeAsync(node, "", token);
+        return HasLeft(reply.Nodes) ? reply.Nodes : await WaitAsync(run, HasLeft, token);
+
+        bool HasLeft(IEnumerable<SiteNode> nodes) => nodes.All(known => known.NodeId != node);
     }
 
-    private static async Task WaitAsync(Invocation run, Func<IEnumerable<SiteNode>, bool> isDone, CancellationToken token)
+    private static async Task<SiteNode[]> WaitAsync(Invocation run, Func<IEnumerable<SiteNode>, bool> isDone, CancellationToken token)
     {
-        while (!isDone(await NodesAsync(run, token)))
+        SiteNode[] nodes;
+        while (!isDone(nodes = await NodesAsync(run, token)))
             await Task.Delay(PollInterval, run.Context.Clock, token);
+        return nodes;
     }
 
     private static Task PrintAsync(Invocation run, IEnumerable<SiteNode> nodes) => run.PrintRowsAsync(Columns, nodes.Select(Row));

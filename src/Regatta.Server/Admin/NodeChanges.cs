@@ -15,7 +15,7 @@ namespace Regatta.Server.Admin;
 /// </param>
 internal sealed class NodeChanges(
     Authorizer access, ServedTables tables, SiteMembership membership, SiteLeadership leadership, CallDeadlines deadlines,
-    Func<IEnumerable<KeyValuePair<long, string>>, string?> exposedPort)
+    ServerOptions options, Func<IEnumerable<KeyValuePair<long, string>>, string?> exposedPort)
 {
     private const string FateUnknown = "the change may still be made; `regatta node list` shows it, and it can be repeated";
 
@@ -56,6 +56,9 @@ internal sealed class NodeChanges(
                 : await membership.RemoveAsync(id, deadline.Token);
             if (obstacle is not null)
                 throw ServerError.Precondition(obstacle).ToException();
+            // This node stops when it has left, so the caller could not ask it for the outcome later.
+            if (request.Address.Length == 0 && id == options.RaftNodeId)
+                await membership.Dismissed.WaitAsync(deadline.Token);
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {

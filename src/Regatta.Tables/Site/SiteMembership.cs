@@ -33,7 +33,7 @@ public sealed class SiteMembership
     private readonly SiteNetwork? _network;
     private readonly Func<Guid> _store;
     private readonly GroupSet _groups;
-    private volatile bool _isDismissed;
+    private readonly TaskCompletionSource _dismissed = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
     /// <param name="network">Null: the node cannot have others.</param>
     /// <param name="store">The id of this node's disk.</param>
@@ -52,7 +52,10 @@ public sealed class SiteMembership
     public Func<long?> LastGroup { get; set; } = static () => null;
 
     /// <summary>This node was removed from the site: it gets no changes any more.</summary>
-    public bool IsRemoved => _isDismissed || (Committed is { } list && list.Find(_context.NodeId) is null);
+    public bool IsRemoved => Dismissed.IsCompleted || (Committed is { } list && list.Find(_context.NodeId) is null);
+
+    /// <summary>Completes when no group needs this node any more. The node then stops.</summary>
+    public Task Dismissed => _dismissed.Task;
 
     /// <summary>The site's nodes as this one knows them, also those that are leaving; ascending by id.</summary>
     public ImmutableArray<MemberNode> Nodes
@@ -62,7 +65,8 @@ public sealed class SiteMembership
             NodeList? list = Committed;
             Membership[] groups = [.. _groups.Running.Select(group => MembershipOf(group.Entries.Members))];
             IEnumerable<long> listed = list?.Nodes.Select(static node => (long)node.Id) ?? [];
-            return [.. _context.Members.Ids.Union(listed).Order().Select(id => Describe(id, list, groups))];
+            long[] left = Dismissed.IsCompleted ? [_context.NodeId] : [];
+            return [.. _context.Members.Ids.Union(listed).Except(left).Order().Select(id => Describe(id, list, groups))];
         }
     }
 
@@ -179,7 +183,7 @@ public sealed class SiteMembership
     /// <summary>Another node says that no group needs this one any more.</summary>
     internal void Leave(long toldBy)
     {
-        _isDismissed = true;
+        _dismissed.TrySetResult();
         _context.FailStop.Trigger(
             $"This node was removed from its site, as node {toldBy} says. The other nodes have all data: "
                 + "this node's data directory can be deleted.");
