@@ -6,5 +6,8 @@ public sealed class BackupException(string message, Exception? cause = null) : E
     /// <summary>The file may be intact, but was made with another key than the one in use; either of them may be none.</summary>
     internal bool IsOfOtherKey { get; private init; }
 
+    /// <summary>The backup is intact, but has another format version.</summary>
+    internal bool IsOfOtherVersion { get; init; }
+
     internal static BackupException OtherKey(string message) => new(message) { IsOfOtherKey = true };
 }

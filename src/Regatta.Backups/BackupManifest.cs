@@ -2,37 +2,29 @@ using System.Collections.Immutable;
 using System.Text.Json;
 using System.Text.Json.Serialization;
 using Google.Protobuf;
+using Regatta.Core;
 using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Backups;
 
 /// <summary>Describes one backup: its tables, each at one revision, and the files that hold them. Stored as JSON.</summary>
-/// <param name="Format">Version of the manifest's format; currently 1.</param>
+/// <param name="Format">The <see cref="FormatVersion"/> of the manifest and its files.</param>
 /// <param name="Node">Name of the node that made this backup automatically; null if a user requested the backup.</param>
 public sealed record BackupManifest(int Format, DateTimeOffset Created, string? Node, ImmutableArray<BackedUpTable> Tables)
 {
-    public const int CurrentFormat = 1;
+    /// <summary>Its tables have every write that was acknowledged before this time. The start of 1970: no such time is known.</summary>
+    public required DateTimeOffset AsOf { get; init; }
 
-    /// <summary>Whether it has all tables of the site. Null: it was made by a version that did not record this.</summary>
-    public bool? IsComplete { get; init; }
-
-    /// <summary>See <see cref="AsOf"/>. Null: it was made by a version that did not record this.</summary>
-    public DateTimeOffset? DataTime { get; init; }
-
-    /// <summary>Null unless <see cref="IsComplete"/> is true.</summary>
+    /// <summary>Null: the backup has only some tables.</summary>
     public BackedUpCatalogue? Catalogue { get; init; }
 
-    /// <summary>Its tables have every write that was acknowledged before this time. The start of 1970: no such time is known.</summary>
+    /// <summary>Whether it has all tables of the site.</summary>
     [JsonIgnore]
-    public DateTimeOffset AsOf => DataTime ?? Created;
+    public bool IsComplete => Catalogue is not null;
 
     /// <summary>Number of the site epoch that all its parts have reached.</summary>
     [JsonIgnore]
     public ulong Epoch => Tables.Select(static table => (ulong?)table.Epoch).Append(Catalogue?.Epoch).Min() ?? 0;
-
-    /// <summary>Also true for backups of older versions, which must stay restorable as before.</summary>
-    [JsonIgnore]
-    public bool CountsAsComplete => IsComplete != false;
 
     /// <summary>Size of all its files in bytes. Backups share those that are the same.</summary>
     [JsonIgnore]
@@ -43,11 +35,10 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
         DateTimeOffset created, string? node, ImmutableArray<BackedUpTable> tables, BackedUpCatalogue? catalogue)
     {
         ulong staleness = tables.Max(static table => table.StalenessMs) ?? 0;
-        return new BackupManifest(CurrentFormat, created, node, tables)
+        return new BackupManifest(FormatVersion.Current, created, node, tables)
         {
-            IsComplete = catalogue is not null,
             Catalogue = catalogue,
-            DataTime = staleness < (ulong)created.ToUnixTimeMilliseconds()
+            AsOf = staleness < (ulong)created.ToUnixTimeMilliseconds()
                 ? created - TimeSpan.FromMilliseconds((long)staleness)
                 : DateTimeOffset.UnixEpoch,
         };
@@ -63,19 +54,21 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
             return this;
         ILookup<string, BackedUpTable> before = earlier.Tables.ToLookup(static table => table.Name);
         bool hasAll = Tables.All(table => before[table.Name].All(old => !old.IsNewerThan(table)));
-        return hasAll ? this with { DataTime = earlier.AsOf } : this;
+        return hasAll ? this with { AsOf = earlier.AsOf } : this;
     }
 
     internal byte[] Encode() => JsonSerializer.SerializeToUtf8Bytes(this, ManifestJson.Default.BackupManifest);
 
-    /// <exception cref="BackupException">It cannot be read by this version.</exception>
+    /// <exception cref="BackupException">It is damaged, or has another format version.</exception>
     internal static BackupManifest Decode(string name, ReadOnlySpan<byte> json)
     {
         try
         {
-            return JsonSerializer.Deserialize(json, ManifestJson.Default.BackupManifest) is { Format: CurrentFormat } manifest
-                ? manifest
-                : throw new BackupException($"{name} was written by a newer version of Regatta: restore it with that one");
+            // First only the version: the other fields depend on it.
+            int version = JsonSerializer.Deserialize(json, ManifestJson.Default.ManifestVersion)?.Format ?? 0;
+            return FormatVersion.Mismatch(name, version) is { } mismatch
+                ? throw new BackupException($"{mismatch}: {FormatVersion.HowToMove}") { IsOfOtherVersion = true }
+                : JsonSerializer.Deserialize(json, ManifestJson.Default.BackupManifest)!;
         }
         catch (JsonException e)
         {
@@ -89,7 +82,7 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
 /// <param name="Rules">As in <see cref="AccessCopy"/>, like the tokens.</param>
 public sealed record BackedUpCatalogue(ulong Revision, ImmutableArray<string> Rules, IReadOnlyDictionary<string, string> Tokens)
 {
-    /// <summary>Number of the catalogue's site epoch; 0 also if it was not recorded.</summary>
+    /// <summary>Number of the catalogue's site epoch.</summary>
     public ulong Epoch { get; init; }
 
     /// <summary>A <see cref="QuotaList"/> as JSON; null: the site had no quotas.</summary>
@@ -114,7 +107,7 @@ public sealed record BackedUpTable(
     /// <summary>Upper bound of the table's staleness when it was copied. Null: it was not measured, and counts as 0.</summary>
     public ulong? StalenessMs { get; init; }
 
-    /// <summary>Number of the site epoch that the table had reached; 0 also if it was not recorded.</summary>
+    /// <summary>Number of the site epoch that the table had reached.</summary>
     public ulong Epoch { get; init; }
 
     [JsonIgnore]
@@ -145,6 +138,7 @@ public sealed record BackedUpTable(
             ChainHash = Parse(ChainHash),
             LogIndex = LogIndex,
             LogTerm = LogTerm,
+            FormatVersion = FormatVersion.Current,
         };
         message.Files.AddRange(
             Files.Select(static file => new TableFile { Name = file.Name, Bytes = (ulong)file.Bytes, Hash = Parse(file.Hash) }));
@@ -162,8 +156,12 @@ public sealed record BackedUpTable(
 /// <param name="Stored">The file's name in the backup storage.</param>
 public sealed record BackedUpFile(string Name, long Bytes, string Hash, string Stored);
 
+/// <summary>The field that the manifests of all format versions have.</summary>
+internal sealed record ManifestVersion(int Format);
+
 /// <summary>Source-generated JSON serialization for backup manifests.</summary>
 [JsonSourceGenerationOptions(
     PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, RespectRequiredConstructorParameters = true, WriteIndented = true)]
 [JsonSerializable(typeof(BackupManifest))]
+[JsonSerializable(typeof(ManifestVersion))]
 internal sealed partial class ManifestJson : JsonSerializerContext;

@@ -1,6 +1,7 @@
 using System.Globalization;
 using System.IO.Hashing;
 using System.Text.RegularExpressions;
+using Regatta.Core;
 using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Backups;
@@ -250,6 +251,8 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
             }
             catch (BackupException e)
             {
+                if (e.IsOfOtherVersion)
+                    throw new BackupException($"{e.Message}. Use another place for new backups", e);
                 // A new backup does not need one that is damaged.
                 otherKey = e.IsOfOtherKey ? e : otherKey;
             }
@@ -344,6 +347,8 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
 
     private async Task<BackedUpTable> SendAsync(ICopiedTable copy, string name, Sending sending, CancellationToken token)
     {
+        if (FormatVersion.Mismatch("the node", copy.Files.FormatVersion) is { } mismatch)
+            throw new BackupException($"{mismatch}: make the backup with the build that the node runs");
         BackedUpTable table = BackedUpTable.Of(name, copy.Files, file => sending.Names.GetValueOrDefault(file, $"{file}-{sending.Id}"));
         if (sending.HistoryId is { } known)
             ThrowIfOther(known, table.HistoryId);

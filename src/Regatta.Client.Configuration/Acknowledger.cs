@@ -1,4 +1,3 @@
-using Grpc.Core;
 using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Client.Configuration;
@@ -30,9 +29,7 @@ internal sealed class Acknowledger(RegattaConfigurationOptions options)
         }
         catch (RegattaException e)
         {
-            // An older node has no releases.
-            if (e.Status != StatusCode.Unimplemented)
-                return answer.Rejected ? e.Message : null;
+            return answer.Rejected ? e.Message : null;
         }
 
         _unsent = null;

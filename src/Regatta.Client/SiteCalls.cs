@@ -97,8 +97,6 @@ public sealed class SiteCalls
             if (reply.IsConfirmed || clock.GetElapsedTime(began) >= timeout)
                 return reply;
             request.Revision = reply.Revision;
-            // A node of an older version answers at once.
-            await Task.Delay(TimeSpan.FromMilliseconds(100), clock, token).ConfigureAwait(false);
         }
     }
 

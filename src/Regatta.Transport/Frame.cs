@@ -25,7 +25,7 @@ internal enum FrameKind : byte
     /// <summary>Has no reply.</summary>
     Message = 10,
 
-    /// <summary>The sender closes the connection soon: make no new calls. Older versions close it at once.</summary>
+    /// <summary>The sender closes the connection soon: make no new calls.</summary>
     Closing = 11,
 }
 

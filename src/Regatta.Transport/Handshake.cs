@@ -44,7 +44,7 @@ internal sealed class Handshake(PeerNetworkOptions options, IDuplexPipe pipe)
             return new HandshakeOutcome(
                 expected,
                 "closed the connection during the handshake: it is stopping, or refuses this node, and then its log has the reason. "
-                    + "Check that memberlist.cluster-name and raft.initial-members are the same on both nodes, "
+                    + "Check that the build, memberlist.cluster-name and raft.initial-members are the same on both nodes, "
                     + "and that both data directories belong to this site");
         }
 

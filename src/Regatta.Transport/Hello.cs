@@ -1,13 +1,14 @@
 using System.Buffers.Binary;
 using System.Security.Cryptography;
 using System.Text;
+using Regatta.Core;
 
 namespace Regatta.Transport;
 
 /// <summary>The first handshake message between two nodes, in which the dialling node identifies itself and its site.</summary>
 /// <remarks>
 /// Layout: [magic u32][version u16][length u16][site name, a zero byte, engine name: UTF-8][own id i64][expected id i64][nonce 16][has
-/// proof u8][proof 32]. Magic and version come first in all protocol versions.
+/// proof u8][proof 32]. Magic and version come first in all format versions.
 /// </remarks>
 /// <param name="Site">The name of the sender's site.</param>
 /// <param name="NodeId">The sender's node id.</param>
@@ -19,7 +20,6 @@ namespace Regatta.Transport;
 internal sealed record Hello(string Site, long NodeId, long Expected, string Engine, bool HasProof)
 {
     public const uint Magic = 0x41544752; // "RGTA"
-    public const ushort Version = 4;
     public const int MaxSiteBytes = 512;
     private const int NonceBytes = 16;
     private const int ProofPart = 1 + SiteKey.ProofBytes;
@@ -31,7 +31,7 @@ internal sealed record Hello(string Site, long NodeId, long Expected, string Eng
         byte[] name = Encoding.UTF8.GetBytes($"{site}\0{engine}");
         byte[] bytes = new byte[FixedBytes + name.Length];
         BinaryPrimitives.WriteUInt32LittleEndian(bytes, Magic);
-        BinaryPrimitives.WriteUInt16LittleEndian(bytes.AsSpan(4), Version);
+        BinaryPrimitives.WriteUInt16LittleEndian(bytes.AsSpan(4), FormatVersion.Current);
         BinaryPrimitives.WriteUInt16LittleEndian(bytes.AsSpan(6), (ushort)name.Length);
         name.CopyTo(bytes, 8);
         Span<byte> rest = bytes.AsSpan(8 + name.Length);
@@ -50,11 +50,8 @@ internal sealed record Hello(string Site, long NodeId, long Expected, string Eng
     {
         if (bytes.Length < 6 || BinaryPrimitives.ReadUInt32LittleEndian(bytes) != Magic)
             return (null, "It does not speak the protocol between nodes.");
-        ushort version = BinaryPrimitives.ReadUInt16LittleEndian(bytes[4..]);
-        if (version != Version)
-            return (null,
-                $"It speaks version {version} of the protocol between nodes, and this node version {Version}. "
-                    + "Run the same release on all nodes.");
+        if (FormatVersion.Mismatch("It", BinaryPrimitives.ReadUInt16LittleEndian(bytes[4..])) is { } mismatch)
+            return (null, $"{mismatch}. Run the same build on all nodes.");
         if (bytes.Length < FixedBytes || bytes.Length != FixedBytes + BinaryPrimitives.ReadUInt16LittleEndian(bytes[6..])
             || bytes[^ProofPart] > 1)
             return (null, "Its first message is damaged.");

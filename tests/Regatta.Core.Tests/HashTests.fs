@@ -113,7 +113,7 @@ let tests =
               Expect.equal (hashOf (TableUnderTest())) (TableHash expected) "a new one"
               Expect.equal (hashOf (after [ put "a" "1"; delete everything ])) (TableHash expected) "one that was emptied")
 
-          testCase "equals that of earlier versions, so that nodes of two versions can be compared" (fun () ->
+          testCase "has a fixed value, so that nodes of two builds can be compared" (fun () ->
               Expect.equal
                   (string (hash [ row; { row with Key = "longer"; Value = "" } ]))
                   "58367b14b4eefeadd5cc08ee42b85a99"

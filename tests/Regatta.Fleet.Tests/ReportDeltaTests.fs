@@ -124,7 +124,12 @@ let private flooded =
             let clock, padding = Clock(), String('x', size)
             let latest, honest = LatestReports clock, healthy "honest"
             let madeUp n = SiteReport(healthy (name n), Endpoint = padding)
-            let add (report: SiteReport) = latest.AddAnswer(report, latest.Now)
+
+            let add (report: SiteReport) =
+                let delta = ReportDelta()
+                delta.Reports.Add report
+                latest.AddAnswers(delta, latest.Now)
+
             let has (report: SiteReport) = not (latest.IsSilent(CommandMessages.Id report.Id))
             add honest
             clock.Advance 1000

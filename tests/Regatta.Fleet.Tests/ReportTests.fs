@@ -92,7 +92,7 @@ let private many (size: int) =
         })
 
 let private receipts =
-    drill "a receipt does not grow with the fleet, and a site of an older version still gets the whole list" (fun fleet ->
+    drill "a receipt does not grow with the fleet" (fun fleet ->
         task {
             let! hub = fleet.Leader(named "hub")
             do! push hub (tree 500)
@@ -100,8 +100,6 @@ let private receipts =
             let client = Metadata.MetadataClient port.Current.Invoker
             let! receipt = client.SendReportsAsync(batchOf [ healthy "new" ], patiently ())
             Expect.isLessThan (receipt.CalculateSize()) 500 "bytes"
-            let! all = client.ReportAsync(healthy "old", patiently ())
-            Expect.equal all.Sites.Count 503 "sites"
         })
 
 let private waits =
@@ -186,8 +184,7 @@ let private placed =
                     let client = Metadata.MetadataClient port.Current.Invoker
                     let! _ = client.SendReportsAsync(batchOf [ report ], patiently ())
                     let! listed = client.ListReportsAsync(ReportQuery(), patiently ())
-                    let! older = client.ReportAsync(report, patiently ())
-                    return listed.ToByteString().ToStringUtf8() + older.ToByteString().ToStringUtf8()
+                    return listed.ToByteString().ToStringUtf8()
                 }
 
             let trusted = SiteReport(saying "us-1" "secret", Edition = 1UL)

@@ -28,7 +28,7 @@ let private answering =
                 "regatta.v1.Tables", "List"
                 "regatta.v1ext.Quotas", "List"
                 "regatta.v1ext.Site", "Following Nodes Sites Health RecentMetrics"
-                "replication.v1.Metadata", "Get Meet Report SendReports ListReports Inventory Revoke Offer Trace"
+                "replication.v1.Metadata", "Get Meet SendReports ListReports Inventory Revoke Offer Trace"
                 "replication.v1.Invitations", "Redeem"
                 "etcdserverpb.Cluster", "MemberList"
                 "etcdserverpb.Maintenance", "Alarm Status Defragment"
@@ -190,14 +190,10 @@ let private everyCall =
                 use stolen = secured.Connect("eu-1", node.Ports.Replication)
                 use trusted = secured.Connect("relay", node.Ports.Replication)
                 let find name = methods |> List.find (fun method -> method.FullName = $"replication.v1.{name}")
-                let report = V1Ext.SiteReport(Id = bytes (String('i', 16)), Name = "eu-1", AgeMs = 0UL)
-                report.WantedTables.Add "default"
 
                 for name, request: IMessage in
                     [ "Log.Replicate", List.last (requestsOf values (find "Log.Replicate"))
                       "Log.Follow", Replication.FollowRequest(Probe = 1UL)
-                      if node = home || headers = relayed then "Metadata.Probe", Replication.ProbeRequest()
-                      "Metadata.Report", report
                       "Metadata.ListReports", List.head (requestsOf values (find "Metadata.ListReports")) ] do
                     do!
                         until $"{name} shows the table to a site that may have it" (fun () ->
@@ -246,6 +242,11 @@ let private restored =
             Expect.stringContains placements "eu-*" "placements after a restore"
         })
 
+let private sendReport (site: Replication.Metadata.MetadataClient) (report: V1Ext.SiteReport) : Threading.Tasks.Task =
+    let delta = Replication.ReportDelta()
+    delta.Reports.Add report
+    site.SendReportsAsync(Replication.ReportBatch(Delta = delta), patiently ()).ResponseAsync
+
 let private borrowed =
     drill "a site can use neither the snapshot that another site has opened, nor that site's name or id" (fun fleet ->
         task {
@@ -267,7 +268,7 @@ let private borrowed =
                 Replication.Snapshot.SnapshotClient(port).FilesAsync(request, patiently ()).ResponseAsync
 
             // The layouts are those of SnapshotOpen.cs and SnapshotRead.cs.
-            let! opened = files trusted.Current.Invoker "default" 24u (Array.append [| 1uy |] (Array.zeroCreate 16))
+            let! opened = files trusted.Current.Invoker "default" 24u (Array.append [| 1uy |] (Array.zeroCreate 32))
             let snapshot = Array.sub (opened.Reply.ToByteArray()) 10 16
             let firstByte = Array.concat [ [| 1uy |]; snapshot; Array.zeroCreate 12; BitConverter.GetBytes 1 ]
             let! theirs = files stolen.Current.Invoker "eu-a" 25u firstByte
@@ -281,8 +282,7 @@ let private borrowed =
                     Replication.SiteNode(Site = idOf id, NodeId = 1UL, SiteName = name, Address = $"https://127.0.0.1:{name.Length}")
 
                 let! _ = metadata.MeetAsync(Replication.Meeting(HistoryId = history, Node = node), patiently ())
-                let! _ = metadata.ReportAsync(V1Ext.SiteReport(Id = idOf id, Name = name, AgeMs = 0UL), patiently ())
-                ()
+                do! sendReport metadata (V1Ext.SiteReport(Id = idOf id, Name = name, AgeMs = 0UL))
 
             let! known = V1Ext.Site.SiteClient(client.Current.Invoker).SitesAsync(V1Ext.SitesRequest(), patiently ())
             Expect.equal [ for site in known.Sites -> site.Name ] [ "home"; "eu-1"; "relay" ] "sites"
@@ -340,7 +340,7 @@ let private claims =
                 let! _ = caller.MeetAsync(Replication.Meeting(HistoryId = status.Tables["default"].HistoryId, Node = node), patiently ())
                 ()
 
-            let! _ = relay.ReportAsync(V1Ext.SiteReport(Id = idOf 0, Name = "relay", AgeMs = 5000UL, Edition = 7UL), patiently ())
+            do! sendReport relay (V1Ext.SiteReport(Id = idOf 0, Name = "relay", AgeMs = 5000UL, Edition = 7UL))
 
             for sender, expected in [ thief, 0UL; relay, 9UL ] do
                 let delta = Replication.ReportDelta()
@@ -409,7 +409,8 @@ let private unrecorded =
 let private hello =
     let site = [| yield! "home"B; 0uy; yield! "raft"B |]
     let ids = Array.append (BitConverter.GetBytes 1L) (BitConverter.GetBytes 2L)
-    let body = Array.concat [ "RGTA"B; [| 4uy; 0uy; byte site.Length; 0uy |]; site; ids; Array.zeroCreate 49 ]
+    let version = byte Regatta.Core.FormatVersion.Current
+    let body = Array.concat [ "RGTA"B; [| version; 0uy; byte site.Length; 0uy |]; site; ids; Array.zeroCreate 49 ]
     Array.concat [ BitConverter.GetBytes body.Length; Array.zeroCreate 12; [| 1uy; 0uy |]; body ]
 
 let private listens (port: int) =

@@ -1,8 +1,7 @@
-/// Log.Follow on links that stall or are slow, and with nodes that lack it.
+/// Log.Follow on links that stall or are slow.
 module Regatta.Fleet.Tests.StreamFaultTests
 
 open System
-open System.Collections.Concurrent
 open System.Collections.Immutable
 open System.Diagnostics
 open System.Net
@@ -89,34 +88,4 @@ let private slowLink =
             Expect.equal revisions [ 1L ] "revisions"
         })
 
-let private olderVersion =
-    drill "a site gets changes and watermarks from a node that lacks Log.Follow" (fun fleet ->
-        task {
-            let! leader = fleet.Leader()
-            let paths = ConcurrentQueue<string>()
-            use http = new Http.HttpClient(new Http.HttpClientHandler(UseProxy = false))
-            use proxy = withoutFollow leader http paths :> IAsyncDisposable
-            let application = proxy :?> Microsoft.AspNetCore.Builder.WebApplication
-            do! application.StartAsync()
-            leader.Link.LeadTo(Some (Uri(Seq.head application.Urls)).Port)
-            let! follower = fleet.Follower leader
-            let! revision = leader.Put("a", "1")
-            do! follower.Reaches revision
-
-            let knowsStaleness () =
-                task {
-                    use read = V1.KV.KVClient(follower.V1).RangeAsync(V1.RangeRequest(Table = bytes "default", Key = bytes "a"))
-                    let! _ = read.ResponseAsync
-                    return read.GetTrailers() |> Seq.exists (fun entry -> entry.Key = "regatta-staleness-ms")
-                }
-
-            do! until "the staleness is known" knowsStaleness
-            do! follower.Stop()
-
-            Expect.containsAll
-                paths
-                [ for call in [ "Log/Follow"; "Log/Replicate"; "Metadata/Probe" ] -> $"/replication.v1.{call}" ]
-                "calls"
-        })
-
-let tests = Tier.medium (testList "stream faults" [ moves; lateAnswer; slowLink; olderVersion ])
+let tests = Tier.medium (testList "stream faults" [ moves; lateAnswer; slowLink ])

@@ -2,19 +2,11 @@
 module internal Regatta.Fleet.Tests.StreamParts
 
 open System
-open System.Collections.Concurrent
-open System.IO
 open System.Net
-open System.Net.Http
 open System.Threading
 open System.Threading.Tasks
 open Expecto
 open Google.Protobuf
-open Microsoft.AspNetCore.Builder
-open Microsoft.AspNetCore.Hosting
-open Microsoft.AspNetCore.Http
-open Microsoft.AspNetCore.Server.Kestrel.Core
-open Microsoft.Extensions.Primitives
 open Regatta.Api.RemoteSites
 open Regatta.Protocol
 open Regatta.Protocol.Replication
@@ -100,44 +92,6 @@ let pullUpTo (client: FollowClient) (table: string) (position: FeedPosition) (la
         do! items.DisposeAsync()
         return List.ofSeq revisions
     }
-
-/// Makes a node look like one of the previous version, which lacks Log.Follow. Notes the paths of all calls.
-let withoutFollow (node: Node) (http: HttpClient) (paths: ConcurrentQueue<string>) : WebApplication =
-    let forward (context: HttpContext) : Task =
-        task {
-            use body = new MemoryStream()
-            do! context.Request.Body.CopyToAsync body
-            let content = new ByteArrayContent(body.ToArray())
-            content.Headers.Add("content-type", "application/grpc")
-            use request = new HttpRequestMessage(HttpMethod.Post, $"http://127.0.0.1:{node.Ports.Replication}{context.Request.Path}")
-            request.Content <- content
-            request.Version <- HttpVersion.Version20
-            request.VersionPolicy <- HttpVersionPolicy.RequestVersionExact
-            use! reply = http.SendAsync(request, HttpCompletionOption.ResponseHeadersRead, context.RequestAborted)
-            do! reply.Content.CopyToAsync(context.Response.Body, context.RequestAborted)
-
-            for header in Seq.append reply.Headers reply.TrailingHeaders do
-                if header.Key = "grpc-status" then context.Response.AppendTrailer(header.Key, StringValues(Seq.head header.Value))
-        }
-
-    let serve (context: HttpContext) : Task =
-        paths.Enqueue(context.Request.Path.ToString())
-        context.Response.ContentType <- "application/grpc"
-
-        if context.Request.Path.ToString() = "/replication.v1.Log/Follow" then
-            context.Response.Headers.GrpcStatus <- StringValues "12"
-            Task.CompletedTask
-        else
-            forward context
-
-    let listen (kestrel: KestrelServerOptions) =
-        kestrel.Listen(IPAddress.Loopback, 0, fun (port: ListenOptions) -> port.Protocols <- HttpProtocols.Http2)
-
-    let builder = WebApplication.CreateEmptyBuilder(WebApplicationOptions())
-    builder.WebHost.UseKestrelCore().ConfigureKestrel(Action<KestrelServerOptions> listen) |> ignore
-    let proxy = builder.Build()
-    RunExtensions.Run(proxy, RequestDelegate serve)
-    proxy
 
 /// Carries one connection to the node, and its answers at 40 kB a second at most.
 let trickle (listener: Sockets.TcpListener) (node: Node) : Task =

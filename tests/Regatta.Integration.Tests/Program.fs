@@ -32,8 +32,6 @@ let main argv =
               Tier.medium FollowerSiteTests.tests
               FollowerScaleTests.tests
               Tier.medium DrillTests.tests
-              UpgradeTests.tests
-              Tier.medium ReleaseDataTests.tests
               RoamingClientTests.tests
               DocumentTests.tests
               Tier.medium WebsiteTests.tests

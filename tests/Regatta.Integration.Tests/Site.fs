@@ -32,7 +32,6 @@ type Site
     let nodes: NodeProcess option array = Array.create size None
     let traces = new Scratch()
     let mutable isTraced = true
-    let mutable program = None
     let mutable wasReady = false
 
     let clients =
@@ -101,12 +100,9 @@ type Site
     /// Starts a node that does not run, and returns at once.
     member _.Start(index: int) =
         nodes[index] |> Option.iter (fun node -> (node :> IDisposable).Dispose())
-        let start = { starts[index] with Regatta = defaultArg program starts[index].Regatta }
+        let start = starts[index]
         let traced = if isTraced then [ "--raft.trace-dir"; traces.Path ] else []
         nodes[index] <- Some(NodeProcess.Start { start with Arguments = start.Arguments @ traced })
-
-    /// The path of the regatta.dll that nodes run from their next start on.
-    member _.Upgrade(path: string) = program <- Some path
 
     /// The nodes' traces; None after they have ended.
     member _.Traced = if isTraced then Some(Traces.read traces.Path) else None

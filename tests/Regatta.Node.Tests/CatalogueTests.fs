@@ -25,19 +25,19 @@ let tests =
         "the catalogue's stored format"
         [ test "a table's record is the golden one" {
               let text = Encoding.UTF8.GetString(CatalogueRecords.Encode(TableRecord(1, "default", moment, 0L)))
-              Expect.equal text (golden "table-record.json") "as written since format 1"
+              Expect.equal text (golden "table-record.json") "the golden file"
           }
 
           test "a tombstone is the golden one" {
               let text = Encoding.UTF8.GetString(CatalogueRecords.Encode(TombstoneRecord(1, "default", 10001L, moment)))
-              Expect.equal text (golden "tombstone-record.json") "as written since format 1"
+              Expect.equal text (golden "tombstone-record.json") "the golden file"
           }
 
           test "the golden record is read back" {
               Expect.equal (decode (golden "table-record.json")) (TableRecord(1, "default", moment, 0L)) "the same"
           }
 
-          test "a record of a newer version or without one is refused" {
+          test "a record of an unknown format or without one is refused" {
               refuses ((golden "table-record.json").Replace("\"format\":1", "\"format\":2")) "format 2"
               refuses "{}" "cannot be read"
               refuses "" "cannot be read"

@@ -86,7 +86,7 @@ let private fencing =
                   relay.LeadTo(Some leader.Port)
                   relay.Break()
                   let! list = untilState follower LeaderSiteTables.Catalogue State.Fenced
-                  // Go Regatta refuses a stream without a deadline.
+                  // Go Regatta lacks Log.Follow.
                   let! _ = untilState follower "t" State.Refused
                   Expect.stringContains list.Reason "it runs Go Regatta" "says why"
                   let! value = follower.Get("t", "k")

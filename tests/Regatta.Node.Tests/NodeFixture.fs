@@ -60,10 +60,12 @@ type Scratch() =
 /// Clients of one node.
 type Clients(node: RegattaNode) =
     let channelTo (address: ListenAddress) =
+        let sockets = new SocketsHttpHandler(UseProxy = false, EnableMultipleHttp2Connections = true)
+
         GrpcChannel.ForAddress(
             address.ToString(),
             GrpcChannelOptions(
-                HttpHandler = new SocketsHttpHandler(UseProxy = false, EnableMultipleHttp2Connections = true),
+                HttpHandler = new Regatta.Protocol.Channels.FormatVersionHeader(Regatta.Core.FormatVersion.Current, sockets),
                 DisposeHttpClient = true,
                 MaxReceiveMessageSize = 64 * 1024 * 1024,
                 MaxSendMessageSize = 64 * 1024 * 1024,

@@ -222,12 +222,12 @@ let private metadata =
           "the group has no leader"
           get
       failed "Metadata.Get" get
-      row "Metadata.Probe" Plain "all tables, or one" StatusCode.OK "" (probe t)
+      row "Metadata.Probe" Plain "the table exists" StatusCode.OK "" (probe t)
       row "Metadata.Probe" Plain "the table does not exist" StatusCode.NotFound "table not found" (probe (Bytes.text "none"))
       row
           "Metadata.Probe"
           (Setting.Table(Refuses(GroupFailure.NoLeader, "the group has no leader")))
-          "one table, and it has no leader"
+          "the table has no leader"
           StatusCode.Unavailable
           "the group has no leader"
           (probe t)
@@ -239,6 +239,6 @@ let private metadata =
           "the deadline passed: the read could not be confirmed to be up to date in time; a serializable read would not wait"
           (probe t)
       damaged "Metadata.Probe" (probe t)
-      failed "Metadata.Probe" (probe ByteString.Empty) ]
+      failed "Metadata.Probe" (probe t) ]
 
 let rows: Row list = replications @ snapshots @ fileCalls @ metadata

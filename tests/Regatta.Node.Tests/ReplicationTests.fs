@@ -167,17 +167,6 @@ let private around =
                       "all"
               }))
 
-      Nodes.test "a catalogue without tables is called empty only if it has never changed: it may have access rules" (fun () ->
-          Nodes.using [] (fun node ->
-              task {
-                  let! untouched = node.Clients.Metadata.GetAsync(MetadataRequest())
-                  Expect.isTrue untouched.CatalogueIsEmpty "a new site"
-                  let! _ = node.Create "t"
-                  let! _ = node.Clients.Tables.DeleteAsync(Regatta.Protocol.V1.DeleteTableRequest(Name = "t"))
-                  let! changed = node.Clients.Metadata.GetAsync(MetadataRequest())
-                  Expect.equal (changed.Tables.Count, changed.CatalogueIsEmpty) (0, false) "after a change"
-              }))
-
       Nodes.test "the port accepts forwarded writes" (fun () ->
           withTable [] (fun node ->
               task {

@@ -246,26 +246,14 @@ let private asking =
 
 let private probing =
     [ Nodes.test
-          "a probe returns the history and each table's incarnation, revision, chain hash and age; for one table after a read barrier"
+          "a probe returns the history and the table's incarnation, revision, chain hash and age, which a read barrier has confirmed"
           (fun () ->
               Nodes.using [ "tables.names", "t,other" ] (fun node ->
                   task {
                       let! revision = node.Put("t", "k", "v")
-
-                      let! _ =
-                          until (fun () ->
-                              task {
-                                  return
-                                      node.Served.Snapshot.Find "other"
-                                      |> Option.ofObj
-                                      |> Option.bind (fun table -> Option.ofNullable table.Freshness.Latest)
-                              })
-
-                      let! all = node.Clients.Metadata.ProbeAsync(Regatta.Protocol.Replication.ProbeRequest())
                       let! one = node.Clients.Metadata.ProbeAsync(Regatta.Protocol.Replication.ProbeRequest(Table = t))
                       let table = node.Served.Snapshot.Find "t" |> nonNull
-                      Expect.equal (Guid(all.HistoryId.Span, true)) table.Incarnation.History "the history"
-                      Expect.equal all.Tables.Count 2 "both tables"
+                      Expect.equal (Guid(one.HistoryId.Span, true)) table.Incarnation.History "the history"
                       let row = Seq.exactlyOne one.Tables
                       Expect.equal (row.Incarnation, row.Revision) (uint64 table.Incarnation.Number, revision) "the table"
                       let! _, _, chain = hash node "t"

@@ -226,7 +226,8 @@ let private messages =
         "6 log_term uint64"
         "7 files repeated regatta.v1ext.TableFile"
         "8 staleness_ms optional uint64"
-        "9 epoch uint64" ]
+        "9 epoch uint64"
+        "10 format_version int32" ]
       "regatta.v1ext.CopyCatalogueRequest", []
       "regatta.v1ext.CatalogueCopy",
       [ "1 revision uint64"
@@ -355,7 +356,6 @@ let private messages =
       "regatta.v1ext.SitesResponse",
       [ "1 sites repeated regatta.v1ext.SiteReport"
         "2 problems repeated string"
-        "20 answered regatta.v1ext.ClockReading"
         "130 is_partial bool" ]
       "regatta.v1ext.SiteReport",
       [ "1 id bytes"
@@ -377,7 +377,6 @@ let private messages =
         "22 schedules_backups bool"
         "23 backup_age_ms optional uint64"
         "24 certificate_expiry_ms optional int64"
-        "25 not_before regatta.v1ext.ClockReading"
         "26 feedback repeated regatta.v1ext.TableFeedback"
         "130 upstream bytes"
         "131 edition fixed64" ]
@@ -472,7 +471,7 @@ let private messages =
         "6 leader_revision uint64"
         "7 staleness_ms optional uint64" ]
       "replication.v1.MetadataRequest", []
-      "replication.v1.MetadataResponse", [ "1 tables repeated replication.v1.Table"; "100 history_id bytes"; "101 catalogue_is_empty bool" ]
+      "replication.v1.MetadataResponse", [ "1 tables repeated replication.v1.Table"; "100 history_id bytes"; "102 format_version int32" ]
       "replication.v1.ProbeRequest", [ "1 table bytes" ]
       "replication.v1.ProbeResponse",
       [ "1 history_id bytes"; "2 tables repeated replication.v1.ProbedTable"; "120 epoch mvcc.v1.SiteEpoch" ]
@@ -981,7 +980,6 @@ let private services =
         "Break(replication.v1.BreakRequest) -> replication.v1.BreakResponse"
         "SendReports(replication.v1.ReportBatch) -> replication.v1.ReportReceipt"
         "ListReports(replication.v1.ReportQuery) -> replication.v1.ReportList"
-        "Report(regatta.v1ext.SiteReport) -> regatta.v1ext.SitesResponse"
         "Inventory(replication.v1.InventoryRequest) -> replication.v1.InventoryResponse"
         "Revoke(replication.v1.RevokeRequest) -> replication.v1.RevokeResponse" ]
       "replication.v1.Snapshot",

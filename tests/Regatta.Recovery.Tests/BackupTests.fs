@@ -2,9 +2,7 @@
 module Regatta.Recovery.Tests.BackupTests
 
 open System
-open System.Formats.Tar
 open System.IO
-open System.IO.Compression
 open System.Net.Http
 open System.Security.Cryptography
 open System.Text.RegularExpressions
@@ -92,6 +90,7 @@ let private backUp (place: string) (key: string) (minutesAgo: int) (names: strin
                     { new ICopiedTable with
                         member _.Files =
                             V1Ext.TableFiles(
+                                FormatVersion = Regatta.Core.FormatVersion.Current,
                                 Epoch = uint64 site.Epoch,
                                 Revision = uint64 revision,
                                 StalenessMs = uint64 staleness * 60_000UL
@@ -524,25 +523,6 @@ let private tampered =
                 File.WriteAllBytes(Path.Combine(place, name), changed)
                 Expect.throwsT<BackupException> (fun () -> read name |> ignore) $"{name} of {size} bytes, now {changed.Length}")
 
-let private ofOlderVersion =
-    drill "backups of commit 9ce5c7b are restored, and pruning keeps the last copy of each of their tables" (fun fleet ->
-        task {
-            // A backup of the tables default and other, then one of other alone. Neither says whether it is complete.
-            let place = Directory.CreateDirectory(fleet.Path "backups").FullName
-            use archive = File.OpenRead(Path.Combine(__SOURCE_DIRECTORY__, "backups-of-9ce5c7b.tar.gz"))
-            use unpacked = new GZipStream(archive, CompressionMode.Decompress)
-            TarFile.ExtractToDirectory(unpacked, place, false)
-            do! regatta $"backup prune {place} --keep 1" |> succeeds
-            let! node = fleet.Leader()
-            let! restored = node.Run $"backup restore {place}"
-            Expect.equal restored.Code ExitCode.Ok restored.Errors
-            Expect.stringContains restored.Errors "everybody can read the tables" "a backup without rules"
-            Expect.stringContains restored.Errors "may lack tables" "a backup that does not say whether it is complete"
-            do! node.Run "kv get b -t other" |> shows "2"
-            do! node.Run $"backup restore {place} --tables default --replace --yes" |> succeeds
-            do! node.Run "kv get a" |> shows "1"
-        })
-
 let tests =
-    let withNodes = [ choice; deposed; stale; partial; halfWay; slowReader; rules; encrypted; ofOlderVersion ]
+    let withNodes = [ choice; deposed; stale; partial; halfWay; slowReader; rules; encrypted ]
     testList "backups" ([ tampered; pruning; damagedManifest ] @ List.map Tier.medium withNodes)

@@ -25,6 +25,11 @@ let private site leads age (kinds: Kind list) =
     report.Findings.AddRange [ for kind in kinds -> HealthFinding(Kind = kind) ]
     report
 
+let private delta (report: SiteReport) =
+    let delta = ReportDelta()
+    delta.Reports.Add report
+    delta
+
 let private only (reports: LatestReports) = Seq.exactlyOne (reports.All().Values)
 
 let private relayed =
@@ -33,13 +38,13 @@ let private relayed =
         let nodes = [| LatestReports clock; LatestReports clock |]
         let report = SiteReport(site false 0UL [], BackupAgeMs = 5UL)
         report.Stalest.Add(table State.CatchingUp 100UL)
-        nodes[0].AddAnswer(report, nodes[0].Now)
+        nodes[0].AddAnswers(delta report, nodes[0].Now)
 
         for turn in 1..100 do
             let asker = nodes[turn % 2]
             let asked, answer = asker.Now, only nodes[1 - turn % 2]
             clock.Milliseconds <- clock.Milliseconds + 600L
-            asker.AddAnswer(answer, asked)
+            asker.AddAnswers(delta answer, asked)
 
         for aged in Array.map only nodes do
             let figures = [ aged.AgeMs; aged.StalenessMs; aged.BackupAgeMs; aged.Stalest[0].Following.StalenessMs ]
@@ -66,7 +71,6 @@ let private verdicts =
       "a site is silent", leader, [ dead ], 60., Verdict.Unhealthy, [ Kind.SiteSilent ]
       "a site has never reported", leader, [ SiteReport() ], 60., Verdict.Unhealthy, [ Kind.SiteSilent ]
       "the node has just started", leader, [ SiteReport() ], 1., Verdict.Unknown, [ Kind.NoReport ]
-      "a site runs an older version", leader, [ SiteReport(AgeMs = 0UL) ], 60., Verdict.Unknown, [ Kind.Unchecked ]
       "a follower site knows no leader site", follower, [], 60., Verdict.Unknown, [ Kind.Unchecked ]
       "the leader site is silent", follower, [ site true 11_000UL []; dead ], 60., Verdict.Unhealthy, [ Kind.SiteSilent; Kind.NoReport ]
       "the leader site has just died", cutOff, [ leader ], 60., Verdict.Unhealthy, [ Kind.LeaderSiteUnreachable; Kind.NoReport ]

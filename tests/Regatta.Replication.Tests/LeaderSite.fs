@@ -46,7 +46,7 @@ type LeaderSite(context: SimulationContext) =
 
     interface ILeaderSite with
         member _.TablesAsync _ = raise (NotSupportedException())
-        // The simulated site is of a version without history breaks.
+        // The simulated site makes no history breaks.
         member _.BreakAsync(_, _, _, _) = System.Threading.Tasks.Task.FromResult false
         member site.PullAsync(name, position, token) = PulledStream(context, site, name, position, token)
 

@@ -36,7 +36,7 @@ let private openDataFiles (root: string) =
     |> Seq.filter (fun path -> path.StartsWith(root, StringComparison.Ordinal) && path.EndsWith(".sst", StringComparison.Ordinal))
     |> Seq.length
 
-/// What earlier versions left: two files for each flush.
+/// Without merges: two files for each flush.
 let private pileUp directory flushes =
     use environment = Store.environment StorageOptions.Default
     use store = Store.openAt directory environment

@@ -1,4 +1,4 @@
-/// Every stored format, byte for byte. A change here is a change of format: it needs a new format number and a reader for the old one.
+/// Every stored format, byte for byte. A change here is a change of format: raise FormatVersion.Current.
 module Regatta.Storage.Tests.GoldenTests
 
 open System
@@ -36,10 +36,6 @@ let private state =
     AppliedState(0x3132333435363738L, 0x4142434445464748L, 0x5152535455565758L, Store.incarnation, ChainHash(UInt128(0x61UL, 0x62UL)))
 
 let private epoch = SiteEpoch(7L, Guid "11111111-4e5f-4061-8293-a4b5c6d7e8f9", Guid "22222222-4e5f-4061-8293-a4b5c6d7e8f9")
-
-module private AppliedState =
-    let withEpoch epoch (state: AppliedState) =
-        AppliedState(state.Index, state.Term, state.Revision, state.Incarnation, state.Chain, Epoch = epoch)
 
 /// The format's own damage detection: no other bytes of the same length pass for it.
 let private refusesEveryFlip (bytes: byte array) decodes =
@@ -98,7 +94,9 @@ let private changed =
         identity.State,
         identity.Founders,
         FirstNodes = ImmutableArray.Create(1L, 2L, 3L),
-        Nodes = nodes
+        Nodes = nodes,
+        ConfiguredAddress = "south:8445",
+        Succeeds = Nullable epoch
     )
 
 let tests =
@@ -120,23 +118,11 @@ let tests =
               Expect.isFalse (valueDecodes "package/zlib1h"B bytes) "a value under another key")
 
           testCase "an applied state" (fun () ->
-              let decode (bytes: byte array) =
-                  let mutable found = AppliedState() in AppliedRecord.TryDecode(ReadOnlySpan bytes, &found), found
-
-              for name, state in [ "applied", state; "applied-epoch", AppliedState.withEpoch epoch state ] do
-                  let bytes = AppliedRecord.Encode(Span(Array.zeroCreate AppliedRecord.MaxBytes), &state).ToArray()
-                  golden name bytes
-                  let isRead, found = decode (ofGolden name)
-                  Expect.isTrue isRead name
-                  Expect.equal (found, found.Epoch) (state, state.Epoch) name
-                  refusesEveryFlip bytes (decode >> fst))
-
-          testCase "the applied state of a ring" (fun () ->
               let ring =
                   AppliedState(
-                      1L,
-                      2L,
-                      3L,
+                      state.Index,
+                      state.Term,
+                      state.Revision,
                       state.Incarnation,
                       state.Chain,
                       Epoch = epoch,
@@ -145,11 +131,11 @@ let tests =
                       Staging = Staging(31, 8L, 9L)
                   )
 
-              let encode hasHistory = AppliedRecord.Encode(Span(Array.zeroCreate AppliedRecord.MaxBytes), &ring, hasHistory).ToArray()
+              let encode hasHistory = AppliedRecord.Encode(Span(Array.zeroCreate AppliedRecord.Bytes), &ring, hasHistory).ToArray()
               let decode (bytes: byte array) : bool * AppliedState = AppliedRecord.TryDecode(ReadOnlySpan bytes)
               let fields (state: AppliedState) = state, state.Epoch, state.Compacted, state.Break, state.Staging
-              golden "applied-staging" (encode true)
-              Expect.equal (ofGolden "applied-staging" |> decode |> snd |> fields) (fields ring) "the state"
+              golden "applied" (encode true)
+              Expect.equal (ofGolden "applied" |> decode |> snd |> fields) (fields ring) "the state"
               refusesEveryFlip (encode true) (decode >> fst)
 
               for hasHistory in [ false; true ] do
@@ -215,7 +201,7 @@ let tests =
               refusesEveryFlip bytes (fun bytes -> throwsCorruption (fun () -> decode key bytes |> ignore))
               refusesEveryFlip key (fun key -> throwsCorruption (fun () -> decode key bytes |> ignore)))
 
-          for name, identity in [ "node-v3.json", identity; "node-v3-nodes.json", changed ] do
+          for name, identity in [ "node.json", identity; "node-changed.json", changed ] do
               testCase $"a node's identity, {name}" (fun () ->
                   let bytes = NodeIdentityFile.Encode identity
                   isGolden name (Encoding.UTF8.GetString bytes)

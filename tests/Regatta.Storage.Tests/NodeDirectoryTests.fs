@@ -124,15 +124,6 @@ let private directories =
                   File.WriteAllText(file, damage)
                   Expect.stringContains (Failing.message<StorageCorruptionException, _>(fun () -> open' path)) file damage
 
-              File.WriteAllText(file, text.Replace("\"formatVersion\": 3", "\"formatVersion\": 4"))
-              Expect.stringContains (Failing.message<StorageRefusedException, _>(fun () -> open' path)) "newer program" "a later format"
-              File.WriteAllText(file, text.Replace("\"formatVersion\": 3", "\"formatVersion\": 2"))
-
-              Expect.stringContains
-                  (Failing.message<StorageRefusedException, _>(fun () -> open' path))
-                  "empty data directory"
-                  "an earlier format"
-
               File.WriteAllText(file, text)
               (open' path).Dispose())
 

@@ -1,4 +1,4 @@
-/// Tests of the message formats, which nodes of later versions must read.
+/// Tests of the message formats.
 module Regatta.Tables.Tests.RaftMessageTests
 
 open System
@@ -29,7 +29,7 @@ let private vote = VoteRequest(7L, 42L, 6L, true)
 let private notice = SnapshotNotice(7L, 42L, 6L)
 let private refusal = AppendReply(7L, HeartbeatResult.Rejected, 42L)
 
-/// One message of each kind: its bytes, those of version 1, and whether they are read as what was said.
+/// One message of each kind: its bytes, the expected ones, and whether they are read as what was said.
 let private kinds: (string * (unit -> byte array) * string * (byte array -> bool)) list =
     [ "a question for a vote",
       (fun () ->
@@ -60,7 +60,7 @@ let private kinds: (string * (unit -> byte array) * string * (byte array -> bool
 
 let private read =
     [ for name, message, bytes, isReadAsSaid in kinds do
-          testCase $"{name} equals that of version 1, and can be read" (fun () ->
+          testCase $"{name} has the expected bytes, and can be read" (fun () ->
               Expect.equal (hex (message ())) bytes "its bytes"
               Expect.isTrue (isReadAsSaid (message ())) "what it says")
 
@@ -131,7 +131,7 @@ let private log =
           saying "an entry is truncated" (decode tooShort)
           saying "2 bytes are left after the last entry" (decode (Array.append (append ()) [| 0uy; 0uy |]))
           saying "an entry has an unknown format" (decode (changed 45 2uy))
-          saying "format 2 is unknown; a newer version may have sent it" (decode (changed 0 2uy))
+          saying "format 2 is unknown" (decode (changed 0 2uy))
           saying "it has 10 bytes" (fun () -> PeerMessages.DecodeNumber(memory (Array.append [| 1uy |] (Array.zeroCreate 9))) |> ignore)
           saying "it has 10 bytes" (fun () -> PeerMessages.DecodeNumbers(memory (Array.append [| 1uy |] (Array.zeroCreate 9))) |> ignore)
 
@@ -150,7 +150,7 @@ let private log =
       testCase "a message may have no entries" (fun () ->
           let none = RaftMessages.EncodeAppend<Entry, Entry array>(7L, [||], 41L, 5L, 40L)
           Expect.isEmpty (RaftMessages.DecodeAppend(memory none)).Entries "its entries")
-      testCase "entries equal those of version 1, and can be read" (fun () ->
+      testCase "entries have the expected bytes, and can be read" (fun () ->
           Expect.equal
               (hex (append ()))
               ("01"

@@ -22,8 +22,8 @@ let private freeAt level =
 
 type private Other =
     | Tells of DiskLevel
-    /// Connected, of a version that does not tell.
-    | Older
+    /// Connected, and has not reported yet.
+    | Silent
     | Gone
 
 /// Node 1 among three.
@@ -60,8 +60,8 @@ let private cases =
       DiskLevel.Normal, [ Tells DiskLevel.Full; Tells DiskLevel.Normal ], (true, true), false
       DiskLevel.Normal, [ Tells DiskLevel.Low; Tells DiskLevel.Low ], (false, true), false
       DiskLevel.Normal, [ Tells DiskLevel.Low; Gone ], (false, true), false
-      DiskLevel.Normal, [ Tells DiskLevel.Low; Older ], (true, true), false
-      DiskLevel.Normal, [ Older; Gone ], (true, true), false
+      DiskLevel.Normal, [ Tells DiskLevel.Low; Silent ], (true, true), false
+      DiskLevel.Normal, [ Silent; Gone ], (true, true), false
       DiskLevel.Normal, [ Tells DiskLevel.Full; Tells DiskLevel.Full ], (false, false), false
       DiskLevel.Low, [ Tells DiskLevel.Normal; Tells DiskLevel.Normal ], (true, true), true
       DiskLevel.Low, [ Tells DiskLevel.Normal; Tells DiskLevel.Low ], (false, true), true

@@ -76,8 +76,8 @@ let private messages: (string * byte array * (byte array -> unit)) list =
 
 let private golden =
     Map.ofList
-        [ "open the present state", "0102010000000000000403000000000000"
-          "open", "020201000000000000040300000000000002000000000000000100000000000000"
+        [ "open the present state", "010201000000000000040300000000000000000000000000000000000000000000"
+          "open", "010201000000000000040300000000000002000000000000000100000000000000"
           "opened", readyHex
           "busy", "02FFDF939E6C2EF4C902"
           "read", $"01{idHex}02000000020100000000000000100000"
@@ -101,7 +101,7 @@ let private refused what (body: unit -> unit) =
 let tests =
     testList
         "snapshot messages"
-        [ testCase "equal those of version 1"
+        [ testCase "have the expected bytes"
           <| fun () ->
               for name, message, _ in messages do
                   Expect.equal (hex message) (Map.find name golden) name

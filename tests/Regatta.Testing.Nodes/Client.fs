@@ -34,6 +34,8 @@ module Channels =
                 PingTimeout = TimeSpan.FromSeconds 10.0,
                 MaxReceiveBytes = Nullable(),
                 Clock = TimeProvider.System,
+                // Only the port for sites reads it.
+                FormatVersion = Nullable Regatta.Core.FormatVersion.Current,
                 Certificates = defaultArg certificates CertificateStore.OfSystem
             )
         )

@@ -68,7 +68,11 @@ internal sealed partial class FollowCall : IDisposable
                     yield break;
             }
 
-            throw LeaderSiteEndpoints.Failure(await _ended.Task, Address);
+            RpcException end = await _ended.Task;
+            // Only Go Regatta lacks this method, and it has no catalogue. The puller then fences the site.
+            throw end.StatusCode == StatusCode.Unimplemented && from.Table.ToStringUtf8() == LeaderSiteTables.Catalogue
+                ? new LeaderSiteException(LeaderSiteFailure.NoTable, LeaderSiteEndpoints.Describe(end, Address), end)
+                : LeaderSiteEndpoints.Failure(end, Address);
         }
         finally
         {

@@ -123,7 +123,7 @@ internal sealed class GrpcForwarder(LeaderSiteCalls calls, TimeProvider time) : 
     }
 
     private static EtcdReply ThrowOnError(EtcdReply reply) => reply.Error is { } error
-        ? throw new ServerException(SiteMetadata.KindOf(error.Kind, error.Code), error.Reason.Length > 0 ? error.Reason : error.Message)
+        ? throw new ServerException(SiteMetadata.KindOf(error.Kind, error.Code), error.Reason)
         : reply;
 
     /// <summary>The reply's own header has the newest revision of the table, which may be later than that of the answer in it.</summary>

@@ -26,19 +26,9 @@ internal sealed partial class GrpcRemoteSites
         _stream.EndUnlisted();
     }
 
-    public async Task<OfferResponse?> OfferAsync(Uri node, OfferRequest request, CancellationToken cancellationToken)
-    {
-        try
-        {
-            return await CallAsync(
-                _gossip.To(node), other => new Metadata.MetadataClient(other).OfferAsync(request, cancellationToken: cancellationToken),
-                static _ => false, cancellationToken);
-        }
-        catch (LeaderSiteException e) when (e.InnerException is RpcException { StatusCode: StatusCode.Unimplemented })
-        {
-            return null;
-        }
-    }
+    public Task<OfferResponse> OfferAsync(Uri node, OfferRequest request, CancellationToken cancellationToken) => CallAsync(
+        _gossip.To(node), other => new Metadata.MetadataClient(other).OfferAsync(request, cancellationToken: cancellationToken),
+        static _ => false, cancellationToken);
 
     public Task<TraceResponse> TraceAsync(Uri node, TraceRequest request, CancellationToken cancellationToken) => CallAsync(
         _gossip.To(node), other => new Metadata.MetadataClient(other).TraceAsync(request, cancellationToken: cancellationToken),

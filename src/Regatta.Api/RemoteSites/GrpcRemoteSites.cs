@@ -2,6 +2,7 @@ using System.Collections.Immutable;
 using System.Runtime.CompilerServices;
 using Google.Protobuf;
 using Grpc.Core;
+using Regatta.Api.Transport;
 using Regatta.Protocol.Channels;
 using Regatta.Protocol.Replication;
 using Regatta.Replication;
@@ -52,6 +53,8 @@ internal sealed partial class GrpcRemoteSites(
             CallOptions call = new(deadline: (time.GetUtcNow() + AnswerTimeout).UtcDateTime, cancellationToken: cancellationToken);
             MetadataResponse reply = await new Metadata.MetadataClient(route.Invoker).GetAsync(new MetadataRequest(), call);
             Guid? history = reply.HistoryId.Length == 16 ? new Guid(reply.HistoryId.Span, bigEndian: true) : null;
+            if (history is not null && SiteVersions.Objection($"the site at {route.Address.Authority}", reply.FormatVersion) is { } why)
+                throw new LeaderSiteException(LeaderSiteFailure.Refused, why);
             return new LeaderSiteTables(history, [.. reply.Tables.Select(static table => table.Name)]);
         }
         catch (RpcException e)
@@ -75,10 +78,6 @@ internal sealed partial class GrpcRemoteSites(
                 static e => e.StatusCode is StatusCode.Unavailable or StatusCode.DeadlineExceeded, cancellationToken);
             return true;
         }
-        catch (LeaderSiteException e) when (e.InnerException is RpcException { StatusCode: StatusCode.Unimplemented })
-        {
-            return false;
-        }
         catch (LeaderSiteException e) when (e.InnerException is RpcException { StatusCode: StatusCode.NotFound })
         {
             throw new LeaderSiteException(LeaderSiteFailure.NoTable, e.Message, e);
@@ -96,7 +95,7 @@ internal sealed partial class GrpcRemoteSites(
 
     public Task<RevokeResponse> RevokeAsync(RevokeRequest request, CancellationToken cancellationToken) => CallLeaderSiteAsync(
         node => new Metadata.MetadataClient(node).RevokeAsync(request, cancellationToken: cancellationToken),
-        static e => e.StatusCode != StatusCode.Unimplemented, cancellationToken);
+        static _ => true, cancellationToken);
 
     public Task<Meeting> GossipAsync(Uri node, Meeting own, CancellationToken cancellationToken) => CallAsync(
         _gossip.To(node), other => new Metadata.MetadataClient(other).MeetAsync(own, cancellationToken: cancellationToken),
@@ -199,12 +198,7 @@ internal sealed partial class GrpcRemoteSites(
         if (cancellationToken.IsCancellationRequested)
             return new OperationCanceledException(e.Message, e, cancellationToken);
         if (LeaderSiteEndpoints.IsFaultOfNode(e))
-        {
             endpoints.Leave(route);
-            // It may come back with a newer version.
-            _olderNodes.TryRemove(route.Address, out _);
-        }
-
         return LeaderSiteEndpoints.Failure(e, route.Address);
     }
 }

@@ -1,5 +1,6 @@
 using System.Collections.Immutable;
 using Grpc.Core;
+using Regatta.Core;
 using Regatta.Protocol.Channels;
 using Regatta.Replication.Pull;
 using Regatta.Security;
@@ -35,6 +36,7 @@ internal static class LeaderSiteEndpoints
                 Clock = time,
                 ConnectTo = options.ReplicationConnectTo,
                 Certificates = certificates,
+                FormatVersion = FormatVersion.Current,
             },
             first);
 

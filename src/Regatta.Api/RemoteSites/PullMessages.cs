@@ -55,7 +55,7 @@ internal static class PullMessages
             { ErrorResponse.Error: ReplicateError.Diverged } => new FeedItem.Diverged(
                 incarnation ?? throw new InvalidDataException("the leader site reports a different history, but not which one")),
             { ErrorResponse: { } error } =>
-                throw new InvalidDataException($"the leader site sent the unknown error {(int)error.Error}; it runs a newer version"),
+                throw new InvalidDataException($"the leader site sent the unknown error {(int)error.Error}"),
             _ => new FeedItem.End(),
         };
         return new PulledItem(item with { BytesBehind = (long)Math.Min(message.BehindBytes, long.MaxValue) }, Revision(message.LeaderIndex),

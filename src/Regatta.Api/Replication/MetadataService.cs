@@ -1,7 +1,6 @@
 using Grpc.Core;
 using Regatta.Api.Transport;
 using Regatta.Protocol.Replication;
-using Regatta.Protocol.V1Ext;
 using Regatta.Server.LeaderSite;
 
 namespace Regatta.Api.Replication;
@@ -31,9 +30,6 @@ internal sealed class MetadataService(FollowerRequests requests) : Protocol.Repl
 
     public override Task<ReportList> ListReports(ReportQuery request, ServerCallContext context) =>
         requests.ListReportsAsync(GrpcCall.Of(context), request);
-
-    public override Task<SitesResponse> Report(SiteReport request, ServerCallContext context) =>
-        requests.ReportAsync(GrpcCall.Of(context), request);
 
     public override Task<InventoryResponse> Inventory(InventoryRequest request, ServerCallContext context) =>
         requests.InventoryAsync(GrpcCall.Of(context), request);

@@ -25,7 +25,7 @@ internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
         GrpcCall call = new(port, context);
         try
         {
-            port.Admit?.Invoke(call);
+            Admit(call, context);
             if (ReplyEncoding.InKind(context) is { } encoding)
                 await ReplyEncoding.UseAsync(encoding, context);
             await handler();
@@ -76,7 +76,7 @@ internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
         Task<TResponse> reply;
         try
         {
-            port.Admit?.Invoke(call);
+            Admit(call, context);
             if (IsRead(request) && call.Memory.HasReplyQueue)
                 return FinishAsync(pending: null, handler, request, call, context, started);
             reply = handler(request, context);
@@ -131,6 +131,13 @@ internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
         {
             throw await FailedAsync(e, call, context, started);
         }
+    }
+
+    private void Admit(GrpcCall call, ServerCallContext context)
+    {
+        port.Admit?.Invoke(call);
+        if (port.IsForSites)
+            SiteVersions.Admit(call.Method, context.GetHttpContext().Request.Headers[FormatVersionHeader.Name]);
     }
 
     private void Succeeded(GrpcCall call, long started)

@@ -31,9 +31,6 @@ internal static class SiteMetadata
     // The number of a specific ErrorKind.
     private const string KindName = "regatta-error-kind";
 
-    // ErrorKind.NotLeaderSite, as sites of every version send and read it.
-    private const string NotLeadingName = "regatta-not-leading";
-
     // RELAYS.KIND.EPOCH.SITE.BY, where KIND is "repeatable" or "once".
     private const string OrderName = "regatta-relay";
     private const string Repeatable = "repeatable";
@@ -47,8 +44,7 @@ internal static class SiteMetadata
     public static Metadata.Entry Entry(FollowedState state) =>
         new(StateName, string.Create(CultureInfo.InvariantCulture, $"{state.Incarnation}.{state.Revision}.{state.Chain.Value:x}"));
 
-    public static Metadata.Entry Entry(ErrorKind kind) =>
-        kind == ErrorKind.NotLeaderSite ? new(NotLeadingName, "true") : new(KindName, ((int)kind).ToString(CultureInfo.InvariantCulture));
+    public static Metadata.Entry Entry(ErrorKind kind) => new(KindName, ((int)kind).ToString(CultureInfo.InvariantCulture));
 
     public static Metadata.Entry Entry(IEnumerable<Caller> sites) =>
         new(SitesName, Encoding.UTF8.GetBytes(string.Concat(sites.Select(static site => Text(site) + '\n'))));
@@ -60,7 +56,7 @@ internal static class SiteMetadata
     /// <summary>Whether a relay copies this header or trailer. It writes the others itself.</summary>
     public static bool IsPassedOn(Metadata.Entry entry) => entry.Key == "authorization"
         || (entry.Key.StartsWith("regatta-", StringComparison.Ordinal)
-            && entry.Key is not (OrderName or SitesName or KindName or NotLeadingName or WriteOutcomes.MetadataName));
+            && entry.Key is not (OrderName or SitesName or KindName or FormatVersionHeader.Name or WriteOutcomes.MetadataName));
 
     public static Caller ReadCaller(IHeaderDictionary headers) => ReadText(headers, CallerName) is { } text ? Parse(text) : Caller.Unknown;
 
@@ -99,11 +95,10 @@ internal static class SiteMetadata
     }
 
     /// <summary>The kind of another site's error.</summary>
-    public static ErrorKind KindOf(RpcException e) => e.Trailers.Get(NotLeadingName) is not null
-        ? ErrorKind.NotLeaderSite
-        : KindOf(int.TryParse(e.Trailers.GetValue(KindName), CultureInfo.InvariantCulture, out int kind) ? kind : 0, (int)e.StatusCode);
+    public static ErrorKind KindOf(RpcException e) =>
+        KindOf(int.TryParse(e.Trailers.GetValue(KindName), CultureInfo.InvariantCulture, out int kind) ? kind : 0, (int)e.StatusCode);
 
-    /// <param name="kind">0, or a number that this version does not know: the status code decides.</param>
+    /// <param name="kind">0, or an unknown number: the status code decides.</param>
     public static ErrorKind KindOf(int kind, int code) =>
         Enum.IsDefined((ErrorKind)kind) ? (ErrorKind)kind : Enum.IsDefined((ErrorKind)code) ? (ErrorKind)code : ErrorKind.Unknown;
 

@@ -102,7 +102,7 @@ internal static class BackupCommands
 
     /// <summary>The newest complete backup, or else the newest of all.</summary>
     private static StoredBackup? Newest(BackupList backups) =>
-        backups.Certain(backups.NewestFirst.OrderByDescending(static backup => backup.Manifest.CountsAsComplete).FirstOrDefault());
+        backups.Certain(backups.NewestFirst.OrderByDescending(static backup => backup.Manifest.IsComplete).FirstOrDefault());
 
     private static Command MakePrune(CommonOptions common)
     {
@@ -129,6 +129,5 @@ internal static class BackupCommands
         });
     }
 
-    private static string? Complete(StoredBackup backup) =>
-        backup.Manifest.IsComplete switch { true => "yes", false => "no", null => null };
+    private static string Complete(StoredBackup backup) => backup.Manifest.IsComplete ? "yes" : "no";
 }

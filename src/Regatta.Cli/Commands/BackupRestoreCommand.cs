@@ -79,7 +79,7 @@ internal static class BackupRestoreCommand
     private static StoredBackup Newest(BackupList all, string[] names) =>
         all.Certain(names switch
         {
-            [] => all.NewestFirst.FirstOrDefault(static one => one.Manifest.CountsAsComplete),
+            [] => all.NewestFirst.FirstOrDefault(static one => one.Manifest.IsComplete),
             [var name] => all.Copies()[name].FirstOrDefault().Backup,
             _ => all.NewestFirst.FirstOrDefault(one => !names.Except(one.Manifest.Tables.Select(static table => table.Name)).Any()),
         })
@@ -98,8 +98,8 @@ internal static class BackupRestoreCommand
             yield return $"backup {newer.Key} has a newer copy of table {string.Join(", ", newer)}";
         foreach (UnreadableBackup other in all.UnreadableAfter(backup))
             yield return $"backup {other.Id} cannot be read, and may have newer data or access rules";
-        if (isWhole && backup.Manifest.IsComplete != true)
-            yield return $"backup {backup.Id} is not known to be complete, and may lack tables";
+        if (isWhole && !backup.Manifest.IsComplete)
+            yield return $"backup {backup.Id} is partial, and may lack tables";
         if (all.NewestRules is null)
             yield return "no backup here records access rules: unless this site has rules, everybody can read the tables";
     }

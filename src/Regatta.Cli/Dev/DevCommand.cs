@@ -5,6 +5,7 @@ using Regatta.Cli.Running;
 using Regatta.Cli.Settings;
 using Regatta.Node.Options;
 using Regatta.Platform;
+using Regatta.Storage;
 using Regatta.Storage.DataDirectory;
 
 namespace Regatta.Cli.Dev;
@@ -42,6 +43,7 @@ internal static class DevCommand
         {
             string root = Root(parsed);
             // Any site of the last run may be the leader site by now.
+            ThrowIfUnreadable(root);
             DevManifest? last = DevManifest.Load(root);
             DevTopology size = DevTopology.Parse(parsed.GetValue(nodes) ?? last?.Nodes ?? 3, parsed.GetValue(sites) ?? last?.Sites ?? "1");
             return RunAsync(root, size, Options(root, size, parsed.GetValue(port), parsed.GetValue(level)!), context, token);
@@ -91,6 +93,21 @@ internal static class DevCommand
 
         void Publish(DevSites sites) =>
             new DevManifest(control.Port, control.RunId, sites.Contexts(), size.Nodes, string.Join(',', size.Names)).Save(root);
+    }
+
+    /// <summary>Runs before anything is written: no new site may be created beside nodes of another format version.</summary>
+    private static void ThrowIfUnreadable(string root)
+    {
+        try
+        {
+            string[] sites = Directory.Exists(root) ? Directory.GetDirectories(root, "site-*") : [];
+            foreach (string node in sites.SelectMany(Directory.GetDirectories))
+                NodeDirectory.ThrowIfUnreadable(node);
+        }
+        catch (Exception e) when (e is StorageException or UnauthorizedAccessException)
+        {
+            throw new CommandException(ExitCode.Failed, e.Message, $"pass another --data-dir, or delete {root} to start without its data");
+        }
     }
 
     /// <summary>The locks of the nodes are not enough, because a killed node releases its lock.</summary>

@@ -20,6 +20,6 @@ public enum ViolationKind
     ValueTooLong,
     TooManyOperations,
 
-    /// <summary>A compare operator or target of a newer version, which this version would silently treat as false.</summary>
+    /// <summary>An unknown compare operator or target, which would silently count as false.</summary>
     UnknownCompare,
 }

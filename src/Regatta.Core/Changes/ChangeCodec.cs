@@ -120,7 +120,7 @@ public static class ChangeCodec
     {
         var reader = new ByteReader(source, what);
         byte format = reader.Byte();
-        return format == Format ? reader : throw reader.Corrupt($"format {format} is unknown; a newer version may have written it");
+        return format == Format ? reader : throw reader.Corrupt($"format {format} is unknown");
     }
 
     private static Change ReadChange(ref ByteReader reader)
@@ -136,7 +136,7 @@ public static class ChangeCodec
             Break => new Change.Break(
                 reader.Natural(), reader.Natural(), CommandEncoding.ReadEpoch(ref reader), CommandEncoding.ReadIncarnation(ref reader)),
             Release => new Change.Release(ReleaseEncoding.Read(ref reader)),
-            _ => throw reader.Corrupt($"unknown kind of change {kind}; a newer version may have written it"),
+            _ => throw reader.Corrupt($"unknown kind of change {kind}"),
         };
     }
 

@@ -79,7 +79,7 @@ internal ref struct ByteReader(ReadOnlyMemory<byte> source, string what)
         return count <= (ulong)(Remaining / smallest) ? (int)count : throw Corrupt($"{count} items are announced in {Remaining} bytes");
     }
 
-    /// <summary>A byte of flags. Bits outside <paramref name="known"/> come from a newer version and are refused.</summary>
+    /// <summary>A byte of flags. Bits outside <paramref name="known"/> are refused.</summary>
     public byte Flags(byte known)
     {
         byte flags = Byte();

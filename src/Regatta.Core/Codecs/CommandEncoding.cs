@@ -5,7 +5,7 @@ using System.Text;
 
 namespace Regatta.Core.Codecs;
 
-/// <summary>The type tag (first byte) of a command in a Raft entry. The numbers are stored on disk: never reuse or change them.</summary>
+/// <summary>The type tag (first byte) of a command in a Raft entry. The numbers are stored on disk.</summary>
 internal enum CommandKind : byte
 {
     Put = 1,
@@ -20,9 +20,6 @@ internal enum CommandKind : byte
 
     Epoch = 8,
 
-    /// <summary>An installation of a state with a site epoch. Without one it is <see cref="Install"/>, which older versions know.</summary>
-    InstallOfEpoch = 9,
-
     /// <summary>A transaction with the rules of etcd's API.</summary>
     EtcdTxn = 10,
 
@@ -32,9 +29,6 @@ internal enum CommandKind : byte
 
     /// <summary>An <see cref="Origin"/> with a trace.</summary>
     TracedOrigin = 14,
-
-    /// <summary>As <see cref="RevokeLease"/>, with <see cref="RevokeLeaseCommand.Granted"/>.</summary>
-    ExpireLease = 15,
 
     Break = 16,
     Release = 17,
@@ -62,15 +56,13 @@ internal enum OperationKind : byte
 /// txn          3 [n] n x compare  [n] n x operation (success)  [n] n x operation (failure)
 /// dummy        4
 /// replicated   5 [history, 16 bytes] [incarnation] [revision before] [n] n x command, none of them replicated
-/// install      6 [history, 16 bytes] [incarnation] [revision] [chain hash, 16 bytes] [hash of the files, 16 bytes LE], alone in its entry
+/// install      6 as 8, then [revision] [chain hash, 16 bytes] [hash of the files, 16 bytes LE], alone in its entry
 /// origin       7 [UTF-8: author, then NUL and the message if there is one] [time], before the command that it is about
 /// epoch        8 [number] [site, 16 bytes] [by, 16 bytes] [history, 16 bytes] [incarnation]
-/// install      9 [number] [site, 16 bytes] [by, 16 bytes], then as 6
 /// etcd txn     10 as txn, with all kinds of operations
 /// compact      11 [revision]
-/// lease        12 [id] [TTL in seconds]: granted | 13 [id] [term]: revoked
+/// lease        12 [id] [TTL in seconds]: granted | 13 [id] [term] [index of the entry that granted it, or 0]: revoked
 /// origin       14 as 7, then [trace, 16 bytes] [span, 8 bytes]
-/// expire lease 15 as 13, then [index of the Raft entry that granted the lease]
 /// break        16 [revision of the break before] [revision], then as 8
 /// release      17 see <see cref="ReleaseEncoding"/>, then [n] n x operation
 /// compare      [range] [operator] [target] [value] [number]
@@ -155,16 +147,14 @@ internal static class CommandEncoding
                 writer.Varint(checked((ulong)grant.Ttl));
                 break;
             case RevokeLeaseCommand revoke:
-                writer.Byte((byte)(revoke.Granted == 0 ? CommandKind.RevokeLease : CommandKind.ExpireLease));
+                writer.Byte((byte)CommandKind.RevokeLease);
                 writer.Signed(revoke.Id);
                 writer.Varint(checked((ulong)revoke.Term));
-                if (revoke.Granted != 0)
-                    writer.Varint(checked((ulong)revoke.Granted));
+                writer.Varint(checked((ulong)revoke.Granted));
                 break;
             case InstallCommand install:
-                writer.Byte((byte)KindOf(install));
-                if (install.Epoch != default)
-                    WriteEpoch(writer, install.Epoch);
+                writer.Byte((byte)CommandKind.Install);
+                WriteEpoch(writer, install.Epoch);
                 WriteIncarnation(writer, install.Incarnation);
                 writer.Varint(checked((ulong)install.Revision));
                 install.Chain.WriteTo(writer.Take(ChainHash.Bytes));
@@ -240,21 +230,14 @@ internal static class CommandEncoding
 
     public static long SizeOf(SiteEpoch epoch) => Sizes.Varint(checked((ulong)epoch.Number)) + (2 * IdBytes);
 
-    /// <summary>Both kinds are alone in their entry.</summary>
-    public static bool IsInstall(CommandKind kind) => kind is CommandKind.Install or CommandKind.InstallOfEpoch;
-
-    private static CommandKind KindOf(InstallCommand install) =>
-        install.Epoch == default ? CommandKind.Install : CommandKind.InstallOfEpoch;
-
-    // Author and message share one field, so that versions without messages can apply the entry and keep both.
+    // Author and message share one field, so a write without a message needs no byte for it.
     private static string TextOf(CommandOrigin origin) => origin.Message.Length == 0 ? origin.Author : $"{origin.Author}\0{origin.Message}";
 
     private static CommandKind Known(byte kind, in ByteReader reader) =>
         (CommandKind)kind is >= CommandKind.Put and <= CommandKind.Install or CommandKind.Epoch
-            or (>= CommandKind.InstallOfEpoch and <= CommandKind.RevokeLease)
-            or CommandKind.ExpireLease or CommandKind.Break or CommandKind.Release
+            or (>= CommandKind.EtcdTxn and <= CommandKind.RevokeLease) or CommandKind.Break or CommandKind.Release
         ? (CommandKind)kind
-        : throw reader.Corrupt($"unknown kind of command {kind}; a newer version may have written it");
+        : throw reader.Corrupt($"unknown kind of command {kind}");
 
     private static TableCommand ReadBody(ref ByteReader reader, CommandKind kind) => kind switch
     {
@@ -264,11 +247,9 @@ internal static class CommandEncoding
         CommandKind.EtcdTxn => ReadTxn(ref reader, isEtcd: true),
         CommandKind.Compact => new CompactCommand(reader.Signed()),
         CommandKind.GrantLease => new GrantLeaseCommand(reader.Signed(), reader.Natural()),
-        CommandKind.RevokeLease => new RevokeLeaseCommand(reader.Signed(), reader.Natural(), Granted: 0),
-        CommandKind.ExpireLease => new RevokeLeaseCommand(reader.Signed(), reader.Natural(), reader.Natural()),
+        CommandKind.RevokeLease => new RevokeLeaseCommand(reader.Signed(), reader.Natural(), reader.Natural()),
         CommandKind.Replicated => ReadBatch(ref reader),
-        CommandKind.Install => ReadInstall(ref reader, default),
-        CommandKind.InstallOfEpoch => ReadInstall(ref reader, ReadEpoch(ref reader)),
+        CommandKind.Install => ReadInstall(ref reader, ReadEpoch(ref reader)),
         CommandKind.Epoch => new EpochCommand(ReadEpoch(ref reader), ReadIncarnation(ref reader)),
         CommandKind.Break => ReadBreak(ref reader, after: reader.Natural()),
         CommandKind.Release => ReleaseEncoding.Read(ref reader) with { Operations = ReadOperations(ref reader, isEtcd: false) },
@@ -362,7 +343,7 @@ internal static class CommandEncoding
         for (int i = 0; i < commands.Length; i++)
         {
             CommandKind kind = ReadKind(ref reader, out CommandOrigin? origin);
-            commands[i] = kind == CommandKind.Replicated || IsInstall(kind)
+            commands[i] = kind is CommandKind.Replicated or CommandKind.Install
                 ? throw reader.Corrupt($"a replicated batch holds a command of kind {(byte)kind}")
                 : ReadBody(ref reader, kind, origin);
         }
@@ -388,7 +369,6 @@ internal static class CommandEncoding
             KeyRangeEncoding.Write(writer, compare.Keys);
             writer.Byte((byte)compare.Operator);
             writer.Byte((byte)compare.Target);
-            // Both operands are written for every target: a target that this version does not know keeps its meaning for newer ones.
             writer.Bytes(compare.Value.Span);
             writer.Signed(compare.Number);
         }
@@ -473,7 +453,7 @@ internal static class CommandEncoding
         var order = (SelectionOrder)reader.Byte();
         var target = (SelectionTarget)reader.Byte();
         if (order > SelectionOrder.Descending || target > SelectionTarget.Value)
-            throw reader.Corrupt($"unknown order {(byte)order} or {(byte)target}; a newer version may have written it");
+            throw reader.Corrupt($"unknown order {(byte)order} or {(byte)target}");
         Selection selection = new(default, reader.Signed(), reader.Signed(), (flags & OnlyKeys) != 0, (flags & OnlyCount) != 0)
         {
             Order = order,
@@ -513,7 +493,7 @@ internal static class CommandEncoding
                 long limit = reader.Signed();
                 return new TxnOp.Range(KeyRangeEncoding.Read(ref reader), limit, (flags & OnlyKeys) != 0, (flags & OnlyCount) != 0);
             default:
-                throw reader.Corrupt($"unknown kind of operation {kind}; a newer version may have written it");
+                throw reader.Corrupt($"unknown kind of operation {kind}");
         }
     }
 
@@ -535,7 +515,7 @@ internal static class CommandEncoding
             case OperationKind.Txn:
                 return new TxnOp.Txn(ReadTxn(ref reader, isEtcd: true));
             default:
-                throw reader.Corrupt($"unknown kind of operation {kind}; a newer version may have written it");
+                throw reader.Corrupt($"unknown kind of operation {kind}");
         }
     }
 }

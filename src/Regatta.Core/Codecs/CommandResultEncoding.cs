@@ -23,7 +23,6 @@ namespace Regatta.Core.Codecs;
 /// previous     [flags: 1 there is one] [record]
 /// record       [key] [create revision] [mod revision] [version, see RecordHeaderEncoding] [value]
 /// </code>
-/// Any change of the layout needs a new format number, because the nodes of a site run different versions during an upgrade.
 /// </remarks>
 public static class CommandResultEncoding
 {
@@ -80,7 +79,7 @@ public static class CommandResultEncoding
         var reader = new ByteReader(bytes, "Command result");
         byte format = reader.Byte();
         if (format != Format)
-            throw reader.Corrupt($"format {format} is unknown; a newer version may have written it");
+            throw reader.Corrupt($"format {format} is unknown");
         CommandKind kind = CommandEncoding.ReadKind(ref reader);
         long revision = reader.Natural();
         CommandResult result = kind switch
@@ -167,7 +166,7 @@ public static class CommandResultEncoding
             case OperationKind.Txn:
                 return new TxnOpResult.Txn(ReadFlag(ref reader), ReadResponses(ref reader));
             default:
-                throw reader.Corrupt($"unknown kind of response {kind}; a newer version may have written it");
+                throw reader.Corrupt($"unknown kind of response {kind}");
         }
     }
 

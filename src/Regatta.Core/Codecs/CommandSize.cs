@@ -20,9 +20,9 @@ internal static class CommandSize
         ReleaseCommand release => 1L + ReleaseEncoding.SizeOf(release) + Operations(release.Operations),
         GrantLeaseCommand grant => 1L + Sizes.Signed(grant.Id) + Sizes.Varint((ulong)grant.Ttl),
         RevokeLeaseCommand revoke => 1L + Sizes.Signed(revoke.Id) + Sizes.Varint((ulong)revoke.Term)
-            + (revoke.Granted == 0 ? 0 : Sizes.Varint((ulong)revoke.Granted)),
+            + Sizes.Varint((ulong)revoke.Granted),
         CompactCommand compact => 1L + Sizes.Signed(compact.Revision),
-        InstallCommand install => 1L + (install.Epoch == default ? 0 : CommandEncoding.SizeOf(install.Epoch))
+        InstallCommand install => 1L + CommandEncoding.SizeOf(install.Epoch)
             + CommandEncoding.SizeOf(install.Incarnation) + Sizes.Varint(checked((ulong)install.Revision)) + CommandEncoding.InstallHashes,
         _ => 1L,
     };

@@ -22,7 +22,7 @@ public ref struct EntryReader
             return;
         byte format = _reader.Byte();
         if (format != EntryWriter.Format)
-            throw _reader.Corrupt($"format {format} is unknown; a newer version may have written it");
+            throw _reader.Corrupt($"format {format} is unknown");
         uint count = _reader.UInt32();
         if (count > _reader.Remaining)
             throw _reader.Corrupt($"{count} commands are announced in {_reader.Remaining} bytes");
@@ -68,7 +68,7 @@ public ref struct EntryReader
     /// <exception cref="InvalidDataException">The payload is damaged, or contains an installation and other commands.</exception>
     public static InstallCommand? ReadInstall(ReadOnlyMemory<byte> payload)
     {
-        if (payload.Length <= EntryWriter.HeaderBytes || !CommandEncoding.IsInstall((CommandKind)payload.Span[EntryWriter.HeaderBytes]))
+        if (payload.Length <= EntryWriter.HeaderBytes || (CommandKind)payload.Span[EntryWriter.HeaderBytes] != CommandKind.Install)
             return null;
         EntryReader reader = new(payload);
         reader.TryRead(out TableCommand? command);

@@ -27,7 +27,7 @@ public static class ProposalEncoding
         var reader = new ByteReader(bytes, "Proposal");
         byte format = reader.Byte();
         if (format != Format)
-            throw reader.Corrupt($"format {format} is unknown; a newer version may have written it");
+            throw reader.Corrupt($"format {format} is unknown");
         TableCommand command = CommandEncoding.ReadBody(
             ref reader, CommandEncoding.ReadKind(ref reader, out CommandOrigin? origin), origin);
         return reader.Remaining == 0 ? command : throw reader.Corrupt($"{reader.Remaining} bytes are left after the command");

@@ -4,8 +4,7 @@ namespace Regatta.Core.Codecs;
 /// Encodes a key's version and lease, and decodes a key's whole metadata (<c>RecordHeader</c>), for the changelog and command results.
 /// </summary>
 /// <remarks>
-/// Layout: <c>[version]</c>, or with a lease <c>[0] [lease] [version]</c> (no record has version 0). Older releases know only the first
-/// form.
+/// Layout: <c>[version]</c>, or with a lease <c>[0] [lease] [version]</c> (no record has version 0).
 /// </remarks>
 internal static class RecordHeaderEncoding
 {

@@ -18,7 +18,7 @@ internal static class SiteGauge
     private static IEnumerable<Measurement<int>> Measure(ILookup<string, SiteReport> sites) =>
         States.Select(state => new Measurement<int>(sites[state].Count(), new KeyValuePair<string, object?>("state", state)));
 
-    private static string StateOf(SiteReport site) => Diagnosis.Reported(site).Min(static one => (Kind?)one.Kind) switch
+    private static string StateOf(SiteReport site) => site.Findings.Min(static one => (Kind?)one.Kind) switch
     {
         _ when Diagnosis.IsSilent(site) => "silent",
         null => "ok",

@@ -89,14 +89,16 @@ public sealed class ChannelSet : IDisposable
 
     private GrpcChannel Open(Uri address) => GrpcChannel.ForAddress(address, new GrpcChannelOptions
     {
-        HttpHandler = new UnsentRequests(address.Scheme == Uri.UriSchemeHttps
-            ? new CertificateRenewalHandler(
-                _settings.Certificates, certificates => NewHandler(address, certificates.ForClient(address.IdnHost)))
-            : NewHandler(address, tls: null)),
+        HttpHandler = _settings.FormatVersion is { } version ? new FormatVersionHeader(version, Handler(address)) : Handler(address),
         DisposeHttpClient = true,
         MaxReceiveMessageSize = _settings.MaxReceiveBytes,
         MaxSendMessageSize = null,
     });
+
+    private UnsentRequests Handler(Uri address) => new(address.Scheme == Uri.UriSchemeHttps
+        ? new CertificateRenewalHandler(
+            _settings.Certificates, certificates => NewHandler(address, certificates.ForClient(address.IdnHost)))
+        : NewHandler(address, tls: null));
 
     private SocketsHttpHandler NewHandler(Uri address, SslClientAuthenticationOptions? tls)
     {
@@ -184,4 +186,7 @@ public sealed record ChannelSettings
 
     /// <summary>For https:// addresses: the certificate to send, and the CAs to trust.</summary>
     public CertificateStore Certificates { get; init; } = CertificateStore.OfSystem;
+
+    /// <summary>The format version that a node states in its calls to other sites; null for clients.</summary>
+    public int? FormatVersion { get; init; }
 }

@@ -89,7 +89,7 @@ public sealed partial class ConsensusLoop
                 // Later nothing could refuse it: the log would fail, and the node with it.
                 if (!_options.IsEntry(item.Message!.Entries[i].Term, item.Contents[i]))
                     throw new InvalidDataException(
-                        $"Entry {item.Message.Index + 1 + i} of group {item.Group} cannot be read; a newer version may have sent it.");
+                        $"Entry {item.Message.Index + 1 + i} of group {item.Group} cannot be read.");
             }
         }
 

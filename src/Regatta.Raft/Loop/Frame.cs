@@ -105,7 +105,7 @@ internal sealed record Frame(FrameHeader Header, FrameItem[] Items)
     {
         Reader reader = new(bytes);
         if (reader.Byte() != Format)
-            throw new InvalidDataException("A message between nodes has an unknown format; a newer version may have sent it.");
+            throw new InvalidDataException("A message between nodes has an unknown format.");
         FrameHeader header = new(
             (FrameFlags)reader.Byte(), (ulong)reader.Number(), reader.Number(), (ulong)reader.Number(), reader.Number());
         List<FrameItem> items = [];
@@ -121,7 +121,7 @@ internal sealed record Frame(FrameHeader Header, FrameItem[] Items)
         if (kind == Started)
             return new FrameItem(group, null, [], NeedsReply: true);
         if (!Enum.IsDefined((MessageKind)kind))
-            throw new InvalidDataException($"A message between nodes has the unknown kind {kind}; a newer version may have sent it.");
+            throw new InvalidDataException($"A message between nodes has the unknown kind {kind}.");
         byte flags = reader.Byte();
         bool needsReply = (flags & NoReplyFlag) == 0;
         Message message = new((MessageKind)kind, from, to, TermBound.Checked(reader.Number()))

@@ -73,7 +73,7 @@ internal static class PeerMessages
 
     /// <summary>The message after its format.</summary>
     public static ReadOnlySpan<byte> Checked(ReadOnlySpan<byte> message) =>
-        message[0] == Format ? message[1..] : throw Malformed($"format {message[0]} is unknown; a newer version may have sent it");
+        message[0] == Format ? message[1..] : throw Malformed($"format {message[0]} is unknown");
 
     /// <summary>A field.</summary>
     public static long At(ReadOnlySpan<byte> body, int position) =>

@@ -27,9 +27,7 @@ internal sealed partial class EntryLog
 
             index = _last + 1;
             LogRecord.Seal(record, group, index);
-            Task durable = MustMarkMembers([record])
-                ? store.Enqueue(LogOp.Put(group, _hard), LogOp.Put(group, index, record))
-                : store.Enqueue(LogOp.Put(group, index, record));
+            Task durable = store.Enqueue(LogOp.Put(group, index, record));
             // Even if the group commit fails, the entry may be on disk.
             if (proposal is not null)
                 proposal.IsInLog = true;
@@ -172,9 +170,7 @@ internal sealed partial class EntryLog
     private Task Replace(ReadOnlySpan<byte[]> records, long start, out List<StoredEntry>? replaced)
     {
         replaced = null;
-        List<LogOp> ops = new(records.Length + 2);
-        if (MustMarkMembers(records))
-            ops.Add(LogOp.Put(group, _hard));
+        List<LogOp> ops = new(records.Length + 1);
         if (start <= _last)
         {
             ops.Add(LogOp.Delete(group, start, _last));

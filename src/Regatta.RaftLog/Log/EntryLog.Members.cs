@@ -52,7 +52,7 @@ internal sealed partial class EntryLog
         _members.RemoveAll(change => change.Index <= index);
         if (members is not null)
             _members.Insert(0, (index, members));
-        _hard = _hard with { Members = members?.Encode() ?? (_members.Count > 0 ? [] : null) };
+        _hard = _hard with { Members = members?.Encode() };
     }
 
     /// <summary>Keeps what an entry that was appended says.</summary>
@@ -60,21 +60,5 @@ internal sealed partial class EntryLog
     {
         if (LogRecord.Members(record) is { } members)
             _members.Add((index, members));
-    }
-
-    /// <summary>Before entries with members are written: older versions must not open the group any more.</summary>
-    private bool MustMarkMembers(ReadOnlySpan<byte[]> records)
-    {
-        if (_hard.Members is not null)
-            return false;
-        foreach (byte[] record in records)
-        {
-            if (LogRecord.Members(record) is null)
-                continue;
-            _hard = _hard with { Members = [] };
-            return true;
-        }
-
-        return false;
     }
 }

@@ -124,7 +124,7 @@ internal sealed partial class EntryLog
         _hard = stored ?? default;
         _terms.Clear();
         _members.Clear();
-        if (_hard.Members is { Length: > 0 } members)
+        if (_hard.Members is { } members)
             _members.Add((_hard.SnapshotIndex, GroupMembers.Decode(members)));
         _term = _hard.Term;
         _vote = _hard.Vote;

@@ -33,5 +33,5 @@ internal sealed record GroupMembers(Membership Membership, ReadOnlyMemory<byte> 
             new Membership(new NodeSet(BinaryPrimitives.ReadUInt64LittleEndian(bytes.Span[1..])), new NodeSet(
                 BinaryPrimitives.ReadUInt64LittleEndian(bytes.Span[(1 + sizeof(ulong))..]))),
             bytes[NoteAt..])
-        : throw new InvalidDataException("A list of a group's members has an unknown format; a newer version may have written it.");
+        : throw new InvalidDataException("A list of a group's members has an unknown format.");
 }

@@ -8,8 +8,8 @@ namespace Regatta.RaftLog.Log;
 /// </summary>
 /// <remarks>
 /// Stored under index 0 as
-/// <c>[checksum u64 LE][format u8 = 2][term i64 LE][snapshot index i64 LE][snapshot term i64 LE][state u128 LE][vote i64 LE]</c>, in format
-/// 3 followed by <see cref="Members"/>.
+/// <c>[checksum u64 LE][format u8 = 2][term i64 LE][snapshot index i64 LE][snapshot term i64 LE][state u128 LE][vote i64 LE]</c>,
+/// followed by <see cref="Members"/>.
 /// </remarks>
 /// <param name="Term">Raft's currentTerm.</param>
 /// <param name="Vote">Raft's votedFor in that term, a node id; 0: none.</param>
@@ -18,7 +18,6 @@ namespace Regatta.RaftLog.Log;
 internal readonly record struct HardState(long Term, long Vote, long SnapshotIndex, long SnapshotTerm)
 {
     private const byte Format = 2;
-    private const byte FormatWithMembers = 3;
     private const int FormatAt = sizeof(ulong);
     private const int TermAt = FormatAt + 1;
     private const int SnapshotIndexAt = TermAt + sizeof(long);
@@ -30,16 +29,13 @@ internal readonly record struct HardState(long Term, long Vote, long SnapshotInd
     /// <summary>The name of the table's state, see <see cref="Storage.DataDirectory.TableStates"/>.</summary>
     public UInt128 State { get; init; }
 
-    /// <summary>
-    /// The group's <see cref="GroupMembers"/> as of the snapshot index, if its log says who they are there. Null: nor does any later entry.
-    /// Otherwise older versions must not open the group: they would believe that it still has its first members.
-    /// </summary>
+    /// <summary>The group's <see cref="GroupMembers"/> as of the snapshot index; null: those that the site was founded with.</summary>
     public byte[]? Members { get; init; }
 
     public byte[] Encode(long group)
     {
         byte[] record = new byte[Length + (Members?.Length ?? 0)];
-        record[FormatAt] = Members is null ? Format : FormatWithMembers;
+        record[FormatAt] = Format;
         BinaryPrimitives.WriteInt64LittleEndian(record.AsSpan(TermAt), Term);
         BinaryPrimitives.WriteInt64LittleEndian(record.AsSpan(SnapshotIndexAt), SnapshotIndex);
         BinaryPrimitives.WriteInt64LittleEndian(record.AsSpan(SnapshotTermAt), SnapshotTerm);
@@ -57,10 +53,9 @@ internal readonly record struct HardState(long Term, long Vote, long SnapshotInd
         if (record.Length <= FormatAt
             || BinaryPrimitives.ReadUInt64LittleEndian(record) != LogRecord.Checksum(record, group, LogKey.HardState))
             return "its checksum does not match";
-        bool hasMembers = record[FormatAt] == FormatWithMembers;
-        if (record[FormatAt] != Format && !hasMembers)
+        if (record[FormatAt] != Format)
             return $"its format {record[FormatAt]} is not known to this version";
-        if (record.Length < Length || (record.Length > Length && !hasMembers))
+        if (record.Length < Length)
             return "its length is wrong";
         state = new HardState(
             BinaryPrimitives.ReadInt64LittleEndian(record[TermAt..]),
@@ -69,7 +64,7 @@ internal readonly record struct HardState(long Term, long Vote, long SnapshotInd
             BinaryPrimitives.ReadInt64LittleEndian(record[SnapshotTermAt..]))
         {
             State = BinaryPrimitives.ReadUInt128LittleEndian(record[StateAt..]),
-            Members = hasMembers ? record[Length..].ToArray() : null,
+            Members = record.Length > Length ? record[Length..].ToArray() : null,
         };
         return null;
     }

@@ -15,7 +15,7 @@ internal static class LogRecord
     private const byte Format = 1;
     private const byte ConfigurationFlag = 1;
 
-    /// <summary>Set together with <see cref="ConfigurationFlag"/>, by which older versions know that the payload is no command.</summary>
+    /// <summary>Set together with <see cref="ConfigurationFlag"/>, which says that the payload is no command.</summary>
     private const byte MembersFlag = 2;
     private const int FormatAt = sizeof(ulong);
     private const int FlagsAt = FormatAt + 1;
@@ -79,7 +79,7 @@ internal static class LogRecord
     public static byte[] FromContent(ReadOnlySpan<byte> content)
     {
         if (content.Length < HeaderBytes - FormatAt || content[0] != Format)
-            throw new InvalidDataException("An entry from another node has an unknown format; a newer version may have sent it.");
+            throw new InvalidDataException("An entry from another node has an unknown format.");
         byte[] record = GC.AllocateUninitializedArray<byte>(FormatAt + content.Length);
         content.CopyTo(record.AsSpan(FormatAt));
         return record;

@@ -19,7 +19,7 @@ public interface ILeaderSite
     IAsyncEnumerable<PulledItem> PullAsync(string table, FeedPosition position, CancellationToken cancellationToken);
 
     /// <summary>Completes when the leader site's table has a history break above a revision that this site is about to give up.</summary>
-    /// <returns>False: the leader site runs a version without history breaks.</returns>
+    /// <returns>False: this source makes no breaks, because it runs Go Regatta or only serves a forced promotion.</returns>
     /// <exception cref="LeaderSiteException">There is no answer, or it is refused.</exception>
     Task<bool> BreakAsync(string table, Guid history, long above, CancellationToken cancellationToken);
 }

@@ -181,7 +181,7 @@ internal sealed partial class AccessRecords : JsonSerializerContext
         Rules =
         {
             policy.Rules.Select(static rule => Encoding.UTF8.GetString(Encode(rule))),
-            // Among the rules: a version that does not know placements must refuse to restore the rights that they limit.
+            // Among the rules: placements are restored together with the rights that they limit.
             policy.Placements.Values.Where(_ => !policy.IsOpen).Select(static one => Encoding.UTF8.GetString(Put(one).Value.Span)).Order(),
         },
         Tokens = { policy.Tokens },
@@ -199,7 +199,7 @@ internal sealed partial class AccessRecords : JsonSerializerContext
         {
             return JsonSerializer.Deserialize(json, type) is { Format: CurrentFormat } record
                 ? record
-                : throw new InvalidDataException("the catalogue has access rules of another format: start a newer version");
+                : throw new InvalidDataException("the catalogue has access rules of an unknown format");
         }
         catch (JsonException e)
         {

@@ -29,6 +29,7 @@ internal static class CopyMessages
             LogIndex = (ulong)state.Index,
             LogTerm = (ulong)state.Term,
             Epoch = (ulong)Math.Max(epoch, CatalogueKeys.EpochOf(state.Incarnation.Number)),
+            FormatVersion = FormatVersion.Current,
         };
         message.Files.AddRange(manifest.Files.Select(
             static file => new TableFile { Name = file.Name, Bytes = (ulong)file.Bytes, Hash = WireBytes.Hash(file.Hash) }));
@@ -38,6 +39,8 @@ internal static class CopyMessages
     /// <exception cref="InvalidDataException">A field has a value that no copy has.</exception>
     public static SnapshotManifest Read(TableFiles message)
     {
+        if (FormatVersion.Mismatch("the backup", message.FormatVersion) is { } mismatch)
+            throw new InvalidDataException($"{mismatch}: {FormatVersion.HowToMove}");
         Guid history = message.HistoryId.Length == HashBytes
             ? new Guid(message.HistoryId.Span, bigEndian: true)
             : throw new InvalidDataException("the copy's history_id must have 16 bytes");

@@ -32,7 +32,7 @@ internal sealed record LeaseResult(ReplyHeader Header, long Ttl, long Left, IRea
 /// <summary>The answer to a request that renews leases.</summary>
 /// <param name="Ttls">
 /// Seconds that the leases last, in the order of the request; 0: there is no such lease. There may be fewer than were asked for, and
-/// at least one: renewal stops at a forbidden lease, and a node of an older version renews only the first.
+/// at least one: renewal stops at a forbidden lease.
 /// </param>
 internal sealed record LeaseRenewals(ReplyHeader Header, IReadOnlyList<long> Ttls);
 

@@ -7,8 +7,7 @@ namespace Regatta.Server.Catalogue;
 
 /// <summary>
 /// Stores the <see cref="Arrival"/> of each Raft group that this node fetches from another site. A group is recorded before it has files.
-/// So a group without a record is complete: this site has created it, or an older version has fetched it. Changes are durable before they
-/// are visible. Thread-safe.
+/// So a group without a record is complete: this site has created it. Changes are durable before they are visible. Thread-safe.
 /// </summary>
 /// <remarks>A record stays when its table has arrived: after a crash the table's state may be older than before.</remarks>
 internal sealed class ArrivalStore

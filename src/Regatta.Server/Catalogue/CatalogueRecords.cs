@@ -110,7 +110,7 @@ internal sealed partial class CatalogueRecords : JsonSerializerContext
 
     public static byte[] Encode(SiteNodeRecord record) => JsonSerializer.SerializeToUtf8Bytes(record, Default.SiteNodeRecord);
 
-    /// <returns>Null: it is garbled, or of a newer version.</returns>
+    /// <returns>Null: it is garbled.</returns>
     public static SiteNodeRecord? TryDecodeSiteNode(ReadOnlySpan<byte> json)
     {
         try
@@ -123,22 +123,22 @@ internal sealed partial class CatalogueRecords : JsonSerializerContext
         }
     }
 
-    /// <exception cref="InvalidDataException">Garbled, or of a newer version.</exception>
+    /// <exception cref="InvalidDataException">Garbled.</exception>
     public static TableRecord DecodeTable(ReadOnlySpan<byte> json) => Decode(json, Default.TableRecord, static record => record.Format);
 
-    /// <exception cref="InvalidDataException">Garbled, or of a newer version.</exception>
+    /// <exception cref="InvalidDataException">Garbled.</exception>
     public static RestoreRecord DecodeRestore(ReadOnlySpan<byte> json) =>
         Decode(json, Default.RestoreRecord, static record => record.Format);
 
-    /// <exception cref="InvalidDataException">Garbled, or of a newer version.</exception>
+    /// <exception cref="InvalidDataException">Garbled.</exception>
     public static DeletedRecord DecodeDeleted(ReadOnlySpan<byte> json) =>
         Decode(json, Default.DeletedRecord, static record => record.Format);
 
-    /// <exception cref="InvalidDataException">Garbled, or of a newer version.</exception>
+    /// <exception cref="InvalidDataException">Garbled.</exception>
     public static RecoveryRecord DecodeRecovery(ReadOnlySpan<byte> json) =>
         Decode(json, Default.RecoveryRecord, static record => record.Format);
 
-    /// <exception cref="InvalidDataException">Garbled, or of a newer version.</exception>
+    /// <exception cref="InvalidDataException">Garbled.</exception>
     public static TombstoneRecord DecodeTombstone(ReadOnlySpan<byte> json) =>
         Decode(json, Default.TombstoneRecord, static record => record.Format);
 
@@ -152,7 +152,7 @@ internal sealed partial class CatalogueRecords : JsonSerializerContext
             return found == CurrentFormat
                 ? record!
                 : throw new InvalidDataException(
-                    $"the catalogue has a {type.Type.Name} of format {found}, this version knows {CurrentFormat}: start a newer version");
+                    $"the catalogue has a {type.Type.Name} of format {found} instead of {CurrentFormat}");
         }
         catch (JsonException e)
         {

@@ -97,8 +97,8 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     {
         if (Group.Reader.Get(CatalogueKeys.Deleted(name), withValue: true) is { Found: true } deleted)
             return CatalogueRecords.DecodeDeleted(deleted.Value.Span).Revision;
-        // A lost leader site may have had one. Older versions have left only the epoch, or a tombstone.
-        return Recovery is not null || Epoch.IsForced || HasTombstone(name) ? 0 : null;
+        // A lost leader site may have had one.
+        return Recovery is not null ? 0 : null;
     }
 
     /// <summary>The revision for a history break that is made now.</summary>
@@ -352,19 +352,6 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
 
     /// <summary>The revision at which a key was last written; 0: it does not exist.</summary>
     private long Written(byte[] key) => Group.Reader.Get(key, withValue: false).Header.ModRevision;
-
-    private bool HasTombstone(string name)
-    {
-        using ITableView view = Group.Reader.OpenView();
-        using ITableCursor cursor = view.Scan(KeyRange.Interval(CatalogueKeys.Tombstones, CatalogueKeys.TombstonesEnd));
-        while (cursor.MoveNext())
-        {
-            if (CatalogueRecords.DecodeTombstone(cursor.Value).Name == name)
-                return true;
-        }
-
-        return false;
-    }
 
     private static Compare Absent(byte[] key) => Same(key, 0);
 

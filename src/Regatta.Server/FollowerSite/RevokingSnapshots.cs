@@ -1,4 +1,3 @@
-using Microsoft.Extensions.Logging;
 using Regatta.Core;
 using Regatta.Protocol.Replication;
 using Regatta.Replication;
@@ -15,9 +14,9 @@ namespace Regatta.Server.FollowerSite;
 /// <see cref="Revocations"/>. So this site never accepts a token again that it knew as revoked. After a crash it still has its own
 /// catalogue, and sends them again. Before that it also gets history breaks above this site's revisions. Thread-safe.
 /// </summary>
-internal sealed partial class RevokingSnapshots(
-    LeaderSiteSnapshots snapshots, IRemoteSites sites, SiteLeadership leadership, ServedTables served, AccessControl access,
-    ILogger<RevokingSnapshots> logger) : ISnapshotSource
+internal sealed class RevokingSnapshots(
+    LeaderSiteSnapshots snapshots, IRemoteSites sites, SiteLeadership leadership, ServedTables served, AccessControl access)
+    : ISnapshotSource
 {
     public async Task<InstallCommand> StageAsync(
         ITableGroup group, string table, Incarnation incarnation, long leastRevision, CancellationToken cancellationToken)
@@ -68,24 +67,11 @@ internal sealed partial class RevokingSnapshots(
         bool hasRules = !access.Policy.Rules.IsEmpty;
         if (request.Revocations.Count == 0 && !hasRules)
             return 0;
-        try
-        {
-            RevokeResponse reply = await sites.RevokeAsync(request, cancellationToken);
-            // The first rule has taken all rights from strangers.
-            return hasRules && reply.HasNoRules
-                ? throw new IOException(
-                    "the leader site has no access rules, so this site keeps its own; add rules there with `regatta access grant`")
-                : (long)reply.Revision;
-        }
-        catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.Refused)
-        {
-            LogNotRepeated();
-            return 0;
-        }
+        RevokeResponse reply = await sites.RevokeAsync(request, cancellationToken);
+        // The first rule has taken all rights from strangers.
+        return hasRules && reply.HasNoRules
+            ? throw new IOException(
+                "the leader site has no access rules, so this site keeps its own; add rules there with `regatta access grant`")
+            : (long)reply.Revision;
     }
-
-    [LoggerMessage(
-        LogLevel.Error,
-        "Revocations not repeated: the leader site runs an older version. Repeat those that `regatta site surplus` shows there")]
-    private partial void LogNotRepeated();
 }

@@ -91,7 +91,7 @@ internal sealed class TableArrivals(
         return isAwaited ? GraceInterval : heard.Count > 0 ? Interval : IdleInterval;
     }
 
-    // A table in which this site's epoch has begun has everything before it. Watermarks also come if an older version pulls the table.
+    // A table in which this site's epoch has begun has everything before it. Watermarks also come if another node pulls the table.
     private long Heard(ServedTable table) => leadership.Accepts(table)
         ? table.Group.Reader.Revision
         : Math.Min(Pulled(table.Group.GroupId), table.Freshness.Latest?.Revision ?? Arrival.Unknown);

@@ -41,7 +41,7 @@ internal static class Diagnosis
             bool isNear = site.Leads ? !nearest.Any(silentRelays.Contains) : !site.Id.IsEmpty && nearest.Contains(site.Id);
             bool isCutOff = lacksMajority || (lacksLeaderSite && !isNear);
             SiteReport? relay = isNear ? null : silentRelays[site.Upstream].FirstOrDefault();
-            judged.Findings.AddRange(IsSilent(site) ? [Silence(site, relay, isCutOff, uptime)] : Reported(site));
+            judged.Findings.AddRange(IsSilent(site) ? [Silence(site, relay, isCutOff, uptime)] : site.Findings);
             if (site.Leads && isInterrupted && !IsSilent(site))
                 judged.Findings.Add(Findings.Of(Kind.NoReport, "replication from it is interrupted, so its last report may be outdated"));
             health.Sites.Add(judged);
@@ -68,8 +68,4 @@ internal static class Diagnosis
             ? Findings.Of(Kind.NoReport, "its reports cannot reach this node")
             : Findings.Of(Kind.SiteSilent, $"the {(site.Leads ? "leader site" : "site")} is down, cut off, or has lost its majority");
     }
-
-    public static IEnumerable<HealthFinding> Reported(SiteReport site) => site.Endpoint.Length > 0
-        ? site.Findings
-        : Findings.Of(Kind.Other, site.Problems).Append(Findings.Of(Kind.Unchecked, "it runs an older version, which reports less"));
 }

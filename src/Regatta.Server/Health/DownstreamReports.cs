@@ -58,21 +58,6 @@ internal sealed class DownstreamReports(
         return list;
     }
 
-    /// <summary>A site of an older version sends its whole report, and expects those of all sites in return.</summary>
-    /// <exception cref="InvalidDataException">The report is malformed.</exception>
-    public async Task<SitesResponse> AnswerOlderAsync(Call call, SiteReport theirs)
-    {
-        theirs.Upstream = _site;
-        ClockReading? sent = theirs.NotBefore is { } made ? new(made) { Ms = made.Ms + (long)theirs.AgeMs } : null;
-        Take(call, new ReportBatch { Delta = new() { Reports = { theirs } }, NotBefore = sent });
-        positions.Want(theirs.WantedTables);
-        await reports.FetchAsync(UpstreamPatience, call.Cancellation);
-        SitesResponse reply = reports.LocalWithPositions();
-        Redact(call, reply.Sites);
-        reply.Answered = latest.ReadClock();
-        return reply;
-    }
-
     private static void Retain<T>(RepeatedField<T> items, Func<T, bool> keeps)
     {
         T[] kept = [.. items.Where(keeps)];

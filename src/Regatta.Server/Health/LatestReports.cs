@@ -59,12 +59,9 @@ internal sealed class LatestReports(TimeProvider time)
     /// <summary>Keeps a report that this node has made of its site.</summary>
     public void AddOwn(SiteReport report, TimeSpan made) => Add(report, made, goesUp: true, isOwn: true);
 
-    /// <summary>Keeps a report that this node asked for, unless it has a newer one.</summary>
+    /// <summary>Keeps the reports that this node asked for, unless it has newer ones.</summary>
     /// <param name="asked">When it asked. Counting from the arrival would make a report younger each time it is passed on.</param>
-    /// <exception cref="InvalidDataException">The site's id is malformed.</exception>
-    public void AddAnswer(SiteReport report, TimeSpan asked) => Add(report, asked, goesUp: false);
-
-    /// <summary>As <see cref="AddAnswer"/>.</summary>
+    /// <exception cref="InvalidDataException">A site's id is malformed.</exception>
     public void AddAnswers(ReportDelta? delta, TimeSpan asked) => Add(delta, asked, goesUp: false);
 
     /// <summary>Keeps the reports that a downstream site sent unasked, unless this node has newer ones.</summary>
@@ -81,7 +78,7 @@ internal sealed class LatestReports(TimeProvider time)
     /// <summary>A copy that is at least this old, with all figures that grow with time brought up to date.</summary>
     public static SiteReport WithAge(SiteReport report, TimeSpan age)
     {
-        SiteReport aged = new(report) { AgeMs = Math.Max(report.AgeMs, (ulong)Freshness.Milliseconds(age)), NotBefore = null };
+        SiteReport aged = new(report) { AgeMs = Math.Max(report.AgeMs, (ulong)Freshness.Milliseconds(age)) };
         ulong passed = aged.AgeMs - report.AgeMs;
         if (aged.HasStalenessMs)
             aged.StalenessMs += passed;

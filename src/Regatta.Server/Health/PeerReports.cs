@@ -1,7 +1,6 @@
 using Microsoft.Extensions.Logging;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.Replication;
-using Regatta.Protocol.V1Ext;
 using Regatta.Replication;
 using Regatta.Server.Members;
 using Regatta.Server.Sites;
@@ -57,12 +56,8 @@ internal sealed class PeerReports(
             return;
         TimeSpan asked = latest.Now;
         query.Editions.AddRange(Within(query.Scope).Editions());
-        NodeRequest request = new() { Sites = new SitesRequest(), Reports = query };
+        NodeRequest request = new() { Reports = query };
         foreach ((_, NodeResponse answer) in await rpc.AskOthersAsync(request, PeerTimeout, cancellationToken))
-        {
             latest.AddAnswers(answer.Reports, asked);
-            foreach (SiteReport ofOlderNode in answer.Sites?.Sites ?? [])
-                latest.AddAnswer(ofOlderNode, asked);
-        }
     }
 }

@@ -104,7 +104,7 @@ internal sealed class SiteCheck(
             yield return Findings.Of(Kind.NotReady, "the catalogue of tables has no leader");
 
         foreach (SiteNode node in Unanswered(nodes, answers))
-            yield return Findings.Of(Kind.Unchecked, $"node {node.NodeId} did not answer: it is busy, starting, or runs an older version");
+            yield return Findings.Of(Kind.Unchecked, $"node {node.NodeId} did not answer: it is busy or starting");
 
         // Nodes take turns, and learn of each other's backups only at their own turn.
         NodeHealth[] scheduling = [.. answers.Values.Where(static node => node.HasIsBackupOverdue)];

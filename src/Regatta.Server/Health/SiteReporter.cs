@@ -79,7 +79,7 @@ internal sealed class SiteReporter(
         try
         {
             return !remote.UpstreamAddresses.IsEmpty
-                && (await _sender.SendAsync(stopping) is not { Epoch: { } epoch } || CommandMessages.Read(epoch) == leadership.Latest);
+                && (await _sender.SendAsync(stopping) is not { } receipt || CommandMessages.Read(receipt.Epoch) == leadership.Latest);
         }
         catch (Exception e) when (e is LeaderSiteException or OperationCanceledException or InvalidDataException or ObjectDisposedException)
         {

@@ -1,6 +1,6 @@
 using Google.Protobuf;
+using Regatta.Core;
 using Regatta.Protocol.Replication;
-using Regatta.Protocol.V1Ext;
 using Regatta.Replication;
 using Regatta.Replication.Freshness;
 using Regatta.Server.Access;
@@ -24,7 +24,7 @@ internal sealed class FollowerRequests(
     Authorizer access, Sessions sessions, TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, EpochGossip gossip,
     Promotion promotion, SiteInventory inventory, HistoryBreaks breaks, AccessAdmin rules, SitePlacements placements,
     Offers offers, CycleTrace cycles,
-    DownstreamReports reports, WatermarkCollector collector, ProbeMessages messages, CallDeadlines deadlines, TimeProvider time)
+    DownstreamReports reports, ProbeMessages messages, CallDeadlines deadlines, TimeProvider time)
 {
     /// <summary>Checks that a forwarded call comes from this history, whatever the call is.</summary>
     public async Task AdmitAsync(Call call, ByteString table)
@@ -42,7 +42,7 @@ internal sealed class FollowerRequests(
         using CallDeadline deadline = deadlines.Start(call);
         await catalogue.Group.BarrierAsync(deadline);
         CatalogueState state = catalogue.Read();
-        MetadataResponse reply = new() { HistoryId = CommandMessages.Id(catalogue.History), CatalogueIsEmpty = state.Revision == 0 };
+        MetadataResponse reply = new() { HistoryId = CommandMessages.Id(catalogue.History), FormatVersion = FormatVersion.Current };
         foreach (string name in state.Tables.Select(static table => table.Name).Where(access.TablesOf(call)).Order(StringComparer.Ordinal))
             reply.Tables.Add(new Table { Name = name, Type = Table.Types.Type.Replicated });
         return reply;
@@ -51,14 +51,17 @@ internal sealed class FollowerRequests(
     public async Task<ProbeResponse> ProbeAsync(Call call, ProbeRequest request)
     {
         served.ThrowIfClosed();
-        access.Authorize(call, request.Table.IsEmpty ? [] : [RequiredAccess.Replicate(request.Table.ToStringUtf8())]);
-        if (!request.Table.IsEmpty)
-            return await ProbeAsync(served.Get(request.Table), call);
-        if (!leadership.Leads)
-            throw ServerError.NotLeaderSite.ToException();
+        access.Authorize(call, RequiredAccess.Replicate(request.Table.ToStringUtf8()));
+        ServedTable table = served.Get(request.Table);
+        using CallDeadline deadline = deadlines.Start(call);
         long received = time.GetTimestamp();
-        await collector.RefreshAsync();
-        return messages.Known(received, access.TablesOf(call));
+        await table.Group.BarrierAsync(deadline);
+        if (!leadership.Accepts(table))
+            throw ServerError.NotLeaderSite.ToException();
+        FreshnessWatermark own = FreshnessWatermark.Of(table.Group.Reader, received)
+            ?? throw new ServerException(ErrorKind.Unavailable, "the table has changed meanwhile; ask again");
+        table.Freshness.Confirm(own);
+        return messages.Of([(table, own)], received);
     }
 
     public async Task<Meeting> GossipAsync(Call call, Meeting request)
@@ -77,8 +80,6 @@ internal sealed class FollowerRequests(
         ReadableAsync(() => Task.FromResult(reports.Take(call, request)));
 
     public Task<ReportList> ListReportsAsync(Call call, ReportQuery request) => reports.ListAsync(call, request);
-
-    public Task<SitesResponse> ReportAsync(Call call, SiteReport request) => ReadableAsync(() => reports.AnswerOlderAsync(call, request));
 
     public Task<InventoryResponse> InventoryAsync(Call call, InventoryRequest request)
     {
@@ -148,18 +149,5 @@ internal sealed class FollowerRequests(
         {
             throw ServerError.Invalid(e.Message).ToException();
         }
-    }
-
-    private async Task<ProbeResponse> ProbeAsync(ServedTable table, Call call)
-    {
-        using CallDeadline deadline = deadlines.Start(call);
-        long received = time.GetTimestamp();
-        await table.Group.BarrierAsync(deadline);
-        if (!leadership.Accepts(table))
-            throw ServerError.NotLeaderSite.ToException();
-        FreshnessWatermark own = FreshnessWatermark.Of(table.Group.Reader, received)
-            ?? throw new ServerException(ErrorKind.Unavailable, "the table has changed meanwhile; ask again");
-        table.Freshness.Confirm(own);
-        return messages.Of([(table, own)], received);
     }
 }

@@ -175,18 +175,14 @@ internal sealed class LeaseOperations(
         CancellationToken cancellationToken)
     {
         List<long> ids = [];
-        int most = RenewalsAtOnce;
         while (ids.Count > 0 || await received.WaitToReadAsync(cancellationToken))
         {
-            while (ids.Count < most && received.TryRead(out long id))
+            while (ids.Count < RenewalsAtOnce && received.TryRead(out long id))
                 ids.Add(id);
-            List<long> batch = ids[..Math.Min(ids.Count, most)];
-            LeaseRenewals renewed = await RenewAsync(call, table, batch, cancellationToken);
-            foreach ((long id, long ttl) in batch.Zip(renewed.Ttls))
+            LeaseRenewals renewed = await RenewAsync(call, table, ids, cancellationToken);
+            foreach ((long id, long ttl) in ids.Zip(renewed.Ttls))
                 await send(renewed.Header, id, ttl, cancellationToken);
             ids.RemoveRange(0, renewed.Ttls.Count);
-            // A node of an older version would get all waiting leases again with each one that it renews.
-            most = Math.Min(RenewalsAtOnce, 2 * (renewed.Ttls.Count < batch.Count ? renewed.Ttls.Count : most));
         }
     }
 
@@ -211,12 +207,11 @@ internal sealed class LeaseOperations(
     }
 
     /// <summary>Asks the node that leads the table, see <see cref="Lessor.LeftAsync"/>.</summary>
-    /// <returns>The times of the first leases, see <see cref="LeaseRenewals"/>.</returns>
     private async Task<TimeSpan[]> LeftAsync(ServedTable table, IReadOnlyList<long> ids, bool renews, CancellationToken deadline)
     {
         NodeRequest request = new()
         {
-            LeaseTime = new() { Table = ByteString.CopyFromUtf8(table.Name), Id = ids[0], MoreIds = { ids.Skip(1) }, Renews = renews },
+            LeaseTime = new() { Table = ByteString.CopyFromUtf8(table.Name), Ids = { ids }, Renews = renews },
         };
         try
         {
@@ -227,7 +222,7 @@ internal sealed class LeaseOperations(
                     return left;
                 if (leader != options.RaftNodeId && leader != 0
                     && await rpc.TryAskAsync(leader, request, PeerTimeout, deadline) is { LeaseTime: { } answer })
-                    return [.. answer.MoreLeftMs.Prepend(answer.LeftMs).Select(static ms => TimeSpan.FromMilliseconds(ms))];
+                    return [.. answer.LeftMs.Select(static ms => TimeSpan.FromMilliseconds(ms))];
                 await Task.Delay(RetryDelay, time, deadline);
                 // After a change of the leader site no lessor of this site answers any more.
                 leadership.Writable(table);

@@ -17,7 +17,7 @@ namespace Regatta.Server.Peers;
 /// <summary>Answers the requests that the other nodes of this site send through <see cref="SiteRpc"/>. Thread-safe.</summary>
 internal sealed class PeerRequests(
     SiteNodes nodes, NodeAddresses addresses, ServedTables tables, TableHashing hashing, SiteFollower follower, SiteFollowing following,
-    FreshnessProbes probes, Lessor lessor, SiteReports reports, HotKeys hotKeys, TableArrivals arrivals, GoWrites goWrites,
+    FreshnessProbes probes, Lessor lessor, HotKeys hotKeys, TableArrivals arrivals, GoWrites goWrites,
     NodeCheck check, PeerReports peerReports, CycleTrace cycles, ServerOptions options)
 {
     private readonly PendingRequests _pending = new();
@@ -52,7 +52,6 @@ internal sealed class PeerRequests(
         { ReplicationUrl: not null } => new() { ReplicationUrl = nodes.ReplicationUrl },
         { LeaseTime: { } leases } => new() { LeaseTime = await LeaseTimeAsync(leases, token) },
         { Reports: { } query } => new() { Reports = peerReports.Answer(query) },
-        { Sites: not null } => new() { Sites = reports.LocalWithPositions() },
         { Health: not null } => new() { Health = check.Run() },
         { HotKeys: not null } => new() { HotKeys = hotKeys.Latest() },
         { Arrivals: { } groups } => new() { Arrivals = arrivals.Answer(groups) },
@@ -70,10 +69,9 @@ internal sealed class PeerRequests(
 
     private async Task<LeaseTimeResponse> LeaseTimeAsync(LeaseTimeRequest request, CancellationToken token)
     {
-        TimeSpan[] left = await lessor.LeftAsync(tables.Get(request.Table), request.MoreIds.Prepend(request.Id), request.Renews, token)
+        TimeSpan[] left = await lessor.LeftAsync(tables.Get(request.Table), request.Ids, request.Renews, token)
             ?? throw ServerError.NoLeader.ToException();
-        long[] milliseconds = [.. left.Select(static one => (long)Math.Ceiling(one.TotalMilliseconds))];
-        return new() { LeftMs = milliseconds[0], MoreLeftMs = { milliseconds.Skip(1) } };
+        return new() { LeftMs = { left.Select(static one => (long)Math.Ceiling(one.TotalMilliseconds)) } };
     }
 
     private long RevisionAt(RevisionAtRequest request) =>

@@ -89,12 +89,7 @@ internal sealed class Offers(
         try
         {
             if (await sites.OfferAsync(node, request, limit.Token) is not { Node: { } other } reply)
-            {
-                // Such a version serves only as the leader site.
-                routes.Learn(node, site: null, founder: null);
-                return new UpstreamOffer(All.ToDictionary(static table => table.Group.GroupId, static _ => TimeSpan.Zero));
-            }
-
+                throw new InvalidDataException("the offer names no node");
             // Only a signed announcement counts.
             if (CommandMessages.Read(reply.Epoch) != leadership.Latest)
                 await gossip.ExchangeAsync([node], cancellationToken);

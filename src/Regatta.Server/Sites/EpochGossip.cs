@@ -200,7 +200,7 @@ internal sealed partial class EpochGossip(
         }
         catch (Exception e) when (e is LeaderSiteException or OperationCanceledException or InvalidDataException or ObjectDisposedException)
         {
-            // The next round tries again. A site of another history, or with an older version, never answers.
+            // The next round tries again. A site of another history or format version never answers.
             cancellationToken.ThrowIfCancellationRequested();
         }
     }

@@ -30,8 +30,8 @@ internal interface IRemoteSites : ILeaderSite
     /// <param name="first">Index of the node to use first, modulo their number.</param>
     void RedirectUpstream(ImmutableArray<Uri> addresses, int first);
 
-    /// <summary>Asks a node of any site what it could send; null: its version knows no relays.</summary>
-    Task<OfferResponse?> OfferAsync(Uri node, OfferRequest request, CancellationToken cancellationToken);
+    /// <summary>Asks a node of any site what it could send.</summary>
+    Task<OfferResponse> OfferAsync(Uri node, OfferRequest request, CancellationToken cancellationToken);
 
     /// <summary>Sends a trace for cycles to a node of a relay.</summary>
     Task<TraceResponse> TraceAsync(Uri node, TraceRequest request, CancellationToken cancellationToken);
@@ -51,7 +51,7 @@ internal interface IRemoteSites : ILeaderSite
     /// <summary>Asks the leader site to hand over. After <see cref="LeaderSiteFailure.Unreachable"/> its next node is asked.</summary>
     Task AppointAsync(AppointRequest request, CallDeadline deadline);
 
-    /// <summary>Tells the leader site what this site has revoked. <see cref="LeaderSiteFailure.Refused"/>: it is too old.</summary>
+    /// <summary>Tells the leader site what this site has revoked.</summary>
     Task<RevokeResponse> RevokeAsync(RevokeRequest request, CancellationToken cancellationToken);
 
     /// <summary>Exchanges site epochs with a node of any site.</summary>

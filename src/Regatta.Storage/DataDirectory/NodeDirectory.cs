@@ -99,7 +99,7 @@ public sealed class NodeDirectory : IDisposable
         ArgumentOutOfRangeException.ThrowIfLessThan(nodeId, 1);
         string root = Path.GetFullPath(path);
         CreateRoot(root);
-        IDisposable held = DirectoryLock.Acquire(Path.Combine(root, "lock"));
+        IDisposable held = Acquire(root);
         try
         {
             NodeIdentity? stored = ReadIdentity(root);
@@ -127,6 +127,11 @@ public sealed class NodeDirectory : IDisposable
         Open(path, role, nodeId, null, static (role, nodeId) =>
             new NodeIdentity(role, nodeId, Guid.Empty, Guid.NewGuid(), NodeState.New, []));
 
+    /// <summary>Checks the identity in a directory, if it has one. Changes nothing.</summary>
+    /// <exception cref="StorageRefusedException">It has another format version.</exception>
+    /// <exception cref="StorageCorruptionException"><c>node.json</c> is damaged.</exception>
+    public static void ThrowIfUnreadable(string path) => _ = ReadIdentity(path);
+
     /// <summary>Opens the directory of a stopped node for a command, whatever its role and id.</summary>
     /// <exception cref="StorageRefusedException">It is no data directory, or is in use.</exception>
     /// <exception cref="StorageCorruptionException"><c>node.json</c> is damaged.</exception>
@@ -135,7 +140,7 @@ public sealed class NodeDirectory : IDisposable
         string root = Path.GetFullPath(path);
         if (!File.Exists(IdentityPath(root)))
             throw new StorageRefusedException($"{root} is no data directory: it has no file node.json.");
-        IDisposable held = DirectoryLock.Acquire(Path.Combine(root, "lock"));
+        IDisposable held = Acquire(root);
         try
         {
             var directory = new NodeDirectory(root, ReadIdentity(root)!, isNew: false, held);
@@ -269,6 +274,13 @@ public sealed class NodeDirectory : IDisposable
             throw new StorageException(
                 $"The data directory {root} cannot be created: {e.Message} Choose a directory that this user can create and write.", e);
         }
+    }
+
+    private static IDisposable Acquire(string root)
+    {
+        // First, because taking the lock writes to the directory.
+        ThrowIfUnreadable(root);
+        return DirectoryLock.Acquire(Path.Combine(root, "lock"));
     }
 
     private static string IdentityPath(string root) => Path.Combine(root, "node.json");

@@ -54,8 +54,7 @@ public sealed record NodeIdentity(NodeRole Role, long NodeId, Guid History, Guid
     public ImmutableArray<Guid> AllFounders => Founders.IsEmpty && State == NodeState.Member ? [Store] : Founders;
 
     /// <summary>
-    /// Ids of the nodes that the site was founded with, as this node was told at its first start; empty: it has joined later, or an older
-    /// version did not store them.
+    /// Ids of the nodes that the site was founded with, as this node was told at its first start; empty: it has joined later.
     /// </summary>
     public ImmutableArray<long> FirstNodes { get; init; } = [];
 

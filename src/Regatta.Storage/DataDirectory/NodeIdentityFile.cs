@@ -15,17 +15,13 @@ namespace Regatta.Storage.DataDirectory;
 /// </summary>
 internal static class NodeIdentityFile
 {
-    private const int FormatVersion = 3;
-
-    private static readonly string[] NodesProperties = ["firstNodes", "nodes", "nodesCheck"];
-
     internal static byte[] Encode(NodeIdentity identity)
     {
         var buffer = new ArrayBufferWriter<byte>();
         using (var json = new Utf8JsonWriter(buffer, new JsonWriterOptions { Indented = true, NewLine = "\n" }))
         {
             json.WriteStartObject();
-            json.WriteNumber("formatVersion", FormatVersion);
+            json.WriteNumber("formatVersion", FormatVersion.Current);
             json.WriteString("role", RoleName(identity.Role));
             json.WriteNumber("nodeId", identity.NodeId);
             json.WriteString("historyId", identity.History);
@@ -37,15 +33,9 @@ internal static class NodeIdentityFile
             json.WriteEndArray();
             if (identity.Succeeds is { } epoch)
                 json.WriteString("succeeds", Text(epoch));
+            json.WriteString("address", identity.ConfiguredAddress);
+            WriteNodes(json, identity);
             json.WriteString("check", Check(identity));
-            if (identity.ConfiguredAddress.Length > 0)
-            {
-                json.WriteString("address", identity.ConfiguredAddress);
-                json.WriteString("addressCheck", Check(identity.ConfiguredAddress));
-            }
-
-            if (!identity.FirstNodes.IsEmpty || !identity.Nodes.IsEmpty)
-                WriteNodes(json, identity);
             json.WriteEndObject();
         }
 
@@ -54,31 +44,24 @@ internal static class NodeIdentityFile
     }
 
     /// <exception cref="StorageCorruptionException">The identity is damaged or incomplete.</exception>
-    /// <exception cref="StorageRefusedException">Written by another version.</exception>
+    /// <exception cref="StorageRefusedException">It has another format version.</exception>
     internal static NodeIdentity Decode(string path, ReadOnlyMemory<byte> content)
     {
         try
         {
             using JsonDocument json = JsonDocument.Parse(content);
             JsonElement root = json.RootElement;
-            int version = root.GetProperty("formatVersion").GetInt32();
-            if (version > FormatVersion)
+            if (FormatVersion.Mismatch(path, root.GetProperty("formatVersion").GetInt32()) is { } mismatch)
                 throw new StorageRefusedException(
-                    $"{path} has format version {version}; this program knows versions up to {FormatVersion}. "
-                        + "Start it with a newer program.");
-            if (version < FormatVersion)
-                throw new StorageRefusedException(
-                    $"{path} was written by an earlier development version, whose data this program cannot read. Start the node with an "
-                        + "empty data directory: it fetches its tables from the other nodes or from its leader site. "
-                        + "If they do not have them, dump the tables with the earlier program first.");
-            NodeIdentity identity = Read(root) with { Succeeds = Succeeds(root), ConfiguredAddress = ConfiguredAddress(root) };
-            if (root.GetProperty("check").GetString() != Check(identity))
-                throw Damaged(path, null);
-            // All of them, or none.
-            if (!Array.Exists(NodesProperties, name => root.TryGetProperty(name, out _)))
-                return identity;
-            identity = identity with { FirstNodes = FirstNodes(root), Nodes = Nodes(root) };
-            return root.GetProperty("nodesCheck").GetString() == NodesCheck(identity) ? identity : throw Damaged(path, null);
+                    $"{mismatch}. Nothing was changed. Choose an empty data directory, or {FormatVersion.HowToMove}.");
+            NodeIdentity identity = Read(root) with
+            {
+                Succeeds = Succeeds(root),
+                ConfiguredAddress = root.GetProperty("address").GetString() ?? "",
+                FirstNodes = FirstNodes(root),
+                Nodes = Nodes(root),
+            };
+            return root.GetProperty("check").GetString() == Check(identity) ? identity : throw Damaged(path, null);
         }
         catch (Exception e) when (e is JsonException or KeyNotFoundException or FormatException or InvalidOperationException)
         {
@@ -107,16 +90,6 @@ internal static class NodeIdentityFile
 
     private static string Text(SiteEpoch epoch) => string.Create(CultureInfo.InvariantCulture, $"{epoch.Number} {epoch.Site} {epoch.By}");
 
-    /// <summary>It has a checksum of its own, so that older versions, which do not read it, accept the file.</summary>
-    private static string ConfiguredAddress(JsonElement root)
-    {
-        if (!root.TryGetProperty("address", out _) && !root.TryGetProperty("addressCheck", out _))
-            return "";
-        string address = root.GetProperty("address").GetString() ?? "";
-        return root.GetProperty("addressCheck").GetString() == Check(address) ? address : throw new FormatException("address has changed");
-    }
-
-    /// <summary>Older versions do not read these properties, and need not.</summary>
     private static void WriteNodes(Utf8JsonWriter json, NodeIdentity identity)
     {
         json.WriteString("firstNodes", string.Join(',', identity.FirstNodes));
@@ -124,7 +97,6 @@ internal static class NodeIdentityFile
         foreach ((long id, string address) in identity.Nodes)
             json.WriteString(id.ToString(CultureInfo.InvariantCulture), address);
         json.WriteEndObject();
-        json.WriteString("nodesCheck", NodesCheck(identity));
     }
 
     private static ImmutableArray<long> FirstNodes(JsonElement root) =>
@@ -154,19 +126,13 @@ internal static class NodeIdentityFile
         _ => throw new FormatException($"unknown state {name}"),
     };
 
-    private static string Check(NodeIdentity identity) =>
-        Check(
-            $"{FormatVersion} {RoleName(identity.Role)} {identity.NodeId} {identity.History:N} {identity.Store:N} "
-            + $"{StateName(identity.State)} "
-                + string.Join(',', identity.Founders.Select(founder => founder.ToString("N")))
-            // Older versions must refuse such a directory: they would accept writes without the promotion.
-            + (identity.Succeeds is { } epoch ? " " + Text(epoch) : ""));
-
-    private static string NodesCheck(NodeIdentity identity) => Check(
-        $"{string.Join(',', identity.FirstNodes)} {string.Join(',', identity.Nodes.Select(static node => $"{node.Key}={node.Value}"))}");
-
-    private static string Check(string fields)
+    private static string Check(NodeIdentity identity)
     {
+        string fields = string.Join(
+            ' ', FormatVersion.Current, RoleName(identity.Role), identity.NodeId, identity.History, identity.Store,
+            StateName(identity.State), string.Join(',', identity.Founders), identity.Succeeds is { } epoch ? Text(epoch) : "",
+            identity.ConfiguredAddress, string.Join(',', identity.FirstNodes),
+            string.Join(',', identity.Nodes.Select(static node => $"{node.Key}={node.Value}")));
         Span<byte> hash = stackalloc byte[8];
         BinaryPrimitives.WriteUInt64BigEndian(hash, XxHash3.HashToUInt64(Encoding.UTF8.GetBytes(fields)));
         return Convert.ToHexStringLower(hash);

@@ -16,7 +16,7 @@ internal static class FlushedFile
 
     internal static void Write(string directory, in AppliedState state)
     {
-        DurableFile.Replace(Path.Combine(directory, Name), AppliedRecord.Encode(stackalloc byte[AppliedRecord.MaxBytes], state));
+        DurableFile.Replace(Path.Combine(directory, Name), AppliedRecord.Encode(stackalloc byte[AppliedRecord.Bytes], state));
     }
 
     /// <exception cref="StorageCorruptionException">The file is missing or damaged.</exception>
@@ -25,7 +25,7 @@ internal static class FlushedFile
         string path = Path.Combine(directory, Name);
         if (!File.Exists(path)) throw RocksError.Corrupt(directory, $"the file {Name} is missing");
         if (!AppliedRecord.TryDecode(File.ReadAllBytes(path), out AppliedState state))
-            throw RocksError.Corrupt(directory, $"the file {Name} is damaged, or was written by a newer version");
+            throw RocksError.Corrupt(directory, $"the file {Name} is damaged");
         return state;
     }
 

@@ -40,7 +40,7 @@ internal sealed class KeyHistoryIndex(TableDatabase database)
             return stored.Found;
         }
 
-        // A version that does not know the history has written to the table, or it is a copy under another name.
+        // The table was written without its history, or is a copy under another name.
         bool hasGap = stored.Found && !StoredState.HasHistory(database);
         long start = stored.Found && !hasGap
             ? HistoryRecord.DecodeNumbers(stored.Bytes, HistoryRecord.StartKey, database.Directory).First

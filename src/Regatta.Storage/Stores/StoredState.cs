@@ -10,10 +10,10 @@ namespace Regatta.Storage.Stores;
 /// </summary>
 internal static class StoredState
 {
-    /// <param name="hasHistory">The table has one, which versions that do not know it must not damage.</param>
+    /// <param name="hasHistory">The index of earlier key versions is complete up to this state.</param>
     internal static void Put(TableBatch batch, in AppliedState state, bool hasHistory)
     {
-        batch.PutRaw(Family.Meta, MetaRecord.AppliedKey, AppliedRecord.Encode(stackalloc byte[AppliedRecord.MaxBytes], state, hasHistory));
+        batch.PutRaw(Family.Meta, MetaRecord.AppliedKey, AppliedRecord.Encode(stackalloc byte[AppliedRecord.Bytes], state, hasHistory));
     }
 
     /// <summary>As the newest state was <see cref="Put"/>. Needs a reference on the database.</summary>
@@ -42,7 +42,6 @@ internal static class StoredState
         if (!stored.Found) throw RocksError.Corrupt(directory, "the applied state is missing");
         return AppliedRecord.TryDecode(stored.Bytes, out AppliedState state)
             ? state
-            : throw FormatError.Of(
-                directory, "meta", MetaRecord.AppliedKey, "(applied state) is damaged, or was written by a newer version");
+            : throw FormatError.Of(directory, "meta", MetaRecord.AppliedKey, "(applied state) is damaged");
     }
 }

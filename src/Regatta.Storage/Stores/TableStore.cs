@@ -392,7 +392,6 @@ public sealed class TableStore : ITableStore, IDisposable
         lock (_writing)
         {
             using var batch = (TableBatch)NewBatch();
-            // Older versions must not write to it: they would leave a gap.
             if (_history.Open(isKept, _published, batch))
             {
                 StoredState.Put(batch, Applied, isKept);

@@ -55,7 +55,7 @@ internal sealed class SiteDisks(SiteMembers members, DiskSpaceMonitor own, TimeP
             ? (DiskLevel.Low, own.LeastBytes, "a quarter of disk.low-water-bytes")
             : (DiskLevel.Normal, own.LowWaterBytes, "disk.low-water-bytes");
         NodeDisk[] lacking = [.. Nodes.Where(disk => disk.Level > worst)];
-        // A node that sends no reports runs an older version.
+        // A node that has just connected has not reported yet.
         int able = members.Ids.Count(id => Find(id) is { } disk ? disk.Level <= worst : IsConnected(id));
         bool hasMajority = able > members.Ids.Length / 2;
         // A leader has to write each entry itself.

@@ -26,8 +26,9 @@ internal static class MembersRequest
     {
         ReadOnlyMemory<byte> answer = await peer.CallAsync(group, PeerMethod.Site, PeerMessages.Numbers(least), cancellationToken)
             .ConfigureAwait(false);
-        // Older versions answer something else. No site that has one has changed its nodes.
-        if (answer.Length <= 1 || answer.Span[0] != Format)
+        if (answer.Span is not [Format, ..])
+            throw new InvalidDataException($"Node {peer.NodeId} has sent a malformed list of the members of group {group}");
+        if (answer.Length == 1)
             return null;
         GroupMembers members = GroupMembers.Decode(answer[1..]);
         return members.Membership.IsEmpty

@@ -28,7 +28,7 @@ internal sealed record NodeList(ImmutableArray<ListedNode> Nodes, NodeSet Former
     public ListedNode? Find(long id) => Nodes.FirstOrDefault(node => node.Id == id);
 
     /// <summary>The list in the note; null: there is none yet.</summary>
-    /// <exception cref="InvalidDataException">It is damaged, or of a newer version.</exception>
+    /// <exception cref="InvalidDataException">It is damaged.</exception>
     public static NodeList? Of(GroupMembers? members)
     {
         if (members is null || members.Note.IsEmpty)
@@ -37,7 +37,7 @@ internal sealed record NodeList(ImmutableArray<ListedNode> Nodes, NodeSet Former
         try
         {
             if (reader.ReadByte() != Format)
-                throw new InvalidDataException("The list of the site's nodes has an unknown format; a newer version may have written it.");
+                throw new InvalidDataException("The list of the site's nodes has an unknown format.");
             NodeSet former = new(reader.ReadUInt64());
             long lastGroup = reader.ReadInt64();
             ListedNode[] nodes = new ListedNode[reader.ReadByte()];

@@ -9,7 +9,7 @@ namespace Regatta.Tables.Snapshots;
 /// manifest and synced. Files under <c>parts/</c> are incomplete, and are verified once they are complete. Not thread-safe.
 /// </summary>
 /// <remarks>
-/// The manifest is stored as received, as a <see cref="SnapshotOpenReply"/>. If it is damaged or of another version, the fetch starts
+/// The manifest is stored as received, as a <see cref="SnapshotOpenReply"/>. If it is damaged, the fetch starts
 /// again: it only saves traffic.
 /// </remarks>
 internal sealed class SnapshotFiles(SnapshotPaths paths)

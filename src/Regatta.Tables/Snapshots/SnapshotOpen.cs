@@ -5,10 +5,7 @@ using Regatta.Core;
 namespace Regatta.Tables.Snapshots;
 
 /// <summary>The request that asks another node to make a snapshot of a table available for download.</summary>
-/// <remarks>
-/// Layout: <c>[format u8][least index i64][least revision i64]</c>, and in format 2 <c>[staged u128]</c>. Other sites send format 1, for
-/// the table's current state.
-/// </remarks>
+/// <remarks>Layout: <c>[format u8 = 1][least index i64][least revision i64][staged u128]</c>.</remarks>
 /// <param name="LeastIndex">Minimum log index of the snapshot.</param>
 /// <param name="LeastRevision">Minimum revision of the snapshot. Used by callers at another site, whose Raft indexes are unrelated.</param>
 /// <param name="Staged">
@@ -16,8 +13,7 @@ namespace Regatta.Tables.Snapshots;
 /// </param>
 internal readonly record struct SnapshotOpenRequest(long LeastIndex, long LeastRevision = 0, UInt128 Staged = default)
 {
-    private const byte PresentFormat = 1;
-    private const byte StagedFormat = 2;
+    private const byte Format = 1;
     private const int RevisionAt = 1 + sizeof(long);
     private const int StagedAt = RevisionAt + sizeof(long);
 
@@ -28,22 +24,19 @@ internal readonly record struct SnapshotOpenRequest(long LeastIndex, long LeastR
 
     public byte[] Encode()
     {
-        byte[] message = new byte[Staged == 0 ? StagedAt : StagedAt + 16];
-        message[0] = Staged == 0 ? PresentFormat : StagedFormat;
+        byte[] message = new byte[StagedAt + 16];
+        message[0] = Format;
         BinaryPrimitives.WriteInt64LittleEndian(message.AsSpan(1), LeastIndex);
         BinaryPrimitives.WriteInt64LittleEndian(message.AsSpan(RevisionAt), LeastRevision);
-        if (Staged != 0)
-            BinaryPrimitives.WriteUInt128LittleEndian(message.AsSpan(StagedAt), Staged);
+        BinaryPrimitives.WriteUInt128LittleEndian(message.AsSpan(StagedAt), Staged);
         return message;
     }
 
     /// <exception cref="InvalidDataException">It is malformed.</exception>
     public static SnapshotOpenRequest Decode(ReadOnlySpan<byte> message)
     {
-        bool isStaged = message is [StagedFormat, ..];
-        SnapshotMessageReader reader = new(message, "A request to open a snapshot", isStaged ? StagedFormat : PresentFormat);
-        SnapshotOpenRequest request = new(
-            reader.Natural("the least index"), reader.Natural("the least revision"), isStaged ? reader.UInt128() : 0);
+        SnapshotMessageReader reader = new(message, "A request to open a snapshot", Format);
+        SnapshotOpenRequest request = new(reader.Natural("the least index"), reader.Natural("the least revision"), reader.UInt128());
         reader.End();
         return request;
     }

@@ -31,6 +31,7 @@ internal sealed class LightFollower(string name, Uri upstream, int tables, Arriv
         MaxReceiveBytes = null,
         StreamWindowBytes = 2 << 20,
         Clock = Time,
+        FormatVersion = Core.FormatVersion.Current,
     };
 
     /// <summary>How often a stream has started to deliver the first table.</summary>

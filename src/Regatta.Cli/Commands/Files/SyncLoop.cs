@@ -181,9 +181,9 @@ internal sealed class SyncLoop : IDisposable
         {
             await _client.Releases.AcknowledgeAsync(answer, token);
         }
-        catch (RegattaException e) when (rejection is null || revision == 0 || e.Status == StatusCode.Unimplemented)
+        catch (RegattaException) when (rejection is null || revision == 0)
         {
-            // No release waits for an acceptance. A table that was never written has no releases, and neither has an older node.
+            // No release waits for an acceptance. A table that was never written has no releases.
         }
     }
 

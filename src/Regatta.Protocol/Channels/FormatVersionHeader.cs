@@ -1,0 +1,17 @@
+using System.Globalization;
+
+namespace Regatta.Protocol.Channels;
+
+/// <summary>An HTTP handler that states the caller's format version in each request to another site. Thread-safe.</summary>
+internal sealed class FormatVersionHeader(int version, HttpMessageHandler inner) : DelegatingHandler(inner)
+{
+    public const string Name = "regatta-format-version";
+
+    private readonly string _version = version.ToString(CultureInfo.InvariantCulture);
+
+    protected override Task<HttpResponseMessage> SendAsync(HttpRequestMessage request, CancellationToken cancellationToken)
+    {
+        request.Headers.TryAddWithoutValidation(Name, _version);
+        return base.SendAsync(request, cancellationToken);
+    }
+}
