@@ -22,8 +22,10 @@ let private development =
         inDirectory (fun directory ->
             task {
                 let! first = dev directory
-                Expect.stringContains first.Announced $"data:    {directory}/site-0/node-1\n" "where the data is"
-                Expect.stringContains first.Announced $"export REGATTA_DEV_DIR='{directory}'\n" "how to find it"
+                let data = Path.Combine(directory, "site-0", "node-1")
+                let export = if OperatingSystem.IsWindows() then "$env:REGATTA_DEV_DIR = " else "export REGATTA_DEV_DIR="
+                Expect.stringContains first.Announced $"data:    {data}\n" "where the data is"
+                Expect.stringContains first.Announced $"{export}'{directory}'\n" "how to find it"
                 Expect.isMatch first.Announced $"site-0 +up +dev-site-0 +{first.Site.Endpoint} +{first.Rest}\n" "its addresses"
                 use http = new HttpClient()
                 let! ready = http.GetAsync(first.Rest + "/readyz")

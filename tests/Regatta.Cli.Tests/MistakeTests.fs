@@ -33,7 +33,7 @@ let private ofThree = [ "--raft.initial-members"; $"1={foreign}:7001,2={foreign}
 
 /// The command, its exit code, and what it says. The directory has a file `file` and a directory `full` with something in it.
 let private mistakes directory =
-    let at (name: string) = Path.Combine(directory, name)
+    let at (name: string) = Path.GetFullPath(name, directory)
     let node = node directory
     let lacks option = $"%s{option}: cannot listen on http://{foreign}:0: this machine does not have that address"
     let unreachable = [ "--endpoints"; "127.0.0.1:1" ]

@@ -15,7 +15,7 @@ open Regatta.Testing
 type Scratch() =
     let root = Directory.CreateTempSubdirectory("regatta-storage-").FullName
     member _.Root = root
-    member _.Path(name: string) = Path.Combine(root, name)
+    member _.Path(name: string) = Path.GetFullPath(name, root)
 
     interface IDisposable with
         member _.Dispose() = OpenFiles.deleteDirectory root

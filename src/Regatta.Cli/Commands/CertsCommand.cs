@@ -85,12 +85,12 @@ internal static class CertsCommand
     {
         foreach ((string name, string[] hosts) in wanted)
         {
-            if (name is Authority or JoinAuthority or "." or ".." || name.AsSpan().IndexOfAny(Path.GetInvalidFileNameChars()) >= 0)
-                throw CommandException.Usage($"\"{name}\" is not a valid file name for a certificate");
             // *.NAME is for all hosts right below NAME, such as the pods of a Kubernetes service.
             if (hosts.FirstOrDefault(static host => Uri.CheckHostName(
                 host.StartsWith("*.", StringComparison.Ordinal) ? host[2..] : host) == UriHostNameType.Unknown) is { } host)
                 throw CommandException.Usage($"\"{host}\" is not a valid host name or address", "write hosts without port");
+            if (name is Authority or JoinAuthority or "." or ".." || name.AsSpan().IndexOfAny(Path.GetInvalidFileNameChars()) >= 0)
+                throw CommandException.Usage($"\"{name}\" is not a valid file name for a certificate");
             if (Files(root, name).FirstOrDefault(File.Exists) is { } existing)
                 throw CommandException.Usage(
                     $"{existing} exists, and nothing was created", "remove the old files first, or use a different --dir");
