@@ -50,7 +50,7 @@ internal sealed record CommandContext
         {
             Input = new InterruptibleInput(Console.OpenStandardInput()),
             InputIsTerminal = !Console.IsInputRedirected,
-            Output = new StandardOutput(),
+            Output = new StandardOutputStream(),
             OutputIsTerminal = !Console.IsOutputRedirected,
             Error = error,
             ErrorIsTerminal = !Console.IsErrorRedirected,

@@ -8,7 +8,7 @@ namespace Regatta.Platform;
 /// .NET's console stream ignores a closed pipe. A FileStream would keep its own position and overwrite what other processes write to the
 /// same file.
 /// </remarks>
-public sealed class StandardOutput : Stream
+public sealed class StandardOutputStream : Stream
 {
     private const int Descriptor = 1;
     private const string Name = "the output";
