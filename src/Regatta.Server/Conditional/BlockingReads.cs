@@ -1,5 +1,4 @@
 using Google.Protobuf;
-using Regatta.Core;
 using Regatta.Replication.Watch;
 using Regatta.Server.Calls;
 using Regatta.Server.Reads;
