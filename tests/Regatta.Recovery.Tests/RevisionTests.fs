@@ -177,6 +177,31 @@ let private forcedPromotion =
             Expect.equal after (next + 1L) "one break was enough"
         })
 
+let private surplusOfRestored =
+    drill "surplus writes of a restored table are listed under the table's name" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let! follower = fleet.Follower leader
+            do! leader.Run $"""backup create {fleet.Path "backups"}""" |> succeeds
+            do! leader.Run $"""backup restore --replace --yes {fleet.Path "backups"}""" |> succeeds
+            let! shared = leader.Put("key", "kept")
+            do! follower.Reaches shared
+            leader.Link.Close()
+            follower.Link.Close()
+            let! lost = leader.Put("key", "lost")
+            do! promoteByForce follower ""
+
+            for site in [ leader; follower ] do
+                site.Link.LeadTo(Some site.Ports.Replication)
+
+            do!
+                until "the former leader site lists the lost write" (fun () ->
+                    task {
+                        let! surplus = leader.Run "site surplus --table default" |> output
+                        return surplus.Contains $" {lost} "
+                    })
+        })
+
 let private library =
     drill "the client library starts a new session after a history break, and tells the application" (fun fleet ->
         task {
@@ -450,4 +475,5 @@ let tests =
           imported
           Tier.medium unsetClock
           forcedPromotion
+          Tier.medium surplusOfRestored
           yield! List.map Tier.medium [ restore; library; twoLeaders; restoredUnnoticed; copied; waiter; fencing; planned ] ]

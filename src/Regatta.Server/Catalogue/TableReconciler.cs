@@ -209,7 +209,8 @@ internal sealed partial class TableReconciler(
     private async Task<ServedTable> StartAsync(CatalogueTable table, bool isServedUncompared, CancellationToken cancellationToken)
     {
         Incarnation incarnation = new(catalogue.History, table.Number);
-        GroupSpec spec = new(table.GroupId, table.Name, incarnation)
+        // The group keeps running when a restore completes, and records its name with surplus writes.
+        GroupSpec spec = new(table.GroupId, table.FinalName, incarnation)
         {
             KeepsHistory = options.HasEtcdPort(table.FinalName),
             IsServedUncompared = isServedUncompared,
