@@ -56,7 +56,7 @@ let private badInput =
         shell.Do "kv put keep 1"
         shell.Write [ "empty/.gitkeep", ""; "link/a", ""; "pipe/a", ""; "blank/%", "" ]
         shell.Write [ "list.yaml", "a: 1\nb: [1]"; "null.yaml", "a:"; "twice.yaml", "a/b: 1\na: {b: 2}"; "loop.yaml", "a: &x {b: *x}" ]
-        shell.Write [ "cut.json", "{"; "a.txt", "" ]
+        shell.Write [ "cut.json", "{"; "a.txt", ""; "deep/a.yaml", String.replicate 50_000 "[" ]
         shell.Write [ "json/a.json", "{\n\"a\": 1,,}"; "yaml/a.yml", "a: 1\n---\nb: c: d"; "open/a.yaml", "a: [1\nb: 2\n" ]
         shell.Link("link/secret", shell.Path "a.txt")
         Machine.must "mkfifo" [ shell.Path "pipe/fifo" ] |> ignore
@@ -64,6 +64,7 @@ let private badInput =
         for arguments, reason in
             [ "~/typo", "typo does not exist"
               "~/empty", "defines no keys"
+              "~/deep", "the nesting is too deep"
               "~/link", "secret is a symbolic link"
               "~/pipe", "fifo is not a regular file"
               "~/blank", "defines an empty key"

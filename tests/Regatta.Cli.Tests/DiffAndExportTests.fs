@@ -134,4 +134,13 @@ let private revisions =
         wait writer
         Expect.equal outputs (set [ "~ p/a\n    - 1\n    + 2\n- p/b\n    - 1\n" ]) "every run gives the same answer")
 
-let all = testList "regatta diff and export" [ paths; roundTrip; exportAgain; text; revisions ]
+let private spared =
+    oneSite "export --prune keeps the file of a leased key, and writes nothing if an ignored file is in the way" (fun shell ->
+        List.iter shell.Do [ "kv put a 1"; "kv put lock theirs --ttl 1h" ]
+        let files = [ ".regattaignore", "build/"; "a", "1"; "build/x", "1"; "lock", "mine" ]
+        shell.Write [ for name, text in files -> $"out/{name}", text ]
+        List.iter shell.Do [ "export ~/out --prune -y"; "kv put a 2"; "kv put build 1" ]
+        shell.Fails(ExitCode.Usage, "export ~/out --prune -y", "is ignored, and is in the way")
+        Expect.equal (shell.Files "out") files "the files")
+
+let all = testList "regatta diff and export" [ paths; roundTrip; exportAgain; spared; text; revisions ]

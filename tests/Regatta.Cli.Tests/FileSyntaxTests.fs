@@ -29,6 +29,7 @@ let private yaml =
       "a: \"open\nb: \"closed\"\n", "invalid"
       "a: \"{{ $labels.pod }} is down\"\nb: Pod {{ $labels.pod }}\n", "valid"
       "a: \"{{ $labels.pod }} is down\"\nb: Pod {{ $labels.pod }}\nc: [\n", "invalid"
+      "a: [1\nb: |\n  {{ $labels.pod }}\n", "invalid"
       "{{- if .Values.on }}\na: 1\n{{- end }}\n", "template"
       "name: {{ .Release.Name }}-web\n", "template"
       "name: \"{{ include \"name\" . }}\"\n", "template"

@@ -117,6 +117,8 @@ let private modes =
             let found = [ for file in files -> Convert.ToString(int (File.GetUnixFileMode(shell.Path $"out/..data/{file}")), 8) ]
             Expect.equal (String.concat " " found) expected options
 
+        shell.Fails(ExitCode.Ok, "sync ~/out --once --mode typo/=600", "--mode typo/=600 matches no file")
+
         for mode in [ "4755"; "rw"; "a=044"; "648" ] do
             shell.Fails(ExitCode.Usage, $"sync ~/out --once --mode {mode}", "no octal mode"))
 

@@ -74,7 +74,7 @@ internal static class BackupCommands
                 ? ExitCode.Ok
                 : throw new CommandException(
                     ExitCode.Failed, string.Join("; ", found.Unreadable.Select(static backup => backup.Problem)),
-                    "these backups cannot be restored: check the key, or delete the files");
+                    "these backups cannot be restored with this build and key; delete them only if they are damaged");
         });
     }
 

@@ -25,11 +25,16 @@ internal static partial class FileSyntax
     }
 
     /// <summary>Whether a file looks as if Helm, Jinja or ERB still have to turn it into YAML.</summary>
-    public static bool IsTemplate(string path, ByteString content) => ConfigSyntax.IsYaml(path) && TemplateTag().IsMatch(Text(content));
+    public static bool IsTemplate(string path, ByteString content) =>
+        ConfigSyntax.IsYaml(path) && TemplateTag().IsMatch(BlockScalar().Replace(Text(content), ""));
 
     private static string Text(ByteString content) => content.ToStringUtf8().TrimStart('\uFEFF');
 
     /// <summary>A tag that starts a line or a value, or has quotes in a quoted value. Other tags, as in alert rules, are YAML.</summary>
     [GeneratedRegex("""^[ \t-]*([^\s:#]+:[ \t]+)?(\{\{|\{%|<%|"[^"\n]*\{\{[^}"\\\n]*")""", RegexOptions.Multiline)]
     private static partial Regex TemplateTag();
+
+    /// <summary>Tags in a block of text are valid YAML, so they do not explain an error.</summary>
+    [GeneratedRegex(@"^( *)[\w.-]+: [|>][-+]?\r?\n(\1 [^\n]*\n?|\r?\n)*", RegexOptions.Multiline)]
+    private static partial Regex BlockScalar();
 }

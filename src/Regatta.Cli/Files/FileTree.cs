@@ -61,6 +61,8 @@ internal sealed class FileTree
     {
         HashSet<string> folders = [.. layout.Values.SelectMany(KeyPaths.Folders)];
         HashSet<string> files = [.. layout.Values];
+        if (Ignored.Find(path => folders.Contains(path) || KeyPaths.Folders(path).Append(path).Any(files.Contains)) is { } obstacle)
+            throw Refused(obstacle, "is ignored, and is in the way of another file", "move it away");
         Dictionary<ByteString, ByteString?> writes = changes.ToDictionary(static change => change.Key, static change => change.New);
         foreach ((ByteString key, string path) in _paths)
         {

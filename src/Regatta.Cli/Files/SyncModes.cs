@@ -15,6 +15,10 @@ internal sealed class SyncModes(IEnumerable<string> options)
 
     public UnixFileMode Of(string path) => Array.FindLast(_rules, rule => rule.Pattern?.Covers(path) ?? true)?.Mode ?? Default;
 
+    /// <summary>The options whose patterns match none of these files.</summary>
+    public IEnumerable<string> Unmatched(IReadOnlyCollection<string> paths) =>
+        _rules.Where(rule => rule.Pattern is { } pattern && !paths.Any(pattern.Covers)).Select(static rule => rule.Option);
+
     private static Rule Parse(string option)
     {
         int separator = option.LastIndexOf('=');
@@ -22,8 +26,9 @@ internal sealed class SyncModes(IEnumerable<string> options)
         // sync has to read its own files.
         if (digits is not [>= '4' and <= '7', >= '0' and <= '7', >= '0' and <= '7'])
             throw CommandException.Usage($"--mode {option} has no octal mode from 400 to 777", "write it as 640, or as '*.key=600'");
-        return new Rule(separator < 0 ? null : new PathPattern(option[..separator], "--mode"), (UnixFileMode)Convert.ToInt32(digits, 8));
+        PathPattern? pattern = separator < 0 ? null : new PathPattern(option[..separator], "--mode");
+        return new Rule(option, pattern, (UnixFileMode)Convert.ToInt32(digits, 8));
     }
 
-    private sealed record Rule(PathPattern? Pattern, UnixFileMode Mode);
+    private sealed record Rule(string Option, PathPattern? Pattern, UnixFileMode Mode);
 }

@@ -30,14 +30,13 @@ internal sealed class SyncedDirectory : IDisposable
     /// <summary>For more files, one sync of the file system is faster, although it also waits for the data of other programs.</summary>
     private const int MostSingleSyncs = 100;
 
-    private readonly SyncModes _modes;
     private readonly TimeProvider _clock;
     private readonly SafeFileHandle _lock;
 
     /// <exception cref="CommandException">The directory has other content, or another process owns it.</exception>
     public SyncedDirectory(string root, SyncModes modes, TimeProvider clock)
     {
-        (Root, _modes, _clock) = (Path.GetFullPath(root), modes, clock);
+        (Root, Modes, _clock) = (Path.GetFullPath(root), modes, clock);
         DurableFile.CreateDirectory(Root);
         if (!IsAt(Root) && NamesIn(Root).FirstOrDefault(static name => name is not ("lost+found" or ['.', not '.', ..])) is { } other)
         {
@@ -57,6 +56,8 @@ internal sealed class SyncedDirectory : IDisposable
     }
 
     public string Root { get; }
+
+    public SyncModes Modes { get; }
 
     private string States => Path.Join(Root, StateName);
 
@@ -137,7 +138,7 @@ internal sealed class SyncedDirectory : IDisposable
         string[] present = Directory.Exists(snapshot) ? Directory.GetFiles(snapshot, "*", options) : [];
         return present.Length == files.Count && present.All(file => Path.GetRelativePath(snapshot, file) is var path
             && files.TryGetValue(path, out ByteString? value)
-            && File.GetUnixFileMode(file) == _modes.Of(path)
+            && File.GetUnixFileMode(file) == Modes.Of(path)
             && value.Span.SequenceEqual(File.ReadAllBytes(file)));
     }
 
@@ -151,7 +152,7 @@ internal sealed class SyncedDirectory : IDisposable
         foreach ((string path, ByteString value) in files)
         {
             token.ThrowIfCancellationRequested();
-            UnixFileMode mode = _modes.Of(path);
+            UnixFileMode mode = Modes.Of(path);
             using FileStream file = new(
                 Path.Join(Root, name, path),
                 new FileStreamOptions { Mode = FileMode.CreateNew, Access = FileAccess.Write, BufferSize = 0, UnixCreateMode = mode });

@@ -2,6 +2,7 @@ using System.Runtime.CompilerServices;
 using System.Text.Json;
 using System.Text.RegularExpressions;
 using YamlDotNet.Core;
+using YamlDotNet.Core.Events;
 using YamlDotNet.RepresentationModel;
 
 namespace Regatta.Cli.Settings;
@@ -83,7 +84,7 @@ internal static partial class ConfigSyntax
 
     private static YamlStream ParseStrictYaml(string path, string text)
     {
-        Parser parser = new(new StringReader(text));
+        ShallowParser parser = new(new Parser(new StringReader(text)));
         try
         {
             YamlStream stream = [];
@@ -128,4 +129,22 @@ internal static partial class ConfigSyntax
     /// <summary>A value in double quotes that ends within its document.</summary>
     [GeneratedRegex(@"\G""(?:(?!\n---)[^""\\]|\\.)*""", RegexOptions.Singleline)]
     private static partial Regex Quoted();
+
+    /// <summary>Limits the nesting. YamlDotNet builds its tree by recursion, and a stack overflow cannot be caught.</summary>
+    private sealed class ShallowParser(Parser inner) : IParser
+    {
+        private const int MaxDepth = 500;
+
+        private int _depth;
+
+        public ParsingEvent? Current => inner.Current;
+
+        public bool MoveNext()
+        {
+            bool hasMore = inner.MoveNext();
+            if (Current is { } next && (_depth += next.NestingIncrease) > MaxDepth)
+                throw new YamlException(next.Start, next.End, "the nesting is too deep");
+            return hasMore;
+        }
+    }
 }

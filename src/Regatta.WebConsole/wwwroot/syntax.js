@@ -3,6 +3,7 @@
 import * as cm from './vendor/codemirror.js'
 
 const templateTag = /^[ \t-]*([^\s:#]+:[ \t]+)?(\{\{|\{%|<%|"[^"\n]*\{\{[^}"\\\n]*")/m
+const blockScalar = /^( *)[\w.-]+: [|>][-+]?\r?\n(\1 [^\n]*\n?|\r?\n)*/gm
 
 const problem = (text, from, to, message) =>
   ({ from: Math.min(from, text.length), to: Math.min(to, text.length), message, severity: 'error' })
@@ -43,7 +44,7 @@ export function yamlProblems(text) {
 }
 
 /** Whether Helm, Jinja or ERB still have to turn the text into YAML. */
-export const isTemplate = text => templateTag.test(text) && yamlProblems(text).length > 0
+export const isTemplate = text => templateTag.test(text.replace(blockScalar, '')) && yamlProblems(text).length > 0
 
 /** Kubernetes accepts any indentation inside quotes. This joins the lines of the first value that the parser has cut short. */
 function withJoinedQuote(text, documents) {

@@ -57,6 +57,9 @@ internal static class ApplyCommand
             {
                 ChangeReport report = new(run, folder, plan.Changes);
                 bool hasChanges = plan.Changes.Length > 0;
+                // The plan has seen only this site's ring, and no write follows that the server would refuse.
+                if (!hasChanges && run.Table == staged.Name && await staged.IsStagedAsync(token))
+                    throw new CommandException(ExitCode.Failed, $"table {run.Table} is staged, so other rings may differ", "add --release");
                 if (!await report.ConfirmAsync(confirmation, [.. plan.Notes, $"{plan.Seen}: {report.Summary}"], ask: hasChanges, token))
                     return;
                 ulong revision = await CommitAsync();

@@ -34,10 +34,13 @@ internal static class ExportCommand
             Dictionary<ByteString, ByteString> values = FilePlan.ManagedValues(state, tree.Ignores, notes);
             Dictionary<ByteString, string> layout = Layout(folder, [.. values.Keys]);
 
-            Change[] changes = Change.Between(tree.Values, values, run.Get(prune));
+            // The file of a leased key stays, as the key does in `apply`.
+            Change[] changes = Array.FindAll(
+                Change.Between(tree.Values, values, run.Get(prune)),
+                change => change.New is not null || !state.Pairs.ContainsKey(change.Key));
             ChangeReport report = new(run, folder, changes);
             List<string> plan = [$"files in {root}, from {state}: {report.Summary}", .. notes];
-            if (!run.Get(prune) && tree.Values.Keys.Any(key => !values.ContainsKey(key)))
+            if (!run.Get(prune) && tree.Values.Keys.Any(key => !state.Pairs.ContainsKey(key)))
                 plan.Add("keeping the files that have no key; --prune deletes them");
             if (!await report.ConfirmAsync(confirmation, plan, ask: changes.Any(static change => change.Old is not null), token))
                 return;

@@ -123,8 +123,11 @@ internal sealed class SyncLoop : IDisposable
             _directory.SaveState(state with { ExecPending = _directory.LoadState()!.ExecPending });
         foreach (ByteString key in read.Pairs.Keys.Where(key => !layout.ContainsKey(key)))
             _run.Warn($"skipping key {_folder.Describe(key)}: it is too long for a path");
-        if (hasSwitched || !_isAnnounced)
-            await AnnounceAsync(read.Revision, layout.Count);
+        if (!hasSwitched && _isAnnounced)
+            return;
+        foreach (string option in _directory.Modes.Unmatched(layout.Values))
+            _run.Warn($"--mode {option} matches no file", "patterns are relative to the directory, without the prefix");
+        await AnnounceAsync(read.Revision, layout.Count);
     }
 
     private async Task<FolderState> ReadAsync(CancellationToken token)

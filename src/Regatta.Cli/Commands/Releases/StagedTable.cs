@@ -41,6 +41,20 @@ internal sealed class StagedTable(Invocation run, string name)
     public Task<ReleaseStatus> StatusAsync(CancellationToken token) =>
         run.Client.Releases.StatusAsync(new ReleaseStatusRequest { Table = name }, token);
 
+    /// <summary>False also if the caller may not ask.</summary>
+    public async Task<bool> IsStagedAsync(CancellationToken token)
+    {
+        try
+        {
+            await StatusAsync(token);
+            return true;
+        }
+        catch (RegattaException e) when (e.Kind == FailureKind.Refused)
+        {
+            return false;
+        }
+    }
+
     /// <exception cref="CommandException">A release is in progress.</exception>
     public async Task<ReleaseStatus> RequireIdleAsync(CancellationToken token)
     {
