@@ -96,4 +96,5 @@ let private cycleFinder =
         let beside = List.map uses [ "top", "a"; "a", "a"; "c", "bottom"; "top", "bottom" ]
         Expect.equal (onCycles (beside @ cycle)) cycle "on the cycle")
 
-let all = testList "architecture" (cycles @ [ cycleFinder; folders; lineLength; server; api; protocols; nativeCalls; systems ])
+let all =
+    testList "architecture" (cycles @ [ cycleFinder; folders; lineLength; server; api; protocols; nativeCalls; systems ])

@@ -30,7 +30,11 @@ let private hostileNames =
 
 let private paths =
     let piece = Gen.frequency [ 4, Gen.elements hostileNames; 1, Bytes.nasty ]
-    let keys = Gen.choose (1, 3) |> Gen.bind (fun count -> Gen.listOfLength count piece) |> Gen.map (Array.concat >> Array.truncate 1024)
+
+    let keys =
+        Gen.choose (1, 3)
+        |> Gen.bind (fun count -> Gen.listOfLength count piece)
+        |> Gen.map (Array.concat >> Array.truncate 1024)
 
     Property.test "every key of up to 1,024 bytes has a legal, safe path that maps back to it" 2000 keys Bytes.shrink (fun bytes ->
         let key = ByteString.CopyFrom bytes

@@ -79,7 +79,10 @@ let private console =
         Expect.equal (each (List.map fst json) "syntax.jsonProblems(text).length ? 'invalid' : 'valid'") json "JSON"
         let verdict = "syntax.isTemplate(text) ? 'template' : syntax.yamlProblems(text).length ? 'invalid' : 'valid'"
         Expect.equal (each (List.map fst yaml) verdict) yaml "YAML"
-        let formats = [ "{\"a\":9007199254740993, // b, c\n\"d\":[],}\n", "{\n  \"a\": 9007199254740993, // b, c\n  \"d\": [],\n}\n" ]
+
+        let formats =
+            [ "{\"a\":9007199254740993, // b, c\n\"d\":[],}\n", "{\n  \"a\": 9007199254740993, // b, c\n  \"d\": [],\n}\n" ]
+
         Expect.equal (each (List.map fst formats) "syntax.indented(text)") formats "formatting")
 
 let all = testList "file syntax" [ commands; guard; Tier.medium console ]

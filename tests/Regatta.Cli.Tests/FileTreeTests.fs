@@ -25,7 +25,10 @@ let private expectRefusal (root: string) (reason: string) =
 let private names =
     oneSite "a name is the same in the directory, in the table and after sync, or it is refused" (fun shell ->
         Needs.unix "names with a colon or a backslash"
-        let names = @".htpasswd .well-known/a .gitignore a%20b.txt feature%2Ffoo.conf mnt-my\x2ddisk.mount 100%cache.txt %41 %2Eenv a:b"
+
+        let names =
+            @".htpasswd .well-known/a .gitignore a%20b.txt feature%2Ffoo.conf mnt-my\x2ddisk.mount 100%cache.txt %41 %2Eenv a:b"
+
         let files = List.sort [ for name in names.Split ' ' -> name, name ]
         shell.Write [ for name, text in files -> $"in/{name}", text ]
         Expect.equal (read (shell.Path "in")) files "the keys"

@@ -12,7 +12,9 @@ open Workspace
 let private proxied name (body: Shell -> Proxy.Nginx -> unit) =
     testCase name (fun () ->
         use scratch = new Scratch()
-        let options = "--replication.address http://127.0.0.1:0 --tables.names default --rest.allowed-hosts Config.example.com,regatta"
+
+        let options =
+            "--replication.address http://127.0.0.1:0 --tables.names default --rest.allowed-hosts Config.example.com,regatta"
 
         withNode scratch "leader" options (fun shell ->
             use nginx = new Proxy.Nginx(shell.Rest)

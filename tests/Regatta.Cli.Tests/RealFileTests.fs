@@ -61,7 +61,10 @@ let private nginx =
         Machine.needsCommand "a program that reloads on a signal" "nginx"
         use ports = Ports.Take()
         let route file path = $"in/%s{file}.route", $"location = /%s{path} {{ return 200; }}"
-        let temporary = String.concat " " [ for kind in [ "client_body"; "proxy"; "fastcgi"; "uwsgi"; "scgi" ] -> $"{kind}_temp_path tmp;" ]
+
+        let temporary =
+            String.concat " " [ for kind in [ "client_body"; "proxy"; "fastcgi"; "uwsgi"; "scgi" ] -> $"{kind}_temp_path tmp;" ]
+
         let server = $"server {{ listen 127.0.0.1:{ports.Base}; include *.route; }}"
         let arguments = shell.Words "-p ~ -e stderr -c ~/live/nginx.conf"
         shell.Write [ "in/nginx.conf", $"daemon off; pid nginx.pid; events {{}} http {{ access_log off; {temporary} {server} }}" ]

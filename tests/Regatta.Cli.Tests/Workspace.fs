@@ -83,7 +83,9 @@ type Shell(root: string, endpoint: string) =
 /// Starts nodes together, each with a role and options. The body gets a shell for each.
 let withNodes (scratch: Scratch) (nodes: (string * string) list) (body: Shell list -> unit) =
     let launch (role: string, options: string) =
-        let common = $"--data-dir ~/.{Guid.NewGuid()} --api.address http://127.0.0.1:0 --rest.address http://127.0.0.1:0 --log-level ERROR"
+        let common =
+            $"--data-dir ~/.{Guid.NewGuid()} --api.address http://127.0.0.1:0 --rest.address http://127.0.0.1:0 --log-level ERROR"
+
         Launched.launch [] (Shell(scratch.Path, "").Words $"{role} {common} {options}")
 
     let running = wait (Task.WhenAll(List.map launch nodes))

@@ -353,10 +353,7 @@ let private messages =
       "regatta.v1ext.HotKeysResponse", [ "1 keys repeated regatta.v1ext.HotKey"; "2 tables repeated regatta.v1ext.HotKey" ]
       "regatta.v1ext.HotKey", [ "1 table string"; "2 key bytes"; "3 reads_per_second double"; "4 writes_per_second double" ]
       "regatta.v1ext.SitesRequest", []
-      "regatta.v1ext.SitesResponse",
-      [ "1 sites repeated regatta.v1ext.SiteReport"
-        "2 problems repeated string"
-        "130 is_partial bool" ]
+      "regatta.v1ext.SitesResponse", [ "1 sites repeated regatta.v1ext.SiteReport"; "2 problems repeated string"; "130 is_partial bool" ]
       "regatta.v1ext.SiteReport",
       [ "1 id bytes"
         "2 name string"

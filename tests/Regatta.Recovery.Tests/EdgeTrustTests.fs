@@ -147,4 +147,6 @@ let private hint =
 let private edges = [ "an edge", []; "a limited edge", limit ]
 
 let tests =
-    List.map promoted edges @ List.map recovered edges @ [ surplus; trusted; hint ] |> List.map Tier.medium |> testList "trust in edges"
+    List.map promoted edges @ List.map recovered edges @ [ surplus; trusted; hint ]
+    |> List.map Tier.medium
+    |> testList "trust in edges"

@@ -8,7 +8,8 @@ let private revisions = [ RevisionTests.tests ]
 
 let private missingData = [ ArrivalTests.tests; ForcedPromotionTests.tests ]
 
-let private commands = [ PlanTests.tests; BackupTests.tests; KeyCommandTests.tests; NodeRemovalTests.tests; UpgradeTests.tests ]
+let private commands =
+    [ PlanTests.tests; BackupTests.tests; KeyCommandTests.tests; NodeRemovalTests.tests; UpgradeTests.tests ]
 
 let private access = [ AccessTests.tests; SiteRightsTests.tests; EdgeTrustTests.tests ]
 

@@ -39,7 +39,15 @@ let private run (directory: string) (events: RaftTrace.Event list) =
     let start =
         ProcessStartInfo(
             "java",
-            [ $"-Djava.io.tmpdir={directory}"; "-cp"; jar; "tlc2.TLC"; "-workers"; "1"; "-config"; "trace.cfg"; "TableRaftTrace.tla" ],
+            [ $"-Djava.io.tmpdir={directory}"
+              "-cp"
+              jar
+              "tlc2.TLC"
+              "-workers"
+              "1"
+              "-config"
+              "trace.cfg"
+              "TableRaftTrace.tla" ],
             WorkingDirectory = directory,
             RedirectStandardOutput = true
         )
