@@ -107,7 +107,7 @@ let private snapshots =
 
 /// What the nodes of a site ask each other, as it is on the wire.
 module private FileMessages =
-    let openFiles = Array.append [| 1uy |] (Array.zeroCreate 16)
+    let openAt (revision: int64) = Array.concat [ [| 1uy |]; Array.zeroCreate 8; BitConverter.GetBytes revision; Array.zeroCreate 16 ]
 
     /// Sixteen bytes from the beginning of a file.
     let read (id: byte array) (file: int) =
@@ -129,7 +129,7 @@ let private filesOf (node: RunningNode) (change: FilesRequest -> unit) =
             Incarnation = uint64 incarnation.Number,
             Fetch = Bytes.ofLength 16,
             Call = 24u,
-            Request = ByteString.CopyFrom FileMessages.openFiles
+            Request = ByteString.CopyFrom(FileMessages.openAt 0L)
         )
 
     change request
@@ -201,7 +201,7 @@ let private fileCalls =
           "opens a snapshot at a future revision; `reply` says so"
           StatusCode.OK
           ""
-          (files (asks 24u (Array.concat [ [| 1uy |]; BitConverter.GetBytes 0L; BitConverter.GetBytes 1_000_000L ])))
+          (files (asks 24u (FileMessages.openAt 1_000_000L)))
       row
           "Snapshot.Files"
           Dropped
