@@ -181,18 +181,22 @@ let private surplusOfRestored =
     drill "surplus writes of a restored table are listed under the table's name" (fun fleet ->
         task {
             let! leader = fleet.Leader()
-            let! follower = fleet.Follower leader
+            let! _ = leader.Put("key", "saved")
             do! leader.Run $"""backup create {fleet.Path "backups"}""" |> succeeds
             do! leader.Run $"""backup restore --replace --yes {fleet.Path "backups"}""" |> succeeds
+            let! follower = fleet.Follower leader
             let! shared = leader.Put("key", "kept")
             do! follower.Reaches shared
             leader.Link.Close()
             follower.Link.Close()
             let! lost = leader.Put("key", "lost")
             do! promoteByForce follower ""
+            let! next = follower.Put("key", "new")
 
             for site in [ leader; follower ] do
                 site.Link.LeadTo(Some site.Ports.Replication)
+
+            do! leader.Reaches next
 
             do!
                 until "the former leader site lists the lost write" (fun () ->
