@@ -292,12 +292,13 @@ let tests =
           Tier.medium http
           Tier.medium files
           safeToPaste
-          Tier.medium threeRegions
-          Tier.medium stagedRelease
+          Tier.long threeRegions
+          Tier.long stagedRelease
           Tier.long releases
           Tier.medium leaderSiteLost
           Tier.medium addSite
-          yield! List.map Tier.medium [ readme; quickstart; security; operations; undo; etcd; import; backups; restore; leakedKey ]
+          yield! List.map Tier.medium [ readme; security; operations; undo; etcd; import; backups; restore; leakedKey ]
           yield! List.map Tier.medium nodeEmergencies
-          Builds.exclusive developer
+          Tier.long quickstart
+          Tier.long (Builds.exclusive developer)
           Tier.long copies ]

@@ -235,4 +235,4 @@ let private handsOver =
                 do! (link :> IAsyncDisposable).DisposeAsync()
         })
 
-let tests = testList "a follower site" [ survives; returns; adopts; handsOver ]
+let tests = testList "a follower site" [ survives; returns; Tier.long adopts; handsOver ]

@@ -250,4 +250,4 @@ let private byState =
                 Expect.equal states 3 "whole states, one on each node"
             })
 
-let tests = testList "real data" [ roundTrip; Tier.long wiped; byLog; byState ]
+let tests = testList "real data" [ roundTrip; Tier.long wiped; byLog; Tier.long byState ]

@@ -174,4 +174,5 @@ let tests =
               "on the DotNext engine, kill -9 of the leader and of all: no acknowledged write is lost, no read is stale"
               [ "--raft.engine"; "dotnext" ]
               [ KillLeader; KillAll ]
-              (Scale.pick 1 10) ]
+              (Scale.pick 1 10)
+          |> Tier.long ]
