@@ -719,7 +719,14 @@ let private messages =
         "4 guards regatta.v1ext.ReleaseGuards"
         "5 hotfix_keys repeated bytes" ]
       "regatta.v1ext.RingPlan", [ "1 name string"; "2 sites repeated string"; "3 bake_ms uint64"; "4 approve bool"; "5 line uint32" ]
-      "regatta.v1ext.ReleaseCheck", [ "1 http oneof source string"; "2 prometheus oneof source string"; "3 query string"; "4 line uint32" ]
+      "regatta.v1ext.ReleaseCheck",
+      [ "1 http oneof source string"
+        "2 prometheus oneof source string"
+        "3 query string"
+        "4 line uint32"
+        "5 min optional double"
+        "6 max optional double"
+        "7 allowed_failures uint32" ]
       "regatta.v1ext.ReleaseThresholds",
       [ "1 min_sites_percent optional uint32"
         "2 max_rejections uint32"

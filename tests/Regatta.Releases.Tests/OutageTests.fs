@@ -86,12 +86,12 @@ let private monitor (fleet: Fleet) (sites: Applications list) =
     File.WriteAllText(file, sprintf "scrape_configs: [{ job_name: edge, scrape_interval: 1s, static_configs: [%s] }]" targets)
     Prometheus.Start(file, fleet.Path "prometheus")
 
-let private noCrashes = """sum(worker_crashes_total{ring="$ring"}) == bool 0"""
+let private noCrashes = """sum(worker_crashes_total{ring="$ring"})"""
 
 let private plan (prometheus: Prometheus) (query: string) (bakeMs: uint64) =
     let plan = planOf [ "canary", [ "lab" ]; "europe", [ "eu-*" ]; "world", [] ]
     plan.Rings |> Seq.iter (fun ring -> ring.BakeMs <- bakeMs)
-    plan.Checks.Add(ReleaseCheck(Prometheus = prometheus.Address, Query = query))
+    plan.Checks.Add(ReleaseCheck(Prometheus = prometheus.Address, Query = query, Max = 0.0))
     plan.Guards <- ReleaseGuards(MaxGrowthPercent = 50u)
     plan
 

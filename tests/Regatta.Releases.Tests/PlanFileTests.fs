@@ -26,7 +26,7 @@ let private everyField =
   - { name: europe, sites: ["eu-*"], bake: 48h, approve: true }
   - { name: world }
 checks:
-  - { prometheus: "http://p", query: 'up < bool 1' }
+  - { prometheus: "http://p", query: up, min: 0, max: 1.5, allowed-failures: 2 }
   - http: http://h/$ring
 thresholds: { min-sites: 90%, max-rejections: 2, max-lost-watchers: 0% }
 guards: { max-growth: 150%, max-deleted: 10%, schemas: { "a/": limits.json } }
@@ -36,7 +36,8 @@ hotfix-keys: ["a/"]"""
             """{ "rings": [ { "name": "canary", "sites": ["lab"], "bakeMs": 600000, "line": 2 },
                             { "name": "europe", "sites": ["eu-*"], "bakeMs": 172800000, "approve": true, "line": 3 },
                             { "name": "world", "line": 4 } ],
-                 "checks": [ { "prometheus": "http://p", "query": "up < bool 1", "line": 6 }, { "http": "http://h/$ring", "line": 7 } ],
+                 "checks": [ { "prometheus": "http://p", "query": "up", "min": 0, "max": 1.5, "allowedFailures": 2, "line": 6 },
+                             { "http": "http://h/$ring", "line": 7 } ],
                  "thresholds": { "minSitesPercent": 90, "maxRejections": 2, "maxLostWatchersPercent": 0, "line": 8 },
                  "guards": { "maxGrowthPercent": 150, "maxDeletedPercent": 10, "line": 9,
                              "schemas": [ { "prefix": "YS8=", "schema": "{}", "line": 9 } ] },
@@ -58,6 +59,7 @@ let private mistakes =
               "rings: [{ name: a, approve: maybe }]", "1: approve must be true or false"
               "rings: [a\nchecks: b", "1: this is not YAML"
               "checks: [{ http: a, prometheus: b }]", "1: a check needs either http or prometheus"
+              "checks: [{ prometheus: a, max: 1% }]", "1: max must be a number"
               "thresholds: { min-sites: 0.9 }", "1: min-sites must be a whole percentage"
               "thresholds: { max-rejections: -1 }", "1: max-rejections must be a whole number"
               "guards:\n  max-growth:", "2: max-growth must be a whole percentage"

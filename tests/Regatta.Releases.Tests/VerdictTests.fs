@@ -2,7 +2,6 @@
 module Regatta.Releases.Tests.VerdictTests
 
 open System
-open System.Text
 open Expecto
 open Regatta.Protocol.Peer
 open Regatta.Protocol.V1Ext
@@ -147,18 +146,4 @@ let private applications =
         tally.Describe feedback
         Expect.equal feedback (TableFeedback(Accepted = 9_999u, Rejected = 1u, Rejection = "1: two lines")) "feedback")
 
-let private prometheus =
-    testCase "a Prometheus result fails on any 0, and is unknown without numbers" (fun () ->
-        for kind, result, verdict, works in
-            [ "vector", """[{"value":[1,"1"]},{"value":[1,"0"]}]""", ReleaseVerdict.Fail, true
-              "vector", """[{"value":[1,"+Inf"]}]""", ReleaseVerdict.Pass, true
-              "vector", "[]", ReleaseVerdict.Unknown, true
-              "scalar", """[1,"NaN"]""", ReleaseVerdict.Unknown, true
-              "scalar", "[]", ReleaseVerdict.Unknown, false
-              "matrix", "[]", ReleaseVerdict.Unknown, false
-              "vector", "<html>", ReleaseVerdict.Unknown, false ] do
-            let body = sprintf """{"data":{"resultType":"%s","result":%s}}""" kind result
-            let answer = CheckAnswer.OfPrometheus(200, Encoding.UTF8.GetBytes body)
-            Expect.equal (answer.Verdict, isNull answer.Remedy) (verdict, works) body)
-
-let tests = testList "verdicts" (verdicts @ bakes @ watchers @ [ rollback; applications; prometheus ])
+let tests = testList "verdicts" (verdicts @ bakes @ watchers @ [ rollback; applications ])

@@ -47,6 +47,10 @@ internal sealed record PlanField(string Name, ConfigNode Node)
 
     public uint AsCount() => Number(Scalar) ?? throw Expected("a whole number", "2");
 
+    public double AsNumber() => double.TryParse(Scalar, NumberStyles.Float, CultureInfo.InvariantCulture, out double value)
+        ? value
+        : throw Expected("a number", "0.01");
+
     public uint AsPercent() => (Scalar is [.. var digits, '%'] ? Number(digits) : null) ?? throw Expected("a whole percentage", "20%");
 
     public ulong AsMilliseconds() => Duration.TryParse(Scalar ?? "", TimeSpan.Zero, TimeSpan.FromDays(365), out TimeSpan value)

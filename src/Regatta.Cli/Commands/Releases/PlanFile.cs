@@ -51,12 +51,17 @@ internal static class PlanFile
 
     private static ReleaseCheck Check(PlanField check)
     {
-        check.Allow("http", "prometheus", "query");
-        string query = check["query"]?.AsText() ?? "";
+        check.Allow("http", "prometheus", "query", "min", "max", "allowed-failures");
+        uint allowed = check["allowed-failures"]?.AsCount() ?? 0;
+        ReleaseCheck common = new() { Query = check["query"]?.AsText() ?? "", AllowedFailures = allowed, Line = check.Line };
+        if (check["min"] is { } min)
+            common.Min = min.AsNumber();
+        if (check["max"] is { } max)
+            common.Max = max.AsNumber();
         return (check["http"], check["prometheus"]) switch
         {
-            ({ } url, null) => new ReleaseCheck { Http = url.AsText(), Query = query, Line = check.Line },
-            (null, { } url) => new ReleaseCheck { Prometheus = url.AsText(), Query = query, Line = check.Line },
+            ({ } url, null) => new ReleaseCheck(common) { Http = url.AsText() },
+            (null, { } url) => new ReleaseCheck(common) { Prometheus = url.AsText() },
             _ => throw check.Error("a check needs either http or prometheus", "give each URL its own entry under checks"),
         };
     }

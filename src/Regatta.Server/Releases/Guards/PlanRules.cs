@@ -100,8 +100,14 @@ internal static class PlanRules
         _ when !IsWebUrl(check.HasHttp ? check.Http : check.Prometheus) =>
             "the check's URL is not valid; use the form http://HOST:PORT/PATH, or https",
         { HasPrometheus: true } when string.IsNullOrWhiteSpace(check.Query) =>
-            "a Prometheus check has no query; add one that returns 1 to pass and 0 to fail",
-        { HasHttp: true, Query.Length: > 0 } => "an HTTP check takes no query; remove it, or use prometheus",
+            "a Prometheus check has no query; add one, with min or max",
+        { HasHttp: true } when check.Query.Length > 0 || check.HasMin || check.HasMax =>
+            "an HTTP check takes no query, min or max; remove them, or use prometheus",
+        _ when PromQl.IsComparison(check.Query) =>
+            "the query is a comparison, which hides bad series or NaN; instead of `errors < 0.01`, write `query: errors` and `max: 0.01`",
+        { HasPrometheus: true, HasMin: false, HasMax: false } => "a Prometheus check needs min or max; add one, such as `max: 0.01`",
+        _ when !double.IsFinite(check.Min) || !double.IsFinite(check.Max) => "min and max must be finite; use a number, such as 0.01",
+        { HasMin: true, HasMax: true } when check.Min > check.Max => "min is above max, so the check can never pass; swap them",
         _ => null,
     };
 

@@ -1,6 +1,7 @@
 using System.Globalization;
 using System.Text.Json;
 using Regatta.Protocol.V1Ext;
+using static System.FormattableString;
 
 namespace Regatta.Server.Releases.Judging;
 
@@ -17,7 +18,7 @@ internal sealed record CheckAnswer(ReleaseVerdict Verdict, string Detail, string
         _ => Unusable($"returned {status}", "use a URL that returns 2xx when healthy and 5xx when not, without a redirect"),
     };
 
-    public static CheckAnswer OfPrometheus(int status, byte[] body)
+    public static CheckAnswer OfPrometheus(ReleaseCheck check, int status, byte[] body)
     {
         try
         {
@@ -28,8 +29,11 @@ internal sealed record CheckAnswer(ReleaseVerdict Verdict, string Detail, string
             JsonElement result = data.GetProperty("result");
             return data.GetProperty("resultType").GetString() switch
             {
-                "scalar" => OfSamples([result]),
-                "vector" => OfSamples(result.EnumerateArray().Select(static series => series.GetProperty("value"))),
+                "scalar" or "vector" when Warning(root) is { } warning => new(ReleaseVerdict.Unknown, warning),
+                "scalar" => OfSeries(check, [new Series("{}", ValueOf(result))]),
+                "vector" when result.EnumerateArray().Any(static series => series.TryGetProperty("histogram", out _)) =>
+                    Unusable("returned a histogram", "make it a number, for example with histogram_quantile()"),
+                "vector" => OfSeries(check, [.. result.EnumerateArray().Select(SeriesOf)]),
                 var type => Unusable($"returned a {type}", "use a query that returns an instant vector or a scalar"),
             };
         }
@@ -39,14 +43,43 @@ internal sealed record CheckAnswer(ReleaseVerdict Verdict, string Detail, string
         }
     }
 
-    /// <param name="samples">Each is [time, "value"].</param>
-    private static CheckAnswer OfSamples(IEnumerable<JsonElement> samples)
+    /// <summary>Partial data proves nothing either way: it can lack the bad series, or make a sum too low.</summary>
+    private static string? Warning(JsonElement root)
     {
-        double[] values = [.. samples.Select(static sample => double.Parse(
-            sample.EnumerateArray().Last().ToString().Replace("Inf", "Infinity", StringComparison.Ordinal), CultureInfo.InvariantCulture))];
-        return values.Contains(0) ? new(ReleaseVerdict.Fail, "returned 0")
-            : values.Length == 0 ? new(ReleaseVerdict.Unknown, "returned no data")
-            : values.Any(double.IsNaN) ? new(ReleaseVerdict.Unknown, "returned NaN")
-            : new(ReleaseVerdict.Pass, "holds");
+        // VictoriaMetrics sets this flag. Prometheus and Thanos add a warning.
+        if (root.TryGetProperty("isPartial", out JsonElement partial) && partial.ValueKind == JsonValueKind.True)
+            return "returned a partial result";
+        if (!root.TryGetProperty("warnings", out JsonElement warnings) || warnings.ValueKind == JsonValueKind.Null)
+            return null;
+        return warnings.EnumerateArray().Where(static one => !one.ToString().StartsWith("PromQL info:", StringComparison.Ordinal))
+            .Select(static one => $"may have returned a partial result: {one}").FirstOrDefault();
     }
+
+    private static CheckAnswer OfSeries(ReleaseCheck check, Series[] all)
+    {
+        if (Array.FindAll(all, one => check.HasMax && one.Value > check.Max) is [_, ..] high)
+            return new(ReleaseVerdict.Fail, Invariant($"returned {high[0].Value}, above max {check.Max}, for {Names(high)}"));
+        if (Array.FindAll(all, one => check.HasMin && one.Value < check.Min) is [_, ..] low)
+            return new(ReleaseVerdict.Fail, Invariant($"returned {low[0].Value}, below min {check.Min}, for {Names(low)}"));
+        if (Array.FindAll(all, static one => double.IsNaN(one.Value)) is [_, ..] undefined)
+            return new(ReleaseVerdict.Unknown, $"returned NaN for {Names(undefined)}");
+        // A pass omits the values, because each change of a detail rewrites the decision at every site.
+        return all.Length == 0
+            ? new(ReleaseVerdict.Unknown, "returned no data")
+            : new(ReleaseVerdict.Pass, $"is within bounds for {all.Length} series");
+
+        static string Names(Series[] some) => some.Length == 1 ? some[0].Labels : $"{some[0].Labels} and {some.Length - 1} more";
+    }
+
+    private static Series SeriesOf(JsonElement series)
+    {
+        IEnumerable<string> labels = series.GetProperty("metric").EnumerateObject().Select(static one => $"{one.Name}=\"{one.Value}\"");
+        return new Series($"{{{string.Join(", ", labels)}}}", ValueOf(series.GetProperty("value")));
+    }
+
+    /// <param name="sample">[time, "value"].</param>
+    private static double ValueOf(JsonElement sample) => double.Parse(
+        sample.EnumerateArray().Last().ToString().Replace("Inf", "Infinity", StringComparison.Ordinal), CultureInfo.InvariantCulture);
+
+    private readonly record struct Series(string Labels, double Value);
 }

@@ -40,15 +40,21 @@ internal sealed class ReleaseChecks(TimeProvider time) : IDisposable
 
     /// <summary>Runs every check for the rings that have the release. Cancellation makes them unknown.</summary>
     /// <param name="now">The date of the results.</param>
-    public Task<DatedEvidence[]> RunAsync(Decision decision, TimeSpan now, CancellationToken cancellationToken) => Task.WhenAll(
-        Verdicts.Reached(decision).SelectMany(_ => decision.Plan.Checks, async (ring, template) =>
+    public async Task<DatedEvidence[]> RunAsync(
+        Decision decision, FailureStreaks streaks, TimeSpan now, CancellationToken cancellationToken)
+    {
+        (int Check, Evidence Result)[] results = await Task.WhenAll(
+            Verdicts.Reached(decision).SelectMany(ring => decision.Plan.Checks.Select((_, index) => RunOneAsync(ring.Name, index))));
+        return [.. results.Select(one => streaks.Count(decision, one.Check, one.Result, now))];
+
+        async Task<(int, Evidence)> RunOneAsync(string ring, int index)
         {
-            ReleaseCheck check = Expand(template, decision.Table, ring.Name, decision.Release);
+            ReleaseCheck check = Expand(decision.Plan.Checks[index], decision.Table, ring, decision.Release);
             CheckAnswer answer = await AskAsync(check, cancellationToken);
-            return new DatedEvidence(
-                new() { Kind = Evidence.Types.Kind.Check, Ring = ring.Name, Verdict = answer.Verdict, Detail = Describe(check, answer) },
-                now);
-        }));
+            string detail = Describe(check, answer);
+            return (index, new Evidence { Kind = Evidence.Types.Kind.Check, Ring = ring, Verdict = answer.Verdict, Detail = detail });
+        }
+    }
 
     public void Dispose() => _http.Dispose();
 
@@ -81,11 +87,11 @@ internal sealed class ReleaseChecks(TimeProvider time) : IDisposable
             if (check.HasHttp)
                 return CheckAnswer.OfHttp((int)response.StatusCode);
             await response.Content.LoadIntoBufferAsync(MostBodyBytes, limit.Token);
-            return CheckAnswer.OfPrometheus((int)response.StatusCode, await response.Content.ReadAsByteArrayAsync(limit.Token));
+            return CheckAnswer.OfPrometheus(check, (int)response.StatusCode, await response.Content.ReadAsByteArrayAsync(limit.Token));
         }
         catch (HttpRequestException e) when (e.HttpRequestError == HttpRequestError.ConfigurationLimitExceeded && !check.HasHttp)
         {
-            return CheckAnswer.Unusable($"returned more than {MostBodyBytes >> 20} MiB", "aggregate the result, for example with min()");
+            return CheckAnswer.Unusable($"returned more than {MostBodyBytes >> 20} MiB", "aggregate the result, for example with max()");
         }
         catch (Exception e) when (e is HttpRequestException or IOException)
         {

@@ -12,6 +12,7 @@ internal sealed class ReleaseJudge(SiteReports reports, SitePlacements sites, Re
 {
     private const ulong LongestCheckIntervalMs = 10_000;
 
+    private readonly FailureStreaks _streaks = new();
     private Task<DatedEvidence[]> _checking = Task.FromResult<DatedEvidence[]>([]);
     private (long Release, string? Ring, TimeSpan Started) _round;
     private DatedEvidence[] _results = [];
@@ -29,7 +30,7 @@ internal sealed class ReleaseJudge(SiteReports reports, SitePlacements sites, Re
         else if (isIdle)
             _results = await _checking;
         if (isIdle && AreChecksDue(decision, now))
-            (_round, _checking) = ((decision.Release, decision.Ring, now), checks.RunAsync(decision, now, stopping));
+            (_round, _checking) = ((decision.Release, decision.Ring, now), checks.RunAsync(decision, _streaks, now, stopping));
 
         Assessment found = Verdicts.Of(decision, reports.LocalWithPositions().Sites, _results, now, sites.SitesWith(decision.Table));
         return _bake = Bake.Next(_bake, decision, found, now, time.GetUtcNow());

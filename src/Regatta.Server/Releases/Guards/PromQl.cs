@@ -1,0 +1,53 @@
+using System.Text.RegularExpressions;
+
+namespace Regatta.Server.Releases.Guards;
+
+/// <summary>Reads as much of a Prometheus query as the rules for plans need. Prometheus reports syntax errors. Pure.</summary>
+internal static partial class PromQl
+{
+    /// <summary>
+    /// Whether the query's values come directly from a comparison. That drops the series that should fail, or with <c>bool</c> turns NaN
+    /// into 0. A comparison in an argument, or after <c>and</c> or <c>unless</c>, does not count.
+    /// </summary>
+    public static bool IsComparison(string query)
+    {
+        string[] tokens =
+            ["(", .. Token().Matches(query).Select(static one => one.Value.ToUpperInvariant()).Where(static one => one[0] != '#'), ")"];
+        Stack<Level> outer = [];
+        Level level = default;
+        for (int i = 1; i < tokens.Length - 1; i++)
+        {
+            switch (tokens[i])
+            {
+                case "(" or "{":
+                    outer.Push(level);
+                    level = new Level(BeginsOperand: tokens[i] == "(" && tokens[i - 1] is "(" or "OR");
+                    break;
+                case ")" or "}" when outer.Count > 0:
+                    bool compares = level is { BeginsOperand: true, Compares: true } && tokens[i + 1] is ")" or "OR" or "AND" or "UNLESS";
+                    level = compares ? outer.Pop().WithComparison() : outer.Pop();
+                    break;
+                case "OR" or "AND" or "UNLESS":
+                    level = level with { IsInCondition = tokens[i] != "OR" };
+                    break;
+                case "<" or ">" or "==" or "!=":
+                    level = level.WithComparison();
+                    break;
+            }
+        }
+
+        return level.Compares;
+    }
+
+    // A string, a comment, a word or an operator. <= and >= are two tokens each.
+    [GeneratedRegex("""
+        "(?:\\.|[^"\\])*"?|'(?:\\.|[^'\\])*'?|`[^`]*`?|#.*|[\w:]+|[=!]=|\S
+        """)]
+    private static partial Regex Token();
+
+    /// <summary>The expression in one pair of brackets, as far as it has been read.</summary>
+    private readonly record struct Level(bool BeginsOperand, bool IsInCondition = false, bool Compares = false)
+    {
+        public Level WithComparison() => this with { Compares = Compares || !IsInCondition };
+    }
+}

@@ -1,0 +1,31 @@
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.V1Ext;
+
+namespace Regatta.Server.Releases.Judging;
+
+/// <summary>Counts how often each check has failed in a row, in each ring of one release. Has no clock or I/O. Not thread-safe.</summary>
+internal sealed class FailureStreaks
+{
+    private readonly Dictionary<(string Ring, int Check), long> _failures = [];
+    private long _release;
+
+    /// <summary>Counts one result. An allowed failure neither restarts the bake nor lets the ring pass.</summary>
+    /// <param name="check">Its index in the plan.</param>
+    public DatedEvidence Count(Decision decision, int check, Evidence result, TimeSpan now)
+    {
+        if (_release != decision.Release)
+            _failures.Clear();
+        _release = decision.Release;
+
+        // Only a pass ends a streak: a dying service alternates between errors and timeouts.
+        if (result.Verdict == ReleaseVerdict.Pass)
+            _failures.Remove((result.Ring, check));
+        uint allowed = decision.Plan.Checks[check].AllowedFailures;
+        if (result.Verdict != ReleaseVerdict.Fail || allowed == 0)
+            return new DatedEvidence(result, now);
+
+        long failures = _failures[(result.Ring, check)] = _failures.GetValueOrDefault((result.Ring, check)) + 1;
+        Evidence counted = new(result) { Detail = $"{result.Detail} (failure {failures} in a row, {allowed} allowed)" };
+        return failures > allowed ? new(counted, now) : new(new Evidence(counted) { Verdict = ReleaseVerdict.Pass }, Verdicts.Never);
+    }
+}
