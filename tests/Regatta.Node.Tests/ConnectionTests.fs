@@ -91,6 +91,22 @@ let private lingers (finish: FakeTimeProvider -> RawClient -> unit) () =
         do! stopped
     }
 
+let private largeReads () =
+    let clock = FakeTimeProvider()
+    let port = LargeReads clock
+    let connect () = LargeReads.OfConnection port
+    let small, large = connect (), connect ()
+
+    for _ in 1..16 do
+        Expect.isFalse (small.Begin() || large.Begin()) "before any large reply"
+
+    large.NoteReply 2_000_000L
+    Expect.isTrue (large.Begin()) "the connection that got it"
+    Expect.isTrue (connect().Begin()) "a new connection"
+    Expect.isFalse (small.Begin()) "a connection with small reads"
+    clock.Advance(TimeSpan.FromSeconds 1.0)
+    Expect.isFalse (large.Begin()) "a second later"
+
 let tests =
     testList
         "connections"
@@ -99,6 +115,8 @@ let tests =
           Nodes.test
               "a port that stops closes the connection of a client that does not, after a second"
               (lingers (fun clock _ -> clock.Advance(TimeSpan.FromSeconds 1.0)))
+
+          testCase "after a large reply, reads take turns unless their connection makes small ones" largeReads
 
           Nodes.test "a client that requests more than the memory limit gets all replies, one after the other" (fun () ->
               Nodes.using [ "tables.names", "t"; "limits.max-call-bytes", "16MiB"; "api.default-deadline", "60s" ] (fun node ->

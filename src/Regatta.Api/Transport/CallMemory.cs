@@ -106,6 +106,26 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
     /// </summary>
     public bool HasReplyQueue => connection.Replies.IsWaitedFor;
 
+    public LargeReads.OfConnection Reads => connection.Reads;
+
+    /// <summary>Starts a read when it has a turn (see <see cref="LargeReads"/>), or memory if its connection is short of that.</summary>
+    /// <exception cref="RpcException">RESOURCE_EXHAUSTED.</exception>
+    public async Task<T> ReadInTurnAsync<T>(Func<Task<T>> read, CancellationToken cancellationToken)
+    {
+        Task<T>? started = null;
+        if (!HasReplyQueue)
+            await connection.All.LargeReads.Turns.RunAsync(Start, isLarge: true, cancellationToken);
+        if (started is null)
+            await TakeToReadAsync(cancellationToken);
+        return await (started ?? read());
+
+        bool Start(long _)
+        {
+            started = HasReplyQueue ? null : read();
+            return true;
+        }
+    }
+
     /// <summary>
     /// Waits for memory to read a message whose size is not known yet. This limits how many calls of a connection read at the same time,
     /// and stops reading while the client receives nothing.

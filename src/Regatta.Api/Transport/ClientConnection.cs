@@ -32,6 +32,8 @@ internal sealed class ClientConnection(ClientConnections all, ConnectionContext 
 
     public ClientConnections All => all;
 
+    public LargeReads.OfConnection Reads { get; } = new(all.LargeReads);
+
     /// <summary>Index in the list of <see cref="ClientConnections"/>, which maintains it.</summary>
     public int Position { get; set; }
 

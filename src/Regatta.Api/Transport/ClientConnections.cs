@@ -38,6 +38,8 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
 
     public TimeProvider Time => time;
 
+    public LargeReads LargeReads { get; } = new(time);
+
     /// <summary>Open connections.</summary>
     public int Count
     {

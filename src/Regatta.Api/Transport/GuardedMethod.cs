@@ -43,6 +43,12 @@ internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
         request is RangeRequest or Protocol.Etcd.RangeRequest or IPlainRequest { IsRead: true }
         || (request is TxnRequest txn && V1Requests.IsReadOnly(txn));
 
+    // A method of its own, so that other calls do not allocate the closure.
+    private static Func<Task<TResponse>> Bind<TRequest, TResponse>(
+        UnaryServerMethod<TRequest, TResponse> handler, TRequest request, ServerCallContext context)
+        where TRequest : class
+        where TResponse : class => () => handler(request, context);
+
     private async Task<TResponse> TraceAsync<TRequest, TResponse>(
         UnaryServerMethod<TRequest, TResponse> handler, TRequest request, ServerCallContext context)
         where TRequest : class
@@ -77,7 +83,7 @@ internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
         try
         {
             Admit(call, context);
-            if (IsRead(request) && call.Memory.HasReplyQueue)
+            if (IsRead(request) && (call.Memory.HasReplyQueue || call.Memory.Reads.Begin()))
                 return FinishAsync(pending: null, handler, request, call, context, started);
             reply = handler(request, context);
         }
@@ -93,7 +99,7 @@ internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
         return reply;
     }
 
-    /// <param name="pending">Null: the handler has to wait for memory first.</param>
+    /// <param name="pending">Null: the handler has to wait for its turn first.</param>
     private async Task<TResponse> FinishAsync<TRequest, TResponse>(
         Task<TResponse>? pending, UnaryServerMethod<TRequest, TResponse> handler, TRequest request, GrpcCall call,
         ServerCallContext context,
@@ -103,12 +109,11 @@ internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
     {
         try
         {
-            if (pending is null)
-                await call.Memory.TakeToReadAsync(context.CancellationToken);
-            TResponse? reply = await (pending ?? handler(request, context));
+            TResponse? reply = await (pending ?? call.Memory.ReadInTurnAsync(Bind(handler, request, context), context.CancellationToken));
             await call.EndAsync(error: null);
             long bytes = CallMemory.LargeSize(reply);
             call.Memory.TrimReply(bytes);
+            call.Memory.Reads.NoteReply(bytes);
             if (bytes > 0 && !IsRead(request))
             {
                 call.Memory.TakeFinalReply(bytes);
