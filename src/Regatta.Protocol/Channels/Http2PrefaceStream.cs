@@ -37,7 +37,8 @@ internal sealed class Http2PrefaceStream : SequentialStream
             if (await connection.ReadAsync(first, either.Token).ConfigureAwait(false) == 0)
                 throw new SocketException((int)SocketError.ConnectionReset);
         }
-        catch (OperationCanceledException e) when (!token.IsCancellationRequested)
+        catch (Exception e) when (e is SocketException { SocketErrorCode: SocketError.TimedOut }
+            || (e is OperationCanceledException && !token.IsCancellationRequested))
         {
             throw new UnansweredException("no connection in time", e);
         }
