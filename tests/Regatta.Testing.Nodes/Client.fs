@@ -23,15 +23,15 @@ module TableState =
 module Channels =
     /// Connections to a node at a port of this machine, made as our own clients make theirs: those that a gRPC channel makes itself can hang for ever
     /// (docs/design/track-record.md).
-    let to' (port: int) (certificates: CertificateStore option) =
+    let private connect (limit: TimeSpan) (port: int) (certificates: CertificateStore option) =
         let scheme = if certificates.IsSome then "https" else "http"
 
         new ChannelSet(
             ImmutableArray.Create(Uri $"{scheme}://127.0.0.1:{port}"),
             ChannelSettings(
-                ConnectTimeout = TimeSpan.FromSeconds 10.0,
+                ConnectTimeout = limit,
                 PingDelay = TimeSpan.FromSeconds 30.0,
-                PingTimeout = TimeSpan.FromSeconds 10.0,
+                PingTimeout = limit,
                 MaxReceiveBytes = Nullable(),
                 Clock = TimeProvider.System,
                 // Only the port for sites reads it.
@@ -39,6 +39,12 @@ module Channels =
                 Certificates = defaultArg certificates CertificateStore.OfSystem
             )
         )
+
+    /// Only a call's deadline limits its time. A limit for connecting or for pings would be a hidden assertion on the machine's speed.
+    let to' port certificates = connect Threading.Timeout.InfiniteTimeSpan port certificates
+
+    /// Gives up a silent connection. For callers that expect faults, and call again.
+    let underFaults port = connect (TimeSpan.FromSeconds 10.0) port None
 
 /// The plain generated client, with the few calls that the tests make. Keys and values are text. A write that outlives
 /// `patience` is an unknown outcome.

@@ -14,7 +14,7 @@ open Regatta.Testing.Nodes
 /// Connections to all nodes over the links for clients.
 type NodeConnections(fleet: Fleet) =
     let channels =
-        Map [ for place in fleet.Shape.All -> place, Channels.to' (fleet.Links.Port { From = Clients; To = place }) None ]
+        Map [ for place in fleet.Shape.All -> place, Channels.underFaults (fleet.Links.Port { From = Clients; To = place }) ]
 
     let invokers = channels |> Map.map (fun _ channel -> channel.Current.Invoker)
     member _.Shape = fleet.Shape

@@ -51,7 +51,7 @@ type ChangelogCollector(fleet: Fleet, table: string, journal: Journal) =
 
     let listen (place: Place) =
         task {
-            use channels = Channels.to' (fleet.Ports(place).Replication) None
+            use channels = Channels.underFaults (fleet.Ports(place).Replication)
             let mutable next = 1L
 
             while not stop.IsCancellationRequested do

@@ -49,7 +49,7 @@ type Deployment private (regatta: string, ports: (Ports * Ports) list, links: Li
               new Host(place site, storage, start site (Host.Data storage), 0, journal) ]
 
     let connect port =
-        let set = Channels.to' port None
+        let set = Channels.underFaults port
         channels.Add set
         set.Current.Invoker
 
