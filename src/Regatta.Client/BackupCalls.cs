@@ -34,7 +34,7 @@ public sealed class BackupCalls
         RestoreTable table, Func<FilePart, CancellationToken, Task<ReadOnlyMemory<byte>>> read, CancellationToken token)
     {
         using DuplexCall<RestoreRequest, RestoreResponse> call = _runner.Duplex(
-            (invoker, options) => new Backup.BackupClient(invoker).Restore(options), isWrite: true, token);
+            (invoker, options) => new Backup.BackupClient(invoker).Restore(options), isWrite: !table.DryRun, token);
         RestoreResponse reply = await call.AskAsync(new RestoreRequest { Table = table }, token);
         while (reply.Part is { } part)
         {

@@ -215,7 +215,8 @@ let private messages =
       "regatta.v1ext.RestoreRequest", [ "1 table oneof request regatta.v1ext.RestoreTable"; "2 data oneof request bytes" ]
       "regatta.v1ext.RestoreResponse",
       [ "1 part oneof response regatta.v1ext.FilePart"; "2 restored oneof response regatta.v1ext.RestoredTable" ]
-      "regatta.v1ext.RestoreTable", [ "1 name string"; "2 replace bool"; "3 files regatta.v1ext.TableFiles"; "4 bump_revision uint64" ]
+      "regatta.v1ext.RestoreTable",
+      [ "1 name string"; "2 replace bool"; "3 files regatta.v1ext.TableFiles"; "4 bump_revision uint64"; "5 dry_run bool" ]
       "regatta.v1ext.RestoredTable", [ "1 incarnation uint64"; "2 revision uint64" ]
       "regatta.v1ext.TableFiles",
       [ "1 history_id bytes"

@@ -4,7 +4,7 @@ open Expecto
 open Regatta.Releases.Tests
 open Regatta.Testing
 
-let private steps = [ StepTests.tests; Tier.medium RecoveryTests.tests ]
+let private steps = [ StepTests.tests; Tier.medium RecoveryTests.tests; Tier.medium RestoreTests.tests ]
 
 let private readers = [ ReaderTests.tests; LaggingReaderTests.tests ]
 

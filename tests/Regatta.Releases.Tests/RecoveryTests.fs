@@ -68,8 +68,7 @@ let private sameSite =
             let! node = midRelease fleet
             let! follower = successor fleet node
             do! node.Complete()
-            do! node.Hotfix("kill/y", "on")
-            do! follower.Gets("default", inCanary + " kill/y=on")
+            do! follower.Gets("default", inCanary)
             do! restore fleet node "--replace"
             do! follower.Gets("default", elsewhere)
             do! waitsForPerson node

@@ -53,6 +53,7 @@ internal static class BackupRestoreCommand
             if (!run.Get(replace) && steps.FirstOrDefault(static step => step.Replaces) is { } taken)
                 throw new CommandException(ExitCode.Failed, $"table {taken.Name} exists, and nothing was changed",
                     "restore under another name with --as, or replace it with --replace");
+            await CheckAsync(run, backups, steps.Where(step => step.Replaces && HasDraftOrRing(present, step.Name)), token);
             // Not the rules of an older backup: they may have rights and tokens that were revoked since.
             StoredBackup? rules =
                 !run.Get(withoutAccess) && await RestoreAccessAsync(run, all.NewestRules, isDryRun: true, token) ? all.NewestRules : null;
@@ -86,6 +87,20 @@ internal static class BackupRestoreCommand
         ?? throw new CommandException(
             ExitCode.Failed, names.Length == 0 ? "there is no complete backup" : $"no backup has {string.Join(" and ", names)}",
             "run `regatta backup list` to see what each backup contains, then choose with --tables or --backup");
+
+    private static bool HasDraftOrRing(HashSet<string> tables, string name) =>
+        tables.Any(other => other.StartsWith(name + '@', StringComparison.Ordinal));
+
+    /// <summary>Asks the site whether it would replace each table, so that a refusal comes before the first change.</summary>
+    private static async Task CheckAsync(Invocation run, BackupSet backups, IEnumerable<Step> steps, CancellationToken token)
+    {
+        RestoreCall call = (table, read, cancelled) => run.Client.Backups.RestoreAsync(new(table) { DryRun = true }, read, cancelled);
+        foreach (Step step in steps)
+        {
+            await BackupProgressDisplay.ShowAsync(run.Context, progress =>
+                backups.RestoreAsync(call, step.Table, step.Name, replaces: true, progress, token));
+        }
+    }
 
     /// <summary>What the restored tables may lack.</summary>
     /// <param name="isWhole">No tables were named, so the operator expects all of the site's.</param>

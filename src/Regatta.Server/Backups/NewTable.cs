@@ -10,6 +10,7 @@ namespace Regatta.Server.Backups;
 /// <param name="ObjectAsync">
 /// Gets the table that has the name now, if any, after a read barrier. Returns why it must not be replaced; null: it may.
 /// </param>
+/// <param name="IsDryRun">The table is filled and checked, and then deleted.</param>
 internal sealed record NewTable(
     string Name, long First, TableImport? Import, Func<CatalogueRestore, ITableGroup, Task> FillAsync,
-    Func<CatalogueTable?, Task<ServerError?>> ObjectAsync);
+    Func<CatalogueTable?, Task<ServerError?>> ObjectAsync, bool IsDryRun = false);

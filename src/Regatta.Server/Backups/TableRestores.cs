@@ -2,6 +2,7 @@ using System.Diagnostics.CodeAnalysis;
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
 using Regatta.Protocol.Channels;
+using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
 using Regatta.RaftLog;
 using Regatta.Replication.Feed;
@@ -27,7 +28,7 @@ namespace Regatta.Server.Backups;
 internal sealed partial class TableRestores(
     TableCatalogue catalogue, TableReconciler reconciler, TableAdmission admission, IGroupHost groups, Authorizer access,
     SiteLeadership leadership, ServedTables served, HistoryBreaks breaks, NodeDirectory directory, ServerOptions options, TimeProvider time,
-    ILogger<TableRestores> logger)
+    StagedRestores staged, ILogger<TableRestores> logger)
 {
     private static readonly TimeSpan GiveUpTimeout = TimeSpan.FromSeconds(30);
 
@@ -41,12 +42,15 @@ internal sealed partial class TableRestores(
     private static readonly ServerError IsNewer =
         new(ErrorKind.Aborted, "a table of that name was created meanwhile, and nothing was changed: restore again");
 
+    private static readonly ServerError Cancelled = new(
+        ErrorKind.Aborted, "a release plan, a hotfix or another attempt for this table came first, and nothing was changed: try again");
+
     /// <summary>One restore at a time, so that nodes that lag can still get their snapshots.</summary>
     private SemaphoreSlim Turn { get; } = new(1);
 
     /// <summary>Completes when the table can be used on this node.</summary>
     /// <param name="read">Reads a part of a file: its position in the list, the offset and the number of bytes.</param>
-    /// <returns>The number of the table's incarnation.</returns>
+    /// <returns>The number of the table's incarnation; 0 for a dry run.</returns>
     /// <exception cref="ServerException">
     /// It was refused, and nothing was changed. With UNKNOWN its outcome is unknown, or it was done.
     /// </exception>
@@ -56,6 +60,7 @@ internal sealed partial class TableRestores(
         Call call, RestoreTable table, Func<int, long, int, CancellationToken, Task<ReadOnlyMemory<byte>>> read,
         CancellationToken cancellationToken)
     {
+        call.AuditDetail = table.DryRun ? "dry run" : null;
         Admit(call, table.Name);
         SnapshotManifest manifest = CopyMessages.Read(table.Files ?? throw ServerError.Invalid("the copy has no files").ToException());
         return await InstallAsync(table, manifest, read, cancellationToken);
@@ -107,14 +112,29 @@ internal sealed partial class TableRestores(
             await BarrierAsync(cancellationToken);
             if (!replaces && catalogue.Find(name) is not null)
                 throw Exists.ToException();
+            if (table.DryRun && await staged.FindDecisionAsync(catalogue.Find(name), cancellationToken) is null)
+                return 0;
             // Of a restore whose begin had an unknown outcome, or that could not be given up.
             await GiveUpFormerAsync(cancellationToken);
             long first = breaks.Above(Math.Max(manifest.Applied.Revision, KnownRevision(name)), table.BumpRevision);
+            Decision? backup = null;
             NewTable restored = new(
-                name, first, Import: null, (restore, group) => FillAsync(restore, group, manifest, read, cancellationToken),
-                present => Task.FromResult(present is not null && !replaces ? Exists : KnownRevision(name) >= first ? IsNewer : null));
+                name, first, Import: null,
+                async (restore, group) =>
+                {
+                    await InstallFilesAsync(group, manifest, read, cancellationToken);
+                    using (StagedView view = new(group.Reader, manifest.Applied.Incarnation))
+                        backup = view.ReadDecision();
+                    if (!table.DryRun)
+                        await BreakHistoryAsync(restore, group, cancellationToken);
+                },
+                async present => present is not null && !replaces
+                    ? Exists
+                    : await staged.ObjectAsync(present, backup, cancellationToken) ?? (KnownRevision(name) >= first ? IsNewer : null),
+                table.DryRun);
             long number = await admission.RunAsync(() => RunAsync(restored, cancellationToken), cancellationToken);
-            LogRestored(name, CatalogueKeys.GroupOf(number), manifest.Applied.Revision);
+            if (!table.DryRun)
+                LogRestored(name, CatalogueKeys.GroupOf(number), manifest.Applied.Revision);
             return number;
         }
         finally
@@ -205,19 +225,31 @@ internal sealed partial class TableRestores(
     {
         string name = table.Name;
         CatalogueRestore restore = await BeginAsync(name, table.First, table.Import, cancellationToken);
+        bool isFilled = false;
         try
         {
             await reconciler.WaitAsync(restore.Revision, cancellationToken);
             if (!groups.TryGet(restore.Table.GroupId, out ITableGroup? group))
                 throw new IOException("this node cannot open another table; its log says why");
             await table.FillAsync(restore, group);
+            isFilled = true;
             await NameAsync(restore, table, cancellationToken);
+        }
+        catch (Exception) when (!isFilled && catalogue.FindTombstone(restore.Table.GroupId) is not null)
+        {
+            throw Cancelled.ToException();
         }
         catch
         {
             // No effect if the table has its name.
             await GiveUpAsync(restore);
             throw;
+        }
+
+        if (table.IsDryRun)
+        {
+            await GiveUpAsync(restore);
+            return 0;
         }
 
         try
@@ -247,11 +279,8 @@ internal sealed partial class TableRestores(
                 + "or restore under another name").ToException();
     }
 
-    private async Task FillAsync(
-        CatalogueRestore restore, ITableGroup group, SnapshotManifest manifest,
-        Func<int, long, int, CancellationToken, Task<ReadOnlyMemory<byte>>> read, CancellationToken cancellationToken)
+    private async Task BreakHistoryAsync(CatalogueRestore restore, ITableGroup group, CancellationToken cancellationToken)
     {
-        await InstallFilesAsync(group, manifest, read, cancellationToken);
         Incarnation incarnation = new(catalogue.History, restore.Number);
         if (group.Reader.Staging.IsRing)
         {
@@ -279,6 +308,8 @@ internal sealed partial class TableRestores(
                     return;
                 if (await table.ObjectAsync(present) is { } objection)
                     throw objection.ToException();
+                if (table.IsDryRun)
+                    return;
                 // Incarnations of a name only grow, or sessions and watches would take the old table for the new one.
                 if (present?.Number > restore.Number)
                     throw IsNewer.ToException();
@@ -294,7 +325,7 @@ internal sealed partial class TableRestores(
                     throw new IOException($"the table could not get its name: {outcome.Reason}");
                 // The name has changed hands, so look again; or somebody has ended the restore.
                 if (outcome.Failure == GroupFailure.None && !(await catalogue.ReadAsync(cancellationToken)).Restores.Contains(restore))
-                    throw IsNewer.ToException();
+                    throw Cancelled.ToException();
                 cancellationToken.ThrowIfCancellationRequested();
             }
         }

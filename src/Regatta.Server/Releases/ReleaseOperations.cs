@@ -4,6 +4,7 @@ using Regatta.Protocol.Channels;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
 using Regatta.RaftLog;
+using Regatta.Server.Backups;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Releases.Guards;
@@ -18,7 +19,7 @@ namespace Regatta.Server.Releases;
 internal sealed class ReleaseOperations(
     ReleaseAccess access, ReleaseRouter router, ServedTables served, StagedTables staged, Decisions decisions, RingUpdates rings,
     DraftComparison drafts, ReleaseQueries queries, SiteLeadership leadership, ReleaseAdmission admission, ReleaseChecks checks,
-    TimeProvider time)
+    StagedRestores restores, TimeProvider time)
 {
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(20);
 
@@ -127,6 +128,7 @@ internal sealed class ReleaseOperations(
         Decision decision = await FindSamePlanAsync(table, plan, deadline)
             ?? await decisions.CommitAsync(table, ActorOf(call), PlanAsync, deadline, stages: true);
         await WaitAsync(() => served.Snapshot.Find(StagedName.DraftOf(table.Name)) is { HasArrived: true }, table, deadline);
+        await restores.FenceAsync(table, deadline);
         await rings.CompleteAsync(table, decision, deadline);
         return access.Redact(call, queries.StatusOf(table, decision));
 
@@ -208,6 +210,8 @@ internal sealed class ReleaseOperations(
         {
             Decision decision = await decisions.CommitAsync(table, ActorOf(call), TakeAsync, deadline);
             await rings.CompleteAsync(table, decision, deadline);
+            if (request is HotfixRequest)
+                await restores.FenceAsync(table, deadline);
             return access.Redact(call, queries.StatusOf(table, decision));
 
             async Task TakeAsync(NextDecision next)
@@ -224,6 +228,8 @@ internal sealed class ReleaseOperations(
     {
         while (!isDone())
         {
+            if (served.Snapshot.Find(table.Name)?.Incarnation != table.Incarnation)
+                throw new ServerException(ErrorKind.Unknown, $"table '{table.Name}' was replaced or closed meanwhile; repeat the command");
             await Task.Delay(PollInterval, time, deadline.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             if (deadline.Token.IsCancellationRequested)
                 throw deadline.Expired($"the site will finish this; see `regatta release status {table.Name}`", WriteOutcome.Applied);
