@@ -174,3 +174,16 @@ groups:
             Reachable sites are back on the previous content, but the draft still has the change. Run
             `regatta release log {{ $labels.table }}` to see why, and correct the draft before the next release.
           runbook: docs/how-to/monitoring.md#a-release-was-aborted
+
+      - alert: RegattaWebhookFailing
+        expr: >-
+          min by (site, table) (regatta_release_webhook_failing{job="regatta"}) > 0
+          or min by (site, table) (delta(regatta_release_webhook_dropped{job="regatta"}[1h])) > 0
+        for: 10m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The webhook of table {{ $labels.table }} is missing events"
+          description: >-
+            Releases continue, but the receiver does not hear of them. Run `regatta release status {{ $labels.table }}` to see why.
+          runbook: docs/how-to/release-evidence.md#webhook

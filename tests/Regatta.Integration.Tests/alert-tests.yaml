@@ -95,3 +95,14 @@ tests:
       - expr: count by (table) (ALERTS{alertname="RegattaReleaseAborted", alertstate="firing"})
         eval_time: 12m
         exp_samples: [{ labels: '{table="aborted"}', value: 1 }]
+
+  - interval: 1m
+    input_series:
+      - { series: 'regatta_release_webhook_failing{job="regatta", table="down"}', values: "1x12" }
+      - { series: 'regatta_release_webhook_failing{job="regatta", table="flaky"}', values: "1x5 0 1x5" }
+      - { series: 'regatta_release_webhook_dropped{job="regatta", table="dropped"}', values: "0 3x11" }
+      - { series: 'regatta_release_webhook_dropped{job="regatta", table="dropped long ago"}', values: "3x12" }
+    promql_expr_test:
+      - expr: count by (table) (ALERTS{alertname="RegattaWebhookFailing", alertstate="firing"})
+        eval_time: 12m
+        exp_samples: [{ labels: '{table="down"}', value: 1 }, { labels: '{table="dropped"}', value: 1 }]

@@ -718,7 +718,9 @@ let private messages =
         "2 checks repeated regatta.v1ext.ReleaseCheck"
         "3 thresholds regatta.v1ext.ReleaseThresholds"
         "4 guards regatta.v1ext.ReleaseGuards"
-        "5 hotfix_keys repeated bytes" ]
+        "5 hotfix_keys repeated bytes"
+        "6 webhook regatta.v1ext.ReleaseWebhook" ]
+      "regatta.v1ext.ReleaseWebhook", [ "1 url string"; "2 line uint32" ]
       "regatta.v1ext.RingPlan", [ "1 name string"; "2 sites repeated string"; "3 bake_ms uint64"; "4 approve bool"; "5 line uint32" ]
       "regatta.v1ext.ReleaseCheck",
       [ "1 http oneof source string"
@@ -777,7 +779,9 @@ let private messages =
         "9 releases repeated regatta.v1ext.Release"
         "10 hotfixes repeated regatta.v1ext.Hotfix"
         "11 log repeated regatta.v1ext.ReleaseEvent"
-        "12 revision int64" ]
+        "12 revision int64"
+        "13 webhook regatta.v1ext.WebhookStatus" ]
+      "regatta.v1ext.WebhookStatus", [ "1 pending int32"; "2 dropped int64"; "3 problem string" ]
       "regatta.v1ext.RingStatus", [ "1 name string"; "2 release int64"; "3 sites repeated regatta.v1ext.RingSite" ]
       "regatta.v1ext.RingSite", [ "1 name string"; "2 release int64"; "3 is_current bool"; "4 is_silent bool" ]
       "regatta.v1ext.Judgement",
@@ -800,7 +804,9 @@ let private messages =
         "3 release int64"
         "4 ring string"
         "5 author optional string"
-        "6 message string" ]
+        "6 message string"
+        "7 sequence int64"
+        "8 rollback_to int64" ]
       "regatta.peer.Decision",
       [ "1 table string"
         "2 mark int64"
@@ -817,7 +823,9 @@ let private messages =
         "13 hotfixes repeated regatta.v1ext.Hotfix"
         "14 log repeated regatta.v1ext.ReleaseEvent"
         "15 aborted repeated int64"
-        "16 epoch int64" ]
+        "16 epoch int64"
+        "17 webhook regatta.peer.WebhookCursor" ]
+      "regatta.peer.WebhookCursor", [ "1 done int64"; "2 dropped int64"; "3 problem string" ]
       "regatta.peer.RingTarget", [ "1 name string"; "2 slot int32"; "3 release int64" ]
       "regatta.peer.RingState",
       [ "1 mark int64"

@@ -30,7 +30,8 @@ checks:
   - http: http://h/$ring
 thresholds: { min-sites: 90%, max-rejections: 2, max-lost-watchers: 0% }
 guards: { max-growth: 150%, max-deleted: 10%, schemas: { "a/": limits.json } }
-hotfix-keys: ["a/"]"""
+hotfix-keys: ["a/"]
+webhook: http://w"""
 
         let expected =
             """{ "rings": [ { "name": "canary", "sites": ["lab"], "bakeMs": 600000, "line": 2 },
@@ -41,7 +42,7 @@ hotfix-keys: ["a/"]"""
                  "thresholds": { "minSitesPercent": 90, "maxRejections": 2, "maxLostWatchersPercent": 0, "line": 8 },
                  "guards": { "maxGrowthPercent": 150, "maxDeletedPercent": 10, "line": 9,
                              "schemas": [ { "prefix": "YS8=", "schema": "{}", "line": 9 } ] },
-                 "hotfixKeys": ["YS8="] }"""
+                 "webhook": { "url": "http://w", "line": 11 }, "hotfixKeys": ["YS8="] }"""
 
         Expect.equal (read yaml) (Ok(ReleasePlan.Parser.ParseJson expected)) "the plan")
 

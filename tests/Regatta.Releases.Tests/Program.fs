@@ -13,7 +13,7 @@ let private evidence = [ VerdictTests.tests; EvidenceTests.tests; OutageTests.te
 let private guards =
     [ PlanRuleTests.tests; GuardTests.tests; RightsTests.tests; ForwardingTests.tests; ProgressTests.tests ]
 
-let private commands = [ PlanFileTests.tests; CommandTests.tests ]
+let private commands = [ PlanFileTests.tests; CommandTests.tests; WebhookTests.tests ]
 
 let private simulation = [ Simulation.SimulationTests.tests ]
 

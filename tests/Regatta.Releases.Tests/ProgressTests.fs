@@ -41,7 +41,7 @@ let private abortNotice =
         decision.Log.Add(ReleaseEvent(Kind = ReleaseEvent.Types.Kind.Aborted))
         Expect.equal [ for minutes in [ 59; 61 ] -> (progress decision None minutes).WasJustAborted ] [ true; false ] "reported")
 
-let private hasMetric (node: Node) (pattern: string) =
+let hasMetric (node: Node) (pattern: string) =
     task {
         use http = new HttpClient(new HttpClientHandler(UseProxy = false))
         let! text = http.GetStringAsync $"http://127.0.0.1:{node.Ports.Rest}/metrics"

@@ -26,6 +26,7 @@ using Regatta.Server.Relays;
 using Regatta.Server.Releases;
 using Regatta.Server.Releases.Feedback;
 using Regatta.Server.Releases.Judging;
+using Regatta.Server.Releases.Webhooks;
 using Regatta.Server.Routing;
 using Regatta.Server.Sites;
 using Regatta.Server.Staleness;
@@ -154,7 +155,7 @@ internal static class ServerServices
         .AddAll(typeof(ReleaseAccess), typeof(ReleaseAdmission), typeof(ReleaseRouter), typeof(ReleaseHealth))
         .AddAll(typeof(StagedTables), typeof(Decisions), typeof(RingUpdates), typeof(RingTables), typeof(ReleaseController))
         .AddAll(typeof(ReleaseOperations), typeof(ReleaseQueries), typeof(DraftComparison))
-        .AddAll(typeof(ReaderFeedback), typeof(Acknowledgements), typeof(ReleaseChecks))
+        .AddAll(typeof(ReaderFeedback), typeof(Acknowledgements), typeof(ReleaseChecks), typeof(WebhookClient))
         .AddLoop<RingTables>(static tables => tables.RunAsync)
         .AddLoop<ReleaseController>(static controller => controller.RunAsync);
 

@@ -18,7 +18,17 @@ internal static class ReleaseGauges
         meter.CreateObservableGauge(
             "regatta_release_aborted", () => releases.All().Select(static one => Flag(one.WasJustAborted, Table(one))), null,
             "1 if the table's latest release was aborted within the last hour. Leader site only.");
+        meter.CreateObservableGauge(
+            "regatta_release_webhook_failing",
+            () => releases.All().Select(static one => Flag(one.Decision.Webhook is { Problem.Length: > 0 }, Table(one))), null,
+            "1 if the latest attempt to deliver an event to the table's webhook failed. Leader site only.");
+        meter.CreateObservableGauge(
+            "regatta_release_webhook_dropped", () => releases.All().Select(Dropped), null,
+            "Number of events that the table's webhook did not accept before they left the release log. Leader site only.");
     }
+
+    private static Measurement<long> Dropped(ReleaseProgress release) =>
+        new(WebhookQueue.StatusOf(release.Decision)?.Dropped ?? 0, Table(release));
 
     private static IEnumerable<Measurement<int>> Blocked(ReleaseProgress release) =>
     [

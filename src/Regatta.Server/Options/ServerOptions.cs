@@ -73,6 +73,9 @@ public record ServerOptions
     /// <summary>Empty: the Tables calls need no token.</summary>
     public string TablesToken { get; init; } = "";
 
+    /// <summary>Has a file of secrets for each staged table with a webhook. Empty: none.</summary>
+    public string WebhookSecretsDir { get; init; } = "";
+
     public long MaxKeyBytes { get; init; } = 1024;
 
     public long MaxValueBytes { get; init; } = 2 << 20;

@@ -46,6 +46,7 @@ internal sealed class ReleaseAccess(Authorizer access)
                 check.Prometheus = CheckUrls.Redact(check.Prometheus);
         }
 
+        shown.Plan.Webhook?.Url = CheckUrls.RedactWithPath(shown.Plan.Webhook.Url);
         if (SeesValues(call, status.Table))
             return shown;
         shown.Hotfixes.Clear();

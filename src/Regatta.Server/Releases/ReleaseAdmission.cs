@@ -6,6 +6,7 @@ using Regatta.Server.Health;
 using Regatta.Server.Members;
 using Regatta.Server.Options;
 using Regatta.Server.Releases.Guards;
+using Regatta.Server.Releases.Webhooks;
 using Regatta.Tables.Hosting;
 
 namespace Regatta.Server.Releases;
@@ -32,6 +33,8 @@ internal sealed class ReleaseAdmission(
     public async Task AdmitPlanAsync(string table, ReleasePlan plan, CallDeadline deadline)
     {
         ThrowIfDiskIsLow();
+        if (plan.Webhook is not null)
+            await WebhookSecrets.ReadAsync(options, table, deadline.Token);
         // Obsolete rings are deleted before new ones are created.
         int existing = served.Snapshot.Tables.Count(one => StagedName.IsCompanion(one.Name) && StagedName.TableOf(one.Name) == table);
         int more = plan.Rings.Count + 1 - existing;

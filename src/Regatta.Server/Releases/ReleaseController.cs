@@ -9,6 +9,7 @@ using Regatta.Server.Health;
 using Regatta.Server.Options;
 using Regatta.Server.Releases.Judging;
 using Regatta.Server.Releases.Steps;
+using Regatta.Server.Releases.Webhooks;
 using Regatta.Server.Sites;
 
 namespace Regatta.Server.Releases;
@@ -20,7 +21,7 @@ namespace Regatta.Server.Releases;
 internal sealed partial class ReleaseController(
     StagedTables staged, ServedTables served, Decisions decisions, RingUpdates rings, SiteReports reports, ReleaseChecks checks,
     SitePlacements placements, SiteLeadership leadership, CallDeadlines deadlines, ServerOptions options, TimeProvider time,
-    ILogger<ReleaseController> logger)
+    ReleaseQueries queries, WebhookClient webhooks, ILogger<ReleaseController> logger)
 {
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan StepInterval = TimeSpan.FromMilliseconds(500);
@@ -67,18 +68,24 @@ internal sealed partial class ReleaseController(
     {
         long term = table.Group.Term;
         await using ReleaseJudge judge = new(reports, placements, checks, time);
+        await using WebhookDelivery delivery = new(table, staged, decisions, queries, webhooks, deadlines, time);
         while (Leads(table) && table.Group.Term == term)
+        {
+            await TryAsync(StepAsync(table, judge, stopping));
+            await TryAsync(delivery.StepAsync(stopping));
+            await Task.Delay(StepInterval, time, stopping);
+        }
+
+        async Task TryAsync(Task step)
         {
             try
             {
-                await StepAsync(table, judge, stopping);
+                await step;
             }
             catch (Exception e) when (e is ServerException or ObjectDisposedException)
             {
                 LogFailed(table.Name, e.Message);
             }
-
-            await Task.Delay(StepInterval, time, stopping);
         }
     }
 

@@ -44,6 +44,7 @@ internal sealed class ReleaseQueries(
             Releases = { decision.Releases },
             Hotfixes = { decision.Hotfixes },
             Log = { decision.Log },
+            Webhook = WebhookQueue.StatusOf(decision),
         };
     }
 

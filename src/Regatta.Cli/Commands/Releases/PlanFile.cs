@@ -13,11 +13,12 @@ internal static class PlanFile
     public static ReleasePlan Read(string path)
     {
         PlanField plan = new("the plan", Parse(path));
-        plan.Allow("rings", "checks", "thresholds", "guards", "hotfix-keys");
+        plan.Allow("rings", "checks", "thresholds", "guards", "hotfix-keys", "webhook");
         return new ReleasePlan
         {
             Rings = { plan.Items("rings", "a ring").Select(Ring) },
             Checks = { plan.Items("checks", "a check").Select(Check) },
+            Webhook = plan["webhook"] is { } webhook ? new ReleaseWebhook { Url = webhook.AsText(), Line = webhook.Line } : null,
             Thresholds = plan["thresholds"] is { } thresholds ? Thresholds(thresholds) : null,
             Guards = plan["guards"] is { } guards ? Guards(guards, Path.GetDirectoryName(path)!) : null,
             HotfixKeys = { plan.Items("hotfix-keys", "a key prefix").Select(static prefix => ByteString.CopyFromUtf8(prefix.AsText())) },

@@ -35,6 +35,7 @@ internal sealed class ReleaseView(ReleaseStatus status, StagedTable table, DateT
         ("rings", status.Rings.Zip(status.Plan.Rings, RingFields)),
         ("evidence", Evidence.Select(static row => EvidenceColumns.Zip(row))),
         ("hotfixes", status.Hotfixes.Select(static fix => fix.Key)),
+        ("webhook", WebhookView.Fields(status.Webhook)),
         ("next", NextSteps().Select(static step => ((string, object?)[])[("purpose", step.Purpose), ("command", step.Command)])),
     ];
 
@@ -138,6 +139,7 @@ internal sealed class ReleaseView(ReleaseStatus status, StagedTable table, DateT
         ("Rollback", _release.RollbackTo > 0 ? $"to release {_release.RollbackTo}" : ""),
         .. _release.Overridden.Select(static guard => ("Overridden", guard)),
         ("Hotfixes", string.Join(", ", status.Hotfixes.Select(static fix => fix.Key.ToStringUtf8()))),
+        ("Webhook", WebhookView.Trouble(status.Webhook)),
     ];
 
     private IEnumerable<(string Purpose, string Command)> NextSteps()

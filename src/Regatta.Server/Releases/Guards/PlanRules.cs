@@ -34,6 +34,7 @@ internal static class PlanRules
             return $"the draft's name would be longer than {TableName.MaxLength} characters; use a table with a shorter name";
         return plan.Rings.Select((ring, index) => At(ring.Line, RingProblem(table, plan, index) ?? SitesProblem(plan, index)))
             .Concat(plan.Checks.Select(static check => At(check.Line, CheckProblem(check))))
+            .Append(At(plan.Webhook?.Line, WebhookProblem(plan.Webhook)))
             .Append(At(plan.Thresholds?.Line, ShareProblem("min-sites", plan.Thresholds?.MinSitesPercent)))
             .Append(At(plan.Thresholds?.Line, ShareProblem("max-lost-watchers", plan.Thresholds?.MaxLostWatchersPercent)))
             .Append(At(plan.Guards?.Line, ShareProblem("max-deleted", plan.Guards?.MaxDeletedPercent)))
@@ -97,7 +98,8 @@ internal static class PlanRules
     private static string? CheckProblem(ReleaseCheck check) => check switch
     {
         { HasHttp: false, HasPrometheus: false } => "a check has no URL; add http or prometheus",
-        _ when !IsWebUrl(check.HasHttp ? check.Http : check.Prometheus) =>
+        // Variables such as $ring may be part of the host name.
+        _ when !IsWebUrl((check.HasHttp ? check.Http : check.Prometheus).Replace('$', 'x')) =>
             "the check's URL is not valid; use the form http://HOST:PORT/PATH, or https",
         { HasPrometheus: true } when string.IsNullOrWhiteSpace(check.Query) =>
             "a Prometheus check has no query; add one, with min or max",
@@ -111,9 +113,10 @@ internal static class PlanRules
         _ => null,
     };
 
-    // Variables such as $ring may be part of the host name.
-    private static bool IsWebUrl(string url) =>
-        Uri.TryCreate(url.Replace('$', 'x'), UriKind.Absolute, out Uri? parsed) && parsed.Scheme is "http" or "https";
+    private static string? WebhookProblem(ReleaseWebhook? webhook) =>
+        webhook is null || IsWebUrl(webhook.Url) ? null : "the webhook's URL is not valid; use the form https://HOST:PORT/PATH, or http";
+
+    private static bool IsWebUrl(string url) => Uri.TryCreate(url, UriKind.Absolute, out Uri? parsed) && parsed.Scheme is "http" or "https";
 
     private static string? ShareProblem(string name, uint? percent) => percent > 100 ? $"{name} is {percent}%; use 0% to 100%" : null;
 

@@ -4,11 +4,15 @@ using System.Text.RegularExpressions;
 
 namespace Regatta.Server.Releases.Judging;
 
-/// <summary>Handles the credentials in the URLs of checks. Pure.</summary>
+/// <summary>Handles the credentials in the URLs of checks and webhooks. Pure.</summary>
 internal static partial class CheckUrls
 {
     /// <summary>Hides the user information and the query string.</summary>
     public static string Redact(string url) => Credentials().Replace(url, "***");
+
+    /// <summary>The path of a webhook is often a credential, too.</summary>
+    public static string RedactWithPath(string url) =>
+        new Uri(url).GetComponents(UriComponents.SchemeAndServer, UriFormat.UriEscaped) + "/***";
 
     /// <returns>Null if the URL has no user information.</returns>
     public static AuthenticationHeaderValue? Authorization(Uri url) => url.UserInfo.Length == 0

@@ -15,8 +15,10 @@ internal sealed class ReleaseChecks(TimeProvider time) : IDisposable
 
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(5);
 
+    private readonly HttpClient _http = NewHttpClient();
+
     // A redirect to a login page would pass, and a proxy's own 502 would fail. Connections expire so that DNS changes take effect.
-    private readonly HttpClient _http = new(new SocketsHttpHandler
+    public static HttpClient NewHttpClient() => new(new SocketsHttpHandler
     {
         AllowAutoRedirect = false,
         UseProxy = false,

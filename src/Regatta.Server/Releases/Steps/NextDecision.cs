@@ -216,7 +216,7 @@ internal sealed partial class NextDecision
         if (_actor.Name is { } name)
             entry.Author = name;
         Events.Add(entry);
-        Decision.Log.Add(entry);
+        WebhookQueue.Append(Decision, entry);
         if (Decision.Log.Count > KeptEntries)
             Decision.Log.RemoveAt(0);
     }

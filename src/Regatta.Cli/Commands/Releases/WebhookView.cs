@@ -1,0 +1,16 @@
+using Regatta.Protocol.V1Ext;
+
+namespace Regatta.Cli.Commands.Releases;
+
+/// <summary>Presents the state of a plan's webhook, which is null if there is none.</summary>
+internal static class WebhookView
+{
+    public static (string, object?)[]? Fields(WebhookStatus? webhook) => webhook is null
+        ? null
+        : [("pending", webhook.Pending), ("dropped", webhook.Dropped), ("problem", webhook.Problem.Length > 0 ? webhook.Problem : null)];
+
+    /// <returns>Empty if nothing needs attention.</returns>
+    public static string Trouble(WebhookStatus? webhook) => webhook is null or { Problem: "", Dropped: 0 }
+        ? ""
+        : $"{webhook.Pending} events pending, {webhook.Dropped} dropped" + (webhook.Problem.Length > 0 ? $"; {webhook.Problem}" : "");
+}

@@ -1,0 +1,36 @@
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.V1Ext;
+
+namespace Regatta.Server.Releases.Steps;
+
+/// <summary>
+/// Uses a decision's log as the queue of its webhook, so an event is queued by the commit that makes it true. An event that leaves the log
+/// before it is delivered counts as dropped. Pure.
+/// </summary>
+internal static class WebhookQueue
+{
+    /// <summary>Appends an event to the log. A new webhook begins with the event of its plan, and a changed one keeps its queue.</summary>
+    public static void Append(Decision decision, ReleaseEvent entry)
+    {
+        long last = decision.Log.LastOrDefault()?.Sequence ?? 0;
+        entry.Sequence = last + 1;
+        entry.RollbackTo = decision.Releases.FirstOrDefault(release => release.Id == entry.Release)?.RollbackTo ?? 0;
+        decision.Log.Add(entry);
+        decision.Webhook = decision.Plan.Webhook is null ? null : decision.Webhook ?? new WebhookCursor { Done = last };
+    }
+
+    public static IEnumerable<ReleaseEvent> Pending(Decision decision) =>
+        decision.Log.Where(entry => entry.Sequence > decision.Webhook?.Done);
+
+    /// <summary>The cursor after an event was delivered.</summary>
+    public static WebhookCursor After(WebhookCursor cursor, ReleaseEvent entry) =>
+        new() { Done = entry.Sequence, Dropped = DroppedBefore(cursor, entry) };
+
+    /// <returns>Null if the plan has no webhook.</returns>
+    public static WebhookStatus? StatusOf(Decision decision) => decision.Webhook is { } cursor
+        ? new() { Pending = Pending(decision).Count(), Dropped = DroppedBefore(cursor, decision.Log[0]), Problem = cursor.Problem }
+        : null;
+
+    private static long DroppedBefore(WebhookCursor cursor, ReleaseEvent entry) =>
+        cursor.Dropped + Math.Max(0, entry.Sequence - cursor.Done - 1);
+}

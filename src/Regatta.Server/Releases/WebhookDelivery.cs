@@ -1,0 +1,80 @@
+using Regatta.Protocol.Peer;
+using Regatta.RaftLog;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Releases.Steps;
+using Regatta.Server.Releases.Webhooks;
+
+namespace Regatta.Server.Releases;
+
+/// <summary>
+/// Delivers one table's events, for one term of one controller. Requests run in the background. Their result is committed between the
+/// controller's steps, so it never makes one of those fail. Not thread-safe.
+/// </summary>
+internal sealed class WebhookDelivery(
+    ServedTable table, StagedTables staged, Decisions decisions, ReleaseQueries queries, WebhookClient client, CallDeadlines deadlines,
+    TimeProvider time) : IAsyncDisposable
+{
+    private const double LongestDelaySeconds = 60;
+
+    private static readonly TimeSpan CommitTimeout = TimeSpan.FromSeconds(5);
+
+    private readonly CancellationTokenSource _ending = new();
+    private (Decision From, Task<WebhookCursor> Sending)? _attempt;
+    private (long Planned, long Since, TimeSpan Delay) _backoff;
+
+    /// <summary>Does not wait for the receiver.</summary>
+    /// <exception cref="ServerException">A result could not be committed. The next call tries again.</exception>
+    public async Task StepAsync(CancellationToken stopping)
+    {
+        if (staged.DecisionOf(table) is not { } decision || RingTables.IsBeingRemoved(table, decision))
+            return;
+        if (_attempt is ({ } from, { IsCompleted: true } sending))
+        {
+            WebhookCursor cursor = await sending;
+            if (Continues(decision, from) && !cursor.Equals(from.Webhook))
+            {
+                if (AreRingsBeingCopied(decision))
+                    return;
+                decision = await CommitAsync(from, cursor, stopping);
+            }
+
+            double seconds = cursor.Problem.Length == 0 ? 0 : Math.Clamp(_backoff.Delay.TotalSeconds * 2, 1, LongestDelaySeconds);
+            (_attempt, _backoff) = (null, (from.Planned, time.GetTimestamp(), TimeSpan.FromSeconds(seconds)));
+        }
+
+        // A new plan may have corrected the URL.
+        bool isDue = _backoff.Planned != decision.Planned || time.GetElapsedTime(_backoff.Since) >= _backoff.Delay;
+        if (_attempt is null && isDue && WebhookQueue.Pending(decision).Any())
+            _attempt = (decision, Task.Run(() => client.SendAsync(decision, _ending.Token), CancellationToken.None));
+    }
+
+    public async ValueTask DisposeAsync()
+    {
+        await _ending.CancelAsync();
+        await (_attempt?.Sending ?? Task.CompletedTask).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        _ending.Dispose();
+    }
+
+    /// <summary>False if the cursor has moved, or the table was staged again and has a new log.</summary>
+    private bool Continues(Decision decision, Decision from) =>
+        from.Webhook.Equals(decision.Webhook) && from.Mark >= table.Group.Reader.Staging.Since;
+
+    /// <summary>A commit right after the first init would end the watches at sites that lack their ring (decision 0051).</summary>
+    private bool AreRingsBeingCopied(Decision decision) => decision.Mark == table.Group.Reader.Staging.Since
+        && queries.StatusOf(table, decision).Rings.SelectMany(static ring => ring.Sites).Any(static one => !one.IsCurrent && !one.IsSilent);
+
+    private async Task<Decision> CommitAsync(Decision from, WebhookCursor cursor, CancellationToken stopping)
+    {
+        using TimeLimit limit = new(CommitTimeout, time, stopping);
+        using CallDeadline deadline = deadlines.StartUnlimited(limit.Token);
+        return await decisions.CommitAsync(table, new Actor(Name: null, "", time.GetUtcNow()), RecordAsync, deadline);
+
+        Task RecordAsync(NextDecision next)
+        {
+            if (Continues(next.Decision, from))
+                next.Decision.Webhook = cursor;
+            return Task.CompletedTask;
+        }
+    }
+}

@@ -1,0 +1,76 @@
+using System.Globalization;
+using System.Net.Http.Headers;
+using Microsoft.Extensions.Logging;
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.V1Ext;
+using Regatta.RaftLog;
+using Regatta.Server.Options;
+using Regatta.Server.Releases.Judging;
+using Regatta.Server.Releases.Steps;
+
+namespace Regatta.Server.Releases.Webhooks;
+
+/// <summary>Posts events to the webhooks of plans. Thread-safe.</summary>
+internal sealed partial class WebhookClient(ServerOptions options, TimeProvider time, ILogger<WebhookClient> logger) : IDisposable
+{
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(15);
+
+    private readonly HttpClient _http = ReleaseChecks.NewHttpClient();
+
+    /// <summary>Sends the pending events in order, until one fails.</summary>
+    /// <returns>The new cursor.</returns>
+    public async Task<WebhookCursor> SendAsync(Decision decision, CancellationToken cancellationToken)
+    {
+        WebhookCursor cursor = decision.Webhook;
+        foreach (ReleaseEvent entry in WebhookQueue.Pending(decision))
+        {
+            if (await PostAsync(decision, WebhookMessage.Of(decision.Table, entry), cancellationToken) is { } problem)
+            {
+                LogFailed(decision.Table, entry.Sequence, problem);
+                return new WebhookCursor(cursor) { Problem = problem };
+            }
+
+            cursor = WebhookQueue.After(cursor, entry);
+        }
+
+        return cursor;
+    }
+
+    public void Dispose() => _http.Dispose();
+
+    /// <returns>The problem; null if the receiver has accepted the message.</returns>
+    private async Task<string?> PostAsync(Decision decision, WebhookMessage message, CancellationToken cancellationToken)
+    {
+        using TimeLimit limit = new(Timeout, time, cancellationToken);
+        try
+        {
+            byte[][] secrets = await WebhookSecrets.ReadAsync(options, decision.Table, limit.Token);
+            long now = time.GetUtcNow().ToUnixTimeSeconds();
+            Uri url = new(decision.Plan.Webhook.Url);
+            using HttpRequestMessage request = new(HttpMethod.Post, url);
+            request.Content = new StringContent(message.Body, new MediaTypeHeaderValue("application/json"));
+            request.Headers.Authorization = CheckUrls.Authorization(url);
+            request.Headers.Add("webhook-id", message.Id);
+            request.Headers.Add("webhook-timestamp", now.ToString(CultureInfo.InvariantCulture));
+            request.Headers.Add("webhook-signature", message.Sign(secrets, now));
+            using HttpResponseMessage response = await _http.SendAsync(request, HttpCompletionOption.ResponseHeadersRead, limit.Token);
+            return response.IsSuccessStatusCode ? null : $"the receiver returned {(int)response.StatusCode} instead of 2xx";
+        }
+        catch (ServerException e)
+        {
+            return e.Message;
+        }
+        catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)
+        {
+            return $"the receiver did not answer within {Timeout.TotalSeconds} seconds";
+        }
+        catch (Exception e) when (!cancellationToken.IsCancellationRequested)
+        {
+            // Any error that escaped would restart the controller, and so the bake. Its message can quote the URL or the response.
+            return $"the receiver cannot be reached: {(e as HttpRequestException)?.HttpRequestError.ToString() ?? e.GetType().Name}";
+        }
+    }
+
+    [LoggerMessage(LogLevel.Warning, "Webhook delivery of table {Table} failed at event {Sequence}; the node tries again: {Reason}")]
+    private partial void LogFailed(string table, long sequence, string reason);
+}

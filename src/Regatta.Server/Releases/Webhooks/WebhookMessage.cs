@@ -1,0 +1,45 @@
+using System.Security.Cryptography;
+using System.Text;
+using System.Text.Json;
+using System.Text.Json.Nodes;
+using Regatta.Protocol.V1Ext;
+using static System.FormattableString;
+
+namespace Regatta.Server.Releases.Webhooks;
+
+/// <summary>An event in the Standard Webhooks format. Every node makes the same id and body from it. Pure.</summary>
+internal sealed record WebhookMessage(string Id, string Body)
+{
+    public static WebhookMessage Of(string table, ReleaseEvent entry)
+    {
+        JsonObject body = new()
+        {
+            ["type"] = "release." + JsonNamingPolicy.SnakeCaseLower.ConvertName(entry.Kind.ToString()),
+            ["timestamp"] = DateTimeOffset.FromUnixTimeMilliseconds(entry.TimeMs).UtcDateTime,
+            ["data"] = new JsonObject
+            {
+                ["table"] = table,
+                ["sequence"] = entry.Sequence,
+                ["release"] = ReleaseId(entry.Release),
+                ["rollback_to"] = ReleaseId(entry.RollbackTo),
+                ["ring"] = entry.Ring.Length > 0 ? entry.Ring : null,
+                ["author"] = entry.HasAuthor ? entry.Author : null,
+                ["message"] = entry.Message,
+            },
+        };
+        // A restore or a forced promotion can give a sequence number to a second event.
+        byte[] hash = SHA256.HashData(Encoding.UTF8.GetBytes(Invariant($"{table}/{entry.Sequence}/{entry.TimeMs}")));
+        return new WebhookMessage("msg_" + Convert.ToHexStringLower(hash.AsSpan(0, 16)), body.ToJsonString());
+
+        // A string, because JavaScript rounds large numbers.
+        static string? ReleaseId(long id) => id == 0 ? null : Invariant($"{id}");
+    }
+
+    /// <summary>The header <c>webhook-signature</c>, with one signature for each secret.</summary>
+    /// <param name="timestamp">Of this attempt, in seconds since 1970.</param>
+    public string Sign(IEnumerable<byte[]> secrets, long timestamp)
+    {
+        byte[] content = Encoding.UTF8.GetBytes(Invariant($"{Id}.{timestamp}.{Body}"));
+        return string.Join(' ', secrets.Select(secret => "v1," + Convert.ToBase64String(HMACSHA256.HashData(secret, content))));
+    }
+}

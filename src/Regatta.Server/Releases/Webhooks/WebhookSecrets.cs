@@ -1,0 +1,40 @@
+using System.Buffers.Text;
+using Regatta.Server.Options;
+
+namespace Regatta.Server.Releases.Webhooks;
+
+/// <summary>
+/// Reads the secrets that sign a table's webhook from this node's disk. The file has the table's name, so a plan can neither reveal a
+/// secret nor use that of another table.
+/// </summary>
+internal static class WebhookSecrets
+{
+    private const string Prefix = "whsec_";
+    private const int LeastBytes = 24;
+
+    /// <exception cref="ServerException">The file is missing or malformed. The message never quotes its content.</exception>
+    public static async Task<byte[][]> ReadAsync(ServerOptions options, string table, CancellationToken cancellationToken)
+    {
+        if (options.WebhookSecretsDir.Length == 0)
+            throw Refusal("webhook.secrets-dir is not set");
+        try
+        {
+            string text = await File.ReadAllTextAsync(Path.Combine(options.WebhookSecretsDir, table), cancellationToken);
+            string[] lines = text.Split('\n', StringSplitOptions.TrimEntries | StringSplitOptions.RemoveEmptyEntries);
+            return lines.Length > 0 && lines.All(IsSecret)
+                ? [.. lines.Select(static line => Convert.FromBase64String(line[Prefix.Length..]))]
+                : throw Refusal("the file is malformed");
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            throw Refusal(e.Message.TrimEnd('.'));
+        }
+
+        ServerException Refusal(string reason) => ServerError.Precondition(
+            $"{options.EffectiveNodeName} has no secret for the webhook: {reason}; on every node of the leader site, "
+            + $"write \"{Prefix}$(openssl rand -base64 32)\", generated once, to the file '{table}' in webhook.secrets-dir").ToException();
+    }
+
+    private static bool IsSecret(string line) => line.StartsWith(Prefix, StringComparison.Ordinal)
+        && Base64.IsValid(line.AsSpan(Prefix.Length), out int bytes) && bytes >= LeastBytes;
+}
