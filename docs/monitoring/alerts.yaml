@@ -154,7 +154,7 @@ groups:
       - alert: RegattaReleaseStuck
         # min: a single node that lags sees an outdated release.
         expr: min by (site, table, reason) (regatta_release_blocked{job="regatta"}) > 0
-        for: 10m
+        for: 1m
         labels:
           severity: ticket
         annotations:

@@ -1,4 +1,5 @@
 using Grpc.Core;
+using Microsoft.AspNetCore.Connections.Features;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Http.Features;
 using Microsoft.Extensions.Primitives;
@@ -61,7 +62,11 @@ internal sealed class GrpcCall : Call
     /// <summary>The second name is that of etcd's JSON gateway.</summary>
     public override bool RequiresLeader => Headers["hasleader"] == "true" || Headers["grpc-metadata-hasleader"] == "true";
 
-    public override bool IsObserver { get => field || Headers[SiteMetadata.Observer] == "true"; set; }
+    public override bool IsObserver => Headers[SiteMetadata.Observer] == "true";
+
+    public override string Application => Uri.UnescapeDataString(Headers[SiteMetadata.Application].ToString());
+
+    public override CancellationToken Disconnected => _http.Features.Get<IConnectionLifetimeFeature>()!.ConnectionClosed;
 
     public override Caller Identity => IsFromSite
         ? SiteMetadata.ReadCaller(Headers)

@@ -19,8 +19,11 @@ internal static class SiteMetadata
     /// <summary>Sent by clients: the message of a write, percent-encoded.</summary>
     public const string Message = "regatta-message";
 
-    /// <summary>Sent by tools such as the console: the end of this watch is no evidence against a release.</summary>
+    /// <summary>Sent by tools such as the console: this read or watch is no evidence about a release.</summary>
     public const string Observer = "regatta-observer";
+
+    /// <summary>Sent by clients that accept and reject releases: the name that they answer under, percent-encoded.</summary>
+    public const string Application = "regatta-application";
 
     // Binary: names may have any characters. Only believed on the port for sites.
     private const string CallerName = "regatta-caller-bin";

@@ -25,6 +25,9 @@ internal sealed class ReleaseService(ReleaseOperations operations, ReleaseQuerie
     public override Task<ReleaseStatus> Rollback(RollbackRequest request, ServerCallContext context) =>
         operations.RollbackAsync(GrpcCall.Of(context), request);
 
+    public override Task<ReleaseStatus> Approve(ReleaseStepRequest request, ServerCallContext context) =>
+        operations.ApproveAsync(GrpcCall.Of(context), request);
+
     public override Task<ReleaseStatus> Promote(ReleaseStepRequest request, ServerCallContext context) =>
         operations.PromoteAsync(GrpcCall.Of(context), request);
 

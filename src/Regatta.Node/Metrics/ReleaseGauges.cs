@@ -14,7 +14,7 @@ internal static class ReleaseGauges
             "Number of rings that the release in progress has reached, or 0 if there is none. Leader site only.");
         meter.CreateObservableGauge(
             "regatta_release_blocked", () => releases.All().SelectMany(Blocked), null,
-            "1 if the release cannot advance for the given reason: no_verdict, interrupted or ring_not_updated. Leader site only.");
+            "1 if the release is stuck for the given reason: deadline, interrupted or ring_not_updated. Leader site only.");
         meter.CreateObservableGauge(
             "regatta_release_aborted", () => releases.All().Select(static one => Flag(one.WasJustAborted, Table(one))), null,
             "1 if the table's latest release was aborted within the last hour. Leader site only.");
@@ -32,9 +32,9 @@ internal static class ReleaseGauges
 
     private static IEnumerable<Measurement<int>> Blocked(ReleaseProgress release) =>
     [
-        Flag(release.LacksEvidence, Table(release), new("reason", "no_verdict")),
+        Flag(release.IsOverdue, Table(release), new("reason", "deadline")),
         Flag(release.IsInterrupted, Table(release), new("reason", "interrupted")),
-        Flag(release.LateRing is not null, Table(release), new("reason", "ring_not_updated")),
+        Flag(release.HasOutdatedRing, Table(release), new("reason", "ring_not_updated")),
     ];
 
     private static Measurement<int> Flag(bool isSet, params KeyValuePair<string, object?>[] labels) => new(isSet ? 1 : 0, labels);

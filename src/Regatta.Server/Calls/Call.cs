@@ -50,8 +50,17 @@ internal abstract class Call
     /// <summary>The caller wants an error, not a silent stream, at a node without a leader.</summary>
     public abstract bool RequiresLeader { get; }
 
-    /// <summary>The call's watches come and go for reasons of their own, so their end is no evidence against a release.</summary>
-    public abstract bool IsObserver { get; set; }
+    /// <summary>The caller is a tool, such as a dashboard. Its reads and watches are no evidence about a release.</summary>
+    public abstract bool IsObserver { get; }
+
+    /// <summary>The name under which the caller accepts and rejects releases; empty if it has sent none.</summary>
+    public abstract string Application { get; }
+
+    /// <summary>Cancelled when the caller's connection closes. Remains valid after the call.</summary>
+    public abstract CancellationToken Disconnected { get; }
+
+    /// <summary>The call is a read that waits for a change, so its watch ends with the first event.</summary>
+    public bool IsLongPoll { get; set; }
 
     /// <summary>
     /// What the caller has seen; null: it has no session. Once this was read, the caller gets its last value with the reply.

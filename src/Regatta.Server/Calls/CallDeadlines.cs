@@ -11,13 +11,16 @@ internal sealed class CallDeadlines(TimeSpan defaultDeadline, TimeProvider time)
     private readonly ConcurrentQueue<CallDeadline> _free = new();
     private int _count;
 
-    public CallDeadline Start(Call call)
+    public CallDeadline Start(Call call) => Start(call, defaultDeadline);
+
+    /// <param name="byDefault">Applies if the caller has set no deadline.</param>
+    public CallDeadline Start(Call call, TimeSpan byDefault)
     {
         if (_free.TryDequeue(out CallDeadline? deadline))
             Interlocked.Decrement(ref _count);
         else
             deadline = new CallDeadline(this);
-        deadline.Start(call, time.GetUtcNow().UtcDateTime, defaultDeadline);
+        deadline.Start(call, time.GetUtcNow().UtcDateTime, byDefault);
         return deadline;
     }
 

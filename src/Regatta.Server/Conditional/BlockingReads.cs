@@ -20,7 +20,7 @@ internal sealed class BlockingReads(ReadPipeline reads, WatchHub watches, TimePr
         CancellationToken cancellationToken)
     {
         using CancellationTokenSource timeout = new(wait, time);
-        call.IsObserver = true;
+        call.IsLongPoll = true;
         bool mayWait = true;
         while (true)
         {

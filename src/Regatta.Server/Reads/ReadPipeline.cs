@@ -4,6 +4,7 @@ using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Monitoring;
+using Regatta.Server.Releases.Feedback;
 using Regatta.Server.Routing;
 using Regatta.Server.Sites;
 using Regatta.Server.Staleness;
@@ -17,7 +18,7 @@ namespace Regatta.Server.Reads;
 internal sealed class ReadPipeline(
     Authorizer access, HotKeys hotKeys, Sessions sessions, Router router, LocalReads local, IForwarder leaderSite, ServedTables tables,
     SiteLeadership leadership, Freshness freshness, CatchUp catchUp, Traffic traffic, RingReads rings, CallDeadlines deadlines,
-    TimeProvider time)
+    ReaderFeedback feedback, TimeProvider time)
 {
     // Changes that are on their way arrive sooner than an answer of the leader site; waiting longer is not worth it.
     private static readonly TimeSpan ForwardAfter = TimeSpan.FromMilliseconds(100);
@@ -45,7 +46,7 @@ internal sealed class ReadPipeline(
                         : await local.ReadAsync(call, source, query, needed);
                     await confirmed;
                     rings.Verify(call, table, choice, query, needed, result.Header);
-                    return Finish(call, table, choice, needed, result);
+                    return Finish(call, table, choice, query, needed, result);
                 }
                 catch (Exception e) when (rings.ShouldRepeat(call, table, choice, e))
                 {
@@ -95,7 +96,7 @@ internal sealed class ReadPipeline(
                 if (!hasSent)
                     rings.Verify(call, table, choice, query, needed, page.Header);
                 hasSent = true;
-                return send(Finish(call, table, choice, needed, page), cancellationToken);
+                return send(Finish(call, table, choice, query, needed, page), cancellationToken);
             }
         }
     }
@@ -106,7 +107,7 @@ internal sealed class ReadPipeline(
         hotKeys.Count(table, query);
     }
 
-    private ReadResult Finish(Call call, ByteString table, RingChoice? choice, in Recency recency, ReadResult result)
+    private ReadResult Finish(Call call, ByteString table, RingChoice? choice, Query query, in Recency recency, ReadResult result)
     {
         // The table may have been erased while the read waited.
         if (result.Header.Revision == 0)
@@ -120,6 +121,8 @@ internal sealed class ReadPipeline(
             result = RingReads.Present(choice, result);
         sessions.ThrowIfGivenUp(call, table, recency.MinRevision);
         sessions.Note(call, table, result.Header);
+        if (choice is not null)
+            feedback.Read(call, choice.Table.Name, query, result);
         return result;
     }
 

@@ -14,7 +14,9 @@ namespace Regatta.Server.Releases;
 /// <summary>The unreleased changes of a draft.</summary>
 /// <param name="Revision">The draft's revision.</param>
 /// <param name="Violations">The guards that they violate, as messages.</param>
-internal sealed record DraftChanges(long Revision, IReadOnlyList<ValueChange> Changes, IReadOnlyList<string> Violations);
+/// <param name="Hotfixed">Keys that differ, too, but are left out because of their hotfixes.</param>
+internal sealed record DraftChanges(
+    long Revision, IReadOnlyList<ValueChange> Changes, IReadOnlyList<string> Violations, IReadOnlyList<ByteString> Hotfixed);
 
 /// <summary>Compares a draft with the stable content. Reads both completely, so it needs no changelog. Thread-safe.</summary>
 internal sealed class DraftComparison(ServedTables served, ReadScheduler scheduler)
@@ -60,9 +62,12 @@ internal sealed class DraftComparison(ServedTables served, ReadScheduler schedul
             ThrowIfTooLarge(changes.Count, bytes += changes[^1].CalculateSize());
         });
         await scheduler.RunAsync(_ => comparison.Advance(StepBytes), isLarge: false, deadline.Token);
+        HashSet<ByteString> hotfixed = decision.HotfixedKeys();
+        ByteString[] leftOut = [.. changes.Select(static change => change.Key).Where(hotfixed.Contains)];
+        changes.RemoveAll(change => hotfixed.Contains(change.Key));
         IEnumerable<string> violations = LostHotfixes(decision, changes, view, draft.Group.Reader.Break)
             .Concat(GuardRules.Violations(decision.Plan, changes, (comparison.Keys, comparison.Bytes), deadline.Token));
-        return new DraftChanges(view.Revision, changes, GuardRules.Limited(violations));
+        return new DraftChanges(view.Revision, changes, GuardRules.Limited(violations), leftOut);
     }
 
     /// <summary>A draft that lacks a hotfix, after a recovery or a full disk, would undo it without anyone meaning to.</summary>

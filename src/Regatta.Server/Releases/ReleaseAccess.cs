@@ -52,16 +52,17 @@ internal sealed class ReleaseAccess(Authorizer access)
         shown.Hotfixes.Clear();
         shown.Hotfixes.AddRange(status.Hotfixes.Where(fix =>
             access.Allows(call, new RequiredAccess(AccessRights.Read, status.Table, KeyRange.Single(fix.Key.Memory)))));
-        foreach (Release release in shown.Releases.Where(static release => release.Overridden.Count > 0))
+        IEnumerable<IList<string>> remarks = shown.Releases.SelectMany(static one => new[] { one.Overridden, one.Warnings });
+        foreach (IList<string> texts in remarks.Where(static texts => texts.Count > 0))
         {
-            release.Overridden.Clear();
-            release.Overridden.Add(Hidden);
+            texts.Clear();
+            texts.Add(Hidden);
         }
 
-        // An application's reason for a rejection also becomes the reason for the abort.
+        // An application's reason for a rejection also becomes the reason for Regatta's next step.
         foreach (Evidence evidence in shown.Judgement?.Evidence.Where(static one => one.Kind == Evidence.Types.Kind.Applications) ?? [])
             evidence.Detail = Hidden;
-        foreach (ReleaseEvent entry in shown.Log.Where(static one => one is { HasAuthor: false, Kind: ReleaseEvent.Types.Kind.Aborted }))
+        foreach (ReleaseEvent entry in shown.Log.Where(static one => one is { HasAuthor: false, Message.Length: > 0 }))
             entry.Message = Hidden;
         return shown;
     }

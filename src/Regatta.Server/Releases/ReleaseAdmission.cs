@@ -51,7 +51,7 @@ internal sealed class ReleaseAdmission(
         }
     }
 
-    /// <summary>Steps of releases may use the disk's reserve, which must be kept for aborts and hotfixes.</summary>
+    /// <summary>Steps of releases may use the disk's reserve, which must be kept for aborts, rollbacks and hotfixes.</summary>
     public void ThrowIfDiskIsLow()
     {
         if (groups.DiskShortage is { } shortage)

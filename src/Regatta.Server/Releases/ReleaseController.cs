@@ -97,11 +97,13 @@ internal sealed partial class ReleaseController(
             await decisions.RecoverAsync(table, deadline);
         if (staged.DecisionOf(table) is not { } decision || RingTables.IsBeingRemoved(table, decision))
             return;
-        if (decision is { Release: not 0, Phase: not ReleasePhase.Interrupted }
+        if (decision.IsOverdue(time.GetUtcNow()) && !decision.IsReportedStuck)
+            decision = await CommitAsync(table, decision, Bake.ReasonOf(decision.Judgement), static next => next.ReportStuck(), deadline);
+        if (decision.Ring.Length > 0
             && await judge.JudgeAsync(decision, stopping) is { Step: not BakeStep.None } bake
             && (bake.Step != BakeStep.Pass || rings.Agrees(table, decision, decision.Rings.First(ring => ring.Name == decision.Ring))))
         {
-            decision = await CommitAsync(table, decision, bake, deadline);
+            decision = await CommitAsync(table, decision, Bake.ReasonOf(bake.Judgement), bake.ApplyTo, deadline);
             if (bake.Step is BakeStep.Pass or BakeStep.Abort)
                 await rings.TryUpdateAllAsync(table, decision, deadline.Token);
         }
@@ -109,19 +111,15 @@ internal sealed partial class ReleaseController(
         await rings.TryUpdateOverdueAsync(table, decision, deadline.Token);
     }
 
-    private Task<Decision> CommitAsync(ServedTable table, Decision judged, Bake bake, CallDeadline deadline)
+    private Task<Decision> CommitAsync(ServedTable table, Decision judged, string reason, Action<NextDecision> step, CallDeadline deadline)
     {
-        return decisions.CommitAsync(table, new Actor(Name: null, bake.Reason, time.GetUtcNow()), TakeStepAsync, deadline);
+        return decisions.CommitAsync(table, new Actor(Name: null, reason, time.GetUtcNow()), TakeStepAsync, deadline);
 
         Task TakeStepAsync(NextDecision next)
         {
             if (next.Table.ReadDecision()?.Mark != judged.Mark)
                 throw new ServerException(ErrorKind.Aborted, "another step was committed while the release was being judged");
-            next.Judge(bake.Judgement);
-            if (bake.Step == BakeStep.Pass)
-                next.Pass();
-            else if (bake.Step == BakeStep.Abort)
-                next.Abort();
+            step(next);
             return Task.CompletedTask;
         }
     }

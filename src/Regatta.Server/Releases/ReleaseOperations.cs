@@ -68,21 +68,28 @@ internal sealed class ReleaseOperations(
             }
 
             await checks.ThrowIfUnusableAsync(request.Table, next.Decision.Plan, next.Decision.Stable, deadline.Token);
-            next.Start(new Release { DraftRevision = draft.Revision, Overridden = { draft.Violations } }, draft.Changes);
+            DraftReview review = queries.Review(next.Table, next.Decision, draft);
+            Release release = new()
+            {
+                DraftRevision = draft.Revision,
+                Overridden = { draft.Violations },
+                IsInsisted = request.Insist,
+                Warnings = { review.Warnings() },
+            };
+            next.Start(release, draft.Changes, review.SilentSites);
         });
 
     public Task<ReleaseStatus> RollbackAsync(Call call, RollbackRequest request) =>
         DecideAsync(call, request.Table, request, (_, next, _) =>
         {
-            next.RequireIdle();
-            admission.ThrowIfDiskIsLow();
-            (long id, List<ValueChange> changes) = ContentChanges.OfRollback(next.Table, next.Decision, request.To);
-            if (changes.Count == 0)
-                throw ServerError.Precondition($"the table already has the content of release {id}, apart from hotfixes").ToException();
+            (long target, List<ValueChange> changes) = ContentChanges.OfRollback(next.Table, next.Decision, request.To);
             DraftComparison.ThrowIfTooLarge(changes.Count, changes.Sum(static change => (long)change.CalculateSize()));
-            next.Start(new Release { RollbackTo = id }, changes);
+            next.RollBack(target, changes, request.Now);
             return Task.CompletedTask;
         });
+
+    public Task<ReleaseStatus> ApproveAsync(Call call, ReleaseStepRequest request) =>
+        StepAsync(call, request, static next => next.Approve());
 
     public Task<ReleaseStatus> PromoteAsync(Call call, ReleaseStepRequest request) =>
         DecideAsync(call, request.Table, request, async (table, next, deadline) =>
@@ -102,11 +109,27 @@ internal sealed class ReleaseOperations(
 
     public Task<ReleaseStatus> ResumeAsync(Call call, ReleaseStepRequest request) => StepAsync(call, request, static next => next.Resume());
 
-    public Task<ReleaseStatus> AbortAsync(Call call, ReleaseStepRequest request) => StepAsync(call, request, static next => next.Abort());
+    public Task<ReleaseStatus> AbortAsync(Call call, ReleaseStepRequest request) => StepAsync(call, request, next =>
+    {
+        // A job that cleans up after its own release must not end the rollback that has replaced it.
+        if (request.Release == 0 && next.Decision.IsRollingBack())
+        {
+            throw ServerError.Precondition("the release in progress is a rollback, and an abort would bring back what it undoes; "
+                + $"if you mean that, add --release {next.Decision.Release}").ToException();
+        }
+
+        next.Abort();
+    });
 
     public Task<ReleaseStatus> HotfixAsync(Call call, HotfixRequest request) =>
         DecideAsync(call, request.Table, request, async (table, next, deadline) =>
         {
+            if (request.Lift)
+            {
+                next.Lift(request.Keys.Select(static fix => fix.Key));
+                return;
+            }
+
             TxnCommand write = new([], [.. request.Keys.Select(static fix => StagedView.Write(fix.Key, fix.NewValue()))], []);
             Validation.ThrowOnForm(ByteString.CopyFromUtf8(table.Name), write);
             Validation.ThrowOnLimits(write, table.Limits);
@@ -121,6 +144,8 @@ internal sealed class ReleaseOperations(
 
     private async Task<ReleaseStatus> InitHereAsync(Call call, ServedTable table, ReleasePlan plan, CallDeadline deadline)
     {
+        if (plan.SecondPerson && access.NameOf(call).Length == 0)
+            throw ServerError.Precondition("second-person needs callers with names; set up access rules first").ToException();
         await admission.AdmitPlanAsync(table.Name, plan, deadline);
         await checks.ThrowIfUnusableAsync(table.Name, plan, staged.DecisionOf(table)?.Stable ?? 0, deadline.Token);
         // Clients may still be writing. If they reach the chosen revision first, the next attempt leaves them more room.
@@ -167,11 +192,15 @@ internal sealed class ReleaseOperations(
         return (draft.Group.Reader.Revision, true);
     }
 
-    private static string AuditDetail(ReleaseEvent step, Decision decision) => step switch
+    private static string AuditDetail(ReleaseEvent? step, Decision decision) => step switch
     {
+        null => "no change",
+        { Kind: ReleaseEvent.Types.Kind.Lifted } => "hotfix lifted",
         { Kind: ReleaseEvent.Types.Kind.Hotfixed } => $"hotfix {decision.Mark}",
         { Kind: ReleaseEvent.Types.Kind.Started } when decision.Find(step.Release)!.Overridden.Count > 0 =>
             $"release {step.Release}, ring {step.Ring}, guards overridden",
+        { Kind: ReleaseEvent.Types.Kind.Started } when decision.Find(step.Release)!.IsInsisted =>
+            $"release {step.Release}, ring {step.Ring}, repeats a failed release",
         { Ring: "" } => $"release {step.Release}",
         _ => $"release {step.Release}, ring {step.Ring}",
     };
@@ -208,7 +237,8 @@ internal sealed class ReleaseOperations(
             access.AuthorizeStep(call, name);
         return router.RunAsync(call, name, request, async (table, deadline) =>
         {
-            Decision decision = await decisions.CommitAsync(table, ActorOf(call), TakeAsync, deadline);
+            Actor actor = ActorOf(call) with { SeesValues = access.SeesValues(call, name) };
+            Decision decision = await decisions.CommitAsync(table, actor, TakeAsync, deadline);
             await rings.CompleteAsync(table, decision, deadline);
             if (request is HotfixRequest)
                 await restores.FenceAsync(table, deadline);
@@ -218,7 +248,7 @@ internal sealed class ReleaseOperations(
             {
                 await step(table, next, deadline);
                 // Before the commit, whose outcome may remain unknown.
-                call.AuditDetail = AuditDetail(next.Events[0], next.Decision);
+                call.AuditDetail = AuditDetail(next.Events.FirstOrDefault(), next.Decision);
             }
         });
     }

@@ -13,7 +13,7 @@ namespace Regatta.Server.Releases;
 /// <summary>Answers questions about a staged table from this site's copy, except those about its draft. Thread-safe.</summary>
 internal sealed class ReleaseQueries(
     ReleaseAccess access, ReleaseRouter router, ServedTables served, StagedTables staged, DraftComparison drafts, SiteReports reports,
-    SitePlacements placements, CallDeadlines deadlines)
+    SitePlacements placements, CallDeadlines deadlines, TimeProvider time)
 {
     private const int PageBytes = 1 << 20;
 
@@ -41,6 +41,10 @@ internal sealed class ReleaseQueries(
             Ring = awaitsRecovery ? "" : decision.Ring,
             Judgement = awaitsRecovery ? null : decision.Judgement,
             Rings = { decision.Rings.Select(ring => RingSites.StatusOf(decision, ring, sites, placements.SitesWith(table.Name))) },
+            BakeMs = decision.Ring.Length > 0 ? (ulong)decision.BakeTime().TotalMilliseconds : 0,
+            DeadlineMs = decision.DeadlineMs,
+            IsStuck = awaitsRecovery || decision.Phase == ReleasePhase.Interrupted || decision.IsOverdue(time.GetUtcNow()),
+            IsApproved = decision.IsApproved,
             Releases = { decision.Releases },
             Hotfixes = { decision.Hotfixes },
             Log = { decision.Log },
@@ -51,19 +55,26 @@ internal sealed class ReleaseQueries(
     public async Task<ReleaseDiff> DiffAsync(Call call, ReleaseDiffRequest request)
     {
         access.AuthorizeDiff(call, request.Table);
-        // A person reviews this before Start, so it must show the draft that the leader site would release.
-        if (request.SubjectCase == ReleaseDiffRequest.SubjectOneofCase.None)
+        // A person reviews this before Start or Rollback, so it must show what the leader site would release.
+        if (!request.HasRelease)
             return await router.RunAsync(call, request.Table, request, (_, routed) => DiffHereAsync(request, routed));
         using CallDeadline deadline = deadlines.Start(call);
         return await DiffHereAsync(request, deadline);
     }
+
+    public DraftReview Review(StagedView table, Decision decision, DraftChanges draft) =>
+        new(table, decision, draft, reports.LocalWithPositions().Sites, placements.SitesWith(decision.Table));
 
     private async Task<ReleaseDiff> DiffHereAsync(ReleaseDiffRequest request, CallDeadline deadline)
     {
         using StagedView view = StagedTables.Open(await OpenAsync(request.Table, deadline));
         Decision decision = view.ReadDecision() ?? throw StagedTables.NotStaged(request.Table).ToException();
         if (request.HasRollbackTo)
-            return Page(ContentChanges.OfRollback(view, decision, request.RollbackTo).Changes, request);
+        {
+            (long target, List<ValueChange> changes) = ContentChanges.OfRollback(view, decision, request.RollbackTo);
+            return new ReleaseDiff(Page(changes, request)) { RollbackTo = target };
+        }
+
         if (request.HasRelease)
         {
             return decision.Find(request.Release) is not null
@@ -77,6 +88,11 @@ internal sealed class ReleaseQueries(
             ReleaseDiff page = Page(draft.Changes, request);
             page.DraftRevision = draft.Revision;
             page.Violations.AddRange(draft.Violations);
+            DraftReview review = Review(view, decision, draft);
+            page.Warnings.AddRange(review.Warnings());
+            page.RepeatedFailure = review.Failed.Repeated ?? "";
+            foreach (ValueChange change in page.Changes)
+                change.HasFailed = review.Failed.Keys.Contains(change.Key);
             return page;
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)

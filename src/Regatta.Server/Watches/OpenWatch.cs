@@ -1,6 +1,7 @@
 using Regatta.Replication.Watch;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Releases.Feedback;
 
 namespace Regatta.Server.Watches;
 
@@ -51,6 +52,9 @@ internal sealed partial class OpenWatch
 
     /// <summary>The client's address and port.</summary>
     public required string Connection { get; init; }
+
+    /// <summary>What it counts as in the evidence about releases; null: nothing.</summary>
+    public ReaderId? Reader { get; set; }
 
     /// <summary>Where the watch began in its source.</summary>
     public WatchStart Start { get; private set; }

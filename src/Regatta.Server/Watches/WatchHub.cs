@@ -68,18 +68,18 @@ internal sealed class WatchHub(
         OpenWatch watch =
             new(request, table, source, start, alias, WatchesOf, isReady) { HasHashes = MayHash(call, table), Connection = call.Peer };
         _limit.Take(watch.Connection, request.Keys.Range);
-        if (!call.IsObserver)
-            feedback.WatchOpened(table.Name, watch.Connection);
+        // A client that names its start has the table's content up to there, or is about to get it.
+        watch.Reader = feedback.WatchOpened(call, table.Name, request.Keys.Range, hasContent: request.Start.Revision > 0);
         return watch;
     }
 
     /// <param name="byServer">False: the client has cancelled the watch, or is gone.</param>
-    public void Close(Call call, OpenWatch watch, bool byServer)
+    public void Close(OpenWatch watch, bool byServer)
     {
         watch.Close();
         _limit.Release(watch.Connection, watch.Request.Keys.Range);
-        if (!call.IsObserver)
-            feedback.WatchClosed(watch.Table.Name, watch.Connection, byServer);
+        if (watch.Reader is { } reader)
+            feedback.WatchClosed(watch.Table.Name, reader, byServer);
     }
 
     /// <summary>

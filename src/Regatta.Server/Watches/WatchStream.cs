@@ -329,7 +329,7 @@ internal sealed class WatchStream(
             _open.Remove(id);
         }
 
-        hub.Close(call, watch, byServer);
+        hub.Close(watch, byServer);
         return true;
     }
 

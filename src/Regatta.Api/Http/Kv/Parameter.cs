@@ -77,7 +77,10 @@ internal sealed record Parameter(Place In, string Name, Type Type, string Descri
         SiteMetadata.Forward, "Send true to let the leader site answer if this site is too stale.");
 
     public static readonly Parameter Observer = Header<string>(
-        SiteMetadata.Observer, "Send true if the end of this watch must not count against a staged release.");
+        SiteMetadata.Observer, "Send true if this request must not count for or against a staged release.");
+
+    public static readonly Parameter Answerer = Header<string>(
+        SiteMetadata.Application, "The percent-encoded name that you acknowledge releases under. They then wait for your answer.");
 
     public static readonly Parameter Message = Header<string>(SiteMetadata.Message, "A percent-encoded note for the key's history.");
 

@@ -37,7 +37,8 @@ internal static class Routes
     private const string OneKey = "/v1/kv/{table}/{key}";
     private const string ManyKeys = "/v1/kv/{table}";
 
-    private static readonly Parameter[] OfReads = [Wait, KnownTag, Consistency, MinRevision, MaxStaleness, IfNoneMatch, Session, Forward];
+    private static readonly Parameter[] OfReads =
+        [Wait, KnownTag, Consistency, MinRevision, MaxStaleness, IfNoneMatch, Session, Forward, Observer, Answerer];
 
     public static Route[] All { get; } =
     [
@@ -73,7 +74,7 @@ internal static class Routes
         },
         new("WatchKeys", HttpMethods.Get, "/v1/watch/{table}", typeof(KeyEvent), "Stream changes as server-sent events.")
         {
-            Parameters = [Table, Prefix, WatchedKey, After, LastEventId, Observer],
+            Parameters = [Table, Prefix, WatchedKey, After, LastEventId, Observer, Answerer],
             Stream = static (handlers, request) => handlers.WatchAsync(request),
         },
         new("Acknowledge", HttpMethods.Put, "/v1/acknowledge/{table}", typeof(Acknowledged), "Accept or reject a staged release.")

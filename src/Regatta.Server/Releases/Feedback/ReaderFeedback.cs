@@ -1,153 +1,175 @@
+using System.Collections.Concurrent;
+using Regatta.Core;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
+using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
 using Regatta.Server.Releases.Steps;
 using Regatta.Storage;
 
 namespace Regatta.Server.Releases.Feedback;
 
-/// <summary>Records, in memory, how this node's readers react to the release that it serves. Thread-safe.</summary>
+/// <summary>Records, in memory, how this node's readers react to the releases that it serves. Thread-safe, with a lock per table.</summary>
 /// <remarks>
 /// Every method first checks whether another release has arrived, so a watcher that crashes at once still counts as connected before it.
 /// Watchers of ordinary tables are tracked too, because a table can be staged while they watch it.
 /// </remarks>
-internal sealed class ReaderFeedback(ServedTables served, StagedTables staged, RingAlias alias, TimeProvider time)
+internal sealed class ReaderFeedback(ServedTables served, StagedTables staged, RingAlias alias, ServerOptions options, TimeProvider time)
 {
-    private const ulong ShortestGraceMs = 4_000;
-    private const ulong LongestGraceMs = 60_000;
-
-    private readonly Lock _gate = new();
-    private readonly Dictionary<string, Readers> _tables = new(StringComparer.Ordinal);
+    private readonly ConcurrentDictionary<string, Entry> _tables = new(StringComparer.Ordinal);
 
     private TimeSpan Now => time.GetElapsedTime(0);
 
     /// <param name="table">The name that the client used.</param>
-    public void WatchOpened(string table, string connection)
+    /// <param name="hasContent">False: the client gets only later changes.</param>
+    /// <returns>Null if the watch does not count. Otherwise, pass it to <see cref="WatchClosed"/>.</returns>
+    public ReaderId? WatchOpened(Call call, string table, KeyRange keys, bool hasContent)
     {
-        lock (_gate)
-            ReadersOf(table).Watchers.Open(connection, Now);
+        if (call.IsObserver)
+            return null;
+        ReaderId reader = call.IsLongPoll ? IdOf(call, keys).OfHost() : IdOf(call, keys);
+        using (Enter(table, out TableReaders readers))
+            readers.Tally.Open(reader, hasContent, Now);
+        return reader;
     }
 
-    /// <inheritdoc cref="WatcherTally.Close"/>
-    public void WatchClosed(string table, string connection, bool byServer)
+    /// <inheritdoc cref="ReaderTally.Close"/>
+    public void WatchClosed(string table, ReaderId reader, bool byServer)
     {
-        lock (_gate)
-            ReadersOf(table).Watchers.Close(connection, byServer, Now);
+        using (Enter(table, out TableReaders readers))
+            readers.Tally.Close(reader, byServer, Now);
     }
 
-    /// <param name="answer">Its revision must be one that this node's ring has had.</param>
-    /// <returns>The release that it counts for; 0: the revision does not show a release in progress.</returns>
-    public long Add(AcknowledgeRequest answer)
+    /// <summary>Notes a read of a staged table.</summary>
+    public void Read(Call call, string table, Query query, in ReadResult result)
     {
-        lock (_gate)
+        if (call.IsObserver || call.IsLongPoll || call.IsFromSite)
+            return;
+        long revision = query.Revision > 0 ? query.Revision : result.Header.Revision;
+        foreach (KeyRange keys in ValuesRead(query, result))
         {
-            if (ReadersOf(answer.Table) is not { IsInProgress: true, Served: { } current } readers || answer.Revision < readers.Since)
-                return 0;
-            readers.Applications.Add(answer);
-            return current.Release;
+            ReaderId reader = IdOf(call, keys);
+            using (Enter(table, out TableReaders readers))
+                readers.Tally.Read(reader, readers.ShowsRelease(revision), Now, call.Disconnected);
         }
+    }
+
+    /// <inheritdoc cref="TableReaders.Add"/>
+    public AcknowledgeResponse Add(string table, long revision, Answer answer)
+    {
+        if (answer.Rejection is not null)
+            LoadChanges(table);
+        using (Enter(table, out TableReaders readers))
+            return readers.Add(revision, answer);
     }
 
     /// <summary>One entry for each staged table.</summary>
     public List<TableFeedback> Report()
     {
         List<TableFeedback> report = [];
-        lock (_gate)
+        foreach (string table in staged.All.Select(static table => table.Name).Union(_tables.Keys))
         {
-            foreach (string table in staged.All.Select(static table => table.Name).Union(_tables.Keys).ToArray())
+            LoadChanges(table);
+            using (Enter(table, out TableReaders readers))
             {
-                Readers readers = ReadersOf(table);
-                if (readers.Served is not null)
-                    report.Add(readers.Describe(Now));
-                else if (readers.Watchers.IsEmpty)
-                    _tables.Remove(table);
+                if (readers.Report(Now) is { } feedback)
+                    report.Add(feedback);
+                else if (readers.Tally.IsEmpty)
+                    _tables.TryRemove(table, out _);
             }
         }
 
         return report;
     }
 
-    /// <summary>How long a watcher may be away: a quarter of the longest bake time, within limits.</summary>
-    private static TimeSpan GraceOf(ReleasePlan plan) =>
-        TimeSpan.FromMilliseconds((long)Math.Clamp(plan.Rings.Max(static ring => ring.BakeMs) / 4, ShortestGraceMs, LongestGraceMs));
+    private static ReaderId IdOf(Call call, KeyRange keys) => new(call.Peer, Answer.NameOf(call.Application), KeySpan.Of(keys));
 
-    private Readers ReadersOf(string name)
+    /// <summary>Counting or listing keys does not expose a client to their values.</summary>
+    private static KeyRange[] ValuesRead(Query query, in ReadResult result) => query switch
     {
-        if (!_tables.TryGetValue(name, out Readers? readers))
-            _tables.Add(name, readers = new Readers());
+        Query.Paged { Range: { KeysOnly: false, CountOnly: false } range } => [UpToLimit(range.Keys, range.Limit, result.Page)],
+        Query.Sorted { Selection: { KeysOnly: false, CountOnly: false } range } => [UpToLimit(range.Keys, range.Limit, result.Page)],
+        Query.Transaction { Command: var txn } => [.. (result.Txn!.Succeeded ? txn.Success : txn.Failure)
+            .Where(static one => one is TxnOp.Range { KeysOnly: false, CountOnly: false }
+                or TxnOp.Select { Selection: { KeysOnly: false, CountOnly: false } })
+            .Select(static one => one.Keys())],
+        _ => [],
+    };
+
+    private static KeyRange UpToLimit(KeyRange keys, long limit, RangePage? page) =>
+        limit > 0 && page is { More: true, Records: [.., var last] }
+            ? KeyRange.Interval(keys.Start, (byte[])[.. last.Key.Span, 0])
+            : keys;
+
+    private static bool IsUnreadable(Exception e) => e is ObjectDisposedException or StorageException or ServerException;
+
+    /// <summary>Takes a table's lock, and brings its readers up to date.</summary>
+    private Lock.Scope Enter(string table, out TableReaders readers)
+    {
+        while (true)
+        {
+            Entry entry = _tables.GetOrAdd(table, static (_, site) => new Entry(new TableReaders(site)), options.ClusterName);
+            lock (entry.Gate)
+            {
+                if (_tables.GetValueOrDefault(table) != entry)
+                    continue;
+                Update(table, entry);
+                readers = entry.Readers;
+                return entry.Gate.EnterScope();
+            }
+        }
+    }
+
+    private void Update(string name, Entry entry)
+    {
         try
         {
-            if (served.Snapshot.Find(name) is { HasArrived: true, Group.Reader.Staging.IsStaged: true } table
-                && staged.DecisionOf(table) is { } decision)
-                Update(readers, table, decision);
-            else
-                readers.Serve(null, grace: TimeSpan.Zero);
+            ServedTable? table = served.Snapshot.Find(name);
+            Decision? decision = table is { HasArrived: true, Group.Reader.Staging.IsStaged: true } ? staged.DecisionOf(table) : null;
+            ServedTable? ring = decision is null ? null : alias.Resolve(table)?.Ring;
+            (long?, long?, long?) version = (decision?.Mark, ring?.Group.GroupId, ring?.Group.Reader.Revision);
+            if (entry.Version != version)
+                entry.Readers.Serve(decision, ring?.Name ?? name, ring is null ? null : StagedTables.StateOf(ring), Now);
+            entry.Version = version;
         }
-        catch (Exception e) when (e is ObjectDisposedException or StorageException or ServerException)
+        catch (Exception e) when (IsUnreadable(e))
         {
             // The table is being replaced, or cannot be read. Its readers still have what they had.
         }
-
-        return readers;
     }
 
-    private void Update(Readers readers, ServedTable table, Decision decision)
+    /// <summary>A release can be large, so it is read without the lock that clients need.</summary>
+    private void LoadChanges(string name)
     {
-        ServedTable source = alias.Serving(table);
-        (long, long, long) version = (decision.Mark, source.Group.GroupId, source.Group.Reader.Revision);
-        if (readers.Served is not null && readers.Version == version)
+        long? release;
+        using (Enter(name, out TableReaders readers))
+            release = readers.NeedsChanges;
+        if (release is null || served.Snapshot.Find(name) is not { } table)
             return;
-        RingState? ring = source == table ? null : StagedTables.StateOf(source);
-        ServedRelease current = new()
+        try
         {
-            Table = table.Name,
-            Source = source.Name,
-            Release = ring?.Release.Id ?? decision.Stable,
-            Hotfix = (ring?.Hotfixes ?? decision.Hotfixes).LatestId(),
-        };
-        readers.Serve(current, GraceOf(decision.Plan));
-        // At a follower site, the ring can get a release before the decision does.
-        (readers.Version, readers.Since, readers.IsInProgress) = (version, ring?.Since ?? 0, current.Release > decision.Stable);
+            using StagedView view = StagedTables.Open(table);
+            IReadOnlyList<ValueChange> changes = view.ReadChanges(release.Value);
+            using (Enter(name, out TableReaders readers))
+            {
+                if (readers.NeedsChanges == release && view.ReadDecision()?.Find(release.Value) is not null)
+                    readers.SetChanges(changes);
+            }
+        }
+        catch (Exception e) when (IsUnreadable(e))
+        {
+            // The feedback is partial until a later report has read them.
+        }
     }
 
-    private sealed class Readers
+    private sealed class Entry(TableReaders readers)
     {
-        public WatcherTally Watchers { get; } = new();
+        public Lock Gate { get; } = new();
 
-        public ApplicationTally Applications { get; private set; } = new();
+        public TableReaders Readers => readers;
 
-        /// <summary>Null: the table is not staged.</summary>
-        public ServedRelease? Served { get; private set; }
-
-        /// <summary>What <see cref="Served"/> was read from.</summary>
-        public (long Mark, long Group, long Revision) Version { get; set; }
-
-        /// <inheritdoc cref="RingState.Since"/>
-        public long Since { get; set; }
-
-        public bool IsInProgress { get; set; }
-
-        public void Serve(ServedRelease? current, TimeSpan grace)
-        {
-            if (current?.Release != Served?.Release)
-            {
-                Watchers.Restart(grace);
-                Applications = new ApplicationTally();
-            }
-
-            Served = current;
-        }
-
-        public TableFeedback Describe(TimeSpan now)
-        {
-            TableFeedback feedback = new() { Served = Served };
-            if (IsInProgress)
-            {
-                Applications.Describe(feedback);
-                (feedback.Watchers, feedback.WatchersAtWorst) = (Watchers.Count(now, atWorst: false), Watchers.Count(now, atWorst: true));
-            }
-
-            return feedback;
-        }
+        /// <summary>What <see cref="Readers"/> was last told.</summary>
+        public (long? Mark, long? Group, long? Revision) Version { get; set; }
     }
 }

@@ -1,4 +1,5 @@
 using Regatta.Protocol.V1Ext;
+using Regatta.Server.Releases.Feedback;
 using Regatta.Server.Releases.Steps;
 using static Regatta.Server.Releases.Guards.Excerpt;
 
@@ -37,6 +38,9 @@ internal static class PlanRules
             .Append(At(plan.Webhook?.Line, WebhookProblem(plan.Webhook)))
             .Append(At(plan.Thresholds?.Line, ShareProblem("min-sites", plan.Thresholds?.MinSitesPercent)))
             .Append(At(plan.Thresholds?.Line, ShareProblem("max-lost-watchers", plan.Thresholds?.MaxLostWatchersPercent)))
+            .Append(At(plan.Thresholds?.Line, plan.Thresholds?.MaxRejections >= ApplicationTally.MostRejections
+                ? $"max-rejections is too high; use less than {ApplicationTally.MostRejections}"
+                : null))
             .Append(At(plan.Guards?.Line, ShareProblem("max-deleted", plan.Guards?.MaxDeletedPercent)))
             .Concat(plan.Guards?.Schemas.Select(static schema => At(schema.Line, SchemaProblem(schema))) ?? [])
             .FirstOrDefault(static problem => problem is not null);
@@ -62,6 +66,8 @@ internal static class PlanRules
         { Name: var name } when plan.Rings.Take(index).Any(other => other.Name == name) => $"two rings are named '{name}'; rename one",
         { Approve: true } when index == 0 => "the first ring cannot wait for approval, because a person starts the release; remove approve",
         { BakeMs: > MostBakeDays * TimeSpan.MillisecondsPerDay } => $"the bake time is too long; use at most {MostBakeDays} days",
+        { DeadlineMs: > MostBakeDays * TimeSpan.MillisecondsPerDay } => $"the deadline is too late; use at most {MostBakeDays} days",
+        { DeadlineMs: > 0 } ring when ring.DeadlineMs <= ring.BakeMs => "the deadline would end before the bake time; make it longer",
         _ => null,
     };
 

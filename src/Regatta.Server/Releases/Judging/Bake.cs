@@ -1,5 +1,6 @@
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
+using Regatta.Server.Releases.Steps;
 
 namespace Regatta.Server.Releases.Judging;
 
@@ -15,15 +16,16 @@ internal enum BakeStep
 /// <summary>How long one controller has seen the same verdict, and what follows from it. Times are monotonic. Immutable and pure.</summary>
 /// <param name="Since">When the verdict began.</param>
 /// <param name="Recorded">When the controller last tried to commit the judgement.</param>
-internal sealed record Bake(Judgement Judgement, BakeStep Step, TimeSpan Since, TimeSpan Recorded)
+internal sealed record Bake(Judgement Judgement, KeptEvidence Kept, BakeStep Step, TimeSpan Since, TimeSpan Recorded)
 {
     // Every commit rewrites the decision at every site.
     private static readonly TimeSpan DetailInterval = TimeSpan.FromSeconds(5);
 
-    /// <summary>For the release's log: the first failure, if there is one.</summary>
-    public string Reason => Judgement.Evidence.FirstOrDefault(static one => one.Verdict == ReleaseVerdict.Fail) is { } failure
-        ? $"ring '{failure.Ring}' failed: {failure.Detail}"
-        : "";
+    /// <summary>For the release's log: the first evidence against it, if there is any.</summary>
+    public static string ReasonOf(Judgement? judgement) => judgement?.Evidence.Where(static one => one.Verdict != ReleaseVerdict.Pass)
+        .OrderBy(static one => one.Verdict != ReleaseVerdict.Fail)
+        .Select(static one => $"ring '{one.Ring}'{(one.Verdict == ReleaseVerdict.Fail ? " failed" : "")}: {one.Detail}")
+        .FirstOrDefault() ?? "";
 
     /// <param name="last">The previous result; null for a new controller.</param>
     /// <param name="clock">Only shown to people.</param>
@@ -32,18 +34,34 @@ internal sealed record Bake(Judgement Judgement, BakeStep Step, TimeSpan Since, 
         // Entering a ring and resuming both clear the decision's judgement, and so restart the bake.
         bool continues = last is not null && decision.Judgement is { } recorded && recorded.SinceMs == last.Judgement.SinceMs
             && recorded.Verdict == found.Verdict && last.Judgement.Verdict == found.Verdict;
-        Judgement judgement = new() { Verdict = found.Verdict, SinceMs = clock.ToUnixTimeMilliseconds(), Evidence = { found.Evidence } };
+        Judgement judgement = new()
+        {
+            Verdict = found.Verdict,
+            SinceMs = clock.ToUnixTimeMilliseconds(),
+            Evidence = { found.Evidence },
+            IsHeld = found.IsHeld,
+        };
         if (found.Verdict == ReleaseVerdict.Fail)
-            return new Bake(judgement, BakeStep.Abort, now, now);
+            return new Bake(judgement, found.Kept, BakeStep.Abort, now, now);
         if (!continues)
-            return new Bake(judgement, BakeStep.Record, now, now);
+            return new Bake(judgement, found.Kept, BakeStep.Record, now, now);
 
         judgement.SinceMs = last!.Judgement.SinceMs;
-        ulong bakeMs = decision.Plan.Rings.First(ring => ring.Name == decision.Ring).BakeMs;
-        bool hasBaked = found.ProvenUntil >= last.Since && (found.ProvenUntil - last.Since).TotalMilliseconds >= bakeMs;
-        BakeStep step = hasBaked && found.Verdict == ReleaseVerdict.Pass && decision.Phase == ReleasePhase.Baking ? BakeStep.Pass
-            : !judgement.Equals(decision.Judgement) && now - last.Recorded >= DetailInterval ? BakeStep.Record
-            : BakeStep.None;
-        return new Bake(judgement, step, last.Since, step == BakeStep.None ? last.Recorded : now);
+        bool hasBaked = found.Verdict == ReleaseVerdict.Pass && found.ProvenUntil >= last.Since + decision.BakeTime();
+        bool mayMove = decision is { Phase: ReleasePhase.Baking } or { Phase: ReleasePhase.AwaitingApproval, IsApproved: true };
+        bool hasNews = !found.Kept.Equals(decision.Kept)
+            || (!judgement.Equals(decision.Judgement) && now - last.Recorded >= DetailInterval);
+        BakeStep step = hasBaked && mayMove ? BakeStep.Pass : hasNews ? BakeStep.Record : BakeStep.None;
+        return new Bake(judgement, found.Kept, step, last.Since, step == BakeStep.None ? last.Recorded : now);
+    }
+
+    /// <param name="next">Must start from the decision that was judged.</param>
+    public void ApplyTo(NextDecision next)
+    {
+        next.Judge(Judgement, Kept);
+        if (Step == BakeStep.Pass)
+            next.Pass();
+        else if (Step == BakeStep.Abort)
+            next.Abort();
     }
 }

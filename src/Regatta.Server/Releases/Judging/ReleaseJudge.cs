@@ -32,8 +32,9 @@ internal sealed class ReleaseJudge(SiteReports reports, SitePlacements sites, Re
         if (isIdle && AreChecksDue(decision, now))
             (_round, _checking) = ((decision.Release, decision.Ring, now), checks.RunAsync(decision, _streaks, now, stopping));
 
-        Assessment found = Verdicts.Of(decision, reports.LocalWithPositions().Sites, _results, now, sites.SitesWith(decision.Table));
-        return _bake = Bake.Next(_bake, decision, found, now, time.GetUtcNow());
+        DateTimeOffset clock = time.GetUtcNow();
+        Assessment found = Verdicts.Of(decision, reports.LocalWithPositions().Sites, _results, now, clock, sites.SitesWith(decision.Table));
+        return _bake = Bake.Next(_bake, decision, found, now, clock);
     }
 
     public async ValueTask DisposeAsync() => await _checking;

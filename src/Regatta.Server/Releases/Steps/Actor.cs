@@ -6,5 +6,8 @@ namespace Regatta.Server.Releases.Steps;
 /// <param name="Name">The caller's name; null if Regatta acts by itself.</param>
 internal sealed record Actor(string? Name, string Message, DateTimeOffset Time)
 {
+    /// <summary>Whether a refusal may quote the table's values.</summary>
+    public bool SeesValues { get; init; }
+
     public CommandOrigin Origin => new(Name ?? "", Time.ToUnixTimeMilliseconds()) { Message = Message };
 }

@@ -22,23 +22,35 @@ internal static class ContentChanges
     }
 
     /// <summary>The changes that bring back a completed release, apart from hotfixed keys.</summary>
-    /// <param name="to">The release's id; 0: the one before the stable release.</param>
-    /// <exception cref="ServerException">No such release is kept.</exception>
+    /// <param name="to">As <see cref="RollbackRequest.To"/>.</param>
+    /// <exception cref="ServerException">No such release is kept, or it was rolled back.</exception>
     public static (long Release, List<ValueChange> Changes) OfRollback(StagedView table, Decision decision, long to)
     {
-        long[] earlier = [.. decision.Completed().SkipLast(1).Select(static release => release.Id)];
-        if (earlier.Length == 0)
-            throw ServerError.Precondition($"table '{decision.Table}' has no earlier release to roll back to").ToException();
-        long target = to == 0 ? earlier[^1] : to;
-        if (!earlier.Contains(target))
-            throw ServerError.NotFound($"cannot roll back to release {to}; choose one of {string.Join(", ", earlier)}").ToException();
-
+        long target = RollbackTarget(decision, to);
         Dictionary<ByteString, ByteString?> values = [];
         foreach (ValueChange change in decision.Completed().Where(one => one.Id > target).SelectMany(one => table.ReadChanges(one.Id)))
             values.TryAdd(change.Key, change.OldValue());
         return (target, [.. values.Keys.Except(decision.Hotfixes.Select(static fix => fix.Key)).InKeyOrder()
             .Select(key => ReleaseMessages.Change(key, table.Get(key), values[key]))
             .Where(static change => change.OldValue() != change.NewValue())]);
+    }
+
+    /// <returns>The stable release if there is nothing to undo.</returns>
+    private static long RollbackTarget(Decision decision, long to)
+    {
+        if (to == 0 && decision.IsRollingBack())
+            return decision.Find(decision.Release)!.RollbackTo;
+        if (decision.Find(decision.Stable)!.RollbackTo is > 0 and long done && (to == 0 || to == done))
+            return decision.Stable;
+        long[] choices = [.. decision.Completed().Where(static one => !one.IsRolledBack).Select(static one => one.Id)];
+        if (to == 0)
+            return choices.SkipLast(1).LastOrDefault(decision.Stable);
+        if (choices.Contains(to))
+            return to;
+        string advice = $"choose one of {string.Join(", ", choices)}";
+        throw (decision.Find(to) is { IsRolledBack: true }
+            ? ServerError.Precondition($"release {to} was itself rolled back; {advice}, or release its changes again with --insist")
+            : ServerError.NotFound($"cannot roll back to release {to}; {advice}")).ToException();
     }
 
     private static ByteString? ValueOf(KeyRecord? record) => record is null ? null : WireBytes.Bytes(record.Value);

@@ -19,7 +19,9 @@ internal sealed partial class NextDecision
         Dictionary<string, RingState> states = rings.ToDictionary(static ring => ring.Key, static ring => ring.Value.ReadRingState());
         // A ring ignores lower marks than its own, and may have that from a lost leader site whose clock was ahead.
         Decision.Mark = Math.Max(Decision.Mark, Table.Staging.After(states.Values.Select(static state => state.Mark).Append(above).Max()));
-        MarkAborted([.. states.Values.SelectMany(static state => state.Aborted).Union(aborted).Where(id => id > Decision.Stable)]);
+        MarkAborted(
+            [.. states.Values.SelectMany(static state => state.Aborted).Union(aborted).Where(id => id > Decision.Stable)],
+            "the reason was lost in a restore or a promotion");
 
         // Older hotfixes that the decision lacks were ended by a release.
         foreach (Hotfix fix in states.Values.SelectMany(static state => state.Hotfixes).Where(fix => fix.Id > Decision.Stable))

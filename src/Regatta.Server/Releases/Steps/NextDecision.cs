@@ -72,68 +72,41 @@ internal sealed partial class NextDecision
 
     /// <param name="source">Says where the content comes from. The other fields are filled in.</param>
     /// <param name="changes">Against <see cref="Table"/>, in key order.</param>
-    public void Start(Release source, IReadOnlyList<ValueChange> changes)
+    /// <param name="silentSites">The release will not wait for these.</param>
+    public void Start(Release source, IReadOnlyList<ValueChange> changes, IEnumerable<string> silentSites)
     {
         RequireIdle();
-        (Decision.Release, Decision.Epoch) = (Add(NewRelease(source), changes), Table.Epoch.Number);
-        Enter(0);
-        Log(EventKind.Started);
+        string? repeated = FailedChanges.Compare(Table, Decision, changes).Repeated;
+        if (repeated is not null && !source.IsInsisted)
+        {
+            // The audit log gets only the first line.
+            throw ServerError.Precondition("these changes have failed before; correct them, or use `regatta release start --insist`"
+                + (_actor.SeesValues ? $"\n  {repeated}" : "")).ToException();
+        }
+
+        Begin(new Release(source) { IsInsisted = repeated is not null }, changes);
+        Decision.Kept.SilentSites.AddRange(silentSites);
     }
 
-    public void Judge(Judgement judgement)
-    {
-        RequireRunning();
-        Decision.Judgement = judgement;
-    }
-
-    /// <summary>Moves on from the current ring, which must hold the release. Only a person can skip a pause or an approval.</summary>
-    public void Pass()
-    {
-        RequireRunning();
-        bool isPerson = _actor.Name is not null;
-        if (!isPerson && Decision.Phase != ReleasePhase.Baking)
-            throw Refusal("is waiting for a person");
-        Log(isPerson ? EventKind.Promoted : EventKind.Passed);
-        int next = RingIndex + 1;
-        if (next == Decision.Rings.Count)
-            Complete();
-        else if (Decision.Plan.Rings[next].Approve && !isPerson)
-            Decision.Phase = ReleasePhase.AwaitingApproval;
-        else
-            Enter(next);
-    }
-
-    public void Pause()
-    {
-        RequireRunning();
-        Decision.Phase = ReleasePhase.Paused;
-        Log(EventKind.Paused);
-    }
-
-    public void Resume()
-    {
-        RequireRelease();
-        if (Decision.Phase is not (ReleasePhase.Paused or ReleasePhase.Interrupted))
-            throw Refusal("is not paused");
-        Enter(Decision.Phase == ReleasePhase.Paused ? RingIndex : 0);
-        Log(EventKind.Resumed);
-    }
-
-    public void Abort()
-    {
-        RequireRelease();
-        Log(EventKind.Aborted);
-        // After a recovery, rings can hold different unfinished releases.
-        MarkAborted([.. Decision.Releases.Where(static one => one.State == State.InProgress).Select(static one => one.Id)]);
-        End();
-    }
+    public void Abort() => Abort(_actor.Message);
 
     /// <param name="draftRevision">The revision at which the draft got the keys.</param>
     public void Hotfix(IEnumerable<Hotfix> keys, long draftRevision)
     {
         foreach (Hotfix key in keys)
-            Override(new Hotfix(key) { Id = Decision.Mark, DraftRevision = draftRevision });
+            Override(new Hotfix(key) { Id = Decision.Mark, DraftRevision = draftRevision, IsLifted = false });
         Log(EventKind.Hotfixed);
+    }
+
+    /// <summary>Lets later releases change hotfixed keys. Changes no value.</summary>
+    public void Lift(IEnumerable<ByteString> keys)
+    {
+        Hotfix?[] found = [.. keys.Select(key => Decision.Hotfixes.FirstOrDefault(fix => fix.Key == key))];
+        if (found.Length == 0 || found.Contains(null))
+            throw ServerError.NotFound($"there is no such hotfix; `regatta release status {Decision.Table}` lists them").ToException();
+        foreach (Hotfix? fix in found)
+            fix!.IsLifted = true;
+        Log(EventKind.Lifted);
     }
 
     /// <summary>Call this before writing a hotfix to the draft.</summary>
@@ -158,7 +131,15 @@ internal sealed partial class NextDecision
         return command with { Operations = [.. _writes], Origin = _actor.Origin };
     }
 
-    private int RingIndex => Decision.Rings.TakeWhile(ring => ring.Name != Decision.Ring).Count();
+    private Release Current => Decision.Find(Decision.Release)!;
+
+    private void Begin(Release source, IReadOnlyList<ValueChange> changes)
+    {
+        (Decision.Release, Decision.Epoch) = (Add(NewRelease(source), changes), Table.Epoch.Number);
+        (Decision.Kept, Decision.Judgement) = (Decision.CopyKept(), null);
+        Advance();
+        Log(EventKind.Started);
+    }
 
     private Release NewRelease(Release source) =>
         new(source) { Id = Decision.Mark, Author = _actor.Name ?? "", Message = _actor.Message, StartedMs = _actor.Origin.Time };
@@ -170,10 +151,14 @@ internal sealed partial class NextDecision
         return release.Id;
     }
 
-    private void Enter(int ring)
+    private void Abort(string reason)
     {
-        Decision.Rings[ring].Release = Decision.Release;
-        (Decision.Phase, Decision.Ring, Decision.Judgement) = (ReleasePhase.Baking, Decision.Rings[ring].Name, null);
+        RequireRelease();
+        Log(EventKind.Aborted, reason);
+        // After a recovery, rings can hold different unfinished releases.
+        MarkAborted([.. Decision.Releases.Where(static one => one.State == State.InProgress).Select(static one => one.Id)], reason);
+        Decision.Kept = null;
+        End();
     }
 
     private void Complete()
@@ -182,22 +167,32 @@ internal sealed partial class NextDecision
         _writes.AddRange(changes.Select(static change => StagedView.Write(change.Key, change.NewValue())));
         HashSet<ByteString> changed = [.. changes.Select(static change => change.Key)];
         RemoveAll(Decision.Hotfixes, fix => changed.Contains(fix.Key));
-        Decision.Find(Decision.Release)!.State = State.Completed;
+        if (Current.RollbackTo > 0)
+            RememberRolledBack(changes);
+        else
+            ForgetFailures(changes);
+        Current.State = State.Completed;
         Forget(static superseded => superseded.State == State.InProgress);
-        (Decision.Stable, Decision.Ring, Decision.Judgement) = (Decision.Release, "", null);
+        (Decision.Stable, Decision.Ring, Decision.Judgement, Decision.Kept) = (Decision.Release, "", null, null);
         Log(EventKind.Completed);
         End();
     }
 
-    private void End() => (Decision.Phase, Decision.Release, Decision.Ring) = (ReleasePhase.Idle, 0, "");
+    private void End() =>
+        (Decision.Phase, Decision.Release, Decision.Ring, Decision.IsApproved, Decision.DeadlineMs) = (ReleasePhase.Idle, 0, "", false, 0);
 
-    private void MarkAborted(long[] releases)
+    private void MarkAborted(long[] releases, string reason)
     {
         long[] all = [.. Decision.Aborted.Union(releases).Order().TakeLast(KeptEntries)];
         Decision.Aborted.Clear();
         Decision.Aborted.AddRange(all);
-        foreach (long release in releases)
-            Decision.Find(release)?.State = State.Aborted;
+        foreach (Release release in Decision.Releases.Where(one => one.State == State.InProgress && releases.Contains(one.Id)))
+        {
+            release.State = State.Aborted;
+            if (release.RollbackTo == 0)
+                Remember(release, Table.ReadChanges(release.Id), Ending("aborted", _actor.Name, reason));
+        }
+
         foreach (RingTarget ring in Decision.Rings.Where(ring => releases.Contains(ring.Release)))
             ring.Release = Decision.Stable;
     }
@@ -209,10 +204,12 @@ internal sealed partial class NextDecision
         _writes.Add(StagedView.Write(hotfix.Key, hotfix.NewValue()));
     }
 
-    private void Log(EventKind kind)
+    private void Log(EventKind kind) => Log(kind, _actor.Message);
+
+    private void Log(EventKind kind, string message)
     {
         ReleaseEvent entry =
-            new() { Kind = kind, TimeMs = _actor.Origin.Time, Release = Decision.Release, Ring = Decision.Ring, Message = _actor.Message };
+            new() { Kind = kind, TimeMs = _actor.Origin.Time, Release = Decision.Release, Ring = Decision.Ring, Message = message };
         if (_actor.Name is { } name)
             entry.Author = name;
         Events.Add(entry);
@@ -228,7 +225,7 @@ internal sealed partial class NextDecision
         Release[] surplus = [.. Decision.Releases.Where(static release => release.State == State.Aborted).SkipLast(KeptAborted)];
         Forget(release => release.Id < oldest || surplus.Contains(release));
         // Every release that can still be rolled back to contains these.
-        RemoveAll(Decision.Hotfixes, fix => fix.Id < oldest);
+        RemoveAll(Decision.Hotfixes, fix => fix.IsLifted && fix.Id < oldest);
     }
 
     private void Forget(Func<Release, bool> isObsolete)

@@ -8,6 +8,9 @@ namespace Regatta.Server.Releases.Steps;
 /// <summary>Queries on the protobuf messages of releases. A value of null stands for a key that does not exist.</summary>
 internal static class ReleaseMessages
 {
+    // Time enough for applications to answer.
+    private const long LongestRollbackBakeMs = 30_000;
+
     public static ByteString? OldValue(this ValueChange change) => change.HasBefore ? change.Before : null;
 
     public static ByteString? NewValue(this ValueChange change) => change.HasAfter ? change.After : null;
@@ -57,6 +60,33 @@ internal static class ReleaseMessages
         HashSet<ByteString> overridden = [.. decision.Hotfixes.Where(fix => fix.Id > release).Select(static fix => fix.Key)];
         return table.ReadChanges(release).Where(change => !overridden.Contains(change.Key));
     }
+
+    /// <summary>The keys that releases leave out.</summary>
+    public static HashSet<ByteString> HotfixedKeys(this Decision decision) =>
+        [.. decision.Hotfixes.Where(static fix => !fix.IsLifted).Select(static fix => fix.Key)];
+
+    public static bool IsRollingBack(this Decision decision) => decision.Find(decision.Release) is { RollbackTo: > 0 };
+
+    /// <summary>The position of the ring that is being judged; -1: none.</summary>
+    public static int RingIndex(this Decision decision) => decision.Rings.Select(static ring => ring.Name).ToList().IndexOf(decision.Ring);
+
+    public static bool IsInLastRing(this Decision decision) => decision.Ring == decision.Rings[^1].Name;
+
+    /// <summary>How long the verdict must be a pass before the release leaves its ring.</summary>
+    public static TimeSpan BakeTime(this Decision decision)
+    {
+        if (decision.Phase == ReleasePhase.AwaitingApproval || (decision.IsRollingBack() && decision.IsInLastRing()))
+            return TimeSpan.Zero;
+        long planned = (long)decision.Plan.Rings[decision.RingIndex()].BakeMs;
+        return TimeSpan.FromMilliseconds(decision.IsRollingBack() ? Math.Min(planned, LongestRollbackBakeMs) : planned);
+    }
+
+    public static bool IsOverdue(this Decision decision, DateTimeOffset now) =>
+        decision.DeadlineMs > 0 && now.ToUnixTimeMilliseconds() >= decision.DeadlineMs;
+
+    /// <summary>A copy of what is kept about the release in progress. After a recovery, the decision may have that of another.</summary>
+    public static KeptEvidence CopyKept(this Decision decision) =>
+        decision.Kept?.Release == decision.Release ? decision.Kept.Clone() : new KeptEvidence { Release = decision.Release };
 
     /// <summary>The ring that a site belongs to.</summary>
     public static RingPlan RingOf(this ReleasePlan plan, string site) =>

@@ -50,8 +50,9 @@ internal static class RingCommands
     public static ReleaseCommand Unstage(StagedView table) => table.Command(
         table.Staging.After(table.Keys.Revision), default, [StagedView.RecordOf(null), .. DeleteChanges(table.ReadDecision())]);
 
-    private static IEnumerable<HiddenRecord> DeleteChanges(Decision? decision) =>
-        decision?.Releases.Select(static release => new HiddenRecord(release.Id, default)) ?? [];
+    private static IEnumerable<HiddenRecord> DeleteChanges(Decision? decision) => decision?.Releases.Select(static release => release.Id)
+        .Concat(decision.Failures.Select(static failure => StagedView.HashRecord(failure.Id)))
+        .Select(static id => new HiddenRecord(id, default)) ?? [];
 
     private static RingState StateOf(Decision decision, long release, long mark) =>
         new() { Mark = mark, Release = decision.Find(release), Aborted = { decision.Aborted }, Hotfixes = { decision.Hotfixes } };

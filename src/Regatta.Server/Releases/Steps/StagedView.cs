@@ -11,8 +11,8 @@ namespace Regatta.Server.Releases.Steps;
 /// Not thread-safe.
 /// </summary>
 /// <remarks>
-/// Hidden record 0 is the <see cref="Decision"/> of a staged table, or the <see cref="RingState"/> of a ring. Any other id has the changes
-/// of the release with that id.
+/// Hidden record 0 is the <see cref="Decision"/> of a staged table, or the <see cref="RingState"/> of a ring. The record with a release's
+/// id has its changes, and the next one their hashes, if the release has failed.
 /// </remarks>
 internal sealed class StagedView(ITableReader table, Incarnation incarnation) : IDisposable
 {
@@ -42,6 +42,10 @@ internal sealed class StagedView(ITableReader table, Incarnation incarnation) : 
     public RingState ReadRingState() => RingState.Parser.ParseFrom(Keys.GetHidden(StateRecord).Span);
 
     public IReadOnlyList<ValueChange> ReadChanges(long release) => ReleaseChanges.Parser.ParseFrom(Keys.GetHidden(release).Span).Changes;
+
+    public static long HashRecord(long release) => release + 1;
+
+    public ChangeHashes ReadHashes(long release) => ChangeHashes.Parser.ParseFrom(Keys.GetHidden(HashRecord(release)).Span);
 
     /// <returns>Null if the key does not exist.</returns>
     public ByteString? Get(ByteString key) => Keys.TryGet(key.Span, out _, out ReadOnlyMemory<byte> value) ? WireBytes.Bytes(value) : null;

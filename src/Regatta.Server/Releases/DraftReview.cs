@@ -1,0 +1,47 @@
+using Google.Protobuf;
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Health;
+using Regatta.Server.Releases.Feedback;
+using Regatta.Server.Releases.Guards;
+using Regatta.Server.Releases.Judging;
+using Regatta.Server.Releases.Steps;
+
+namespace Regatta.Server.Releases;
+
+/// <summary>What a person should know before releasing a draft, apart from its guards. Pure.</summary>
+/// <param name="hasTable">Whether the site of that name may have the table.</param>
+internal sealed class DraftReview(
+    StagedView table, Decision decision, DraftChanges draft, IReadOnlyList<SiteReport> reports, Func<string, bool> hasTable)
+{
+    public FailedChanges Failed { get; } = FailedChanges.Compare(table, decision, draft.Changes);
+
+    public string[] SilentSites => [.. decision.Rings.SelectMany(SitesOf).Where(Diagnosis.IsSilent).Select(static site => site.Name)];
+
+    public IEnumerable<string> Warnings()
+    {
+        if (draft.Hotfixed.Count > 0)
+            yield return $"leaving out {Names(draft.Hotfixed)}: a hotfix stays until `regatta release hotfix {decision.Table} KEY --lift`";
+        if (Failed.Overlapped is not null)
+            yield return $"the same change to {Names(Failed.Keys.InKeyOrder())} has failed before: {Failed.Repeated ?? Failed.Overlapped}";
+        if (UnreadKeys() is [_, ..] unread)
+            yield return $"nobody in ring '{decision.Rings[0].Name}' watches or polls {Names(unread)}";
+        if (SilentSites is [_, ..] silent)
+            yield return $"not waiting for silent sites, unless a ring before the last has no other: {ShortText.List(silent)}";
+    }
+
+    private static string Names(IEnumerable<ByteString> keys) => ShortText.List([.. keys.Select(Excerpt.Quoted)]);
+
+    private SiteReport[] SitesOf(RingTarget ring) => RingSites.Of(decision.Plan, ring.Name, reports, hasTable);
+
+    private ByteString[] UnreadKeys()
+    {
+        TableFeedback[] feedback =
+            [.. SitesOf(decision.Rings[0]).SelectMany(static site => site.Feedback).Where(one => one.Served?.Table == decision.Table)];
+        // Just after init, no site has reported on the table.
+        if (feedback.Length == 0)
+            return [];
+        KeySpan[] read = [.. FeedbackSums.Sum(feedback).ReadRanges.Select(KeySpan.Of)];
+        return [.. draft.Changes.Select(static change => change.Key).Where(key => !read.Any(span => span.Contains(key)))];
+    }
+}

@@ -1,0 +1,178 @@
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Health;
+using Regatta.Server.Releases.Feedback;
+using Regatta.Server.Releases.Steps;
+using static Regatta.Protocol.V1Ext.ReleaseVerdict;
+using Kind = Regatta.Protocol.V1Ext.Evidence.Types.Kind;
+
+namespace Regatta.Server.Releases.Judging;
+
+/// <summary>Turns the reports of one ring's sites into evidence about the release in progress.</summary>
+/// <param name="kept">Gets the ring's new rejections and numbers of readers.</param>
+internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteReport[] sites, KeptEvidence kept, TimeSpan now)
+{
+    private const uint DefaultMinSites = 90;
+    private const uint DefaultMaxLostWatchers = 20;
+    private const uint DefaultMinReaders = 1;
+
+    // A single new reader that leaves early may be a person who had a look.
+    private const uint ShortestCrashLoop = 2;
+
+    private readonly ReleaseThresholds _limits = decision.Plan.Thresholds ?? new ReleaseThresholds();
+    private readonly SiteReport[] _heard = [.. sites.Where(static site => !Diagnosis.IsSilent(site))];
+
+    private bool IsLast => ring.Name == decision.Rings[^1].Name;
+
+    private bool HasPassed => ring.Name != decision.Ring || decision.Phase == ReleasePhase.AwaitingApproval;
+
+    private IEnumerable<ExpectedReaders> OwnReaders => kept.Readers.Where(one => one.Ring == ring.Name);
+
+    private uint MinReaders => _limits.HasMinReaders ? _limits.MinReaders : DefaultMinReaders;
+
+    public IEnumerable<DatedEvidence> OfRelease(IReadOnlyList<DatedEvidence> checks, DateTimeOffset clock)
+    {
+        ILookup<bool, SiteReport> wasSilent = sites.ToLookup(site => WasSilentBefore(site, clock));
+        yield return OfSites([.. wasSilent[false]], [.. wasSilent[true].Select(static site => site.Name)]);
+        yield return OfApplications(ifRejected: Fail, ifDenied: Unknown);
+
+        KeepReaders();
+        TableFeedback current = FeedbackOf(_heard);
+        // The node that did not answer may have the readers that seem to be missing.
+        yield return current.IsPartial ? Open(Kind.Readers, "waiting for a node that did not answer") : OfReaders(current);
+        if (decision.Plan.Checks.Count == 0 && !HasPassed && !IsLast && !current.IsPartial)
+            yield return OfProof(current.Proof);
+
+        if (decision.Plan.Checks.Count == 0 || !wasSilent[false].Any())
+            yield break;
+        DatedEvidence unanswered = Dated(Kind.Check, Unknown, "the checks have not answered yet");
+        foreach (DatedEvidence check in checks.Where(one => one.Evidence.Ring == ring.Name).DefaultIfEmpty(unanswered))
+            yield return check;
+    }
+
+    /// <summary>Nodes report only the rejections of applications that were well before a rollback.</summary>
+    public IEnumerable<DatedEvidence> OfRollback() => [OfApplications(ifRejected: HasPassed ? Pass : Unknown, ifDenied: Pass)];
+
+    /// <summary>
+    /// A site is known to be silent only some seconds after its last report. In the first ring, the release could be the cause if it
+    /// started within those seconds. Other rings get it later.
+    /// </summary>
+    private bool WasSilentBefore(SiteReport site, DateTimeOffset clock) => Diagnosis.IsSilent(site) && !HasRelease(site)
+        && (kept.SilentSites.Contains(site.Name) || (ring.Name != decision.Rings[0].Name && site.HasAgeMs
+            && clock.ToUnixTimeMilliseconds() - (long)site.AgeMs < decision.Find(decision.Release)!.StartedMs));
+
+    private bool HasRelease(SiteReport site) => RingSites.HasRelease(site, decision.Table, ring);
+
+    private DatedEvidence OfSites(SiteReport[] awaited, string[] skipped)
+    {
+        string note = Listed("silent before the start", skipped);
+        if (awaited.Length == 0)
+        {
+            return IsLast ? Dated(Kind.Sites, Pass, "there is no site to wait for" + note)
+                : skipped.Length > 0 ? Dated(Kind.Sites, Unknown, "the ring needs at least one site" + note)
+                : Dated(Kind.Sites, Unknown, "no known site belongs to the ring; compare the plan with `regatta status`");
+        }
+
+        string[] missing = [.. awaited.Where(site => Diagnosis.IsSilent(site) || !HasRelease(site))
+            .Select(static site => Diagnosis.IsSilent(site) ? $"{site.Name} (silent)" : site.Name)];
+        int having = awaited.Length - missing.Length;
+        long percent = _limits.HasMinSitesPercent ? _limits.MinSitesPercent : DefaultMinSites;
+        return Dated(
+            Kind.Sites, having > 0 && having * 100 >= awaited.Length * percent ? Pass : Unknown,
+            $"{having} of {awaited.Length} sites have the release{Listed("missing", missing)}{note}");
+
+        static string Listed(string title, string[] names) => names.Length > 0 ? $"; {title}: {ShortText.List(names)}" : "";
+    }
+
+    /// <summary>An answer stays true when its site falls silent.</summary>
+    private DatedEvidence OfApplications(ReleaseVerdict ifRejected, ReleaseVerdict ifDenied)
+    {
+        IEnumerable<KeptRejection> reported = sites.SelectMany(
+            site => OfThisRelease(site).SelectMany(static one => one.Rejections),
+            (site, rejection) => new KeptRejection { Ring = ring.Name, Site = site.Name, Rejection = rejection });
+        KeptRejection[] known = [.. kept.Rejections.Where(one => one.Ring == ring.Name)];
+        KeptRejection[] all =
+            [.. known.UnionBy(reported, static one => (one.Site, one.Rejection.Application)).Take(ApplicationTally.MostRejections)];
+        kept.Rejections.AddRange(all.Skip(known.Length));
+
+        TableFeedback feedback = FeedbackOf(sites);
+        string detail = $"{feedback.Accepted} accepted, {all.Length} rejected" + (all is [var first, ..] ? Quote(first.Rejection) : "");
+        return all.Length > _limits.MaxRejections ? Dated(Kind.Applications, ifRejected, detail)
+            : feedback.Denied is { } denied
+                ? Dated(Kind.Applications, ifDenied, $"{detail}; one tried to reject, but lacks the right `reject`{Quote(denied)}")
+            : Dated(Kind.Applications, Pass, detail);
+
+        static string Quote(Rejection rejection) => $" ({rejection.Application}: {rejection.Reason})";
+    }
+
+    /// <summary>A node that restarts forgets its readers. The last ring may have thousands of sites, so it keeps only their sum.</summary>
+    private void KeepReaders()
+    {
+        Dictionary<uint, ExpectedReaders> known = OwnReaders.ToDictionary(static one => one.Group);
+        foreach (IGrouping<string, SiteReport> site in sites.GroupBy(one => IsLast ? "" : one.Name))
+        {
+            foreach (ReaderGroup reported in FeedbackOf(site).Groups)
+            {
+                if (!known.TryGetValue(reported.Id, out ExpectedReaders? group))
+                    kept.Readers.Add(known[reported.Id] = group = new ExpectedReaders { Ring = ring.Name, Group = reported.Id });
+                uint count = Math.Max(reported.Before, reported.LeftEarly >= ShortestCrashLoop ? 1u : 0);
+                group.Counts[site.Key] = Math.Max(count, group.Counts.GetValueOrDefault(site.Key));
+            }
+        }
+    }
+
+    private DatedEvidence OfReaders(TableFeedback current)
+    {
+        // The readers of a silent site are taken to be as it last reported them. OfSites limits how many sites that can be.
+        Dictionary<uint, ReaderGroup> heard = current.Groups.ToDictionary(static one => one.Id);
+        Dictionary<uint, ReaderGroup> silent = FeedbackOf(sites.Where(Diagnosis.IsSilent)).Groups.ToDictionary(static one => one.Id);
+        (string? lost, string? missing, string? unproven) = (null, null, null);
+        foreach (ExpectedReaders group in OwnReaders)
+        {
+            ReaderGroup live = heard.GetValueOrDefault(group.Group, new());
+            ReaderGroup stale = silent.GetValueOrDefault(group.Group, new());
+            long expected = group.Counts.Values.Sum(static count => count) - group.Excused;
+            long away = expected - live.Present - stale.Present;
+            group.Missing = Excess(away, expected) is null ? 0 : (uint)away;
+            lost ??= Excess(live.Lost() - group.Excused, expected);
+            missing ??= Excess(away, expected);
+            unproven ??= Excess(expected + live.Awaited - live.Survived - stale.Present, expected + live.Awaited);
+        }
+
+        return lost is not null && !HasPassed ? Dated(Kind.Readers, Fail, $"{lost} were lost")
+            : missing is not null ? Dated(Kind.Readers, Unknown, $"{missing} are missing")
+            : unproven is not null && !HasPassed && !IsLast && MinReaders > 0
+                ? Open(Kind.Readers, $"waiting for {unproven}{Uncounted(current.Proof)}")
+            : Dated(Kind.Readers, Pass, $"{heard.Values.Sum(static one => one.Present)} reading changed keys");
+    }
+
+    /// <returns>Null if the plan tolerates the loss of so many readers.</returns>
+    private string? Excess(long count, long of) =>
+        count * 100 > of * (_limits.HasMaxLostWatchersPercent ? _limits.MaxLostWatchersPercent : DefaultMaxLostWatchers)
+            ? $"{count} of {of} readers of a changed key"
+            : null;
+
+    private DatedEvidence OfProof(ProofCounts proof)
+    {
+        string needed = $"{MinReaders} needed{Uncounted(proof)}";
+        return MinReaders == 0 ? Dated(Kind.Proof, Pass, "none: the plan waives it with min-readers: 0")
+            : proof.Baked >= MinReaders ? Dated(Kind.Proof, Pass, $"readers that have lived with the change: {proof.Baked}, {needed}")
+            : proof.Baking >= MinReaders ? Open(Kind.Proof, $"readers that have the change: {proof.Baking}, {needed}")
+            : Dated(Kind.Proof, Unknown, $"readers that have the change: {proof.Baking}, {needed}; the plan has no check");
+    }
+
+    private static string Uncounted(ProofCounts proof) => (proof.Unanswered > 0 ? $"; {proof.Unanswered} yet to answer" : "")
+        + (proof.Unauthorized > 0 ? $"; {proof.Unauthorized} not counted for lack of the right `reject`" : "");
+
+    private IEnumerable<TableFeedback> OfThisRelease(SiteReport site) =>
+        site.Feedback.Where(one => one.Served is { } served && served.Table == decision.Table && served.Release == decision.Release);
+
+    private TableFeedback FeedbackOf(IEnumerable<SiteReport> some) => FeedbackSums.Sum([.. some.SelectMany(OfThisRelease)]);
+
+    /// <summary>Evidence that lets the bake time run, but not end.</summary>
+    private DatedEvidence Open(Kind kind, string detail) => Dated(kind, Pass, detail) with { Made = Verdicts.Never };
+
+    private DatedEvidence Dated(Kind kind, ReleaseVerdict verdict, string detail) => new(
+        new Evidence { Kind = kind, Ring = ring.Name, Verdict = verdict, Detail = detail },
+        now - TimeSpan.FromMilliseconds(_heard.Select(static site => (long)site.AgeMs).DefaultIfEmpty().Max()));
+}

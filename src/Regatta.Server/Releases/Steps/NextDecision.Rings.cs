@@ -1,0 +1,131 @@
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.V1Ext;
+using EventKind = Regatta.Protocol.V1Ext.ReleaseEvent.Types.Kind;
+
+namespace Regatta.Server.Releases.Steps;
+
+// The way of a release from ring to ring. Invariant: unless it is interrupted, a release in progress has a deadline.
+internal sealed partial class NextDecision
+{
+    private static readonly TimeSpan TimeForEvidence = TimeSpan.FromMinutes(10);
+    private static readonly TimeSpan TimeForPerson = TimeSpan.FromDays(1);
+
+    private bool NeedsApproval => Current.RollbackTo == 0 && !Decision.IsApproved && (Decision.Ring.Length == 0
+        ? Decision.Plan.SecondPerson && (Current.Overridden.Count > 0 || Current.IsInsisted)
+        : Decision.Plan.Rings.ElementAtOrDefault(Decision.RingIndex() + 1) is { Approve: true });
+
+    public void Judge(Judgement judgement, KeptEvidence kept)
+    {
+        RequireRunning();
+        // Readers that come and go must not fill the log.
+        if (judgement.IsHeld && Decision.Judgement is not { IsHeld: true } && Decision.Log[^1].Kind != EventKind.Held)
+            Log(EventKind.Held);
+        (Decision.Judgement, Decision.Kept) = (judgement, kept);
+    }
+
+    /// <summary>Moves on from the current ring, which must hold the release. A person can skip a pause, but not an approval.</summary>
+    public void Pass()
+    {
+        RequireRunning();
+        if (Decision.Phase == ReleasePhase.AwaitingApproval && NeedsApproval)
+            throw Refusal($"needs approval; run `regatta release approve {Decision.Table}`");
+        if (_actor.Name is not null)
+            RequireSecondPerson("promote it");
+        else if (Decision.Phase == ReleasePhase.Paused)
+            throw Refusal("is waiting for a person");
+        Log(_actor.Name is null ? EventKind.Passed : EventKind.Promoted);
+        Advance();
+    }
+
+    /// <summary>Allows the release into the next ring. The current ring still has to pass.</summary>
+    public void Approve()
+    {
+        RequireRunning();
+        if (Decision.IsApproved)
+            return;
+        if (!NeedsApproval)
+            throw Refusal("needs no approval for its next step");
+        RequireSecondPerson("approve it");
+        Decision.IsApproved = true;
+        Log(EventKind.Approved);
+        if (Decision.Ring.Length == 0)
+            Advance();
+        else if (Decision.Phase == ReleasePhase.AwaitingApproval)
+            Wait(Decision.Phase);
+    }
+
+    public void Pause()
+    {
+        RequireRunning();
+        if (Decision.Ring.Length == 0)
+            throw Refusal("has not reached any ring yet");
+        Wait(ReleasePhase.Paused);
+        Log(EventKind.Paused);
+    }
+
+    public void Resume()
+    {
+        RequireRelease();
+        if (Decision.Phase == ReleasePhase.Interrupted)
+            Advance();
+        else if (Decision.Phase == ReleasePhase.Paused)
+            Wait(ReleasePhase.Baking);
+        else
+            ExcuseMissingReaders();
+        Decision.Judgement = null;
+        Log(EventKind.Resumed);
+    }
+
+    public void ReportStuck()
+    {
+        Decision.IsReportedStuck = true;
+        Log(EventKind.Stuck);
+    }
+
+    private void ExcuseMissingReaders()
+    {
+        Decision.Kept = Decision.CopyKept();
+        if (Decision.Kept.Readers.All(static group => group.Missing == 0))
+            throw Refusal("is not paused, and no missing readers hold it");
+        RequireSecondPerson("resume it without its readers");
+        foreach (ExpectedReaders group in Decision.Kept.Readers)
+            (group.Excused, group.Missing) = (group.Excused + group.Missing, 0);
+        Wait(Decision.Phase);
+    }
+
+    private void Advance()
+    {
+        if (Decision.IsInLastRing())
+            Complete();
+        else if (NeedsApproval)
+            Wait(ReleasePhase.AwaitingApproval);
+        else
+            Enter(Decision.Rings[Decision.RingIndex() + 1]);
+    }
+
+    private void Enter(RingTarget ring)
+    {
+        ring.Release = Decision.Release;
+        (Decision.Ring, Decision.Judgement, Decision.IsApproved) = (ring.Name, null, false);
+        Wait(ReleasePhase.Baking);
+    }
+
+    private void Wait(ReleasePhase phase)
+    {
+        Decision.Phase = phase;
+        bool isForPerson = phase == ReleasePhase.Paused || (phase == ReleasePhase.AwaitingApproval && !Decision.IsApproved);
+        ulong planned = Decision.Plan.Rings[Math.Max(0, Decision.RingIndex())].DeadlineMs;
+        TimeSpan allowed = planned > 0 ? TimeSpan.FromMilliseconds((long)planned)
+            : isForPerson ? TimeForPerson
+            : (2 * Decision.BakeTime()) + TimeForEvidence;
+        (Decision.DeadlineMs, Decision.IsReportedStuck) = ((_actor.Time + allowed).ToUnixTimeMilliseconds(), false);
+    }
+
+    private void RequireSecondPerson(string act)
+    {
+        // A caller without a name could be anyone.
+        bool mayBeAuthor = _actor.Name == Current.Author || _actor.Name is "" || Current.Author is "";
+        if (Decision.Plan.SecondPerson && Current.RollbackTo == 0 && mayBeAuthor)
+            throw Refusal($"was started by '{Current.Author}', and its plan has second-person; ask someone else to {act}");
+    }
+}

@@ -1,0 +1,90 @@
+using Google.Protobuf;
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.V1Ext;
+
+namespace Regatta.Server.Releases.Steps;
+
+// Going back, and remembering what was bad.
+internal sealed partial class NextDecision
+{
+    private const int MostReasonCharacters = 400;
+
+    /// <summary>Replaces any release in progress with a rollback. If that rollback is already running, it only continues.</summary>
+    /// <param name="changes">From <see cref="ContentChanges.OfRollback"/>, like the target.</param>
+    /// <param name="now">All rings get it at once.</param>
+    public void RollBack(long target, IReadOnlyList<ValueChange> changes, bool now)
+    {
+        if (Decision.Find(Decision.Release)?.RollbackTo != target)
+            Replace(new Release { RollbackTo = target }, changes);
+        else if (Decision.Phase is ReleasePhase.Paused or ReleasePhase.Interrupted)
+            Resume();
+        while (now && Decision.Release != 0 && !Decision.IsInLastRing())
+            Pass();
+    }
+
+    private void Replace(Release rollback, IReadOnlyList<ValueChange> changes)
+    {
+        if (changes.Count == 0 && Decision.IsRollingBack())
+            throw Refusal($"is rolling this content back; to keep it, run `regatta release abort {Decision.Table} --release {Current.Id}`");
+        RingTarget[] reached = [.. Decision.Rings.Where(ring => ring.Release != Decision.Stable)];
+        if (Decision.Release != 0)
+            Abort("replaced by a rollback");
+        if (changes.Count == 0)
+            return;
+        Begin(rollback, changes);
+        // Otherwise they would have the bad content again while they wait for their turn.
+        foreach (RingTarget ring in reached)
+            ring.Release = Decision.Release;
+    }
+
+    private static string Ending(string verb, string? person, string reason) => $"was {verb}"
+        + (person is { Length: > 0 } ? $" by {person}" : "")
+        + (reason.Length > 0 ? $": {string.Concat(reason.EnumerateRunes().Take(MostReasonCharacters))}" : "");
+
+    /// <param name="changes">Of the rollback that is being completed.</param>
+    private void RememberRolledBack(ValueChange[] changes)
+    {
+        Release rollback = Current;
+        Dictionary<ByteString, ByteString?> restored = changes.ToDictionary(static one => one.Key, static one => one.NewValue());
+        foreach (Release release in Decision.Completed().Where(one => !one.IsRolledBack && ContentOf(one) > rollback.RollbackTo))
+        {
+            release.IsRolledBack = true;
+            // A change to the value that the table is getting back cannot be repeated, and would make every retry look different.
+            IEnumerable<ValueChange> undone = Table.ReadChanges(release.Id).Where(change => change.NewValue() != Restored(change.Key));
+            Remember(release, undone, Ending("rolled back", rollback.Author, rollback.Message));
+        }
+
+        ByteString? Restored(ByteString key) => restored.TryGetValue(key, out ByteString? value) ? value : Table.Get(key);
+
+        static long ContentOf(Release release) => release.RollbackTo > 0 ? release.RollbackTo : release.Id;
+    }
+
+    private void Remember(Release release, IEnumerable<ValueChange> changes, string ending)
+    {
+        FailedRelease failure = new() { Id = release.Id, Ending = ending };
+        Decision.Failures.Add(failure);
+        SetHashes(failure, FailedChanges.Hash(changes));
+        if (Decision.Failures.Count > KeptEntries)
+            SetHashes(Decision.Failures[0], new ChangeHashes());
+    }
+
+    /// <summary>These changes have now passed every ring. What remains of a failed release is then to blame alone.</summary>
+    private void ForgetFailures(ValueChange[] changes)
+    {
+        ChangeHashes passed = FailedChanges.Hash(changes);
+        foreach (FailedRelease failure in Decision.Failures.ToArray())
+        {
+            ChangeHashes failed = Table.ReadHashes(failure.Id);
+            Dictionary<ulong, ulong> rest = failed.Values.Where(change => !passed.Values.Contains(change)).ToDictionary();
+            if (rest.Count < failed.Values.Count)
+                SetHashes(failure, new ChangeHashes { Values = { rest } });
+        }
+    }
+
+    private void SetHashes(FailedRelease failure, ChangeHashes hashes)
+    {
+        _changeRecords[StagedView.HashRecord(failure.Id)] = hashes.ToByteArray();
+        if (hashes.Values.Count == 0)
+            Decision.Failures.Remove(failure);
+    }
+}
