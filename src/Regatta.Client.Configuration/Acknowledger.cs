@@ -17,7 +17,7 @@ internal sealed class Acknowledger(RegattaConfigurationOptions options)
         Reason = rejection is null ? "" : $"invalid settings: {rejection}",
     };
 
-    /// <summary>Sends the latest answer, unless the site has it. After a failure, the next call tries again.</summary>
+    /// <summary>Sends the latest answer, until its release has ended. Another node may serve the application by the next call.</summary>
     /// <returns>Why a rejection did not reach the site; otherwise null.</returns>
     public async Task<string?> SendAsync(RegattaClient client, CancellationToken token)
     {
@@ -25,14 +25,13 @@ internal sealed class Acknowledger(RegattaConfigurationOptions options)
             return null;
         try
         {
-            await client.Releases.AcknowledgeAsync(answer, token);
+            if ((await client.Releases.AcknowledgeAsync(answer, token)).Release == 0)
+                _unsent = null;
+            return null;
         }
         catch (RegattaException e)
         {
             return answer.Rejected ? e.Message : null;
         }
-
-        _unsent = null;
-        return null;
     }
 }

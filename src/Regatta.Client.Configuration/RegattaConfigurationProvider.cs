@@ -75,8 +75,11 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
         {
             try
             {
-                client ??= new RegattaClient(
-                    options.Client with { Answered = options.Client.Answered + (answer => _staleness = answer.Staleness) });
+                client ??= new RegattaClient(options.Client with
+                {
+                    Application = options.Application,
+                    Answered = options.Client.Answered + (answer => _staleness = answer.Staleness),
+                });
                 await ReadAndWatchAsync(client, stopping);
             }
             catch (Exception e) when (e is RegattaException or CertificateException)

@@ -156,6 +156,8 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
             headers.Add("regatta-forward", "true");
         if (options.WriteMessage.Length > 0)
             headers.Add("regatta-message", Uri.EscapeDataString(options.WriteMessage));
+        if (options.Application.Length > 0)
+            headers.Add("regatta-application", Uri.EscapeDataString(options.Application));
         return headers.Count > 0 ? headers : null;
     }
 

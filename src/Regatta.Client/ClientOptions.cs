@@ -29,6 +29,12 @@ public sealed record ClientOptions
     /// <summary>Describes this client's writes in the history of their keys, like a commit message. At most 1,024 bytes of UTF-8.</summary>
     public string WriteMessage { get; init; } = "";
 
+    /// <summary>
+    /// The name under which this client calls <see cref="ReleaseCalls.AcknowledgeAsync"/>; empty if it does not. A staged release of keys
+    /// that it reads then waits for its answer.
+    /// </summary>
+    public string Application { get; init; } = "";
+
     /// <summary>The largest message that is accepted, in bytes. Replies to transactions are the largest.</summary>
     public int MaxReceiveBytes { get; init; } = 256 << 20;
 

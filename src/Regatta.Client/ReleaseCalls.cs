@@ -28,11 +28,15 @@ public sealed class ReleaseCalls
     public Task<ReleaseStatus> StartAsync(StartReleaseRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Releases.ReleasesClient(invoker).StartAsync(request, options), token);
 
-    /// <summary>Starts a release of an earlier release's content.</summary>
+    /// <summary>Starts a release of an earlier release's content, in place of any release in progress. Safe to repeat.</summary>
     public Task<ReleaseStatus> RollbackAsync(RollbackRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Releases.ReleasesClient(invoker).RollbackAsync(request, options), token);
 
-    /// <summary>Moves the release to the next ring, or completes it.</summary>
+    /// <summary>Allows the release into the next ring, once its current ring has passed.</summary>
+    public Task<ReleaseStatus> ApproveAsync(ReleaseStepRequest request, CancellationToken token) =>
+        _runner.WriteAsync((invoker, options) => new Releases.ReleasesClient(invoker).ApproveAsync(request, options), token);
+
+    /// <summary>Passes the current ring, whatever the evidence says.</summary>
     public Task<ReleaseStatus> PromoteAsync(ReleaseStepRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Releases.ReleasesClient(invoker).PromoteAsync(request, options), token);
 
@@ -40,7 +44,7 @@ public sealed class ReleaseCalls
     public Task<ReleaseStatus> PauseAsync(ReleaseStepRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Releases.ReleasesClient(invoker).PauseAsync(request, options), token);
 
-    /// <summary>Continues a paused or interrupted release.</summary>
+    /// <summary>Continues a release that is paused, interrupted, or held by missing readers.</summary>
     public Task<ReleaseStatus> ResumeAsync(ReleaseStepRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Releases.ReleasesClient(invoker).ResumeAsync(request, options), token);
 
@@ -48,7 +52,7 @@ public sealed class ReleaseCalls
     public Task<ReleaseStatus> AbortAsync(ReleaseStepRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Releases.ReleasesClient(invoker).AbortAsync(request, options), token);
 
-    /// <summary>Writes keys to the draft and all rings at once.</summary>
+    /// <summary>Writes keys to the draft and all rings at once, or lifts such hotfixes.</summary>
     public Task<ReleaseStatus> HotfixAsync(HotfixRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Releases.ReleasesClient(invoker).HotfixAsync(request, options), token);
 

@@ -11,6 +11,7 @@ internal static class ExitCode
     public const int OutcomeUnknown = 5;
     public const int Applied = 6;
     public const int Unchecked = 7;
+    public const int Stuck = 8;
     public const int Interrupted = 130;
     public const int ClosedPipe = 141;
 
@@ -18,13 +19,14 @@ internal static class ExitCode
     [
         (Ok, "Success."),
         (Failed, "The request was rejected or failed, and nothing was written. For a node: it stopped after a failure. "
-            + "For `diff`: there are differences. For `release status --watch`: the release was aborted."),
+            + "For `diff`: there are differences. For `release status --watch` and `apply --wait`: the release was aborted."),
         (Usage, "The command line, configuration or input is invalid. Nothing was written. `diff` also uses it for a rejected request."),
         (NotFound, "`kv get`, `diff`, `export` or `sync --once` found no matching keys."),
         (Unreachable, "No node was reachable or responded in time. Nothing was changed."),
         (OutcomeUnknown, "A write was sent, but the response was lost. The write may have been applied."),
         (Applied, "A write was applied, but a later step failed, as described in the message. Do not retry the write."),
         (Unchecked, "`status` found no problem, but could not check everything. If it finds a problem, it exits with 1."),
+        (Stuck, "The release that the command was waiting for is stuck. It is still in progress."),
         (Interrupted, "The command was interrupted by Ctrl-C or SIGTERM."),
         (ClosedPipe, "The output pipe was closed."),
     ];

@@ -31,8 +31,7 @@ export async function* stream(method, request, signal) {
   const frame = new Uint8Array(5 + json.length)
   new DataView(frame.buffer).setUint32(1, json.length)
   frame.set(json, 5)
-  // Closing a tab must not count as a lost watcher, which could abort a release.
-  const reply = await post(method, 'application/connect+json', frame, signal, { 'regatta-observer': 'true' })
+  const reply = await post(method, 'application/connect+json', frame, signal)
   if (!reply.ok) throw new ApiError(await reply.json())
   let rest = new Uint8Array()
   for (const reader = reply.body.getReader(); ;) {
@@ -50,7 +49,8 @@ export async function* stream(method, request, signal) {
 
 async function post(method, type, body, signal, more) {
   const token = sessionStorage.getItem(tokenKey)
-  const headers = { 'content-type': type, ...(token && { authorization: `Bearer ${token}` }), ...more }
+  // An open tab is no proof for a release, and a closed one is no lost reader.
+  const headers = { 'content-type': type, 'regatta-observer': 'true', ...(token && { authorization: `Bearer ${token}` }), ...more }
   try {
     return await fetch(method, { method: 'POST', body, signal, headers })
   } catch (error) {

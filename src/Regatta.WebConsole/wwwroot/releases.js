@@ -13,16 +13,18 @@ const badge = (color, text) => element('span', { class: `badge ${color}` }, text
 const section = (title, ...content) => element('section', { class: 'release' }, element('h2', {}, title), ...content)
 
 /** @returns A color, and the end of a sentence about the release. */
-function progress({ table, phase, ring, plan, judgement, log }, release) {
+function progress({ table, phase, ring, plan, judgement, log, bakeMs = 0, isApproved }, release) {
   const at = plan.rings.findIndex(one => one.name === ring)
   const run = verb => `To continue, run: regatta release ${verb} ${table}`
+  if (ring && judgement?.isHeld) return ['late', `is held in ring ${ring}. ${run(release.rollbackTo ? 'rollback --now' : 'resume')}`]
   switch (phase) {
     case 'RELEASE_PHASE_BAKING': {
       if (judgement?.verdict !== 'RELEASE_VERDICT_PASS') return ['late', `is in ring ${ring}, waiting for evidence.`]
-      const left = Number(plan.rings[at].bakeMs ?? 0) - Math.max(0, Date.now() - judgement.sinceMs)
+      const left = Number(bakeMs) - Math.max(0, Date.now() - judgement.sinceMs)
       return ['good', `is baking in ring ${ring}, ${duration(Math.max(0, left))} left.`]
     }
-    case 'RELEASE_PHASE_AWAITING_APPROVAL': return ['late', `needs approval to enter ring ${plan.rings[at + 1].name}. ${run('promote')}`]
+    case 'RELEASE_PHASE_AWAITING_APPROVAL':
+      return ['late', isApproved ? 'is approved, and waits for evidence.' : `needs approval to enter ring ${plan.rings[at + 1].name}. ${run('approve')}`]
     case 'RELEASE_PHASE_PAUSED': return ['late', `is paused in ring ${ring}. ${run('resume')}`]
     case 'RELEASE_PHASE_INTERRUPTED': return ['late', `was interrupted by a restore or a change of leader site. ${run('resume')}`]
   }
@@ -98,11 +100,12 @@ export function releases(name) {
     const status = await call('regatta.v1ext.Releases/Status', { table: name }, signal)
     const release = status.releases.find(one => one.id === status.release) ?? status.releases.at(-1)
     const [color, text] = progress(status, release)
-    summary.className = `notice ${color}`
-    write(summary, `Release ${release.id} ${text}`)
+    summary.className = `notice ${status.isStuck ? 'bad' : color}`
+    write(summary, `Release ${release.id} ${status.isStuck ? 'is stuck: it ' : ''}${text}`)
     write(facts, [release.message, release.author, time(release.startedMs)].filter(Boolean).join(' · '))
     overridden.show(release.overridden && `Guards were overridden: ${release.overridden.join('; ')}`)
-    abort.hidden = !status.release
+    // Aborting a rollback would bring the bad content back.
+    abort.hidden = !status.release || !!release.rollbackTo
     evidenceSection.hidden = !status.judgement?.evidence
 
     // An item's content is its key, so it is redrawn only when it changes.

@@ -25,11 +25,14 @@ internal static class ApplyCommand
         Flag release = new("--release",
             "For a table with staged releases: write to its draft, and start a release. Writes nothing if a release is in progress, "
                 + "or if the draft has unreleased changes to other keys.");
+        Flag wait = new("--wait",
+            "With --release: wait for a release in progress first, and then follow this one. Exits with 0 when it completes or if there "
+                + "is nothing to release, 1 if it is aborted, or 8 if it is stuck.");
         Command command = new("apply",
             "Make keys match files. Shows a plan, asks for confirmation, and writes all changes as one revision. "
                 + "Writes nothing if the keys have changed since the plan. With --output, the plan omits values.")
         {
-            path, prune, noValidate, release, common.Message,
+            path, prune, noValidate, release, wait, common.Message,
         };
         Confirmation confirmation = new(command);
         FolderOptions options = new(command, common);
@@ -39,6 +42,10 @@ internal static class ApplyCommand
             Session session = Session.Begin();
             using RegattaClient client = new(run.Connection with { Session = session });
             StagedTable staged = StagedTable.OfDraft(run) ?? new(run, run.Table);
+            if (run.Get(wait) && !run.Get(release))
+                throw CommandException.Usage("--wait needs --release");
+            if (run.Get(wait))
+                await new ReleaseWatch(run, staged).AwaitTurnAsync(token);
             ReleaseStatus? status = run.Get(release) ? await staged.RequireIdleAsync(token) : null;
             KeyFolder folder = options.Folder(run) with { Table = ByteString.CopyFromUtf8(status is null ? run.Table : staged.Draft) };
             // A lagging site could report "no changes" by mistake, and no write would follow to detect that.
@@ -46,12 +53,12 @@ internal static class ApplyCommand
             ThrowIfUnsafe(plan, run.Get(path));
             if (!run.Get(noValidate) && Directory.Exists(run.Get(path)))
                 ThrowIfMalformed(plan, run.Get(path));
+            FileRelease? releasing = status is null ? null : await FileRelease.PlanAsync(run, staged, plan, run.Get(prune), token);
+            plan = releasing?.Plan ?? plan;
             ApplyTransaction transaction = new(plan.Seen, plan.Changes);
             ApplySize size = new(plan, transaction);
             await size.ThrowIfTooLargeAsync(client, token);
-            await (status is null
-                ? ApplyAsync()
-                : new FileRelease(run, staged, plan, run.Get(prune)).RunAsync(confirmation, status, CommitAsync, token));
+            await (releasing?.RunAsync(confirmation, status!, CommitAsync, run.Get(wait), token) ?? ApplyAsync());
 
             async Task ApplyAsync()
             {

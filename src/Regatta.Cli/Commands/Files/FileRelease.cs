@@ -9,29 +9,60 @@ namespace Regatta.Cli.Commands.Files;
 
 /// <summary><c>regatta apply --release</c>: writes files to a draft and releases it. Releases nothing but what the files define.</summary>
 /// <param name="plan">The changes to the draft.</param>
-internal sealed class FileRelease(Invocation run, StagedTable table, FilePlan plan, bool prune)
+internal sealed class FileRelease(Invocation run, StagedTable table, FilePlan plan, ReleaseChanges unreleased)
 {
     private readonly KeyFolder _folder = plan.Seen.Folder;
 
-    /// <param name="writeDraft">Carries out the plan, and returns the draft's revision.</param>
-    public async Task RunAsync(Confirmation confirmation, ReleaseStatus status, Func<Task<ulong>> writeDraft, CancellationToken token)
+    public FilePlan Plan => plan;
+
+    /// <summary>
+    /// Extends a plan so that it also resets what a failed release has left in the draft, unless the files still define it. Otherwise,
+    /// reverting a commit that added a file would not be enough.
+    /// </summary>
+    /// <exception cref="CommandException">
+    /// The draft has other unreleased changes. Showing them would not be enough: with --yes, nobody reads the plan.
+    /// </exception>
+    public static async Task<FileRelease> PlanAsync(Invocation run, StagedTable table, FilePlan plan, bool prune, CancellationToken token)
     {
         ReleaseChanges unreleased = await table.DiffAsync(new ReleaseDiffRequest(), token);
-        if ((ulong)unreleased.DraftRevision != plan.Seen.Revision)
+        if ((ulong)unreleased.Summary.DraftRevision != plan.Seen.Revision)
             throw table.DraftIsChanging();
-        ThrowOnOtherChanges(unreleased.Changes);
+        KeyFolder folder = plan.Seen.Folder;
+        HashSet<ByteString> others = [.. unreleased.Changes.Select(static one => one.Key).Except(plan.SourceKeys.Select(folder.FullKey))
+            .Where(key => !(prune && IsManaged(key)))];
+        Change[] leftovers = [.. unreleased.Failed.Where(change => others.Contains(change.Key) && IsManaged(change.Key))];
+        if (others.Except(leftovers.Select(static change => change.Key)).ToArray() is [_, ..] foreign)
+        {
+            throw new CommandException(
+                ExitCode.Failed, $"{table.Draft} has other unreleased changes: {Names(table, foreign)}; nothing was written",
+                $"review and release them with `{table.Command("start")}`, or discard them with `{table.ResetDraftCommand}`");
+        }
 
+        IEnumerable<Change> resets = leftovers.Select(change => new Change(folder.RelativeKey(change.Key), change.New, change.Old));
+        return new FileRelease(run, table, plan with { Changes = [.. plan.Changes, .. resets] }, unreleased);
+
+        bool IsManaged(ByteString key) => key.Span.StartsWith(folder.Prefix.Span) && !plan.Ignores(folder.RelativeKey(key));
+    }
+
+    /// <param name="writeDraft">Carries out the plan, and returns the draft's revision.</param>
+    /// <param name="waits">Follow the release to its end, and fail unless it completes.</param>
+    public async Task RunAsync(
+        Confirmation confirmation, ReleaseStatus status, Func<Task<ulong>> writeDraft, bool waits, CancellationToken token)
+    {
+        ByteString[] hotfixed = [.. status.Hotfixes.Where(static fix => !fix.IsLifted).Select(static fix => fix.Key)];
         // Readers go from the stable value, which is the first change's old one, to the last change's new value.
         ILookup<ByteString, Change> byKey = unreleased.Changes
             .Concat(plan.Changes.Select(change => change with { Key = _folder.FullKey(change.Key) })).ToLookup(static change => change.Key);
         Change[] changes =
         [
-            .. byKey.Select(static steps => steps.First() with { New = steps.Last().New })
+            .. byKey.ExceptBy(hotfixed, static steps => steps.Key).Select(static steps => steps.First() with { New = steps.Last().New })
                 .Where(static change => change.Old != change.New).OrderBy(static change => change.Key, Change.KeyOrder),
         ];
         List<string> notes = [.. plan.Notes];
         if (byKey.Where(static steps => steps.Count() > 1).Select(static steps => steps.Key).ToArray() is [_, ..] overwritten)
-            notes.Add($"warning: this overwrites unreleased changes to {Names(overwritten)}");
+            notes.Add($"warning: this overwrites unreleased changes to {Names(table, overwritten)}");
+        if (hotfixed.Length > 0)
+            notes.Add($"warning: the hotfix of {Names(table, hotfixed)} stays until you run `{table.Command("hotfix", "KEY", "--lift")}`");
         if (!await table.ReviewAsync(confirmation, status, changes, notes, ask: byKey.Count > 0, token))
             return;
 
@@ -40,22 +71,9 @@ internal sealed class FileRelease(Invocation run, StagedTable table, FilePlan pl
         ulong revision = await writeDraft();
         if (changes.Length == 0)
             await run.Context.Error.WriteLineAsync("nothing to release: the table already matches the files");
-        await table.PrintAsync(changes.Length > 0 ? await StartAsync(revision, token) : status);
-    }
-
-    /// <summary>Showing them would not be enough: with --yes, nobody reads the plan.</summary>
-    private void ThrowOnOtherChanges(IEnumerable<Change> unreleased)
-    {
-        ByteString[] others =
-        [
-            .. unreleased.Select(static change => change.Key).Except(plan.SourceKeys.Select(_folder.FullKey))
-                .Where(key => !(prune && key.Span.StartsWith(_folder.Prefix.Span) && !plan.Ignores(_folder.RelativeKey(key)))),
-        ];
-        if (others.Length > 0)
-        {
-            throw new CommandException(ExitCode.Failed, $"{table.Draft} has other unreleased changes: {Names(others)}; nothing was written",
-                $"review and release them with `{table.Command("start")}`, or discard them with `{table.ResetDraftCommand}`");
-        }
+        else
+            status = await StartAsync(revision, token);
+        await (waits && changes.Length > 0 ? new ReleaseWatch(run, table).FollowAsync(status, token) : table.PrintAsync(status));
     }
 
     private async Task<ReleaseStatus> StartAsync(ulong revision, CancellationToken token)
@@ -64,7 +82,7 @@ internal sealed class FileRelease(Invocation run, StagedTable table, FilePlan pl
             throw NotStarted("someone else wrote to the draft after the plan was made");
         try
         {
-            return await table.StartAsync((long)revision, overrideGuards: false, token);
+            return await table.StartAsync(new StartReleaseRequest { DraftRevision = (long)revision }, token);
         }
         catch (RegattaException e) when (e.Kind is not (FailureKind.OutcomeUnknown or FailureKind.Applied))
         {
@@ -76,5 +94,5 @@ internal sealed class FileRelease(Invocation run, StagedTable table, FilePlan pl
         ExitCode.Applied, $"the files are in {table.Draft}, but no release was started: {reason}",
         $"fix this and apply again, or review the draft with `{table.Command("start")}`");
 
-    private string Names(ByteString[] keys) => FilePlan.ListSome([.. keys.Select(table.Keys.Describe)]);
+    private static string Names(StagedTable table, ByteString[] keys) => FilePlan.ListSome([.. keys.Select(table.Keys.Describe)]);
 }

@@ -6,7 +6,6 @@ using Regatta.Cli.Running;
 using Regatta.Client;
 using Regatta.Platform;
 using Regatta.Protocol.V1;
-using Regatta.Protocol.V1Ext;
 using Regatta.Storage;
 
 namespace Regatta.Cli.Commands.Files;
@@ -30,6 +29,7 @@ internal sealed class SyncLoop : IDisposable
     private readonly SyncHook? _hook;
     private readonly Session _session;
     private readonly RegattaClient _client;
+    private readonly SyncAnswers _answers;
 
     /// <summary>The last problem that was reported for each step, so that retries do not flood the log.</summary>
     private readonly Dictionary<string, string> _problems = [];
@@ -51,7 +51,9 @@ internal sealed class SyncLoop : IDisposable
         // The leftovers of a crash must go even if no node answers.
         directory.RemoveUnused();
         _session = Session.Resume(state?.Session ?? "");
-        _client = new RegattaClient(run.Connection with { Session = _session });
+        string application = hook is null ? "" : $"sync@{Environment.MachineName}:{directory.Root}";
+        _client = new RegattaClient(run.Connection with { Session = _session, Application = application });
+        _answers = new SyncAnswers(_client, run.Table, application);
     }
 
     public async Task RunOnceAsync(CancellationToken token)
@@ -97,6 +99,7 @@ internal sealed class SyncLoop : IDisposable
     private async Task UpdateAsync(bool waitsForKeys, CancellationToken token)
     {
         FolderState read = await ReadAsync(token);
+        await RecheckAsync(read.Revision, token);
         // Once a prefix has had keys, it is no typo, and the deletion of its last key is a change like any other.
         if (read.Pairs.Count > 0 || _directory.LoadState() is not null)
             await PublishAsync(read, token);
@@ -152,41 +155,43 @@ internal sealed class SyncLoop : IDisposable
 
     private async Task RunHookAsync(bool acknowledges, CancellationToken token)
     {
-        if (_hook is null || _directory.LoadState() is not { ExecPending: true } state)
+        if (_hook is null || _directory.LoadState() is not { } state)
+            return;
+        if (state.ExecPending)
+        {
+            try
+            {
+                await _hook.RunAsync(_directory.Root, state.Revision, token);
+            }
+            catch (CommandException e) when (acknowledges)
+            {
+                await TryAsync("could not report the failure", _answers.RejectAsync(state.Revision, e.Message, token), token);
+                throw;
+            }
+
+            _directory.SaveState(state with { ExecPending = false });
+        }
+
+        if (acknowledges)
+            await _answers.AcceptAsync(state.Revision, token);
+    }
+
+    /// <summary>
+    /// A hook also fails if its service is down, as it often is before a rollback. That must not hold the rollback up, so the hook first
+    /// runs once more on the files that are about to be replaced.
+    /// </summary>
+    private async Task RecheckAsync(ulong next, CancellationToken token)
+    {
+        if (_hook is null || _directory.LoadState() is not { ExecPending: false } state || state.Revision == next
+            || await _answers.AcceptAsync(state.Revision, token) is not { PrecedesRollback: true })
             return;
         try
         {
             await _hook.RunAsync(_directory.Root, state.Revision, token);
         }
-        catch (CommandException e) when (acknowledges)
+        catch (CommandException e)
         {
-            await TryAsync("could not report the failure", AcknowledgeAsync(state.Revision, e.Message, token), token);
-            throw;
-        }
-
-        _directory.SaveState(state with { ExecPending = false });
-        if (acknowledges)
-            await AcknowledgeAsync(state.Revision, rejection: null, token);
-    }
-
-    /// <summary>Reports the hook's result as evidence for a staged release.</summary>
-    private async Task AcknowledgeAsync(ulong revision, string? rejection, CancellationToken token)
-    {
-        AcknowledgeRequest answer = new()
-        {
-            Table = _run.Table,
-            Revision = (long)revision,
-            Application = $"sync@{Environment.MachineName}:{_directory.Root}",
-            Rejected = rejection is not null,
-            Reason = rejection ?? "",
-        };
-        try
-        {
-            await _client.Releases.AcknowledgeAsync(answer, token);
-        }
-        catch (RegattaException) when (rejection is null || revision == 0)
-        {
-            // No release waits for an acceptance. A table that was never written has no releases.
+            await TryAsync("could not report the failure", _answers.RejectAsync(state.Revision, e.Message, token), token);
         }
     }
 
@@ -201,6 +206,7 @@ internal sealed class SyncLoop : IDisposable
                 if (message.Events.Count > 0)
                     return;
                 idle.CancelAfter(WatchTimeout);
+                await _answers.RepeatAsync(waiting.Token);
             }
         }
         catch (OperationCanceledException) when (!token.IsCancellationRequested)

@@ -13,12 +13,13 @@ internal static class PlanFile
     public static ReleasePlan Read(string path)
     {
         PlanField plan = new("the plan", Parse(path));
-        plan.Allow("rings", "checks", "thresholds", "guards", "hotfix-keys", "webhook");
+        plan.Allow("rings", "checks", "thresholds", "guards", "hotfix-keys", "second-person", "webhook");
         return new ReleasePlan
         {
             Rings = { plan.Items("rings", "a ring").Select(Ring) },
             Checks = { plan.Items("checks", "a check").Select(Check) },
             Webhook = plan["webhook"] is { } webhook ? new ReleaseWebhook { Url = webhook.AsText(), Line = webhook.Line } : null,
+            SecondPerson = plan["second-person"]?.AsBoolean() ?? false,
             Thresholds = plan["thresholds"] is { } thresholds ? Thresholds(thresholds) : null,
             Guards = plan["guards"] is { } guards ? Guards(guards, Path.GetDirectoryName(path)!) : null,
             HotfixKeys = { plan.Items("hotfix-keys", "a key prefix").Select(static prefix => ByteString.CopyFromUtf8(prefix.AsText())) },
@@ -39,12 +40,13 @@ internal static class PlanFile
 
     private static RingPlan Ring(PlanField ring)
     {
-        ring.Allow("name", "sites", "bake", "approve");
+        ring.Allow("name", "sites", "bake", "deadline", "approve");
         return new RingPlan
         {
             Name = ring.Required("name").AsText(),
             Sites = { ring.Items("sites", "a site").Select(static site => site.AsText()) },
             BakeMs = ring["bake"]?.AsMilliseconds() ?? 0,
+            DeadlineMs = ring["deadline"]?.AsMilliseconds() ?? 0,
             Approve = ring["approve"]?.AsBoolean() ?? false,
             Line = ring.Line,
         };
@@ -69,10 +71,12 @@ internal static class PlanFile
 
     private static ReleaseThresholds Thresholds(PlanField field)
     {
-        field.Allow("min-sites", "max-rejections", "max-lost-watchers");
+        field.Allow("min-sites", "min-readers", "max-rejections", "max-lost-watchers");
         ReleaseThresholds thresholds = new() { MaxRejections = field["max-rejections"]?.AsCount() ?? 0, Line = field.Line };
         if (field["min-sites"] is { } sites)
             thresholds.MinSitesPercent = sites.AsPercent();
+        if (field["min-readers"] is { } readers)
+            thresholds.MinReaders = readers.AsCount();
         if (field["max-lost-watchers"] is { } watchers)
             thresholds.MaxLostWatchersPercent = watchers.AsPercent();
         return thresholds;

@@ -1,3 +1,4 @@
+using Google.Protobuf;
 using Regatta.Cli.Files;
 using Regatta.Cli.Health;
 using Regatta.Cli.Output;
@@ -22,6 +23,7 @@ internal sealed class ReleaseView(ReleaseStatus status, StagedTable table, DateT
         ("ring", Ring?.Name),
         ("verdict", status.Judgement is { } judgement ? StateWords.Of(judgement.Verdict) : null),
         ("bake_left_ms", BakeLeft),
+        ("stuck", status.IsStuck),
         ("stable", status.Stable),
     ];
 
@@ -32,23 +34,33 @@ internal sealed class ReleaseView(ReleaseStatus status, StagedTable table, DateT
         ("message", _release.Message),
         ("abort_reason", Abort?.Message),
         ("overridden_guards", _release.Overridden),
+        ("warnings", _release.Warnings),
+        ("deadline", Deadline),
         ("rings", status.Rings.Zip(status.Plan.Rings, RingFields)),
         ("evidence", Evidence.Select(static row => EvidenceColumns.Zip(row))),
-        ("hotfixes", status.Hotfixes.Select(static fix => fix.Key)),
         ("webhook", WebhookView.Fields(status.Webhook)),
+        ("hotfixes", Hotfixes(lifted: false)),
         ("next", NextSteps().Select(static step => ((string, object?)[])[("purpose", step.Purpose), ("command", step.Command)])),
     ];
 
     private RingPlan? Ring => status.Plan.Rings.FirstOrDefault(ring => ring.Name == status.Ring);
 
-    private RingPlan? NextRing => status.Plan.Rings.SkipWhile(ring => ring.Name != status.Ring).ElementAtOrDefault(1);
+    private RingPlan? NextRing => status.Plan.Rings.ElementAtOrDefault(Ring is { } ring ? status.Plan.Rings.IndexOf(ring) + 1 : 0);
+
+    private bool IsRollback => _release.RollbackTo > 0;
+
+    private bool IsHeld => status is { Phase: ReleasePhase.Baking or ReleasePhase.AwaitingApproval, Judgement.IsHeld: true };
+
+    private bool NeedsApproval => status is { Phase: ReleasePhase.AwaitingApproval, IsApproved: false };
+
+    private string? Deadline => status.DeadlineMs > 0 ? Records.TimeText(DateTimeOffset.FromUnixTimeMilliseconds(status.DeadlineMs)) : null;
 
     private ReleaseEvent? Abort =>
         status.Log.LastOrDefault(entry => entry.Kind == ReleaseEvent.Types.Kind.Aborted && entry.Release == _release.Id);
 
     /// <summary>In milliseconds. Null unless the bake time is running.</summary>
-    private ulong? BakeLeft => status is { Phase: ReleasePhase.Baking, Judgement.Verdict: ReleaseVerdict.Pass } && Ring is { } ring
-        ? ring.BakeMs - (ulong)Math.Clamp(now.ToUnixTimeMilliseconds() - status.Judgement.SinceMs, 0, (long)ring.BakeMs)
+    private ulong? BakeLeft => status is { Phase: ReleasePhase.Baking, Judgement.Verdict: ReleaseVerdict.Pass }
+        ? status.BakeMs - (ulong)Math.Clamp(now.ToUnixTimeMilliseconds() - status.Judgement.SinceMs, 0, (long)status.BakeMs)
         : null;
 
     private IEnumerable<object?[]> Evidence => (status.Judgement?.Evidence ?? [])
@@ -56,8 +68,11 @@ internal sealed class ReleaseView(ReleaseStatus status, StagedTable table, DateT
 
     private string Progress => status.Phase switch
     {
-        ReleasePhase.Baking when BakeLeft is { } left => $"is baking in ring {status.Ring}, {Amounts.Age(left)} left",
+        _ when IsHeld => $"is held in ring {status.Ring}",
+        ReleasePhase.Baking when BakeLeft is > 0 and ulong left => $"is baking in ring {status.Ring}, {Amounts.Age(left)} left",
         ReleasePhase.Baking => $"is in ring {status.Ring}, waiting for evidence",
+        ReleasePhase.AwaitingApproval when status.IsApproved => $"is approved, and enters ring {NextRing?.Name} once all evidence passes",
+        ReleasePhase.AwaitingApproval when Ring is null => "overrides a refusal, and needs a second person's approval to start",
         ReleasePhase.AwaitingApproval => $"has passed ring {status.Ring}, and needs approval to enter ring {NextRing?.Name}",
         ReleasePhase.Paused => $"is paused in ring {status.Ring}",
         ReleasePhase.Interrupted => "was interrupted by a restore or a change of leader site",
@@ -72,7 +87,7 @@ internal sealed class ReleaseView(ReleaseStatus status, StagedTable table, DateT
 
     public void WriteScreen(OutputSink output)
     {
-        output.WriteLine($"Release {_release.Id} of table {status.Table} {Progress}.");
+        output.WriteLine($"Release {_release.Id} of table {status.Table} {(status.IsStuck ? "is stuck: it " : "")}{Progress}.");
         foreach ((string label, string text) in Facts().Where(static fact => fact.Text.Length > 0))
             output.WriteLine($"  {label + ":",-12}{FileTree.Printable(text)}");
         output.WriteLine("");
@@ -110,7 +125,8 @@ internal sealed class ReleaseView(ReleaseStatus status, StagedTable table, DateT
 
     private string StateOf(RingStatus ring, RingPlan plan) =>
         status.Release == 0 ? "stable"
-        : ring.Release != status.Release ? (plan.Approve ? "needs_approval" : "waiting")
+        : ring.Release != status.Release
+            ? (plan.Approve && !IsRollback && !(status.IsApproved && plan == NextRing) ? "needs_approval" : "waiting")
         : status.Phase == ReleasePhase.Interrupted ? "interrupted"
         : ring.Name == status.Ring && status.Phase != ReleasePhase.AwaitingApproval ? StateWords.Of(status.Phase)
         : "released";
@@ -138,21 +154,40 @@ internal sealed class ReleaseView(ReleaseStatus status, StagedTable table, DateT
             : ""),
         ("Rollback", _release.RollbackTo > 0 ? $"to release {_release.RollbackTo}" : ""),
         .. _release.Overridden.Select(static guard => ("Overridden", guard)),
-        ("Hotfixes", string.Join(", ", status.Hotfixes.Select(static fix => fix.Key.ToStringUtf8()))),
         ("Webhook", WebhookView.Trouble(status.Webhook)),
+        .. _release.Warnings.Select(static warning => ("Warning", warning)),
+        ("Deadline", Deadline ?? ""),
+        ("Hotfixes", string.Join(", ", Hotfixes(lifted: false).Select(static key => key.ToStringUtf8()))),
+        ("Lifted", string.Join(", ", Hotfixes(lifted: true).Select(static key => key.ToStringUtf8()))),
     ];
+
+    private IEnumerable<ByteString> Hotfixes(bool lifted) =>
+        status.Hotfixes.Where(fix => fix.IsLifted == lifted).Select(static fix => fix.Key);
+
+    private IEnumerable<(string Purpose, string Command)> WaysToEnd()
+    {
+        string[] release = ["--release", $"{status.Release}"];
+        string[] step = Ring is null ? release : [.. release, "--from", status.Ring];
+        if (NeedsApproval)
+            yield return ("To approve it", table.Command("approve", step));
+        else if (status.Phase is ReleasePhase.Paused or ReleasePhase.Interrupted)
+            yield return ("To continue", table.Command("resume"));
+        else if (status.IsStuck || (IsHeld && IsRollback))
+            yield return ("To pass this ring without its evidence", table.Command("promote", step));
+        else if (!IsHeld)
+            yield return ("It moves on once the evidence has passed for the bake time. To follow it", table.Command("status", "--watch"));
+
+        if (IsHeld && !IsRollback)
+            yield return ("If the missing readers have left for other reasons", table.Command("resume", release));
+        yield return IsRollback
+            ? ("To reach all rings at once", table.Command("rollback", "--now"))
+            : ("To take it back", table.Command("abort"));
+    }
 
     private IEnumerable<(string Purpose, string Command)> NextSteps()
     {
-        if (status.Phase == ReleasePhase.Baking)
-            yield return ("It moves on once the evidence has passed for the bake time. To follow it", table.Command("status", "--watch"));
-        else if (status.Phase == ReleasePhase.AwaitingApproval)
-            yield return ("To approve it", table.Command("promote", "--release", $"{status.Release}", "--from", status.Ring));
-        else if (status.Phase is ReleasePhase.Paused or ReleasePhase.Interrupted)
-            yield return ("To continue", table.Command("resume"));
-
-        if (status.Release != 0)
-            yield return ("To take it back", table.Command("abort"));
+        foreach ((string, string) step in status.Release != 0 ? WaysToEnd() : [])
+            yield return step;
 
         if (_release is { State: State.Aborted, RollbackTo: 0 })
             yield return ("The draft keeps the aborted change until you fix it. To reset the draft instead", table.ResetDraftCommand);

@@ -1,4 +1,5 @@
 using System.CommandLine;
+using Regatta.Cli.Files;
 using Regatta.Cli.Input;
 using Regatta.Cli.Running;
 using Regatta.Protocol.V1Ext;
@@ -23,7 +24,7 @@ internal static class ReviewCommands
             ReleaseChanges diff = await table.DiffAsync(run.Get(release) is { } id ? new() { Release = id } : new(), token);
             ChangeReport report = new(run, table.Keys, diff.Changes);
             await report.PrintAsync();
-            foreach (string line in Violations(diff).Prepend(report.Summary))
+            foreach (string line in diff.Notes.Prepend(report.Summary))
                 await run.Context.Error.WriteLineAsync(line);
         });
     }
@@ -32,9 +33,10 @@ internal static class ReviewCommands
     {
         Positional<string> name = StagedTable.MakeArgument();
         Flag overrides = new("--override-guards", "Start even if the changes violate guards. The release records which ones.");
+        Flag insists = new("--insist", "Start even if this repeats all changes of a release that was aborted or rolled back.");
         Command command = new("start",
             "Release the draft's changes to the first ring. Shows them and asks for confirmation. Releases nothing if the draft changes "
-                + "in the meantime. Exits with 1 if a guard is violated, even with --dry-run.") { name, overrides, common.Message };
+                + "in the meantime. Exits with 1 if it is refused, even with --dry-run.") { name, overrides, insists, common.Message };
         Confirmation confirmation = new(command);
         return common.Runs(command, async (run, token) =>
         {
@@ -42,13 +44,19 @@ internal static class ReviewCommands
             ReleaseStatus status = await table.RequireIdleAsync(token);
             ReleaseChanges diff = await table.DiffAsync(new ReleaseDiffRequest(), token);
             if (diff.Changes.Count == 0)
-                throw new CommandException(ExitCode.Failed, "nothing to release", $"write your changes to {table.Draft} first");
-            bool isAllowed = diff.Violations.Count == 0 || run.Get(overrides);
-            bool proceeds = await table.ReviewAsync(confirmation, status, diff.Changes, Violations(diff), ask: isAllowed, token);
-            if (!isAllowed)
-                throw new CommandException(ExitCode.Failed, "a guard refused the release", "fix the draft, or add --override-guards");
+            {
+                string problem = string.Join("\n  ", diff.Notes.Prepend("nothing to release"));
+                throw new CommandException(ExitCode.Failed, problem, $"write your changes to {table.Draft} first");
+            }
+
+            StartReleaseRequest request =
+                new() { DraftRevision = diff.Summary.DraftRevision, OverrideGuards = run.Get(overrides), Insist = run.Get(insists) };
+            CommandException? refusal = Refusal(diff.Summary, request);
+            bool proceeds = await table.ReviewAsync(confirmation, status, diff.Changes, diff.Notes, ask: refusal is null, token);
+            if (refusal is not null)
+                throw refusal;
             if (proceeds)
-                await table.PrintAsync(await table.StartAsync(diff.DraftRevision, run.Get(overrides), token));
+                await table.PrintAsync(await table.StartAsync(request, token));
         });
     }
 
@@ -56,23 +64,40 @@ internal static class ReviewCommands
     {
         Positional<string> name = StagedTable.MakeArgument();
         ValueOption<long?> to = new("--to", "ID", "One of the last ten completed releases. Default: the one before the latest.");
+        Flag now = new("--now", "Reach all rings at once. Nothing holds such a rollback.");
         Command command = new("rollback",
-            "Release an earlier release's content again, ring by ring. Shows the changes and asks for confirmation. Hotfixes stay, "
-                + "and the draft does not change. To stop a release in progress, use `abort`.") { name, to, common.Message };
+            "Undo the last completed release, ring by ring, and abort any release in progress. Shows the changes and asks for "
+                + "confirmation. Needs no proof, and is safe to repeat. Hotfixes stay, and the draft does not change.")
+        {
+            name, to, now, common.Message,
+        };
         Confirmation confirmation = new(command);
         return common.Runs(command, async (run, token) =>
         {
             StagedTable table = new(run, run.Get(name));
-            ReleaseStatus status = await table.RequireIdleAsync(token);
+            ReleaseChanges diff = await table.DiffAsync(new ReleaseDiffRequest { RollbackTo = run.Get(to) ?? 0 }, token);
+            ReleaseStatus status = await table.StatusAsync(token);
             // Name the target, because "the one before the latest" can change while the user reads.
-            long target = run.Get(to)
-                ?? status.Releases.LastOrDefault(one => one.State == Release.Types.State.Completed && one.Id < status.Stable)?.Id ?? 0;
-            ReleaseChanges diff = await table.DiffAsync(new ReleaseDiffRequest { RollbackTo = target }, token);
-            string[] notes = [$"roll back from release {status.Stable} to release {target}", .. Violations(diff)];
+            RollbackRequest request = new() { Table = table.Name, To = diff.Summary.RollbackTo, Now = run.Get(now) };
+            List<string> notes =
+            [
+                diff.Changes.Count > 0 ? $"roll back to release {request.To}{(request.Now ? ", in all rings at once" : "")}"
+                    : $"nothing to roll back: the table has the content of release {request.To}, apart from hotfixes; "
+                        + "--to selects an earlier release",
+            ];
+            if (status.Release != 0 && ReleaseView.Latest(status).RollbackTo == 0)
+                notes.Add($"warning: this aborts release {status.Release}; to take back only that one, use `{table.Command("abort")}`");
             if (await table.ReviewAsync(confirmation, status, diff.Changes, notes, ask: true, token))
-                await table.PrintAsync(await run.Client.Releases.RollbackAsync(new() { Table = table.Name, To = target }, token));
+                await table.PrintAsync(await run.Client.Releases.RollbackAsync(request, token));
         });
     }
 
-    private static IEnumerable<string> Violations(ReleaseChanges diff) => diff.Violations.Select(static text => "guard violated: " + text);
+    /// <summary>The server would refuse the same, but a dry run does not ask it.</summary>
+    private static CommandException? Refusal(ReleaseDiff diff, StartReleaseRequest request) =>
+        diff.Violations.Count > 0 && !request.OverrideGuards
+            ? new(ExitCode.Failed, "a guard refused the release", "fix the draft, or add --override-guards")
+        : diff.RepeatedFailure.Length > 0 && !request.Insist
+            ? new(ExitCode.Failed, $"these changes have failed before: {FileTree.Printable(diff.RepeatedFailure)}",
+                "fix them, or add --insist")
+        : null;
 }

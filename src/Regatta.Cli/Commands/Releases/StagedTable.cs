@@ -9,7 +9,13 @@ using Regatta.Protocol.V1Ext;
 namespace Regatta.Cli.Commands.Releases;
 
 /// <summary>All pages of a <see cref="ReleaseDiff"/>.</summary>
-internal sealed record ReleaseChanges(IReadOnlyList<Change> Changes, long DraftRevision, IReadOnlyList<string> Violations);
+/// <param name="Failed">Those of the changes that were aborted or rolled back before.</param>
+/// <param name="Summary">The first page, for the fields that describe all of them.</param>
+internal sealed record ReleaseChanges(IReadOnlyList<Change> Changes, IReadOnlyList<Change> Failed, ReleaseDiff Summary)
+{
+    public IEnumerable<string> Notes => Summary.Warnings.Select(static text => "warning: " + text)
+        .Concat(Summary.Violations.Select(static text => "guard violated: " + text)).Select(FileTree.Printable);
+}
 
 /// <summary>The staged table that a command works on: the calls and hints that several commands share.</summary>
 internal sealed class StagedTable(Invocation run, string name)
@@ -78,9 +84,10 @@ internal sealed class StagedTable(Invocation run, string name)
         }
         while (pages[^1].More);
 
-        IEnumerable<Change> changes = pages.SelectMany(static page => page.Changes)
-            .Select(static one => new Change(one.Key, one.HasBefore ? one.Before : null, one.HasAfter ? one.After : null));
-        return new ReleaseChanges([.. changes], pages[0].DraftRevision, [.. pages[0].Violations.Select(FileTree.Printable)]);
+        ValueChange[] all = [.. pages.SelectMany(static page => page.Changes)];
+        return new ReleaseChanges([.. all.Select(Read)], [.. all.Where(static one => one.HasFailed).Select(Read)], pages[0]);
+
+        static Change Read(ValueChange one) => new(one.Key, one.HasBefore ? one.Before : null, one.HasAfter ? one.After : null);
     }
 
     public CommandException DraftIsChanging() => new(ExitCode.Failed, $"{Draft} changed while it was being read", "run the command again");
@@ -97,18 +104,16 @@ internal sealed class StagedTable(Invocation run, string name)
             $"table {name}: {report.Summary}",
             "rings: " + string.Join(", then ", status.Plan.Rings.Select(static ring => ring.Name)),
             .. status.Hotfixes.Select(static fix => fix.Key).Intersect(changes.Select(static change => change.Key))
-                .Select(key => $"warning: this replaces the hotfix of {Keys.Describe(key)}"),
+                .Select(key => $"warning: this replaces the lifted hotfix of {Keys.Describe(key)}"),
             .. notes,
         ];
         return report.ConfirmAsync(confirmation, plan, ask, token);
     }
 
-    /// <param name="draftRevision">The revision that the user has reviewed.</param>
-    public async Task<ReleaseStatus> StartAsync(long draftRevision, bool overrideGuards, CancellationToken token)
+    public async Task<ReleaseStatus> StartAsync(StartReleaseRequest request, CancellationToken token)
     {
         using RegattaClient client = PatientClient.Of(run, CompareTimeout);
-        return await client.Releases.StartAsync(
-            new StartReleaseRequest { Table = name, DraftRevision = draftRevision, OverrideGuards = overrideGuards }, token);
+        return await client.Releases.StartAsync(new StartReleaseRequest(request) { Table = name }, token);
     }
 
     public Task PrintAsync(ReleaseStatus status)

@@ -16,41 +16,22 @@ internal static class StepCommands
         common, "pause", "Keep the release in its current ring. Failing evidence still aborts it.", static calls => calls.PauseAsync);
 
     public static Command Resume(CommonOptions common) => Step(
-        common, "resume", "Continue a paused release, and restart its bake time. An interrupted release continues at the first ring.",
+        common, "resume",
+        "Continue a release that is paused or held by missing readers, and restart its bake time. "
+            + "An interrupted release continues at the first ring.",
         static calls => calls.ResumeAsync);
 
     public static Command Abort(CommonOptions common) => Step(
         common, "abort", "Take the release back in every ring. Does not ask for confirmation, and does not change the draft.",
         static calls => calls.AbortAsync);
 
-    public static Command Promote(CommonOptions common)
-    {
-        Positional<string> name = StagedTable.MakeArgument();
-        ValueOption<long?> release = MakeReleaseOption();
-        ValueOption<string?> from = new("--from", "RING", "Fail unless the release is in this ring. Makes the command safe to repeat.");
-        Command command = new("promote",
-            "Move the release to the next ring, or complete it if it is in the last one. Gives the approval that a ring may need, "
-                + "and skips any remaining bake time.") { name, release, from, common.Message };
-        return common.Runs(command, async (run, token) =>
-        {
-            StagedTable table = new(run, run.Get(name));
-            ReleaseStatus seen = await table.StatusAsync(token);
-            ReleaseStepRequest step =
-                new() { Table = table.Name, Release = run.Get(release) ?? seen.Release, Ring = run.Get(from) ?? seen.Ring };
-            // To the server, an empty field would mean "any".
-            if (step.Release == 0 || step.Ring.Length == 0)
-                throw new CommandException(ExitCode.Failed, "there is no running release to promote", $"see `{table.Command("status")}`");
-            try
-            {
-                await table.PrintAsync(await run.Client.Releases.PromoteAsync(step, token));
-            }
-            catch (RegattaException e) when (e.Kind == FailureKind.OutcomeUnknown)
-            {
-                string retry = table.Command("promote", release.Name, $"{step.Release}", from.Name, step.Ring);
-                throw new CommandException(ExitCode.OutcomeUnknown, e.Message, $"to retry without skipping a ring, run `{retry}`");
-            }
-        });
-    }
+    public static Command Approve(CommonOptions common) => RingStep(
+        common, "approve", "Allow the release into the next ring. Its current ring still has to pass, for the whole bake time.",
+        static calls => calls.ApproveAsync);
+
+    public static Command Promote(CommonOptions common) => RingStep(
+        common, "promote", "Skip the rest of the current ring's bake time, whatever the evidence says. Does not approve the next ring.",
+        static calls => calls.PromoteAsync);
 
     public static Command Hotfix(CommonOptions common)
     {
@@ -61,23 +42,52 @@ internal static class StepCommands
             Arity = ArgumentArity.ZeroOrOne,
         };
         Flag delete = new("--delete", "Delete the key.");
+        Flag lift = new("--lift", "Let releases change the key again. It keeps its value until one does.");
         Flag escaped = BytesArgument.MakeEscapedOption();
         Command command = new("hotfix",
-            "Write a key to the draft and all rings at once, even during a release. It survives aborts and rollbacks, "
-                + "until a later release changes it.") { name, key, value, delete, escaped, common.Message };
+            "Write a key to the draft and all rings at once, even during a release. No abort, rollback or release changes it "
+                + "until you lift it.") { name, key, value, delete, lift, escaped, common.Message };
         return common.Runs(command, async (run, token) =>
         {
-            if (run.Get(delete) == run.Get(value) is not null)
-                throw CommandException.Usage("specify either VALUE or --delete");
+            if (new[] { run.Get(value) is not null, run.Get(delete), run.Get(lift) }.Count(static isGiven => isGiven) != 1)
+                throw CommandException.Usage("specify one of VALUE, --delete and --lift");
             StagedTable table = new(run, run.Get(name));
             Hotfix hotfix = new() { Key = BytesArgument.Parse(run.Get(key), "KEY", run.Get(escaped)) };
             if (run.Get(value) is { } text)
                 hotfix.Value = await KvPutCommand.ValueAsync(text, literal: false, run.Get(escaped), run.Context, token);
-            await table.PrintAsync(await run.Client.Releases.HotfixAsync(new() { Table = table.Name, Keys = { hotfix } }, token));
+            HotfixRequest request = new() { Table = table.Name, Keys = { hotfix }, Lift = run.Get(lift) };
+            await table.PrintAsync(await run.Client.Releases.HotfixAsync(request, token));
         });
     }
 
     private static ValueOption<long?> MakeReleaseOption() => new("--release", "ID", "Fail unless this is the release in progress.");
+
+    /// <summary>A step that would apply to the next ring if it were simply sent again.</summary>
+    private static Command RingStep(CommonOptions common, string verb, string description, Func<ReleaseCalls, StepCall> call)
+    {
+        Positional<string> name = StagedTable.MakeArgument();
+        ValueOption<long?> release = MakeReleaseOption();
+        ValueOption<string?> from = new("--from", "RING", "Fail unless the release is in this ring. Makes the command safe to repeat.");
+        return common.Runs(new Command(verb, description) { name, release, from, common.Message }, async (run, token) =>
+        {
+            StagedTable table = new(run, run.Get(name));
+            ReleaseStatus seen = await table.StatusAsync(token);
+            ReleaseStepRequest step =
+                new() { Table = table.Name, Release = run.Get(release) ?? seen.Release, Ring = run.Get(from) ?? seen.Ring };
+            // To the server, an empty field would mean "any".
+            if (step.Release == 0 || (step.Ring.Length == 0 && seen.Phase != ReleasePhase.AwaitingApproval))
+                throw new CommandException(ExitCode.Failed, $"there is no running release to {verb}", $"see `{table.Command("status")}`");
+            try
+            {
+                await table.PrintAsync(await call(run.Client.Releases)(step, token));
+            }
+            catch (RegattaException e) when (e.Kind == FailureKind.OutcomeUnknown && step.Ring.Length > 0)
+            {
+                string retry = table.Command(verb, release.Name, $"{step.Release}", from.Name, step.Ring);
+                throw new CommandException(ExitCode.OutcomeUnknown, e.Message, $"to retry without skipping a ring, run `{retry}`");
+            }
+        });
+    }
 
     private static Command Step(CommonOptions common, string verb, string description, Func<ReleaseCalls, StepCall> call)
     {

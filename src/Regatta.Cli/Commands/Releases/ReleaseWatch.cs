@@ -1,0 +1,83 @@
+using Regatta.Cli.Output;
+using Regatta.Cli.Running;
+using Regatta.Client;
+using Regatta.Protocol.V1Ext;
+using State = Regatta.Protocol.V1Ext.Release.Types.State;
+
+namespace Regatta.Cli.Commands.Releases;
+
+/// <summary>Waits for a release until it ends or is stuck.</summary>
+internal sealed class ReleaseWatch(Invocation run, StagedTable table)
+{
+    private static readonly TimeSpan PollInterval = TimeSpan.FromSeconds(1);
+
+    /// <summary>Shows the progress of the latest release in a status.</summary>
+    /// <exception cref="CommandException">That release did not complete.</exception>
+    public async Task FollowAsync(ReleaseStatus status, CancellationToken token)
+    {
+        // The next release may start between two polls, so the outcome is looked up by id.
+        long id = ReleaseView.Latest(status).Id;
+        OutputFormat format = run.Format(OutputFormat.Table);
+        bool redraws = format == OutputFormat.Table && run.Context.OutputIsTerminal;
+        ReleaseStatus? previous = null;
+        while (status.Release == id && !status.IsStuck)
+        {
+            // JSON is one document, so it has only the final status.
+            if (redraws || (format != OutputFormat.Json && !status.Equals(previous)))
+                await ShowAsync();
+            (previous, status) = (status, await PollAsync(status, token));
+        }
+
+        await ShowAsync();
+        if (status.Release == id)
+            throw new CommandException(ExitCode.Stuck, $"release {id} is stuck", $"`{table.Command("status")}` shows how to end it");
+        State? outcome = status.Releases.FirstOrDefault(release => release.Id == id)?.State;
+        if (outcome != State.Completed)
+            throw new CommandException(ExitCode.Failed, $"release {id} was {(outcome == State.Aborted ? "aborted" : "replaced or lost")}");
+
+        async Task ShowAsync()
+        {
+            await run.ClearScreenAsync();
+            await table.PrintAsync(status);
+        }
+    }
+
+    /// <summary>
+    /// Waits for the release in progress, however it ends. Does not wait for the next one too: that may come from newer files, which this
+    /// command would then undo.
+    /// </summary>
+    public async Task AwaitTurnAsync(CancellationToken token)
+    {
+        ReleaseStatus status = await table.StatusAsync(token);
+        long id = status.Release;
+        if (id == 0)
+            return;
+        await run.Context.Error.WriteLineAsync($"waiting for release {id}, which is still in progress");
+        while (status.Release == id && !status.IsStuck)
+            status = await PollAsync(status, token);
+    }
+
+    /// <summary>A release outlasts elections and restarts, so the wait does too, up to the last deadline that it has seen.</summary>
+    private async Task<ReleaseStatus> PollAsync(ReleaseStatus last, CancellationToken token)
+    {
+        for (bool hasWarned = false; ;)
+        {
+            await Task.Delay(PollInterval, run.Context.Clock, token);
+            try
+            {
+                // A follower site may not have the release yet that the leader site has just started.
+                if (await table.StatusAsync(token) is var status && status.Revision >= last.Revision)
+                    return status;
+            }
+            catch (RegattaException e) when (e.Kind is FailureKind.Unreachable or FailureKind.TimedOut)
+            {
+                if (!hasWarned)
+                    run.Warn(e.Message, "retrying until the release's deadline");
+                hasWarned = true;
+            }
+
+            if (run.Context.Clock.GetUtcNow().ToUnixTimeMilliseconds() >= last.DeadlineMs)
+                throw new CommandException(ExitCode.OutcomeUnknown, $"there was no news of release {last.Release} before its deadline");
+        }
+    }
+}
