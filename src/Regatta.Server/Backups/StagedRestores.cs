@@ -3,6 +3,7 @@ using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Releases.Feedback;
 using Regatta.Server.Releases.Guards;
 using Regatta.Server.Releases.Steps;
 
@@ -16,8 +17,6 @@ namespace Regatta.Server.Backups;
 internal sealed class StagedRestores(
     TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, StagedTables staged, CallDeadlines deadlines)
 {
-    private const int MostNamedKeys = 10;
-
     /// <summary>The latest decision of a table that is about to be replaced.</summary>
     /// <param name="present">From the catalogue, after a read barrier.</param>
     /// <returns>Null if the table is not staged, or staging is being turned off.</returns>
@@ -82,11 +81,9 @@ internal sealed class StagedRestores(
             yield return "turn off its staged releases";
         else if (!backup.Plan.Equals(current.Plan))
             yield return "replace its release plan";
-        string[] keys = [.. current.Hotfixes.Except(backup?.Hotfixes ?? []).Select(static fix => Excerpt.Quoted(fix.Key))];
+        string[] keys = [.. current.Hotfixes.Where(static fix => !fix.IsLifted).Except(backup?.Hotfixes ?? [])
+            .Select(static fix => Excerpt.Quoted(fix.Key))];
         if (keys.Length > 0)
-        {
-            yield return $"undo the hotfix of {string.Join(", ", keys.Take(MostNamedKeys))}"
-                + (keys.Length > MostNamedKeys ? $" and {keys.Length - MostNamedKeys} more" : "");
-        }
+            yield return $"undo the hotfix of {ShortText.List(keys)}";
     }
 }

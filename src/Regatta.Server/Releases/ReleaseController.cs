@@ -1,6 +1,5 @@
 using Microsoft.Extensions.Logging;
 using Regatta.Protocol.Peer;
-using Regatta.Protocol.V1Ext;
 using Regatta.RaftLog;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
