@@ -7,13 +7,16 @@
    decision and any earlier state of the ring can arrive at any time, repeatedly or never. That covers crashed and overlapping controllers.
 
    A release is identified by the position of the decision that started it. Release n consists of the single key n, so a difference that
-   is applied to the wrong state leaves a mixture. *)
+   is applied to the wrong state leaves a mixture.
+
+   Any release may pass or be aborted at any time. ReleaseProof and ReleaseCourse say when, and which content a rollback has. *)
 EXTENDS Naturals, Sequences, FiniteSets
 
 CONSTANTS
     LastRing,
     MaxReleases,
     MaxHotfixes,
+    HasRollback,
     HasDisaster,    \* whether an operator may promote another site by force, once
     Broken          \* the injected bug; "nothing" is the correct system
 
@@ -22,7 +25,7 @@ VARIABLES
     draft,          \* the position of the decision that the draft table holds
     rings,          \* ring -> the states of its table since the last history break, one per revision
     breaks,         \* the number of history breaks in each table
-    passed,         \* for invariants: <<release, ring>> if the ring held the release when it passed
+    passed,         \* for invariants: <<release, ring>> if the ring held the release when it passed, or a rollback skipped it
     acknowledged,   \* for invariants: the releases whose abort was acknowledged
     unattended      \* for invariants: nobody has started or resumed a release since the promotion
 
@@ -59,9 +62,10 @@ Commit(d) ==
 
 Enter(d, r) == [d EXCEPT !.baking = r, !.target = [d.target EXCEPT ![r] = d.release]]
 
+MayStart == IsRecovered /\ Cardinality({i \in 2..Len(decisions) : decisions[i].release = i}) < MaxReleases
+
 Start ==
-    /\ IsRecovered /\ ~InProgress(Current)
-    /\ Cardinality({i \in 2..Len(decisions) : decisions[i].release = i}) < MaxReleases
+    /\ MayStart /\ ~InProgress(Current)
     /\ Commit(Enter([Current EXCEPT !.release = Len(decisions) + 1], 1))
     /\ unattended' = FALSE
     /\ UNCHANGED passed
@@ -86,6 +90,19 @@ Abort ==
            !.aborted = Current.aborted \union {Current.release},
            !.hotfix = IF Broken = "aborts-to-a-saved-copy" THEN decisions[Current.release].hotfix ELSE Current.hotfix])
     /\ UNCHANGED <<passed, unattended>>
+
+(* One decision aborts the release in progress, if any, and starts another in all rings up to "reach". With --now, that is the last. *)
+RollBack(reach) ==
+    LET n == Len(decisions) + 1 IN
+    /\ HasRollback /\ MayStart
+    /\ Commit([Current EXCEPT
+           !.release = n,
+           !.baking = reach,
+           !.target = [r \in Rings |-> IF r <= reach THEN n
+                                       ELSE IF Current.target[r] = Current.release THEN Current.stable ELSE Current.target[r]],
+           !.aborted = Current.aborted \union ({Current.release} \ {Current.stable})])
+    /\ passed' = passed \union {<<n, r>> : r \in 1..(reach - 1)}
+    /\ unattended' = FALSE
 
 (* Every ring must record the abort, even one that never had the release. That command is the fence. *)
 Acknowledge(n) ==
@@ -156,6 +173,7 @@ Resume ==
 Step ==
     \/ Start \/ Abort \/ Hotfix \/ Disaster \/ Recover \/ Resume
     \/ \E i \in 1..Len(decisions) : Pass(i)
+    \/ \E reach \in Rings : RollBack(reach)
     \/ \E n \in Current.aborted : Acknowledge(n)
     \/ \E r \in Rings : \E i \in 1..Len(decisions) : \E before \in 1..Len(rings[r]) : Release(r, i, before)
 
@@ -164,7 +182,7 @@ Spec == Init /\ [][Step]_vars
 (* A ring holds exactly one release, which a decision has admitted to it. *)
 Confined == \A r \in Rings : \E i \in 1..Len(decisions) : Ring(r).keys = {decisions[i].target[r]}
 
-(* A ring holds a release only if the previous ring has passed it. *)
+(* A ring holds a release only if the previous ring has passed it, or a person's rollback has skipped that ring. *)
 InOrder == \A r \in 2..LastRing : \A n \in Ring(r).keys \ {Original} : <<n, r - 1>> \in passed
 
 (* No ring holds a release whose abort was acknowledged. A promotion can bring it back, but only until the ring's next command. *)

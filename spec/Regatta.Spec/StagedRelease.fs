@@ -30,7 +30,12 @@ type State =
     member state.Current = state.Decisions[state.Draft]
     member state.IsRecovered = state.Current.Breaks = state.Breaks
 
-type Bounds = { RingCount: int; MaxReleases: int; MaxHotfixes: int; HasDisaster: bool }
+type Bounds =
+    { RingCount: int
+      MaxReleases: int
+      MaxHotfixes: int
+      HasRollback: bool
+      HasDisaster: bool }
 
 /// The injectable bugs.
 type Fault =
@@ -116,6 +121,14 @@ let private abort fault (state: State) =
         Aborted = current.Aborted.Add current.Release
         Hotfix = if fault = AbortsToASavedCopy then state.Decisions[current.Release].Hotfix else current.Hotfix }
 
+let private rollBack fault (state: State) reach =
+    let idle = if inProgress state.Current then abort fault state else state.Current
+    let rollback = { idle with Release = state.Decisions.Length }
+
+    { commit fault state (List.foldBack enter [ reach .. -1 .. 0 ] rollback) with
+        Passed = state.Passed + set [ for r in 0 .. reach - 1 -> rollback.Release, r ]
+        IsUnattended = false }
+
 let private release fault (state: State) r (decision: Decision) =
     let now = state.Rings[r].Head
 
@@ -183,6 +196,8 @@ let next (bounds: Bounds) (fault: Fault) (state: State) : State seq =
         if state.IsRecovered then
             if not (inProgress current) && releases < bounds.MaxReleases then
                 start { current with Release = state.Decisions.Length }
+
+            if bounds.HasRollback && releases < bounds.MaxReleases then yield! List.init bounds.RingCount (rollBack fault state)
 
             if inProgress current && current.Baking.IsNone then start current
             if inProgress current then decide (abort fault state)

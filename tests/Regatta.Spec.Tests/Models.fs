@@ -39,6 +39,9 @@ let read name =
                 Constants = constants |> List.filter _.Contains('=') |> List.map pair |> Map.ofList }
           | _ -> () ]
 
+/// For a module whose broken models are in the large set only because each start of TLC takes seconds.
+let readAsQuick name = [ for model in read name -> { model with Set = "quick" } ]
+
 /// A constant of a model, from its line or from its module's configuration.
 let text (model: Model) constant =
     match Map.tryFind constant model.Constants with

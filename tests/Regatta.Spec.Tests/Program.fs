@@ -27,6 +27,8 @@ let main argv =
               SiteReplicationTests.tests
               StagedReleaseTests.tests
               RingReadersTests.tests
+              ReleaseProofTests.tests
+              ReleaseCourseTests.tests
               SiteRelaysTests.tests
               RelayWatermarksTests.tests
               RelayCyclesTests.tests

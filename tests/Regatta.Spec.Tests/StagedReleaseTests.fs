@@ -28,6 +28,7 @@ let private explore model fault isAsked =
         { RingCount = number model "LastRing"
           MaxReleases = number model "MaxReleases"
           MaxHotfixes = number model "MaxHotfixes"
+          HasRollback = flag model "HasRollback"
           HasDisaster = flag model "HasDisaster" }
 
     let fault = defaultArg fault Nothing
