@@ -25,7 +25,7 @@ internal enum AccessRights
     /// <summary>For a site: become the leader site, and tell others which site leads.</summary>
     Promote = 32,
 
-    /// <summary>Start, promote, pause, resume, abort and roll back the releases of a staged table.</summary>
+    /// <summary>Start, approve, promote, pause, resume, abort and roll back the releases of a staged table.</summary>
     Release = 64,
 
     /// <summary>Write keys of a staged table to all rings at once.</summary>
