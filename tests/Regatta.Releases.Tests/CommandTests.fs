@@ -9,6 +9,7 @@ open System.Threading
 open System.Threading.Tasks
 open Expecto
 open Regatta.Cli.Running
+open Regatta.Protocol.V1Ext
 open Regatta.Recovery.Tests
 open Regatta.Testing
 
@@ -79,15 +80,15 @@ let private reviewed =
         user.Exits(ExitCode.Failed, "release promote default", "no running release"))
 
 let private watched =
-    scenario "status --watch exits with the outcome of its release, even if the next one has started" (fun user _ ->
+    scenario "status --watch exits with the outcome of its release, even if the next one has started" (fun user node ->
         let watch, start, promote = "release status default --watch", "release start default -y", "release promote default"
         user.Does "kv put -t default@draft a 2"
         user.Does start
-        user.Races(watch, "RING", [ "release abort default"; start ], ExitCode.Failed, "was aborted")
+        user.Races(watch, "RING", [ "release abort default"; start + " --insist" ], ExitCode.Failed, "was aborted")
         user.Races(watch, "RING", [ promote; promote ], ExitCode.Ok, "is complete")
         user.Sees("release rollback default -y", "The draft keeps what you rolled back")
         user.Finds("default@canary", "a=1")
-        user.Does "release abort default -m enough"
+        user.Does $"release abort default -m enough --release {(wait (node.Status())).Release}"
         user.Exits(ExitCode.Failed, watch, "enough"))
 
 let private applied =
@@ -117,10 +118,13 @@ let private applied =
 
         user.Does "release abort default"
         user.Does "release hotfix default kill/x on"
-        user.Sees(apply + " --prune --dry-run", "replaces the hotfix of kill/x")
+        user.Write("keys.yaml", "a: 5")
+        user.Sees(apply + " --prune --dry-run", "the hotfix of kill/x stays")
+        user.Does "release hotfix default kill/x --lift"
+        user.Sees(apply + " --prune --dry-run", "replaces the lifted hotfix of kill/x")
         user.Does apply
-        user.Finds("default@canary", "a=3 kill/x=on")
-        user.Exits(ExitCode.Usage, "release hotfix default kill/x", "either VALUE or --delete")
+        user.Finds("default@canary", "a=5 kill/x=on")
+        user.Exits(ExitCode.Usage, "release hotfix default kill/x", "one of VALUE, --delete and --lift")
         user.Does "release hotfix default kill/x --delete"
         user.Finds("default@world", "a=1")
         user.Write("keys.yaml", "a: 4")
@@ -156,7 +160,7 @@ let private cutOff =
                     })
 
             do! shows "status -o json" "\"lab\""
-            do! node.Init(twoRings ())
+            do! node.Init(ReleasePlan(twoRings (), Thresholds = ReleaseThresholds(MinReaders = 0u)))
             do! lab.Gets("default@draft", "")
             File.WriteAllText(fleet.Path "keys.yaml", "a: 1")
             do! succeeds (lab.Run $"""apply {fleet.Path "keys.yaml"} --release -y""")

@@ -108,7 +108,7 @@ let private followGuide (node: Node) =
     Machine.must "env" [ $"REST=http://127.0.0.1:{node.Ports.Rest}"; "no_proxy=*"; "sh"; "-ec"; script ] |> ignore
 
 let private applications =
-    drill "rejections by the .NET provider and over HTTP abort a release, even from a site that was cut off" (fun fleet ->
+    drill "rejections by the .NET provider, over HTTP and over gRPC abort a release, even from a site that was cut off" (fun fleet ->
         task {
             Machine.needsCommand "the guide" "curl"
             let! leader = fleet.Leader(named "hq")
@@ -132,16 +132,25 @@ let private applications =
             Expect.isMatch history "abort of release \\d+\"" "a key's history omits the reason, which may quote other keys"
 
             do! leader.Release("a", "2")
-            do! lab |> shows "1 accepted, 0 rejected"
+            do! lab.Gets("default", "a=2")
+            followGuide lab
+            do! leader |> abortedFor "shop@host-3: limit is blank"
+
+            do! leader.Release("a", "3")
+            do! leader |> shows "1 accepted, 0 rejected"
             do! leader.Pause()
             leader.Link.Close()
-            followGuide lab
+            let! released = revision lab "default"
+            let rejecting = lab.Releases.AcknowledgeAsync(rejection released, patiently ()).ResponseAsync
             do! leader |> shows @"missing: lab \(silent\)"
             do! leader.Hotfix("kill/x", "on")
             let! status = leader.Status()
             Expect.sequenceEqual status.Rings[0].Sites [ RingSite(Name = "lab", Release = status.Release, IsSilent = true) ] "sites"
+            Expect.isFalse rejecting.IsCompleted "the rejection is not acknowledged before the leader site has it"
             leader.Link.LeadTo(Some leader.Ports.Replication)
-            do! leader |> abortedFor "shop@host-3: limit is blank"
+            do! leader |> abortedFor "shop: no"
+            let! answer = rejecting
+            Expect.equal answer.Release status.Release "the rejected release"
 
             do!
                 untilStatus lab "all sites are current" (fun now ->
@@ -157,7 +166,7 @@ let private withApproval () =
 
 let private awaitsApproval (node: Node) = untilStatus node "the canary has passed" (fun now -> now.Phase = ReleasePhase.AwaitingApproval)
 
-/// Runs `regatta sync` with a hook that never ends. No release changes its keys.
+/// Runs `regatta sync` with a hook that never ends.
 let private busySync (fleet: Fleet) (node: Node) =
     task {
         let stop, started = new CancellationTokenSource(), fleet.Path "started"
@@ -186,23 +195,27 @@ let private watchers =
 
             let node = site[0]
             use! _sync = busySync fleet node
-            do! node.Init(withApproval ())
+            // A watcher may be away for a quarter of the bake time.
+            let plan = twoRings ()
+            plan.Rings |> Seq.iter (fun ring -> ring.BakeMs <- 32_000UL)
+            do! node.Init plan
+            // Each case has its own key. Only z has two readers, so the reason shows which reader was lost first.
             let waiting = get node "kv/default/a?wait=5m" false
-            let! observer = get node "watch/default" true
-            let! moving = get node "watch/default" false
-            use! _stranded = get site[2] "watch/default" false
-            let! crashing = get site[1] "watch/default" false
-            do! node.Release("a", "1")
-            do! Task.WhenAll [| for one in site -> one.Gets("default", "a=1 other/b=1") |]
+            let! observer = get node "watch/default?prefix=b" true
+            let! moving = get node "watch/default?prefix=c" false
+            use! _stranded = get site[2] "watch/default?prefix=d" false
+            use! _staying = get site[1] "watch/default?prefix=z" false
+            let! crashing = get site[1] "watch/default?prefix=z" false
+            do! Task.WhenAll [| for key in [ "a"; "b"; "c"; "d"; "other/b"; "z" ] -> node.Draft(key, "2") |]
+            do! node.StartRelease()
+            do! Task.WhenAll [| for one in site -> one.Gets("default", "a=2 b=2 c=2 d=2 other/b=2 z=2") |]
             use! _answer = waiting
-            use! _moved = get site[1] "watch/default" false
+            use! _moved = get site[1] "watch/default?prefix=c" false
             observer.Dispose()
             moving.Dispose()
             do! site[2].Stop()
-            do! awaitsApproval node
-            do! node |> shows "0 of 3 watchers lost$"
             crashing.Dispose()
-            do! node |> abortedFor "1 of 3 watchers lost"
+            do! node |> abortedFor "1 of 2 readers of a changed key were lost"
         })
 
 /// Answers requests for /canary and /world from me:s@fe with a status, until the listener is closed.

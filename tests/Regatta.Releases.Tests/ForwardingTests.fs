@@ -23,11 +23,12 @@ let private everyStep =
             let! paused = node.Status()
             Expect.equal paused.Phase ReleasePhase.Paused "the phase"
             do! node.Resume()
+            do! refused "needs no approval" (node.Releases.ApproveAsync(ReleaseStepRequest(Table = "default"), patiently ()).ResponseAsync)
             do! node.Complete()
-            let! _ = node.Releases.RollbackAsync(RollbackRequest(Table = "default"), patiently ())
+            let! rollback = node.Releases.RollbackAsync(RollbackRequest(Table = "default"), patiently ())
             do! node.Hotfix("kill/x", "on")
             do! StepTests.rings node "a=1 kill/x=on" "a=2 kill/x=on"
-            do! node.Abort()
+            let! _ = node.Releases.AbortAsync(ReleaseStepRequest(Table = "default", Release = rollback.Release), patiently ())
             do! node.Has("default@canary", "a=2 kill/x=on")
             do! refused "Invalid token" (User(node, "wrong").Remove())
             let! _ = User(node, "key").Remove()

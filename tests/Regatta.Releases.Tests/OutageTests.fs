@@ -121,7 +121,7 @@ let private twiceTheSize (leader: Node) (canary: Applications) =
 let private blankField (leader: Node) (canary: Applications) =
     task {
         do! leader.Release("policy", blank)
-        do! leader |> abortedFor "watchers lost"
+        do! leader |> abortedFor "were lost"
         Expect.isTrue canary.Etcdctl.HasExited "etcdctl has crashed"
         do! canary.Sync.Gets good
     }

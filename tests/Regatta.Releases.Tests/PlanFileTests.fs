@@ -22,27 +22,28 @@ let private everyField =
     testCase "every field is read with its line, and schemas are relative to the plan" (fun () ->
         let yaml =
             """rings:
-  - { name: canary, sites: [lab], bake: 10m }
+  - { name: canary, sites: [lab], bake: 10m, deadline: 1h }
   - { name: europe, sites: ["eu-*"], bake: 48h, approve: true }
   - { name: world }
 checks:
   - { prometheus: "http://p", query: up, min: 0, max: 1.5, allowed-failures: 2 }
   - http: http://h/$ring
-thresholds: { min-sites: 90%, max-rejections: 2, max-lost-watchers: 0% }
+thresholds: { min-sites: 90%, min-readers: 0, max-rejections: 2, max-lost-watchers: 0% }
 guards: { max-growth: 150%, max-deleted: 10%, schemas: { "a/": limits.json } }
 hotfix-keys: ["a/"]
-webhook: http://w"""
+webhook: http://w
+second-person: true"""
 
         let expected =
-            """{ "rings": [ { "name": "canary", "sites": ["lab"], "bakeMs": 600000, "line": 2 },
+            """{ "rings": [ { "name": "canary", "sites": ["lab"], "bakeMs": 600000, "deadlineMs": 3600000, "line": 2 },
                             { "name": "europe", "sites": ["eu-*"], "bakeMs": 172800000, "approve": true, "line": 3 },
                             { "name": "world", "line": 4 } ],
                  "checks": [ { "prometheus": "http://p", "query": "up", "min": 0, "max": 1.5, "allowedFailures": 2, "line": 6 },
                              { "http": "http://h/$ring", "line": 7 } ],
-                 "thresholds": { "minSitesPercent": 90, "maxRejections": 2, "maxLostWatchersPercent": 0, "line": 8 },
+                 "thresholds": { "minSitesPercent": 90, "minReaders": 0, "maxRejections": 2, "maxLostWatchersPercent": 0, "line": 8 },
                  "guards": { "maxGrowthPercent": 150, "maxDeletedPercent": 10, "line": 9,
                              "schemas": [ { "prefix": "YS8=", "schema": "{}", "line": 9 } ] },
-                 "webhook": { "url": "http://w", "line": 11 }, "hotfixKeys": ["YS8="] }"""
+                 "webhook": { "url": "http://w", "line": 11 }, "hotfixKeys": ["YS8="], "secondPerson": true }"""
 
         Expect.equal (read yaml) (Ok(ReleasePlan.Parser.ParseJson expected)) "the plan")
 
@@ -63,6 +64,9 @@ let private mistakes =
               "checks: [{ prometheus: a, max: 1% }]", "1: max must be a number"
               "thresholds: { min-sites: 0.9 }", "1: min-sites must be a whole percentage"
               "thresholds: { max-rejections: -1 }", "1: max-rejections must be a whole number"
+              "thresholds: { min-readers: 50% }", "1: min-readers must be a whole number"
+              "rings: [{ name: a, deadline: never }]", "1: deadline must be a duration"
+              "second-person: bob", "1: second-person must be true or false"
               "guards:\n  max-growth:", "2: max-growth must be a whole percentage"
               "guards:\n  schemas:\n    a/: gone.json", "3: gone.json cannot be read: it does not exist" ] do
             Expect.stringStarts (Expect.wantError (read yaml) yaml) $"plan.yaml, line {expected}" yaml)

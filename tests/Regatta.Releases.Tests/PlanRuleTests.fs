@@ -46,6 +46,8 @@ let private invalid =
       "sites in the last ring", changed (fun plan -> plan.Rings[1].Sites.Add "us"), "line 2: the last ring"
       "approval of the first ring", changed (fun plan -> plan.Rings[0].Approve <- true), "line 1: the first ring cannot wait"
       "an endless bake", changed (fun plan -> plan.Rings[0].BakeMs <- System.UInt64.MaxValue), "line 1: the bake time"
+      "an endless deadline", changed (fun plan -> plan.Rings[1].DeadlineMs <- System.UInt64.MaxValue), "line 2: the deadline is too late"
+      "a deadline within the bake time", changed (fun plan -> plan.Rings[0].DeadlineMs <- 3_600_000UL), "line 1: the deadline would end"
       "a site in two rings", sites "lab" "lab", "line 2: site 'lab' is in two rings"
       "a site that a later prefix covers", sites "eu-1" "eu-*", "line 2: 'eu-*' overlaps 'eu-1'"
       "overlapping prefixes", sites "eu*" "eu-west*", "line 2: 'eu-west*' overlaps 'eu*'"
@@ -53,6 +55,7 @@ let private invalid =
       "a ring with all sites", sites "*" "us", "line 1: '*' would leave no site"
       "101% of sites", changed (fun plan -> plan.Thresholds <- ReleaseThresholds(MinSitesPercent = 101u, Line = 5u)), "line 5: min-sites"
       "101% of watchers", changed (fun plan -> plan.Thresholds <- ReleaseThresholds(MaxLostWatchersPercent = 101u)), "max-lost-watchers"
+      "50 rejections", changed (fun plan -> plan.Thresholds <- ReleaseThresholds(MaxRejections = 50u, Line = 5u)), "line 5: max-rejections"
       "101% of keys", changed (fun plan -> plan.Guards <- ReleaseGuards(MaxDeletedPercent = 101u, Line = 6u)), "line 6: max-deleted"
       "a check without a URL", checking (ReleaseCheck()), "line 7: a check has no URL"
       "a URL without a scheme", checking (ReleaseCheck(Http = "shop:80/health")), "line 7: the check's URL is not valid"
@@ -78,6 +81,8 @@ let private valid =
               checking (ReleaseCheck(Http = "https://$ring.example:8080/$table?release=$release"))
               changed (fun plan -> plan.Rings[0].Name <- String.replicate 122 "a")
               changed (fun plan -> plan.Guards <- ReleaseGuards(MaxGrowthPercent = 400u, MaxDeletedPercent = 100u))
+              changed (fun plan -> plan.Rings[0].DeadlineMs <- 3_600_001UL)
+              changed (fun plan -> plan.Thresholds <- ReleaseThresholds(MaxRejections = 49u, MinReaders = 0u))
               withSchema "true" ] do
             Expect.isNull (PlanRules.Problem("flags", plan)) "the problem")
 
@@ -96,6 +101,7 @@ let private nothingStarted =
             do! refused "at least two rings" (node.Init(ringsOf 1))
             do! refused "no room for the plan's tables (4 more)" (node.Init(ringsOf 3))
             do! refused "line 1: ring 'r1' matches no known site; start the site first, or use one of: lab" (node.Init(ringsOf 2))
+            do! refused "second-person needs callers with names" (node.Init(ReleasePlan(twoRings (), SecondPerson = true)))
             let! _ = node.Put("a", "1")
             do! node.Init(twoRings ())
             do! node.Init(planOf [ "renamed", [ "lab" ]; "world", [] ])
@@ -105,24 +111,30 @@ let private nothingStarted =
         })
 
 let private lowDisk =
-    drill "low disk space stops new releases, but not an abort or a hotfix" (fun fleet ->
+    drill "low disk space stops new releases, but not an abort, a rollback or a hotfix" (fun fleet ->
         task {
             let! node = StepTests.staged fleet
+            do! node.Release("b", "1")
+            do! node.Complete()
             do! node.Release("a", "2")
             do! node.Stop()
             // The reserve ends at a quarter of the mark.
             node.Launch [ "--disk.low-water-bytes"; string (2L * DriveInfo(node.Data).AvailableFreeSpace) ]
-            do! node.Gets("default@canary", "a=2")
+            do! node.Gets("default@canary", "a=2 b=1")
             do! node.Hotfix("kill/x", "on")
             do! node.Abort()
+            do! StepTests.rings node "a=1 b=1 kill/x=on" "a=1 b=1 kill/x=on"
+            let! _ = node.Releases.RollbackAsync(RollbackRequest(Table = "default", Now = true), patiently ())
             do! StepTests.rings node "a=1 kill/x=on" "a=1 kill/x=on"
+            do! EvidenceTests.untilStatus node "the rollback is complete" (fun status -> status.Release = 0L)
             do! refused "disk space is low" (node.StartRelease())
-            do! refused "disk space is low" (node.Releases.RollbackAsync(RollbackRequest(Table = "default"), patiently ()).ResponseAsync)
             do! refused "disk space is low" (node.Init(twoRings ()))
             do! node.Stop()
             do! node.Start()
+            do! node.Lift "kill/x"
             do! refused "the draft lost the hotfix of 'kill/x'" (node.StartRelease())
-            do! node.Release("kill/x", "off")
+            do! node.Draft("kill/x", "off")
+            do! node.Insist()
         })
 
 let tests = testList "plan rules" (invalid @ [ valid; documented; Tier.medium nothingStarted; Tier.medium lowDisk ])

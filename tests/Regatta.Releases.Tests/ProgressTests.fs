@@ -16,16 +16,12 @@ let private progress (decision: Decision) (lateRing: string option) (minutes: in
     ReleaseProgress(decision, Option.toObj lateRing, DateTimeOffset.UnixEpoch.AddMinutes(float minutes))
 
 let private findings =
-    let baking verdict since =
-        let judgement = Judgement(Verdict = verdict, SinceMs = since * 60_000L)
-        Decision(Plan = twoRings (), Ring = "canary", Phase = ReleasePhase.Baking, Judgement = judgement)
+    let dueInAnHour phase = Decision(Phase = phase, DeadlineMs = 3_600_000L)
 
-    [ "a long bake is not stuck", baking ReleaseVerdict.Pass 0L, None, 69, "^$"
-      "a ring that does not pass after its bake time is stuck", baking ReleaseVerdict.Pass 0L, None, 71, "no verdict"
-      "a paused release is not stuck", Decision(Phase = ReleasePhase.Paused), None, 600, "^$"
-      "a verdict that just became unknown is not stuck", baking ReleaseVerdict.Unknown 595L, None, 600, "^$"
-      "a verdict that stays unknown is stuck", baking ReleaseVerdict.Unknown 0L, None, 11, "no verdict"
-      "a release that is never judged is stuck", Decision(Phase = ReleasePhase.Baking), None, 11, "no verdict"
+    [ "a release is not stuck before its deadline", dueInAnHour ReleasePhase.Baking, None, 59, "^$"
+      "a release is stuck at its deadline", dueInAnHour ReleasePhase.Baking, None, 60, "missed its deadline"
+      "a paused release is stuck at its deadline", dueInAnHour ReleasePhase.Paused, None, 60, "missed its deadline"
+      "a table without a release is not stuck", Decision(), None, 600, "^$"
       "a ring that is being updated is not stuck", Decision(), Some "world", 1, "^$"
       "a ring that stays out of date is stuck", Decision(), Some "world", 11, "ring 'world' has not applied" ]
     |> List.map (fun (name, decision, late, minutes, pattern) ->
@@ -58,7 +54,7 @@ let private observed =
             do! node.Abort()
             do! hasMetric leader "rings.*} 0"
             do! hasMetric leader "aborted.*} 1"
-            do! node.StartRelease()
+            do! node.Insist()
             do! hasMetric leader "aborted.*} 0"
             do! hasMetric leader "blocked.*interrupted.*} 0"
             do! leader.Stop()

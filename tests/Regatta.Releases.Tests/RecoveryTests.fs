@@ -113,6 +113,7 @@ let private oldDraft =
             do! node.Complete()
             do! node.Hotfix("kill/x", "urgent")
             do! restore fleet node "--replace --tables default@draft"
+            do! node.Lift "kill/x"
             do! refused "lost the hotfix of 'kill/x'" (node.StartRelease())
             do! node.Release("kill/x", "urgent")
 
@@ -122,6 +123,8 @@ let private oldDraft =
             do! rebuilt.Abort()
             do! rebuilt.Hotfix("kill/x", "urgent")
             do! restore fleet rebuilt "--tables default@draft"
+            do! rebuilt.Lift "kill/x"
+            do! rebuilt.Draft("a", "3")
             do! refused "lost the hotfix of 'kill/x'" (rebuilt.StartRelease())
             do! rebuilt.Release("kill/x", "urgent")
         })

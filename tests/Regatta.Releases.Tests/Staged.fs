@@ -52,6 +52,10 @@ type Node with
 
     member node.StartRelease() : Task = node.Releases.StartAsync(StartReleaseRequest(Table = "default"), patiently ()).ResponseAsync
 
+    /// Starts a release, even if its changes have failed before.
+    member node.Insist() : Task =
+        node.Releases.StartAsync(StartReleaseRequest(Table = "default", Insist = true), patiently ()).ResponseAsync
+
     /// Writes a key to the draft and starts a release.
     member node.Release(key: string, value: string) : Task =
         task {
@@ -76,11 +80,18 @@ type Node with
         request.Keys.Add(Hotfix(Key = bytes key, Value = bytes value))
         node.Releases.HotfixAsync(request, patiently ()).ResponseAsync
 
-    /// All keys of a table on this node, as "a=1 b=2".
+    member node.Lift(key: string) : Task =
+        let request = HotfixRequest(Table = "default", Lift = true)
+        request.Keys.Add(Hotfix(Key = bytes key))
+        node.Releases.HotfixAsync(request, patiently ()).ResponseAsync
+
+    /// All keys of a table on this node, as "a=1 b=2". The read is no evidence about a release.
     member node.Content(table: string) =
         task {
             let request = V1.RangeRequest(Table = bytes table, Key = bytes "\000", RangeEnd = bytes "\000")
-            let! reply = V1.KV.KVClient(node.V1).RangeAsync(request, patiently ())
+            let options, headers = patiently (), Metadata()
+            headers.Add("regatta-observer", "true")
+            let! reply = V1.KV.KVClient(node.V1).RangeAsync(request, options.WithHeaders headers)
             return String.concat " " [ for kv in reply.Kvs -> $"{kv.Key.ToStringUtf8()}={kv.Value.ToStringUtf8()}" ]
         }
 

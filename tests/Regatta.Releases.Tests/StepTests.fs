@@ -46,7 +46,7 @@ let private ringByRing =
         })
 
 let private hotfixes =
-    drill "a hotfix survives later steps, aborts and rollbacks, until a release changes its key" (fun fleet ->
+    drill "a hotfix survives later steps, aborts and rollbacks, until it is lifted and a release changes its key" (fun fleet ->
         task {
             let! node = staged fleet
             let! first = node.Status()
@@ -60,11 +60,13 @@ let private hotfixes =
             do! rings node "a=3 kill/x=on" "a=3 kill/x=on"
             do! rollback node first.Stable
             do! node.Complete()
+            do! node.Lift "kill/x"
+            do! node.Draft("a", "4")
             do! node.Release("kill/x", "off")
-            do! rings node "a=3 kill/x=off" "a=1 kill/x=on"
+            do! rings node "a=4 kill/x=off" "a=1 kill/x=on"
             do! node.Abort()
             do! rings node "a=1 kill/x=on" "a=1 kill/x=on"
-            do! node.StartRelease()
+            do! node.Insist()
             do! node.Complete()
             let! status = node.Status()
             Expect.isEmpty status.Hotfixes "hotfixes"

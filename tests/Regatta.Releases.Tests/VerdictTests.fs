@@ -2,9 +2,11 @@
 module Regatta.Releases.Tests.VerdictTests
 
 open System
+open System.Threading
 open Expecto
 open Regatta.Protocol.Peer
 open Regatta.Protocol.V1Ext
+open Regatta.Recovery.Tests
 open Regatta.Server.Releases.Feedback
 open Regatta.Server.Releases.Judging
 
@@ -14,6 +16,7 @@ let private at (seconds: int) = TimeSpan.FromSeconds(float seconds)
 let private baking (ring: string) =
     let plan = planOf [ "canary", [ "lab" ]; "europe", [ "eu-*" ]; "world", [] ]
     let decision = Decision(Table = "t", Plan = plan, Phase = ReleasePhase.Baking, Stable = 1L, Release = 2L, Ring = ring)
+    decision.Releases.Add(Release(Id = 2L))
     let current = plan.Rings |> Seq.findIndex (fun one -> one.Name = ring)
 
     for index, one in Seq.indexed plan.Rings do
@@ -22,18 +25,33 @@ let private baking (ring: string) =
 
     decision
 
+/// Unless the feedback has its own proof, one reader has lived with the release.
 let private report (name: string) (ring: string) (release: int64) (feedback: TableFeedback) =
     let site = SiteReport(Name = name, AgeMs = 0UL)
     feedback.Served <- ServedRelease(Table = "t", Source = $"t@{ring}", Release = release)
+    if isNull feedback.Proof then feedback.Proof <- ProofCounts(Baking = 1u, Baked = 1u)
     site.Feedback.Add feedback
     site
 
+let private withRejection (feedback: TableFeedback) (application: string) (reason: string) =
+    feedback.Rejections.Add(Rejection(Application = application, Reason = reason))
+    feedback
+
+let private rejected () = withRejection (TableFeedback()) "shop" "no"
 let private lab = report "lab" "canary" 2L
 let private healthy = lab (TableFeedback())
-let private rejecting = lab (TableFeedback(Rejected = 1u, Rejection = "shop: no"))
+let private rejecting = lab (rejected ())
 let private aged (seconds: int) (site: SiteReport) = SiteReport(site, AgeMs = uint64 seconds * 1000UL)
 let private europe (having: int) = [ for n in 1..10 -> report $"eu-{n}" "europe" (if n <= having then 2L else 1L) (TableFeedback()) ]
-let private ofTen (gone: uint32) = WatcherCounts(Before = 10u, Gone = gone)
+
+/// Of ten readers, some are gone, and some have not lived with the release for the bake time yet.
+let private ofTen (gone: uint32) (young: uint32) =
+    let feedback = TableFeedback()
+    feedback.Groups.Add(ReaderGroup(Before = 10u, Gone = gone, Present = 10u - gone, Survived = 10u - gone - young))
+    feedback
+
+let private assess (decision: Decision) (sites: SiteReport list) (checks: DatedEvidence list) (now: int) =
+    Verdicts.Of(decision, Array.ofList sites, Array.ofList checks, at now, DateTimeOffset.UnixEpoch + at now, fun _ -> true)
 
 let private verdicts =
     let pass, fail, unknown = ReleaseVerdict.Pass, ReleaseVerdict.Fail, ReleaseVerdict.Unknown
@@ -42,35 +60,40 @@ let private verdicts =
       "a silent site", "canary", [ aged 11 healthy ], unknown
       "a site that serves another ring's table", "canary", [ report "lab" "world" 2L (TableFeedback()) ], unknown
       "a pattern that matches no site", "europe", [ healthy ], unknown
-      "a last ring without sites", "world", [ healthy ], pass
-      "8 of 10 sites", "europe", europe 8, unknown
-      "9 of 10 sites, after a silent ring", "europe", europe 9, pass
+      "a last ring without sites", "world", healthy :: europe 10, pass
+      "8 of 10 sites", "europe", healthy :: europe 8, unknown
+      "9 of 10 sites", "europe", healthy :: europe 9, pass
+      "an earlier ring that is now silent", "europe", aged 11 healthy :: europe 10, unknown
       "a rejection in an earlier ring", "europe", rejecting :: europe 10, fail
       "a rejection from a site that is now silent", "canary", [ aged 11 rejecting ], fail
-      "a rejection of another release", "canary", [ report "lab" "canary" 1L (TableFeedback(Rejected = 1u)) ], unknown
-      "2 of 10 watchers lost", "canary", [ lab (TableFeedback(Watchers = ofTen 2u)) ], pass
-      "3 of 10 watchers lost", "canary", [ lab (TableFeedback(Watchers = ofTen 3u)) ], fail ]
+      "a rejection of another release", "canary", [ report "lab" "canary" 1L (rejected ()) ], unknown
+      "2 of 10 watchers lost", "canary", [ lab (ofTen 2u 0u) ], pass
+      "3 of 10 watchers lost", "canary", [ lab (ofTen 3u 0u) ], fail
+      "3 of 10 watchers lost in an earlier ring", "europe", lab (ofTen 3u 0u) :: europe 10, unknown ]
     |> List.map (fun (name, ring, sites, expected) ->
-        testCase $"the verdict on {name} is {expected}" (fun () ->
-            Expect.equal (Verdicts.Of(baking ring, Array.ofList sites, [||], at 0, fun _ -> true).Verdict) expected "verdict"))
+        testCase $"the verdict on {name} is {expected}" (fun () -> Expect.equal (assess (baking ring) sites [] 0).Verdict expected "verdict"))
 
 let private rollback =
-    testCase "a failing check aborts a release, but only delays a rollback" (fun () ->
-        for target, expected in [ 0L, ReleaseVerdict.Fail; 1L, ReleaseVerdict.Unknown ] do
+    testCase "a failing check aborts a release, but does not delay a rollback" (fun () ->
+        for target, expected in [ 0L, ReleaseVerdict.Fail; 1L, ReleaseVerdict.Pass ] do
             let decision = baking "canary"
             decision.Plan.Checks.Add(ReleaseCheck())
-            decision.Releases.Add(Release(Id = 2L, RollbackTo = target))
+            decision.Releases[0].RollbackTo <- target
             let failing = DatedEvidence(Evidence(Ring = "canary", Verdict = ReleaseVerdict.Fail), at 0)
-            Expect.equal (Verdicts.Of(decision, [| healthy |], [| failing |], at 0, fun _ -> true).Verdict) expected "verdict")
+            Expect.equal (assess decision [ healthy ] [ failing ] 0).Verdict expected "verdict")
 
 /// Judges one report at a time, and commits the judgement as the controller does.
 type private Controller(decision: Decision) =
     let mutable last: Bake | null = null
 
     member _.Sees(site: SiteReport, now: int, expected: BakeStep) =
-        let found = Verdicts.Of(decision, [| site |], [||], at now, fun _ -> true)
+        let found = assess decision [ site ] [] now
         let bake = Bake.Next(last, decision, found, at now, DateTimeOffset.UnixEpoch + at now)
-        if bake.Step <> BakeStep.None then decision.Judgement <- bake.Judgement
+
+        if bake.Step <> BakeStep.None then
+            decision.Judgement <- bake.Judgement
+            decision.Kept <- bake.Kept
+
         last <- bake
         Expect.equal bake.Step expected $"the step at {now} s"
 
@@ -102,48 +125,129 @@ let private bakes =
           decision.Phase <- ReleasePhase.Paused
           controller.Sees(healthy, 70, BakeStep.None)
           controller.Sees(rejecting, 71, BakeStep.Abort))
-      bake "watchers that just left, or a node that did not answer, delay the pass without a restart" (fun _ controller ->
-          controller.Sees(lab (TableFeedback(Watchers = ofTen 0u, WatchersAtWorst = ofTen 3u)), 60, BakeStep.Record)
-          controller.Sees(lab (TableFeedback(Watchers = ofTen 3u, IsPartial = true)), 61, BakeStep.None)
-          controller.Sees(healthy, 62, BakeStep.Pass))
+      bake "readers that came late, or a node that did not answer, delay the pass without a restart" (fun _ controller ->
+          controller.Sees(lab (ofTen 0u 3u), 60, BakeStep.Record)
+          controller.Sees(lab (TableFeedback(ofTen 3u 0u, IsPartial = true)), 61, BakeStep.None)
+          controller.Sees(lab (ofTen 0u 0u), 62, BakeStep.Pass))
       bake "a change of detail is committed at most every five seconds" (fun _ controller ->
           controller.Sees(lab (TableFeedback(Accepted = 1u)), 4, BakeStep.None)
           controller.Sees(lab (TableFeedback(Accepted = 1u)), 5, BakeStep.Record)) ]
 
-/// Connection a watches before the release, and may be away for 10 s. In a script, + opens a watch, - closes it, and ! has the server end it.
-let private watchers =
-    [ "crashes", "-a1", (1L, 1L)
-      "has just left", "-a95", (0L, 1L)
-      "closes one of two watches", "+a1 -a2", (0L, 0L)
-      "is ended by the server", "!a1", (0L, 0L)
-      "keeps reopening its watch on one connection", "-a1 +a2 -a30 +a31 -a98 +a99", (0L, 0L)
-      "restarts and stays", "-a1 +b3", (0L, 0L)
-      "is in a fast crash loop", "-a89 +b90 -b93 +c94 -c97 +d98", (1L, 1L)
-      "is in a slow crash loop", "-a30 +b31 -b60 +c61", (1L, 1L)
-      "stays while others come and go", "+b1 -b50 +c60 -c61", (0L, 0L) ]
-    |> List.map (fun (name, script: string, (lost, atWorst)) ->
-        testCase $"a watcher that {name} counts as {lost} lost, and {atWorst} at worst" (fun () ->
-            let tally = WatcherTally()
-            tally.Open("a", at 0)
-            tally.Restart(at 10)
+let private span (start: string, stop: string) = KeySpan(bytes start, bytes stop)
 
-            for step in script.Split ' ' do
-                let connection, time = step.Substring(1, 1), at (int (step.Substring 2))
-                if step[0] = '+' then tally.Open(connection, time) else tally.Close(connection, (step[0] = '!'), time)
+/// What a node reports after its clients have followed two scripts: one before the release arrives at time 0, and one after it.
+/// A step has a verb, a connection and a time. The connection * is a new one every time, and x reads only unchanged keys.
+///   + opens a watch      ~ opens one for later changes only      - closes it      ! has the server end it
+///   ( begins a long poll      ) ends it      ? reads      Y accepts      N rejects      U accepts without the right to reject
+let private play (plan: ReleasePlan) (before: string) (after: string) (now: int) =
+    let tally, answers, feedback = ReaderTally(), ApplicationTally(), TableFeedback()
 
-            let count worst = FeedbackSums.Lost(tally.Count(at 100, worst))
-            Expect.equal (count false, count true) (lost, atWorst) "lost"))
+    let take (step: string) =
+        let address, time = $"host:{if step[1] = '*' then step else string step[1]}", at (int (step.Substring 2))
+        let reader = ReaderId(address, "", span (if step[1] = 'x' then "x", "y" else "k", "l"), false)
+        tally.Prune time
+
+        match step[0] with
+        | '+' -> tally.Open(reader, true, time)
+        | '~' -> tally.Open(reader, false, time)
+        | '-' -> tally.Close(reader, false, time)
+        | '!' -> tally.Close(reader, true, time)
+        | '(' -> tally.Open(reader.OfHost(), true, time)
+        | ')' -> tally.Close(reader.OfHost(), false, time)
+        | '?' -> tally.Read(reader, tally.IsCounting, time, CancellationToken.None)
+        | 'N' -> answers.Add(Answer("shop", "no", address, true), false) |> ignore
+        | verb -> answers.Add(Answer("shop", null, address, (verb = 'Y')), false) |> ignore
+
+    before.Split(' ', StringSplitOptions.RemoveEmptyEntries) |> Array.iter take
+    tally.BeginRelease(at 0)
+    answers.BeginRelease()
+    tally.IsCounting <- true
+    after.Split(' ', StringSplitOptions.RemoveEmptyEntries) |> Array.iter take
+    tally.Prune(at now)
+    answers.Describe feedback
+    tally.Describe(feedback, Trial([| bytes "k" |], plan, plan.Rings[0]), answers, at now)
+    feedback
+
+/// The bake time is 60 s, and a watcher may be away for 15 s. The release is judged at 100 s.
+let private readers =
+    let proves, delays, lacks, holds, fails = "proves", "delays", "is no proof for", "holds", "fails"
+    let polls (connection: char) (first: int) (last: int) = String.concat " " [ for time in first..10..last -> $"?{connection}{time}" ]
+
+    [ "a watcher that stays", "+a0", "", proves
+      "a watcher that crashes", "+a0", "-a1", fails
+      "a watcher that leaves after the bake time", "+a0", "-a60", holds
+      "a watcher that has left beforehand", "+a-9 -a0", "", lacks
+      "a watcher that closes one of two watches", "+a0", "+a1 -a2", proves
+      "a watcher that the server has ended", "+a0", "!a1", holds
+      "a watcher that keeps reopening its watch on one connection", "+a0", "-a1 +a2 -a30 +a31 -a98 +a99", proves
+      "a watcher that restarts and stays", "+a0", "-a1 +b3", proves
+      "a watcher whose replacement has just left", "+a0", "-a1 +b50 -b90", holds
+      "a watcher in a fast crash loop", "+a0", "-a1 +b90 -b93 +c94 -c97 +d98", fails
+      "a watcher in a slow crash loop", "+a0", "-a30 +b31 -b60 +c61", fails
+      "a watcher that stays while others come and go", "+a0", "+b1 -b50 +c60 -c61", proves
+      "a watcher of other keys", "+x0", "", lacks
+      "a watcher that stays while one of other keys crashes", "+a0 +x0", "-x1", proves
+      "a late watcher that has had the value for the bake time", "", "+a40", proves
+      "a late watcher that has had the value for less", "", "+a41", delays
+      "a late watcher that never got the value", "", "~a1", lacks
+      "a late watcher that then reads the value", "", "~a1 ?a2", proves
+      "a watcher that restarts without the value", "+a0", "-a1 ~b3", holds
+      "a poller on one connection", polls 'a' -25 -5, polls 'a' 5 95, proves
+      "a poller on one connection that stops", polls 'a' -25 -5, "?a5", holds
+      "a late poller on one connection", "", polls 'a' 5 95, proves
+      "a poller on new connections", polls '*' -25 -5, polls '*' 5 95, proves
+      "a poller on new connections that stops", polls '*' -25 -5, "?*5", holds
+      "a late poller on new connections, which may be a crash loop,", "", polls '*' 5 95, lacks
+      "a slow poller that has not read the value yet", "?b-250 ?b-130 ?b-10 +a0", "", delays
+      "a person who looks now and then", "?a-50 ?a-5", "?a5 ?a30 ?a99", lacks
+      "a long poller that keeps waiting", "(*0", ")*0 (*1 )*50 (*51", proves
+      "a long poller that does not return", "(*0", ")*0", holds
+      "a long poller that only reads after every crash", "(*0", ")*0 " + polls '*' 9 99, holds
+      "an application that accepts", "+a0 Ya0", "Ya1", proves
+      "an application that rejects", "+a0 Ya0", "Na1", fails
+      "an application that has not answered", "+a0 Ya0", "", lacks
+      "an application that has not answered, next to a watcher,", "+a0 Ya0 +b0", "", delays
+      "an application that may not reject", "+a0 Ua0", "Ua1", lacks ]
+    |> List.map (fun (name, before, after, expected) ->
+        testCase $"{name} {expected} a release" (fun () ->
+            let decision = baking "canary"
+            let feedback = play decision.Plan before after 100
+            let found = assess decision [ lab feedback ] [] 100
+
+            let effect =
+                match found.Verdict with
+                | ReleaseVerdict.Fail -> fails
+                | ReleaseVerdict.Pass -> if found.ProvenUntil = Verdicts.Never then delays else proves
+                | _ -> if found.IsHeld then holds else lacks
+
+            Expect.equal effect expected (string feedback)))
+
+let private covers =
+    let apart = [ for letter in 'a' .. 'o' -> $"{letter}1", $"{letter}2" ]
+    let long = String('k', 63)
+
+    [ "nothing is empty", [], []
+      "separate ranges keeps them apart", [ "c", "d"; "a", "b"; "c", "d" ], [ "a", "b"; "c", "d" ]
+      "overlapping and nested ranges joins them", [ "a", "d"; "b", "c"; "c", "e" ], [ "a", "e" ]
+      "a range without an end has no end", [ "a", "c"; "b", ""; "x", "y" ], [ "a", "" ]
+      "long keys is their prefix", [ long + "a1", long + "a2" ], [ long + "a", long + "b" ]
+      "17 ranges joins the most similar ones", [ "/1", "/2"; "/3", "/4" ] @ apart, ("/1", "/4") :: apart ]
+    |> List.map (fun (name, ranges, expected) ->
+        testCase $"the cover of {name}" (fun () ->
+            let cover = KeySpan.Cover(List.map span ranges)
+            Expect.equal [ for range in cover -> range.Start.ToStringUtf8(), range.End.ToStringUtf8() ] expected "ranges"))
 
 let private applications =
     testCase "a flood of acceptances is bounded, and neither hides nor withdraws a rejection" (fun () ->
         let tally, feedback = ApplicationTally(), TableFeedback()
+        let add (request: AcknowledgeRequest) = tally.Add(Answer.Of(request, "host:1", true), false) |> ignore
 
         for n in 1..20_000 do
-            tally.Add(AcknowledgeRequest(Application = string n))
+            add (AcknowledgeRequest(Application = string n))
 
-        tally.Add(AcknowledgeRequest(Application = "1", Rejected = true, Reason = "two\nlines"))
-        tally.Add(AcknowledgeRequest(Application = "1"))
+        add (AcknowledgeRequest(Application = "1", Rejected = true, Reason = "two\nlines"))
+        add (AcknowledgeRequest(Application = "1"))
         tally.Describe feedback
-        Expect.equal feedback (TableFeedback(Accepted = 9_999u, Rejected = 1u, Rejection = "1: two lines")) "feedback")
+        Expect.equal feedback (withRejection (TableFeedback(Accepted = 9_999u)) "1" "two lines") "feedback")
 
-let tests = testList "verdicts" (verdicts @ bakes @ watchers @ [ rollback; applications ])
+let tests = testList "verdicts" (verdicts @ bakes @ readers @ covers @ [ rollback; applications ])

@@ -84,10 +84,7 @@ let private enter ring (state: Staged) =
 let private complete (state: Staged) =
     let release = state.Candidates[state.Current]
     let completed = List.truncate 10 ((state.Current, release.Proposed) :: state.Completed)
-
-    let fixes =
-        state.Fixes |> Map.filter (fun key fix -> not (release.Changed.Contains key) && fix.Id > fst (List.last completed))
-
+    let fixes = state.Fixes |> Map.filter (fun key _ -> not (release.Changed.Contains key))
     settle { state with Keys = release.Proposed; Completed = completed; Fixes = fixes }
 
 let init id rings content =
@@ -121,6 +118,7 @@ let plan rings state = if state.Phase = Idle then Some(settle { state with Rings
 let start id content state =
     if state.Phase = Idle then Some(enter 0 { state with Candidates = Map [ id, candidate content state ] }) else None
 
+/// A person also gives the approval that the next ring needs.
 let pass isPerson state =
     match state.Phase with
     | Idle

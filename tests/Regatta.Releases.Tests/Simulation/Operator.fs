@@ -49,11 +49,13 @@ type internal Operator(context: SimulationContext, oracle: Oracle, bug: PlantedB
 
         expected |> Option.map (fun after -> after, [ seen ])
 
+    let insist (next: NextDecision) (changes: ResizeArray<ValueChange>) () = next.Start(Release(IsInsisted = true), changes, [])
+
     let start (next: NextDecision) state =
         for _ in 0 .. context.Random.Next 3 do
             edit () |> ignore
 
-        attempt Seen.Start (fun () -> next.Start(Release(), compareDraft next.Table)) (Model.start next.Decision.Mark draft state)
+        attempt Seen.Start (insist next (compareDraft next.Table)) (Model.start next.Decision.Mark draft state)
 
     let rollback (next: NextDecision) (state: Model.Staged) =
         let target, earlier = context.Choose(Array.ofList state.Completed.Tail)
@@ -75,7 +77,7 @@ type internal Operator(context: SimulationContext, oracle: Oracle, bug: PlantedB
 
             if not isRight then context.Blame $"confined: the rollback to release {target} sets {key} to {content.TryFind key}"
 
-        attempt Seen.Rollback (fun () -> next.Start(Release(), changes)) (Model.start next.Decision.Mark content state)
+        attempt Seen.Rollback (insist next changes) (Model.start next.Decision.Mark content state)
 
     let pass (controller: Controller) isPerson (next: NextDecision) (state: Model.Staged) =
         let current = next.Decision.Rings |> Seq.tryFind (fun ring -> ring.Name = next.Decision.Ring)
@@ -87,6 +89,7 @@ type internal Operator(context: SimulationContext, oracle: Oracle, bug: PlantedB
             elif state.Completed.Length < 10 then after, [ Seen.Completion ]
             else after, [ Seen.Completion; Seen.EleventhRelease ]
 
+        if isPerson && List.contains (next.Decision.Ring, Model.guarded) (List.pairwise state.Rings) then next.Approve()
         if bug = LaterStepLosesHotfix then next.Decision.Hotfixes.Clear()
 
         if bug = PassesBeforeRingHasRelease || current |> Option.forall (fun ring -> controller.Agrees(next.Decision, ring)) then
