@@ -131,7 +131,8 @@ internal sealed class ReleaseBenchmark(GrpcChannel[] sites)
         (List<double> starts, List<double> hotfixes, List<double> aborts) = ([], [], []);
         for (int round = 0; round < Rounds; round++)
         {
-            starts.Add(await TimeAsync(() => _releases.StartAsync(new() { Table = Table }, patient).ResponseAsync));
+            // Each round repeats the changes that the previous one aborted.
+            starts.Add(await TimeAsync(() => _releases.StartAsync(new() { Table = Table, Insist = true }, patient).ResponseAsync));
             await _releases.PromoteAsync(step, patient);
             await EverywhereAsync(_releases.PromoteAsync(step, patient), Key(0), New);
             // As during a bake, all copies have the release before the next step.

@@ -28,6 +28,7 @@ let private latest = read GlobalRead
 let private inSession (reading: Reading) = { reading with Session = Some 1 }
 let private start = did 1 (Admitted(release 1, 0))
 let private abort = did 2 (Aborted(release 1))
+let private rollback = Admitted({ Number = 2; Version = 0 }, 0)
 let private force = did 5 (SitePromoted(1, true))
 let private completed = [ start; did 2 (Completed(release 1)) ]
 
@@ -43,13 +44,14 @@ let private confined =
     [ finds "a draft" "confined" [ start ] [ local 2 0 2 5 ]
       finds "half a release" "confined" [ start ] [ { local 2 0 2 1 with Reading.Listing.Content = Map [ Flags.versionKey, "1" ] } ]
       finds "a replaced release that returns" "confined" completed [ latest 3 0 2 1; local 5 0 3 0 ]
-      allows "a rollback" (completed @ [ did 4 (Admitted({ Number = 2; Version = 0 }, 0)) ]) [ latest 3 0 2 1; local 5 0 3 0 ]
+      allows "a rollback" (completed @ [ did 4 rollback ]) [ latest 3 0 2 1; local 5 0 3 0 ]
       allows "an unacknowledged start that takes effect late" [ tried 1 start.Act ] [ latest 2 0 1 0; latest 3 0 2 1 ] ]
 
 let private inOrder =
     [ finds "a bake that ends early" "in order" [ start ] [ local 2 1 2 1 ]
       allows "the next ring after the bake time" [ start ] [ local 20 1 2 1 ]
       finds "a paused release that moves on" "in order" [ start; did 2 (Paused(release 1, 0)) ] [ local 20 1 2 1 ]
+      allows "a rollback that moves on by itself" (completed @ [ did 4 rollback ]) [ latest 5 2 3 0 ]
       finds "a skipped ring" "in order" [ tried 1 start.Act ] [ local 20 1 2 1; latest 21 0 1 0 ] ]
 
 let private contained =
@@ -62,6 +64,7 @@ let private contained =
 
 let private withinRing =
     [ finds "a lost start" "durability" [ start ] [ latest 2 0 1 0 ]
+      finds "a lost rollback" "durability" (completed @ [ did 4 rollback ]) [ latest 5 0 2 1 ]
       finds "a lost hotfix" "durability" [ did 1 (Hotfixed 1) ] [ latest 2 0 1 0 ]
       finds "two contents of one revision" "revisions" [ start ] [ local 2 0 2 0; local 3 0 2 1 ]
       finds "a stale read" "site reads" [] [ local 1 0 2 0; read SiteRead 2 0 1 0 ]

@@ -24,7 +24,9 @@ let private isAdmitted (run: Timeline) (reading: Reading) (release: Release) =
     let hasBaked (start: Action) = reading.Period.Ended - start.Time.Began >= int64 run.Bake.TotalMicroseconds
     let isPaused = List.exists _.IsAcknowledged (all (Paused(release, 0))) && (all (Resumed release)).IsEmpty
 
+    // A rollback may pass any ring by itself, and starts in all rings of the release that it replaces.
     release = initial
+    || release.IsRollback
     || not (all (Admitted(release, reading.Ring))).IsEmpty
     || (reading.Ring = 1 && List.exists hasBaked (all (Admitted(release, 0))) && not isPaused)
 
@@ -87,6 +89,8 @@ let private lacking (run: Timeline) (release: Release) (ring: int) (since: Perio
     let mayRetract (action: Action) =
         match action.Act with
         | Aborted other -> other = release || (other.Number > release.Number && isSplit run { action.Time with Began = since.Began })
+        // Only the reply says which release a rollback has replaced.
+        | Admitted(other, 0) -> other.IsRollback && not action.IsAcknowledged
         | _ -> false
 
     run.Readings

@@ -8,8 +8,8 @@ open Regatta.Chaos.Operators
 open Regatta.Protocol
 open Regatta.Protocol.V1Ext
 
-/// Takes steps at any node of the leader site, and records them. Each call names its release and ring, or its draft revision, so that it
-/// has only one possible effect, even if it arrives late. Not thread-safe.
+/// Takes steps at any node of the leader site, and records them. Each call but a rollback names its release and ring, or its draft
+/// revision, so that it has only one possible effect, even if it arrives late. Not thread-safe.
 type ReleaseOperator(context: ReleaseContext, draw: Random) =
     let sites, recorder = context.Sites, context.Recorder
     let mutable counter = 0
@@ -23,13 +23,14 @@ type ReleaseOperator(context: ReleaseContext, draw: Random) =
         counter
 
     let plan =
-        // The caches end their watches all the time, which must not abort a release.
+        // The caches end their watches all the time, which must not abort a release. The readers still give the proof for a bake.
         let plan = ReleasePlan(Thresholds = ReleaseThresholds(MaxLostWatchersPercent = 100u))
         plan.HotfixKeys.Add(Calls.bytes Flags.hotfixKey)
 
         for index, name in List.indexed Flags.rings do
             let ring = RingPlan(Name = name, BakeMs = (if index = 0 then uint64 recorder.Bake.TotalMilliseconds else 3_600_000UL))
             if index < 2 then ring.Sites.Add(Place.siteName (List.findIndex ((=) index) context.Rings))
+            if index = 2 then ring.Approve <- true
             plan.Rings.Add ring
 
         plan
@@ -51,7 +52,7 @@ type ReleaseOperator(context: ReleaseContext, draw: Random) =
 
     let bake (node: Place) : Task =
         task {
-            let limit = recorder.Now + 3_000_000L
+            let limit = recorder.Now + 15_000_000L
             let mutable isBaking = true
 
             while isBaking && recorder.Now < limit do
@@ -63,58 +64,83 @@ type ReleaseOperator(context: ReleaseContext, draw: Random) =
     let rollbackTargets (status: ReleaseStatus) =
         [ for release in status.Releases do
               let isOther = (StagedTable.identify status release.Id).Version <> stable.Version
-              if isOther && release.State = V1Ext.Release.Types.State.Completed then release.Id ]
+              if isOther && not release.IsRolledBack && release.State = V1Ext.Release.Types.State.Completed then release.Id ]
 
     /// The step itself if it is possible now, or else one that leads towards it.
     let rec towards (step: ReleaseStep) (status: ReleaseStatus) =
+        let isApproved = status.IsApproved || (StagedTable.identify status status.Release).IsRollback
+
         match step, status.Phase with
         | (ReleaseStep.Init | ReleaseStep.Draft | ReleaseStep.Hotfix), _ -> step
         | ReleaseStep.Rollback, _ when (rollbackTargets status).IsEmpty -> towards ReleaseStep.Promote status
-        | ReleaseStep.Rollback, ReleasePhase.Idle -> step
+        | ReleaseStep.Rollback, _ -> step
         | _, ReleasePhase.Idle -> ReleaseStep.Start
-        | (ReleaseStep.Start | ReleaseStep.Rollback | ReleaseStep.Abort), _ -> ReleaseStep.Abort
+        | (ReleaseStep.Start | ReleaseStep.Abort), _ -> ReleaseStep.Abort
         | _, ReleasePhase.Interrupted
         | _, ReleasePhase.Paused -> ReleaseStep.Resume
         | ReleaseStep.Resume, _ -> ReleaseStep.Pause
         | ReleaseStep.Bake, _ when status.Ring <> Flags.rings.Head -> ReleaseStep.Abort
+        | ReleaseStep.Promote, _ when status.Ring = Flags.rings[1] && not isApproved -> ReleaseStep.Approve
         | _ -> step
 
-    /// What to record for a step, and its call.
+    /// A rollback replaces the release in progress. It starts nothing if the same rollback is running or done.
+    let rollBack (request: RollbackRequest) rollback (node: Place) (options: CallOptions) =
+        task {
+            let! status = (api node).RollbackAsync(request, options).ResponseAsync
+
+            return
+                [ for release in status.Releases do
+                      if release.State = V1Ext.Release.Types.State.Aborted then Aborted(StagedTable.identify status release.Id)
+                  if StagedTable.identify status status.Release = rollback then
+                      for ring in (if request.Now then [ 0..2 ] else [ 0 ]) do
+                          Admitted(rollback, ring) ]
+        }
+
+    /// What to record for a step if its outcome is unknown, and its call, which returns what it did.
     let callOf
         (step: ReleaseStep)
         (status: ReleaseStatus)
         (number: int)
         (draftRevision: int64)
-        : Act option * (Place -> CallOptions -> Task) =
+        : Act option * (Place -> CallOptions -> Task<Act list>) =
         let release = StagedTable.identify status status.Release
         let ring = Flags.rings |> List.tryFindIndex ((=) status.Ring) |> Option.defaultValue 0
         let current = ReleaseStepRequest(Table = Flags.table, Release = status.Release, Ring = status.Ring)
 
+        let doing (act: Act option) (call: Place -> CallOptions -> Task) =
+            let perform node options =
+                task {
+                    do! call node options
+                    return Option.toList act
+                }
+
+            act, perform
+
         let rpc (act: Act) (call: V1Ext.Releases.ReleasesClient -> CallOptions -> AsyncUnaryCall<ReleaseStatus>) =
-            Some act, (fun node options -> (call (api node) options).ResponseAsync :> Task)
+            doing (Some act) (fun node options -> (call (api node) options).ResponseAsync :> Task)
 
         match step with
-        | ReleaseStep.Init -> None, (fun node _ -> init node)
-        | ReleaseStep.Bake -> None, (fun node _ -> bake node)
-        | ReleaseStep.Draft -> None, (fun node _ -> StagedTable.write sites node Flags.draft number :> Task)
+        | ReleaseStep.Init -> doing None (fun node _ -> init node)
+        | ReleaseStep.Bake -> doing None (fun node _ -> bake node)
+        | ReleaseStep.Draft -> doing None (fun node _ -> StagedTable.write sites node Flags.draft number :> Task)
+        | ReleaseStep.Approve -> doing None (fun node options -> (api node).ApproveAsync(current, options).ResponseAsync :> Task)
         | ReleaseStep.Promote -> rpc (Admitted(release, ring + 1)) (fun api options -> api.PromoteAsync(current, options))
         | ReleaseStep.Pause -> rpc (Paused(release, ring)) (fun api options -> api.PauseAsync(current, options))
         | ReleaseStep.Resume -> rpc (Resumed release) (fun api options -> api.ResumeAsync(current, options))
         | ReleaseStep.Abort -> rpc (Aborted release) (fun api options -> api.AbortAsync(current, options))
         | ReleaseStep.Start ->
-            // A guard objects if a forced promotion took a hotfix from the draft.
-            let request = StartReleaseRequest(Table = Flags.table, DraftRevision = draftRevision, OverrideGuards = true)
+            let request = StartReleaseRequest(Table = Flags.table, DraftRevision = draftRevision)
             rpc (Admitted({ Number = number; Version = number }, 0)) (fun api options -> api.StartAsync(request, options))
         | ReleaseStep.Rollback ->
-            let request = RollbackRequest(Table = Flags.table, To = Nemesis.one draw (rollbackTargets status))
-            let earlier = StagedTable.identify status request.To
-            rpc (Admitted({ earlier with Number = number }, 0)) (fun api options -> api.RollbackAsync(request, options))
+            let request = RollbackRequest(Table = Flags.table, To = Nemesis.one draw (rollbackTargets status), Now = (draw.Next 3 = 0))
+            let rollback = { StagedTable.identify status request.To with Number = number }
+            Some(Admitted(rollback, 0)), rollBack request rollback
         | ReleaseStep.Hotfix ->
             let request = HotfixRequest(Table = Flags.table)
             request.Keys.Add(Hotfix(Key = Calls.bytes Flags.hotfixKey, Value = Calls.bytes (string number)))
             rpc (Hotfixed number) (fun api options -> api.HotfixAsync(request, options))
 
-    let send (step: ReleaseStep) (act: Act option, call: Place -> CallOptions -> Task) () =
+    let send (step: ReleaseStep) (act: Act option, call: Place -> CallOptions -> Task<Act list>) () =
         task {
             let node, began, options = anyNode (), recorder.Now, Calls.options ""
             let details = act |> Option.map (sprintf " (%0A)") |> Option.defaultValue ""
@@ -125,8 +151,8 @@ type ReleaseOperator(context: ReleaseContext, draw: Random) =
             | _ -> ()
 
             try
-                do! call node options
-                act |> Option.iter (fun act -> recorder.Did(act, began, true))
+                let! acts = call node options
+                acts |> List.iter (fun act -> recorder.Did(act, began, true))
                 say "done"
                 return true
             with :? RpcException as e ->

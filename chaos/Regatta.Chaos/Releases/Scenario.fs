@@ -11,6 +11,8 @@ type ReleaseStep =
     | Start
     /// Waits for the first ring to pass by itself.
     | Bake
+    /// Only prepares a promote to the last ring. It must not move the release.
+    | Approve
     | Promote
     | Pause
     | Resume
@@ -42,7 +44,7 @@ type Episode =
 
 /// Chooses the episodes of a run. Any 90 consecutive seeds cover every combination of step, fault and timing.
 module Scenario =
-    /// All but Init.
+    /// All but Init and Approve.
     let steps =
         [ ReleaseStep.Draft
           ReleaseStep.Start

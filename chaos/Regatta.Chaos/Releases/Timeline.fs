@@ -57,7 +57,11 @@ type Reading =
         + $"version {reading.Version}, hotfix {reading.Hotfix}, revision {reading.Listing.Revision})"
 
 /// Releases are numbered in the order in which the operator asked for them. A rollback repeats an earlier version.
-type Release = { Number: int; Version: int }
+type Release =
+    { Number: int
+      Version: int }
+
+    member release.IsRollback = release.Version <> release.Number
 
 /// What the operator did or learned.
 type Act =
@@ -80,7 +84,7 @@ type Action = { Act: Act; Time: Period; IsAcknowledged: bool }
 /// Everything that the checks know about a run. Site 0 leads at first.
 type Timeline =
     {
-        /// The bake time of the first ring. The other rings wait for the operator.
+        /// The bake time of the first ring. The other rings wait for the operator, except in a rollback.
         Bake: TimeSpan
         Actions: Action list
         Readings: Reading list
