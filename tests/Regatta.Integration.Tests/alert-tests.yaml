@@ -81,11 +81,11 @@ tests:
 
   - interval: 1m
     input_series:
-      - { series: 'regatta_release_blocked{job="regatta", table="stuck", reason="no_verdict", instance="1"}', values: "1x12" }
+      - { series: 'regatta_release_blocked{job="regatta", table="stuck", reason="deadline", instance="1"}', values: "1x12" }
       - { series: 'regatta_release_blocked{job="regatta", table="stuck", reason="interrupted", instance="1"}', values: "0x12" }
-      - { series: 'regatta_release_blocked{job="regatta", table="slow", reason="no_verdict", instance="1"}', values: "1x5 0 1x5" }
-      - { series: 'regatta_release_blocked{job="regatta", table="one node lags", reason="no_verdict", instance="1"}', values: "0x12" }
-      - { series: 'regatta_release_blocked{job="regatta", table="one node lags", reason="no_verdict", instance="2"}', values: "1x12" }
+      - { series: 'regatta_release_blocked{job="regatta", table="just now", reason="deadline", instance="1"}', values: "0x11 1" }
+      - { series: 'regatta_release_blocked{job="regatta", table="one node lags", reason="deadline", instance="1"}', values: "0x12" }
+      - { series: 'regatta_release_blocked{job="regatta", table="one node lags", reason="deadline", instance="2"}', values: "1x12" }
       - { series: 'regatta_release_aborted{job="regatta", table="aborted", instance="1"}', values: "0x11 1" }
       - { series: 'regatta_release_aborted{job="regatta", table="released again", instance="1"}', values: "1x11 0" }
     promql_expr_test:
