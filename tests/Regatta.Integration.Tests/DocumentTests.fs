@@ -12,10 +12,10 @@ open Regatta.Testing.Nodes
 /// Stops a hanging command; generous for a machine that runs other tests, too.
 let private patience = TimeSpan.FromMinutes 10.0
 
-let private read (path: string) = File.ReadAllText(Path.Combine(Build.repository, path))
+let read (path: string) = File.ReadAllText(Path.Combine(Build.repository, path))
 
 /// The page with everything blank but its shell commands, so that line numbers stay the same.
-let private shellLines (page: string) =
+let shellLines (page: string) =
     let mutable inShell = false
 
     [ for line in page.Split '\n' do
@@ -29,14 +29,17 @@ let private shellLines (page: string) =
 
 let private quote (text: string) = "'" + text.Replace("'", @"'\''") + "'"
 
-/// `command   # output` becomes a comparison, and `command   # fails` expects exit code 4 (unreachable).
+/// `command   # output` becomes a comparison. `command   # exit code N` expects that code, and `# fails` expects 4 (unreachable).
 /// The command was built with the tests, and not necessarily in Release.
 let private toScript (number: int) (line: string) =
     let shown = Regex.Match(line, @"^(.*\S) {2,}# (.+)$")
     let built = Path.GetRelativePath(Build.repository, nonNull (Path.GetDirectoryName Build.regatta))
+    let exit = Regex.Match(shown.Groups[2].Value, @"^exit code (\d+)$")
+    let exitsWith (code: string) = $"code=0; {shown.Groups[1].Value} || code=$?; [ $code = {code} ]"
 
     if line.StartsWith("dotnet build ", StringComparison.Ordinal) || line = "dotnet test" then ""
-    elif shown.Groups[2].Value = "fails" then $"code=0; {shown.Groups[1].Value} || code=$?; [ $code = 4 ]"
+    elif shown.Groups[2].Value = "fails" then exitsWith "4"
+    elif exit.Success then exitsWith exit.Groups[1].Value
     elif shown.Success then $"shows {number} {quote shown.Groups[2].Value} {quote shown.Groups[1].Value}"
     else line.Replace("src/Regatta.Cli/bin/Release/net10.0", built)
 
@@ -55,7 +58,7 @@ let private preamble (endpoint: string) =
           "echo \"line $1 printed: $got\" >&2; exit 1; }" ]
 
 /// Runs all commands of a page in one shell; `adapt` replaces ports and paths.
-let private run (path: string) (lines: string list) (endpoint: string) (scratch: Scratch) (adapt: string -> string) =
+let run (path: string) (lines: string list) (endpoint: string) (scratch: Scratch) (adapt: string -> string) =
     let script = lines |> List.mapi (fun index line -> toScript (index + 1) line |> adapt)
     let file = scratch.Sub "commands.sh"
     File.WriteAllLines(file, preamble endpoint :: List.tail script)
@@ -208,7 +211,7 @@ let startDev (scratch: Scratch) (command: string) =
         return node, Map(Seq.append (ports "clients" 3) (ports "console" 6))
     }
 
-let private dotnetRun = "dotnet run --project src/Regatta.Cli -c Release --"
+let dotnetRun = "dotnet run --project src/Regatta.Cli -c Release --"
 
 /// A page that starts `regatta dev` in one terminal and continues in another. The `sequels` are pages that then use the same sites.
 let private withDev name (page: string) (sequels: string list) =
@@ -247,7 +250,7 @@ let private threeRegions =
 
 let private stagedRelease =
     withDev
-        "the commands of docs/tutorials/staged-release.md release a good change, and a bad one is taken back automatically"
+        "the commands of docs/tutorials/staged-release.md release a good change, take a bad one back and refuse its retry"
         "docs/tutorials/staged-release.md"
         []
 

@@ -34,6 +34,7 @@ let main argv =
               Tier.medium DrillTests.tests
               RoamingClientTests.tests
               DocumentTests.tests
+              Tier.long StagedReleaseTests.tests
               Tier.medium WebsiteTests.tests
               testList "http" [ HttpKeyTests.tests; HttpWatchTests.tests; HttpSiteTests.tests; Tier.medium HttpClientTests.tests ]
               Tier.medium HostileClientTests.tests
