@@ -65,16 +65,20 @@ let private steps =
       "kv put", LeaderSite, "new 1 --table table-{format}@draft"
       "release diff", LeaderSite, "table-{format}"
       "release start", LeaderSite, "table-{format} --yes"
+      "release abort", LeaderSite, "table-{format}"
+      "release start", LeaderSite, "table-{format} --insist --yes"
       "release status", LeaderSite, "table-{format}"
       "release pause", LeaderSite, "table-{format}"
       "release resume", LeaderSite, "table-{format}"
+      "release approve", LeaderSite, "table-{format}"
       "release promote", LeaderSite, "table-{format}"
       "release promote", LeaderSite, "table-{format} --from world"
-      "release rollback", LeaderSite, "table-{format} --yes"
-      "release abort", LeaderSite, "table-{format}"
+      "release rollback", LeaderSite, "table-{format} --now --yes"
+      "release status", LeaderSite, "table-{format} --watch"
       "release hotfix", LeaderSite, "table-{format} kill/all on"
+      "release hotfix", LeaderSite, "table-{format} kill/all --lift"
       "release log", LeaderSite, "table-{format}"
-      "release remove", LeaderSite, "table-{format} --yes"
+      "release remove", LeaderSite, "table-{format} --discard-draft --yes"
       "table hash", LeaderSite, ""
       "table adopt", Fake, "default --yes"
       "lease grant", LeaderSite, "1h"
@@ -208,7 +212,7 @@ let private everyCommand (directory: string) =
         use! fake = FakeSite.start ()
         fake.State.Nodes <- [ [ SiteNode(NodeId = 1UL, Address = "host-1:8445", State = SiteNode.Types.State.Member) ] ]
         File.WriteAllText(Path.Combine(directory, "txn"), "compares:\nexists(\"key\")\nsuccess:\nget key\nput other 1\n")
-        let plan = "rings: [{ name: canary, sites: [site-1], bake: 1h }, { name: world, bake: 1h }]\nhotfix-keys: [kill/]"
+        let plan = "rings: [{ name: canary, sites: [site-1], bake: 1h }, { name: world, bake: 1h, approve: true }]\nhotfix-keys: [kill/]"
         File.WriteAllText(Path.Combine(directory, "plan.yaml"), plan)
         let endpoints = Map [ LeaderSite, nodes[0]; FollowerSite, nodes[1]; Fake, fake.Endpoint; Nowhere, "127.0.0.1:1" ]
         let stopped = lazy (dev.Stop())

@@ -245,7 +245,8 @@ const steps = {
     const ring = name => page.getByRole('list', { name: 'Rings' }).getByRole('listitem').filter({ hasText: name })
     await api('v1.Tables/Create', { name: 'flags' })
     await put('limit', 'ten', { table: btoa('flags') })
-    await release('Init', { plan: { rings: [{ name: 'canary', sites: ['north'], bakeMs: 3_600_000 }, { name: 'world', approve: true }] } })
+    const rings = [{ name: 'canary', sites: ['north'], bakeMs: 3_600_000 }, { name: 'world', approve: true }]
+    await release('Init', { plan: { rings, thresholds: { minReaders: 0 } } })
     await page.goto(`${url}#/tables`)
     await link('Releases').waitFor()
     assert.deepEqual(await page.getByRole('table').getByRole('link').allInnerTexts(), ['default', 'flags', 'Releases'])
@@ -273,7 +274,7 @@ const steps = {
     // The dialog stays open while another release starts.
     await click('Abort release')
     await release('Abort')
-    const { release: second } = await release('Start')
+    const { release: second } = await release('Start', { insist: true })
     await see(`New release ${second}`)
     await click('Abort')
     await see('the release has moved on')

@@ -175,7 +175,7 @@ let private placed =
             let saying (name: string) (text: string) =
                 let report = healthy name
                 report.Positions.Add(TablePosition(Table = "default", Incarnation = 1UL, ChainHash = bytes text))
-                report.Feedback.Add(TableFeedback(Served = ServedRelease(Table = "default"), Rejection = text))
+                report.Feedback.Add(TableFeedback(Served = ServedRelease(Table = "default"), Denied = Rejection(Reason = text)))
                 report
 
             let exchange (identity: string) (report: SiteReport) =

@@ -106,6 +106,7 @@ let private least =
           "Releases.Remove", "admin"
           "Releases.Start", "release"
           "Releases.Rollback", "release"
+          "Releases.Approve", "release"
           "Releases.Promote", "release"
           "Releases.Pause", "release"
           "Releases.Resume", "release"

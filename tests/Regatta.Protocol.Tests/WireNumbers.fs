@@ -400,13 +400,26 @@ let private messages =
       "regatta.v1ext.TableFeedback",
       [ "1 served regatta.v1ext.ServedRelease"
         "2 accepted uint32"
-        "3 rejected uint32"
-        "4 rejection string"
-        "5 watchers regatta.v1ext.WatcherCounts"
-        "6 watchers_at_worst regatta.v1ext.WatcherCounts"
-        "7 is_partial bool" ]
+        "3 rejections repeated regatta.v1ext.Rejection"
+        "4 denied regatta.v1ext.Rejection"
+        "5 groups repeated regatta.v1ext.ReaderGroup"
+        "6 proof regatta.v1ext.ProofCounts"
+        "7 is_partial bool"
+        "8 read_ranges repeated regatta.v1ext.ReadRange" ]
+      "regatta.v1ext.Rejection", [ "1 application string"; "2 reason string" ]
+      "regatta.v1ext.ReadRange", [ "1 start bytes"; "2 end bytes" ]
       "regatta.v1ext.ServedRelease", [ "1 table string"; "2 source string"; "3 release int64"; "4 hotfix int64" ]
-      "regatta.v1ext.WatcherCounts", [ "1 before uint32"; "2 gone uint32"; "3 joined uint32"; "4 gone_again uint32" ]
+      "regatta.v1ext.ReaderGroup",
+      [ "1 id uint32"
+        "2 before uint32"
+        "3 gone uint32"
+        "4 joined uint32"
+        "5 gone_again uint32"
+        "6 awaited uint32"
+        "7 present uint32"
+        "8 survived uint32"
+        "9 left_early uint32" ]
+      "regatta.v1ext.ProofCounts", [ "1 baking uint32"; "2 baked uint32"; "3 unanswered uint32"; "4 unauthorized uint32" ]
       "regatta.v1ext.ClockReading", [ "1 clock bytes"; "2 ms int64" ]
       "regatta.v1ext.HealthFinding",
       [ "1 kind regatta.v1ext.HealthFinding.Kind"
@@ -719,9 +732,16 @@ let private messages =
         "3 thresholds regatta.v1ext.ReleaseThresholds"
         "4 guards regatta.v1ext.ReleaseGuards"
         "5 hotfix_keys repeated bytes"
-        "6 webhook regatta.v1ext.ReleaseWebhook" ]
+        "6 webhook regatta.v1ext.ReleaseWebhook"
+        "7 second_person bool" ]
       "regatta.v1ext.ReleaseWebhook", [ "1 url string"; "2 line uint32" ]
-      "regatta.v1ext.RingPlan", [ "1 name string"; "2 sites repeated string"; "3 bake_ms uint64"; "4 approve bool"; "5 line uint32" ]
+      "regatta.v1ext.RingPlan",
+      [ "1 name string"
+        "2 sites repeated string"
+        "3 bake_ms uint64"
+        "4 approve bool"
+        "5 line uint32"
+        "6 deadline_ms uint64" ]
       "regatta.v1ext.ReleaseCheck",
       [ "1 http oneof source string"
         "2 prometheus oneof source string"
@@ -734,7 +754,8 @@ let private messages =
       [ "1 min_sites_percent optional uint32"
         "2 max_rejections uint32"
         "3 max_lost_watchers_percent optional uint32"
-        "4 line uint32" ]
+        "4 line uint32"
+        "5 min_readers optional uint32" ]
       "regatta.v1ext.ReleaseGuards",
       [ "1 max_growth_percent optional uint32"
         "2 max_deleted_percent optional uint32"
@@ -755,18 +776,27 @@ let private messages =
         "2 more bool"
         "3 counts regatta.v1ext.ChangeCounts"
         "4 draft_revision int64"
-        "5 violations repeated string" ]
-      "regatta.v1ext.ValueChange", [ "1 key bytes"; "2 before optional bytes"; "3 after optional bytes" ]
+        "5 violations repeated string"
+        "6 warnings repeated string"
+        "7 repeated_failure string"
+        "8 rollback_to int64" ]
+      "regatta.v1ext.ValueChange", [ "1 key bytes"; "2 before optional bytes"; "3 after optional bytes"; "4 has_failed bool" ]
       "regatta.v1ext.ChangeCounts", [ "1 added int32"; "2 changed int32"; "3 deleted int32" ]
-      "regatta.v1ext.StartReleaseRequest", [ "1 table string"; "2 draft_revision int64"; "3 override_guards bool" ]
-      "regatta.v1ext.RollbackRequest", [ "1 table string"; "2 to int64" ]
+      "regatta.v1ext.StartReleaseRequest", [ "1 table string"; "2 draft_revision int64"; "3 override_guards bool"; "4 insist bool" ]
+      "regatta.v1ext.RollbackRequest", [ "1 table string"; "2 to int64"; "3 now bool" ]
       "regatta.v1ext.ReleaseStepRequest", [ "1 table string"; "2 release int64"; "3 ring string" ]
-      "regatta.v1ext.HotfixRequest", [ "1 table string"; "2 keys repeated regatta.v1ext.Hotfix" ]
-      "regatta.v1ext.Hotfix", [ "1 key bytes"; "2 value optional bytes"; "3 id int64"; "4 draft_revision int64"; "5 missed_draft bool" ]
+      "regatta.v1ext.HotfixRequest", [ "1 table string"; "2 keys repeated regatta.v1ext.Hotfix"; "3 lift bool" ]
+      "regatta.v1ext.Hotfix",
+      [ "1 key bytes"
+        "2 value optional bytes"
+        "3 id int64"
+        "4 draft_revision int64"
+        "5 missed_draft bool"
+        "6 is_lifted bool" ]
       "regatta.v1ext.ReleaseStatusRequest", [ "1 table string" ]
       "regatta.v1ext.AcknowledgeRequest",
       [ "1 table string"; "2 revision int64"; "3 application string"; "4 rejected bool"; "5 reason string" ]
-      "regatta.v1ext.AcknowledgeResponse", [ "1 release int64" ]
+      "regatta.v1ext.AcknowledgeResponse", [ "1 release int64"; "2 precedes_rollback bool" ]
       "regatta.v1ext.ReleaseStatus",
       [ "1 table string"
         "2 plan regatta.v1ext.ReleasePlan"
@@ -780,12 +810,19 @@ let private messages =
         "10 hotfixes repeated regatta.v1ext.Hotfix"
         "11 log repeated regatta.v1ext.ReleaseEvent"
         "12 revision int64"
-        "13 webhook regatta.v1ext.WebhookStatus" ]
+        "13 webhook regatta.v1ext.WebhookStatus"
+        "14 deadline_ms int64"
+        "15 is_stuck bool"
+        "16 is_approved bool"
+        "17 bake_ms uint64" ]
       "regatta.v1ext.WebhookStatus", [ "1 pending int32"; "2 dropped int64"; "3 problem string" ]
       "regatta.v1ext.RingStatus", [ "1 name string"; "2 release int64"; "3 sites repeated regatta.v1ext.RingSite" ]
       "regatta.v1ext.RingSite", [ "1 name string"; "2 release int64"; "3 is_current bool"; "4 is_silent bool" ]
       "regatta.v1ext.Judgement",
-      [ "1 verdict regatta.v1ext.ReleaseVerdict"; "2 since_ms int64"; "3 evidence repeated regatta.v1ext.Evidence" ]
+      [ "1 verdict regatta.v1ext.ReleaseVerdict"
+        "2 since_ms int64"
+        "3 evidence repeated regatta.v1ext.Evidence"
+        "4 is_held bool" ]
       "regatta.v1ext.Evidence",
       [ "1 kind regatta.v1ext.Evidence.Kind"; "2 ring string"; "3 verdict regatta.v1ext.ReleaseVerdict"; "4 detail string" ]
       "regatta.v1ext.Release",
@@ -797,7 +834,10 @@ let private messages =
         "6 counts regatta.v1ext.ChangeCounts"
         "7 draft_revision int64"
         "8 rollback_to int64"
-        "9 overridden repeated string" ]
+        "9 overridden repeated string"
+        "10 is_insisted bool"
+        "11 is_rolled_back bool"
+        "12 warnings repeated string" ]
       "regatta.v1ext.ReleaseEvent",
       [ "1 kind regatta.v1ext.ReleaseEvent.Kind"
         "2 time_ms int64"
@@ -824,8 +864,27 @@ let private messages =
         "14 log repeated regatta.v1ext.ReleaseEvent"
         "15 aborted repeated int64"
         "16 epoch int64"
-        "17 webhook regatta.peer.WebhookCursor" ]
+        "17 webhook regatta.peer.WebhookCursor"
+        "19 deadline_ms int64"
+        "20 is_approved bool"
+        "21 is_reported_stuck bool"
+        "22 kept regatta.peer.KeptEvidence"
+        "23 failures repeated regatta.peer.FailedRelease" ]
       "regatta.peer.WebhookCursor", [ "1 done int64"; "2 dropped int64"; "3 problem string" ]
+      "regatta.peer.KeptEvidence",
+      [ "1 release int64"
+        "2 silent_sites repeated string"
+        "3 rejections repeated regatta.peer.KeptRejection"
+        "4 readers repeated regatta.peer.ExpectedReaders" ]
+      "regatta.peer.KeptRejection", [ "1 ring string"; "2 site string"; "3 rejection regatta.v1ext.Rejection" ]
+      "regatta.peer.ExpectedReaders",
+      [ "1 ring string"
+        "2 group uint32"
+        "3 counts map<string, uint32>"
+        "4 missing uint32"
+        "5 excused uint32" ]
+      "regatta.peer.FailedRelease", [ "1 id int64"; "2 ending string" ]
+      "regatta.peer.ChangeHashes", [ "1 values map<fixed64, fixed64>" ]
       "regatta.peer.RingTarget", [ "1 name string"; "2 slot int32"; "3 release int64" ]
       "regatta.peer.RingState",
       [ "1 mark int64"
@@ -902,7 +961,7 @@ let private enums =
         "4 RELEASE_PHASE_INTERRUPTED"
         "5 RELEASE_PHASE_REMOVING" ]
       "regatta.v1ext.ReleaseVerdict", [ "0 RELEASE_VERDICT_UNKNOWN"; "1 RELEASE_VERDICT_PASS"; "2 RELEASE_VERDICT_FAIL" ]
-      "regatta.v1ext.Evidence.Kind", [ "0 SITES"; "1 APPLICATIONS"; "2 WATCHERS"; "3 CHECK" ]
+      "regatta.v1ext.Evidence.Kind", [ "0 SITES"; "1 APPLICATIONS"; "2 READERS"; "3 CHECK"; "4 PROOF" ]
       "regatta.v1ext.Release.State", [ "0 IN_PROGRESS"; "1 COMPLETED"; "2 ABORTED" ]
       "regatta.v1ext.ReleaseEvent.Kind",
       [ "0 PLANNED"
@@ -914,7 +973,11 @@ let private enums =
         "6 RESUMED"
         "7 ABORTED"
         "8 HOTFIXED"
-        "9 INTERRUPTED" ] ]
+        "9 INTERRUPTED"
+        "10 APPROVED"
+        "11 HELD"
+        "12 STUCK"
+        "13 LIFTED" ] ]
 
 let private services =
     [ "regatta.v1.KV",
@@ -1045,6 +1108,7 @@ let private services =
         "Diff(regatta.v1ext.ReleaseDiffRequest) -> regatta.v1ext.ReleaseDiff"
         "Start(regatta.v1ext.StartReleaseRequest) -> regatta.v1ext.ReleaseStatus"
         "Rollback(regatta.v1ext.RollbackRequest) -> regatta.v1ext.ReleaseStatus"
+        "Approve(regatta.v1ext.ReleaseStepRequest) -> regatta.v1ext.ReleaseStatus"
         "Promote(regatta.v1ext.ReleaseStepRequest) -> regatta.v1ext.ReleaseStatus"
         "Pause(regatta.v1ext.ReleaseStepRequest) -> regatta.v1ext.ReleaseStatus"
         "Resume(regatta.v1ext.ReleaseStepRequest) -> regatta.v1ext.ReleaseStatus"
@@ -1062,8 +1126,8 @@ let files =
       Regatta.Protocol.Mvcc.MvccReflection.Descriptor
       Regatta.Protocol.V1.RegattaReflection.Descriptor
       Regatta.Protocol.V1Ext.ReleaseReflection.Descriptor
-      Regatta.Protocol.Peer.ReleaseRecordsReflection.Descriptor
       Regatta.Protocol.V1Ext.RegattaExtReflection.Descriptor
+      Regatta.Protocol.Peer.ReleaseRecordsReflection.Descriptor
       Regatta.Protocol.Replication.ReplicationReflection.Descriptor
       Regatta.Protocol.Replication.JoinReflection.Descriptor
       Regatta.Protocol.Maintenance.MaintenanceReflection.Descriptor ]
@@ -1180,8 +1244,8 @@ let tests =
                     "mvcc.proto", "mvcc.v1"
                     "regatta.proto", "regatta.v1"
                     "release.proto", "regatta.v1ext"
-                    "release_records.proto", "regatta.peer"
                     "regatta_ext.proto", "regatta.v1ext"
+                    "release_records.proto", "regatta.peer"
                     "replication.proto", "replication.v1"
                     "join.proto", "replication.v1"
                     "maintenance.proto", "maintenance.v1" ]
