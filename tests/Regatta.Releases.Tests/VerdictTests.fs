@@ -71,7 +71,8 @@ let private verdicts =
       "3 of 10 watchers lost", "canary", [ lab (ofTen 3u 0u) ], fail
       "3 of 10 watchers lost in an earlier ring", "europe", lab (ofTen 3u 0u) :: europe 10, unknown ]
     |> List.map (fun (name, ring, sites, expected) ->
-        testCase $"the verdict on {name} is {expected}" (fun () -> Expect.equal (assess (baking ring) sites [] 0).Verdict expected "verdict"))
+        testCase $"the verdict on {name} is {expected}" (fun () ->
+            Expect.equal (assess (baking ring) sites [] 0).Verdict expected "verdict"))
 
 let private rollback =
     testCase "a failing check aborts a release, but does not delay a rollback" (fun () ->
