@@ -153,7 +153,10 @@ internal sealed class EtcdWatchClient(
             _innerIds.Add(id, _lastInner);
             WatchedKeys keys = new(KeyRange.FromWire(key.Memory, request.RangeEnd.Memory), request.PrevKv);
             WatchStart start = new(request.StartRevision, Skip: 0, Chain: null);
-            return new WatchCommand.Create(_lastInner, table.Name, keys, start, request.ProgressNotify);
+            return new WatchCommand.Create(_lastInner, table.Name, keys, start, request.ProgressNotify)
+            {
+                WantsValues = !request.Filters.Contains(WatchCreateRequest.Types.FilterType.Noput),
+            };
         }
     }
 

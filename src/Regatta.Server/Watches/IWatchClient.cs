@@ -27,7 +27,11 @@ internal abstract record WatchCommand(long Id)
     /// <param name="Known">The table's incarnation (its id, which changes when it is recreated) that the client expects; null: any.</param>
     public sealed record Create(
         long Id, ByteString Table, WatchedKeys Keys, WatchStart Start, bool WantsProgress, Incarnation? Known = null)
-        : WatchCommand(Id);
+        : WatchCommand(Id)
+    {
+        /// <summary>False: the client filters out puts, so it does not receive a release.</summary>
+        public bool WantsValues { get; init; } = true;
+    }
 
     /// <summary>
     /// Stands for a malformed request to create a watch. The stream answers it with the error, in request order, and stays open.

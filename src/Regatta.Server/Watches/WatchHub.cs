@@ -69,7 +69,8 @@ internal sealed class WatchHub(
             new(request, table, source, start, alias, WatchesOf, isReady) { HasHashes = MayHash(call, table), Connection = call.Peer };
         _limit.Take(watch.Connection, request.Keys.Range);
         // A client that names its start has the table's content up to there, or is about to get it.
-        watch.Reader = feedback.WatchOpened(call, table.Name, request.Keys.Range, hasContent: request.Start.Revision > 0);
+        if (request.WantsValues)
+            watch.Reader = feedback.WatchOpened(call, table.Name, request.Keys.Range, hasContent: request.Start.Revision > 0);
         return watch;
     }
 

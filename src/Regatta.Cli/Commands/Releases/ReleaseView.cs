@@ -69,6 +69,7 @@ internal sealed class ReleaseView(ReleaseStatus status, StagedTable table, DateT
     private string Progress => status.Phase switch
     {
         _ when IsHeld => $"is held in ring {status.Ring}",
+        ReleasePhase.Baking when IsRollback => NextRing is null ? "has reached all rings" : $"is rolling back ring {status.Ring}",
         ReleasePhase.Baking when BakeLeft is > 0 and ulong left => $"is baking in ring {status.Ring}, {Amounts.Age(left)} left",
         ReleasePhase.Baking => $"is in ring {status.Ring}, waiting for evidence",
         ReleasePhase.AwaitingApproval when status.IsApproved => $"is approved, and enters ring {NextRing?.Name} once all evidence passes",
@@ -175,13 +176,14 @@ internal sealed class ReleaseView(ReleaseStatus status, StagedTable table, DateT
         else if (status.IsStuck || (IsHeld && IsRollback))
             yield return ("To pass this ring without its evidence", table.Command("promote", step));
         else if (!IsHeld)
-            yield return ("It moves on once the evidence has passed for the bake time. To follow it", table.Command("status", "--watch"));
+            yield return ("To follow it", table.Command("status", "--watch"));
 
         if (IsHeld && !IsRollback)
             yield return ("If the missing readers have left for other reasons", table.Command("resume", release));
-        yield return IsRollback
-            ? ("To reach all rings at once", table.Command("rollback", "--now"))
-            : ("To take it back", table.Command("abort"));
+        if (!IsRollback)
+            yield return ("To take it back", table.Command("abort"));
+        else if (NextRing is not null)
+            yield return ("To reach all rings at once", table.Command("rollback", "--now"));
     }
 
     private IEnumerable<(string Purpose, string Command)> NextSteps()

@@ -115,7 +115,7 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
             {
                 if (!known.TryGetValue(reported.Id, out ExpectedReaders? group))
                     kept.Readers.Add(known[reported.Id] = group = new ExpectedReaders { Ring = ring.Name, Group = reported.Id });
-                uint count = Math.Max(reported.Before, reported.LeftEarly >= ShortestCrashLoop ? 1u : 0);
+                uint count = Math.Max(Math.Max(reported.Before, reported.Survived), reported.LeftEarly >= ShortestCrashLoop ? 1u : 0);
                 group.Counts[site.Key] = Math.Max(count, group.Counts.GetValueOrDefault(site.Key));
             }
         }
