@@ -15,7 +15,9 @@ let private guards =
 
 let private commands = [ PlanFileTests.tests; CommandTests.tests; WebhookTests.tests ]
 
+let private promise = [ ProofTests.tests; RollbackTests.tests; TeamTests.tests; Promise.PromiseTests.tests ]
+
 let private simulation = [ Simulation.SimulationTests.tests ]
 
 [<EntryPoint>]
-let main argv = TestEntry.run (testList "releases" (steps @ readers @ evidence @ guards @ commands @ simulation)) argv
+let main argv = TestEntry.run (testList "releases" (steps @ readers @ evidence @ guards @ commands @ promise @ simulation)) argv
