@@ -75,12 +75,12 @@ internal sealed class WatchHub(
     }
 
     /// <param name="byServer">False: the client has cancelled the watch, or is gone.</param>
-    public void Close(OpenWatch watch, bool byServer)
+    public void Close(Call call, OpenWatch watch, bool byServer)
     {
         watch.Close();
         _limit.Release(watch.Connection, watch.Request.Keys.Range);
         if (watch.Reader is { } reader)
-            feedback.WatchClosed(watch.Table.Name, reader, byServer);
+            feedback.WatchClosed(call, watch.Table.Name, reader, byServer);
     }
 
     /// <summary>

@@ -329,7 +329,7 @@ internal sealed class WatchStream(
             _open.Remove(id);
         }
 
-        hub.Close(watch, byServer);
+        hub.Close(call, watch, byServer);
         return true;
     }
 

@@ -54,8 +54,8 @@ const ringCard = ({ name, release, isNew, isJudged, bakeMs, approve, sites = [] 
 const verdicts = { RELEASE_VERDICT_PASS: ['good', 'Pass'], RELEASE_VERDICT_FAIL: ['bad', 'Fail'] }
 
 // Without a field, the value is the first of its enum.
-const evidenceRow = ({ kind = 'SITES', ring = '', verdict, detail = '' }) =>
-  [word(kind), ring, badge(...verdicts[verdict] ?? ['late', 'Unknown']), detail]
+const evidenceRow = ({ kind = 'SITES', ring = '', verdict, isPending, detail = '' }) =>
+  [word(kind), ring, isPending ? badge('late', 'Pending') : badge(...verdicts[verdict] ?? ['late', 'Unknown']), detail]
 
 const logRow = ({ kind = 'PLANNED', timeMs, release = '', ring = '', author = '(automatic)', message = '' }) =>
   [word(kind), release, ring, time(timeMs), author, message]

@@ -99,7 +99,7 @@ type internal Rig(scenario: Scenario) =
         match instance.Style with
         | _ when reaction = Crashes(time - run.Loaded) || instance.Until = Some time ->
             run.Ended <- Some time
-            if not instance.Style.IsPolls then node.Tally.Close(run.Id, false, now ())
+            if not instance.Style.IsPolls then node.Tally.Close(run.Id, WatchEnding.Abandoned, now ())
         | Answers(delay, mayReject) when time >= run.Loaded + delay ->
             run.HasAnswered <- true
             let reason: string | null = if reaction = Rejects then "cannot use it" else null

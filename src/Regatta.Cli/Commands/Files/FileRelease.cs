@@ -61,6 +61,8 @@ internal sealed class FileRelease(Invocation run, StagedTable table, FilePlan pl
         List<string> notes = [.. plan.Notes];
         if (byKey.Where(static steps => steps.Count() > 1).Select(static steps => steps.Key).ToArray() is [_, ..] overwritten)
             notes.Add($"warning: this overwrites unreleased changes to {Names(table, overwritten)}");
+        if (changes.Intersect(unreleased.Failed).Select(static change => change.Key).ToArray() is [_, ..] failed)
+            notes.Add($"warning: the same change to {Names(table, failed)} has failed before");
         if (hotfixed.Length > 0)
             notes.Add($"warning: the hotfix of {Names(table, hotfixed)} stays until you run `{table.Command("hotfix", "KEY", "--lift")}`");
         if (!await table.ReviewAsync(confirmation, status, changes, notes, ask: byKey.Count > 0, token))

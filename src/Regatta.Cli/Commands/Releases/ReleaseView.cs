@@ -63,8 +63,8 @@ internal sealed class ReleaseView(ReleaseStatus status, StagedTable table, DateT
         ? status.BakeMs - (ulong)Math.Clamp(now.ToUnixTimeMilliseconds() - status.Judgement.SinceMs, 0, (long)status.BakeMs)
         : null;
 
-    private IEnumerable<object?[]> Evidence => (status.Judgement?.Evidence ?? [])
-        .Select(static one => (object?[])[StateWords.Of(one.Kind), one.Ring, StateWords.Of(one.Verdict), one.Detail]);
+    private IEnumerable<object?[]> Evidence => (status.Judgement?.Evidence ?? []).Select(static one =>
+        (object?[])[StateWords.Of(one.Kind), one.Ring, one.IsPending ? "pending" : StateWords.Of(one.Verdict), one.Detail]);
 
     private string Progress => status.Phase switch
     {

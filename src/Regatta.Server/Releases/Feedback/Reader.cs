@@ -20,16 +20,20 @@ internal sealed class Reader(TimeSpan came, CancellationToken disconnected)
 
     private static readonly TimeSpan ShortestInterval = TimeSpan.FromMilliseconds(400);
     private static readonly TimeSpan LongestInterval = TimeSpan.FromMinutes(16);
+    private static readonly TimeSpan LongestRest = TimeSpan.FromMinutes(1);
 
     // Time to open the next watch, or to be late for a poll.
     private static readonly TimeSpan Slack = TimeSpan.FromSeconds(2);
 
-    private TimeSpan _seen;
+    private TimeSpan _seen = came;
     private TimeSpan _polled;
     private TimeSpan _lastInterval;
     private TimeSpan _longestInterval;
 
-    public TimeSpan Came => came;
+    // How long a long poller rests between two waits.
+    private TimeSpan _rest;
+
+    public TimeSpan Came { get; } = came;
 
     /// <summary>The number of its open watches.</summary>
     public int Watches { get; private set; }
@@ -37,6 +41,9 @@ internal sealed class Reader(TimeSpan came, CancellationToken disconnected)
     public int Polls { get; private set; }
 
     public bool IsWatcher { get; private set; }
+
+    /// <summary>Its watches are reads that wait for a change.</summary>
+    public bool IsLongPoller { get; set; }
 
     public bool IsPoller { get; private set; }
 
@@ -52,14 +59,27 @@ internal sealed class Reader(TimeSpan came, CancellationToken disconnected)
     /// <summary>The latest time at which it is known to have been alive.</summary>
     public TimeSpan Seen(TimeSpan now) => Watches > 0 ? now : _seen;
 
-    public bool IsPresent(TimeSpan now) => IsWatcher ? now - Seen(now) <= Slack : IsPoller && now - _seen <= (2 * _longestInterval) + Slack;
+    public bool IsPresent(TimeSpan now) =>
+        IsWatcher ? now - Seen(now) <= (2 * _rest) + Slack : IsPoller && now - _seen <= (2 * _longestInterval) + Slack;
 
-    /// <summary>Whether it is present, or its next read would be another poll.</summary>
+    /// <summary>Whether its next read or wait would still belong to the same series.</summary>
     public bool MayContinue(TimeSpan now) =>
-        IsPresent(now) || (!IsWatcher && !disconnected.IsCancellationRequested && now - _seen <= LongestInterval);
+        IsWatcher ? now - _seen <= LongestRest : !disconnected.IsCancellationRequested && now - _seen <= LongestInterval;
 
-    public void BeginRelease(TimeSpan now) =>
-        (IsEarlier, Received) = Watches > 0 ? (true, now) : (!IsWatcher && IsPresent(now), (TimeSpan?)null);
+    public void BeginRelease(TimeSpan now)
+    {
+        IsEarlier = IsPresent(now) && (Watches > 0 || !IsWatcher || _rest > TimeSpan.Zero);
+        Received = !IsEarlier || !IsWatcher ? null : Watches > 0 ? now : now + _rest;
+    }
+
+    public void RestartBake(TimeSpan now) => Received = Received is null ? null : now;
+
+    /// <summary>Takes the time since its last wait as its habit. Not during a release, when that may be the time of a restart.</summary>
+    public void LearnRest(TimeSpan now)
+    {
+        if (IsWatcher && Watches == 0)
+            _rest = now - _seen;
+    }
 
     /// <param name="hasContent">False: it gets only later changes.</param>
     public void Open(bool hasContent, TimeSpan now)

@@ -28,17 +28,23 @@ internal sealed class ReaderFeedback(ServedTables served, StagedTables staged, R
     {
         if (call.IsObserver)
             return null;
-        ReaderId reader = call.IsLongPoll ? IdOf(call, keys).OfHost() : IdOf(call, keys);
+        ReaderId reader = IdOf(call, keys);
         using (Enter(table, out TableReaders readers))
+        {
+            if (call.IsLongPoll)
+                return readers.Tally.OpenLongPoll(reader, Now, call.Disconnected);
             readers.Tally.Open(reader, hasContent, Now);
-        return reader;
+            return reader;
+        }
     }
 
-    /// <inheritdoc cref="ReaderTally.Close"/>
-    public void WatchClosed(string table, ReaderId reader, bool byServer)
+    /// <param name="byServer">The server has ended the watch.</param>
+    public void WatchClosed(Call call, string table, ReaderId reader, bool byServer)
     {
+        WatchEnding ending =
+            byServer ? WatchEnding.ByServer : call.Cancellation.IsCancellationRequested ? WatchEnding.Abandoned : WatchEnding.Done;
         using (Enter(table, out TableReaders readers))
-            readers.Tally.Close(reader, byServer, Now);
+            readers.Tally.Close(reader, ending, Now);
     }
 
     /// <summary>Notes a read of a staged table.</summary>

@@ -2,6 +2,18 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Server.Releases.Feedback;
 
+/// <summary>Why a watch was closed.</summary>
+internal enum WatchEnding
+{
+    /// <summary>The client has cancelled it, or its long poll was answered.</summary>
+    Done,
+
+    /// <summary>The client has left in the middle of its call.</summary>
+    Abandoned,
+
+    ByServer,
+}
+
 /// <summary>
 /// Follows the readers of one table on one node, and counts what they have done since a release arrived. Times are monotonic. Not
 /// thread-safe.
@@ -18,7 +30,7 @@ internal sealed class ReaderTally
 
     public bool IsEmpty => _readers.Count == 0;
 
-    /// <summary>Whether the table's release is in progress. If not, readers that leave are forgotten.</summary>
+    /// <summary>Whether the table's release is in progress. If not, watchers that leave are forgotten.</summary>
     public bool IsCounting { get; set; }
 
     private bool IsFull => _bytes >= MostBytes;
@@ -35,15 +47,35 @@ internal sealed class ReaderTally
     }
 
     /// <inheritdoc cref="Reader.Open"/>
-    public void Open(ReaderId id, bool hasContent, TimeSpan now) =>
-        (_readers.GetValueOrDefault(id) ?? Add(id, now, CancellationToken.None)).Open(hasContent, now);
+    public void Open(ReaderId id, bool hasContent, TimeSpan now)
+    {
+        Reader reader = _readers.GetValueOrDefault(id) ?? Add(id, now, CancellationToken.None);
+        if (!reader.IsWatcher && !id.IsHost)
+            DiscountHost(id, now);
+        reader.Open(hasContent, now);
+    }
 
-    /// <param name="byServer">The server ended the watch.</param>
-    public void Close(ReaderId id, bool byServer, TimeSpan now)
+    /// <summary>Opens the watch of a read that waits for a change.</summary>
+    /// <returns>The reader to close.</returns>
+    public ReaderId OpenLongPoll(ReaderId id, TimeSpan now, CancellationToken disconnected)
+    {
+        ReaderId counted = _readers.ContainsKey(id) ? id : id.OfHost();
+        if (counted.IsHost && !IsFull)
+            Add(id, now, disconnected);
+        if (!IsCounting)
+            _readers.GetValueOrDefault(counted)?.LearnRest(now);
+        Open(counted, hasContent: true, now);
+        _readers[counted].IsLongPoller = true;
+        return counted;
+    }
+
+    public void Close(ReaderId id, WatchEnding ending, TimeSpan now)
     {
         Reader reader = _readers[id];
-        reader.Close(byServer, now);
-        if (reader.Watches == 0 && (!IsCounting || (IsFull && !reader.IsEarlier)))
+        reader.Close(ending == WatchEnding.ByServer, now);
+        if (id.IsHost && ending == WatchEnding.Abandoned)
+            reader.RestartBake(now);
+        if (reader.Watches == 0 && (!(IsCounting || reader.IsLongPoller) || (IsFull && !reader.IsEarlier)))
             Remove(id);
     }
 
@@ -52,14 +84,16 @@ internal sealed class ReaderTally
     {
         if (!_readers.TryGetValue(id, out Reader? reader))
         {
-            if (!id.IsHost)
-                Read(id.OfHost(), showsRelease, now, CancellationToken.None);
-            reader = IsFull ? null : Add(id, now, disconnected);
+            ReadOnNewConnection(id.OfHost(), showsRelease, now);
+            if (IsFull)
+                return;
+            reader = Add(id, now, disconnected);
         }
 
-        // For a long poller, only the next wait shows that it is alive: it would also read after every crash.
-        if (reader is not null && !(id.IsHost && reader.IsWatcher))
-            reader.Read(showsRelease, now);
+        bool wasNew = reader.Polls == 1;
+        reader.Read(showsRelease, now);
+        if (wasNew && reader.Polls > 1)
+            DiscountHost(id, now);
     }
 
     /// <summary>Forgets the readers that no count needs any more.</summary>
@@ -92,14 +126,12 @@ internal sealed class ReaderTally
         List<(ReaderId Id, AnswerState Answer, bool HasBaked)> present = [];
         foreach ((ReaderId id, Reader reader) in _readers)
         {
-            // A crash loop that began with the release looks like a new poller that connects for every read.
-            bool counts = reader.IsWatcher || reader.IsEarlier || (reader.IsPoller && !id.IsHost);
-            if (!counts || trial.GroupOf(id.Keys) is not { } number)
+            if (!(reader.IsWatcher || reader.IsPoller) || trial.GroupOf(id.Keys) is not { } number)
                 continue;
             ReaderGroup group = groups[number] = groups.GetValueOrDefault(number) ?? new ReaderGroup { Id = number };
             bool hasBaked = reader.Seen(now) - reader.Received >= trial.Bake;
             bool hasLeftEarly = reader is { WasDismissed: false, Received: not null } && !hasBaked && !reader.IsPresent(now);
-            bool mayHaveCrashed = hasLeftEarly && reader.IsWatcher && !id.IsHost && !watching.Contains(id.Address);
+            bool mayHaveCrashed = hasLeftEarly && reader is { IsWatcher: true, IsLongPoller: false } && !watching.Contains(id.Address);
             group.LeftEarly += hasLeftEarly ? 1u : 0;
             CountTurnover(group, reader, isGone: mayHaveCrashed && now - reader.Seen(now) >= trial.Grace, trial, now);
             if (reader.Received is null || !reader.IsPresent(now))
@@ -136,6 +168,26 @@ internal sealed class ReaderTally
     }
 
     private static int SizeOf(ReaderId id) => BytesPerReader + id.Keys.Start.Length + id.Keys.End.Length + id.Application.Length;
+
+    /// <summary>A client in a crash loop also reads on new connections. So a host cannot become a poller during a release.</summary>
+    private void ReadOnNewConnection(ReaderId host, bool showsRelease, TimeSpan now)
+    {
+        Reader? reader = _readers.GetValueOrDefault(host) ?? (IsCounting || IsFull ? null : Add(host, now, CancellationToken.None));
+        if (reader is { IsWatcher: false } && (reader.IsEarlier || !IsCounting))
+            reader.Read(showsRelease, now);
+    }
+
+    /// <summary>A client has kept its connection. Its first request was credited to its host, but may have been a restart.</summary>
+    private void DiscountHost(ReaderId client, TimeSpan now)
+    {
+        ReaderId id = client.OfHost();
+        if (!_readers.TryGetValue(id, out Reader? host))
+            return;
+        if (IsCounting || host.Watches > 0)
+            host.RestartBake(now);
+        else
+            Remove(id);
+    }
 
     private Reader Add(ReaderId id, TimeSpan now, CancellationToken disconnected)
     {

@@ -22,8 +22,9 @@ internal sealed record Bake(Judgement Judgement, KeptEvidence Kept, BakeStep Ste
     private static readonly TimeSpan DetailInterval = TimeSpan.FromSeconds(5);
 
     /// <summary>For the release's log: the first evidence against it, if there is any.</summary>
-    public static string ReasonOf(Judgement? judgement) => judgement?.Evidence.Where(static one => one.Verdict != ReleaseVerdict.Pass)
-        .OrderBy(static one => one.Verdict != ReleaseVerdict.Fail)
+    public static string ReasonOf(Judgement? judgement) => judgement?.Evidence
+        .Where(static one => one.Verdict != ReleaseVerdict.Pass || one.IsPending)
+        .OrderBy(static one => one.Verdict != ReleaseVerdict.Fail).ThenBy(static one => one.IsPending)
         .Select(static one => $"ring '{one.Ring}'{(one.Verdict == ReleaseVerdict.Fail ? " failed" : "")}: {one.Detail}")
         .FirstOrDefault() ?? "";
 

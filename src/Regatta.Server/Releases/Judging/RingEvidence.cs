@@ -139,10 +139,16 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
             unproven ??= Excess(expected + live.Awaited - live.Survived - stale.Present, expected + live.Awaited);
         }
 
-        return lost is not null && !HasPassed ? Dated(Kind.Readers, Fail, $"{lost} were lost")
-            : missing is not null ? Dated(Kind.Readers, Unknown, $"{missing} are missing")
+        // Each of them may still reject.
+        if (current.Proof.Unanswered > 0)
+            unproven ??= "applications";
+        string turnover = heard.Values.Any(static one => one.LeftEarly > Math.Max(one.Before, 1))
+            ? "; new ones keep leaving within the bake time: they crash, or reconnect too often"
+            : "";
+        return lost is not null && !HasPassed ? Dated(Kind.Readers, Fail, $"{lost} were lost{turnover}")
+            : missing is not null ? Dated(Kind.Readers, Unknown, $"{missing} are missing{turnover}")
             : unproven is not null && !HasPassed && !IsLast && MinReaders > 0
-                ? Open(Kind.Readers, $"waiting for {unproven}{Uncounted(current.Proof)}")
+                ? Open(Kind.Readers, $"waiting for {unproven}{Uncounted(current.Proof)}{turnover}")
             : Dated(Kind.Readers, Pass, $"{heard.Values.Sum(static one => one.Present)} reading changed keys");
     }
 

@@ -37,8 +37,8 @@ internal static class Verdicts
             .Select(ring => new RingEvidence(decision, ring, RingSites.Of(decision.Plan, ring.Name, reports, hasTable), kept, now))
             .SelectMany(ring => isRollback ? ring.OfRollback() : ring.OfRelease(checks, clock))];
         Evidence[] shown = [.. all
-            .Where(one => one.Evidence.Ring == decision.Ring || one.Evidence.Verdict != ReleaseVerdict.Pass || one.Made == Never)
-            .Select(static one => one.Evidence)];
+            .Select(static one => new Evidence(one.Evidence) { IsPending = one.Made == Never })
+            .Where(one => one.Ring == decision.Ring || one.Verdict != ReleaseVerdict.Pass || one.IsPending)];
 
         // In the last ring, there is nobody left to protect from a rollback.
         if (isRollback && decision.IsInLastRing())
