@@ -824,7 +824,7 @@ let private messages =
         "3 evidence repeated regatta.v1ext.Evidence"
         "4 is_held bool" ]
       "regatta.v1ext.Evidence",
-      [ "1 kind regatta.v1ext.Evidence.Kind"; "2 ring string"; "3 verdict regatta.v1ext.ReleaseVerdict"; "4 detail string" ]
+      [ "1 kind regatta.v1ext.Evidence.Kind"; "2 ring string"; "3 verdict regatta.v1ext.ReleaseVerdict"; "4 detail string"; "5 is_pending bool" ]
       "regatta.v1ext.Release",
       [ "1 id int64"
         "2 state regatta.v1ext.Release.State"

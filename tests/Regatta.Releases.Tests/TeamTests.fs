@@ -38,9 +38,17 @@ let private secondPerson =
             do! run "alice" "release start default --override-guards --yes" |> exits 0 "second person's approval"
             do! run "alice" "kv get pay" |> exits 0 "100"
 
-            for step in [ "approve"; "approve"; "promote"; "promote" ] do
-                do! run "alice" $"release {step} default" |> exits 1 $"ask someone else to {step} it"
-                do! succeeds (run "bob" $"release {step} default")
+            let onlyBob (step: string) =
+                task {
+                    do! run "alice" $"release {step} default" |> exits 1 "ask someone else"
+                    do! succeeds (run "bob" $"release {step} default")
+                }
+
+            do! onlyBob "approve"
+            do! run "bob" "release approve default" |> exits 1 "to approve the next ring too, add --from canary"
+
+            for step in [ "approve --from canary"; "promote"; "promote" ] do
+                do! onlyBob step
 
             do! run "alice" "kv get -t default@world pay" |> exits 3 ""
             do! succeeds (run "alice" "release rollback default --now --yes")

@@ -139,9 +139,11 @@ let private span (start: string, stop: string) = KeySpan(bytes start, bytes stop
 /// What a node reports after its clients have followed two scripts: one before the release arrives at time 0, and one after it.
 /// A step has a verb, a connection and a time. The connection * is a new one every time, and x reads only unchanged keys.
 ///   + opens a watch      ~ opens one for later changes only      - closes it      ! has the server end it
-///   ( begins a long poll      ) ends it      ? reads      Y accepts      N rejects      U accepts without the right to reject
+///   ( begins a long poll      ) ends it      / abandons it      R brings the next release
+///   ? reads      Y accepts      N rejects      U accepts without the right to reject
 let private play (plan: ReleasePlan) (before: string) (after: string) (now: int) =
     let tally, answers, feedback = ReaderTally(), ApplicationTally(), TableFeedback()
+    let waiting = Collections.Generic.Stack<ReaderId>()
 
     let take (step: string) =
         let address, time = $"host:{if step[1] = '*' then step else string step[1]}", at (int (step.Substring 2))
@@ -151,10 +153,12 @@ let private play (plan: ReleasePlan) (before: string) (after: string) (now: int)
         match step[0] with
         | '+' -> tally.Open(reader, true, time)
         | '~' -> tally.Open(reader, false, time)
-        | '-' -> tally.Close(reader, false, time)
-        | '!' -> tally.Close(reader, true, time)
-        | '(' -> tally.Open(reader.OfHost(), true, time)
-        | ')' -> tally.Close(reader.OfHost(), false, time)
+        | '-' -> tally.Close(reader, WatchEnding.Abandoned, time)
+        | '!' -> tally.Close(reader, WatchEnding.ByServer, time)
+        | '(' -> waiting.Push(tally.OpenLongPoll(reader, time, CancellationToken.None))
+        | ')' -> tally.Close(waiting.Pop(), WatchEnding.Done, time)
+        | '/' -> tally.Close(waiting.Pop(), WatchEnding.Abandoned, time)
+        | 'R' -> tally.BeginRelease time
         | '?' -> tally.Read(reader, tally.IsCounting, time, CancellationToken.None)
         | 'N' -> answers.Add(Answer("shop", "no", address, true), false) |> ignore
         | verb -> answers.Add(Answer("shop", null, address, (verb = 'Y')), false) |> ignore
@@ -204,6 +208,12 @@ let private readers =
       "a long poller that keeps waiting", "(*0", ")*0 (*1 )*50 (*51", proves
       "a long poller that does not return", "(*0", ")*0", holds
       "a long poller that only reads after every crash", "(*0", ")*0 " + polls '*' 9 99, holds
+      "a long poller that rests between its waits", "(*-30 )*-20 (*-15 )*-2", "(*3 )*50 (*55 )*96", proves
+      "a long poller on one connection", "(a0", ")a0 (a1 )a50 (a51", proves
+      "a long poller that keeps crashing in a wait", "(*0", ")*0 (*1 /*40 (*40 /*80 (*80", delays
+      "a long poller that keeps crashing between waits", "(a-1 )a0 (a0", ")a40 (b40 )b41 (b41 )b80 (c80 )c81 (c81", delays
+      "a crash loop that began with the previous release", "", polls '*' 5 25 + " R*30 " + polls '*' 35 95, lacks
+      "an application that has not answered, next to five watchers,", "+a0 Ya0 +b0 +c0 +d0 +e0 +f0", "", delays
       "an application that accepts", "+a0 Ya0", "Ya1", proves
       "an application that rejects", "+a0 Ya0", "Na1", fails
       "an application that has not answered", "+a0 Ya0", "", lacks

@@ -88,8 +88,14 @@ internal sealed class ReleaseOperations(
             return Task.CompletedTask;
         });
 
-    public Task<ReleaseStatus> ApproveAsync(Call call, ReleaseStepRequest request) =>
-        StepAsync(call, request, static next => next.Approve());
+    public Task<ReleaseStatus> ApproveAsync(Call call, ReleaseStepRequest request) => StepAsync(call, request, next =>
+    {
+        // A repeated approval, or a second approver's, must not open the ring after the one that they meant.
+        if (request.Ring.Length == 0 && next.Decision is { Phase: ReleasePhase.Baking or ReleasePhase.Paused, IsApproved: false } now
+            && now.Log.Any(entry => entry.Kind == ReleaseEvent.Types.Kind.Approved && entry.Release == now.Release))
+            throw Conflict($"the release was approved, and is in ring '{now.Ring}'; to approve the next ring too, add --from {now.Ring}");
+        next.Approve();
+    });
 
     public Task<ReleaseStatus> PromoteAsync(Call call, ReleaseStepRequest request) =>
         DecideAsync(call, request.Table, request, async (table, next, deadline) =>

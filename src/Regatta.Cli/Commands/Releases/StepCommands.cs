@@ -27,11 +27,11 @@ internal static class StepCommands
 
     public static Command Approve(CommonOptions common) => RingStep(
         common, "approve", "Allow the release into the next ring. Its current ring still has to pass, for the whole bake time.",
-        static calls => calls.ApproveAsync);
+        static calls => calls.ApproveAsync, static seen => seen.Phase == ReleasePhase.AwaitingApproval ? seen.Ring : "");
 
     public static Command Promote(CommonOptions common) => RingStep(
         common, "promote", "Skip the rest of the current ring's bake time, whatever the evidence says. Does not approve the next ring.",
-        static calls => calls.PromoteAsync);
+        static calls => calls.PromoteAsync, static seen => seen.Ring);
 
     public static Command Hotfix(CommonOptions common)
     {
@@ -63,7 +63,9 @@ internal static class StepCommands
     private static ValueOption<long?> MakeReleaseOption() => new("--release", "ID", "Fail unless this is the release in progress.");
 
     /// <summary>A step that would apply to the next ring if it were simply sent again.</summary>
-    private static Command RingStep(CommonOptions common, string verb, string description, Func<ReleaseCalls, StepCall> call)
+    /// <param name="meantRing">The default for --from.</param>
+    private static Command RingStep(
+        CommonOptions common, string verb, string description, Func<ReleaseCalls, StepCall> call, Func<ReleaseStatus, string> meantRing)
     {
         Positional<string> name = StagedTable.MakeArgument();
         ValueOption<long?> release = MakeReleaseOption();
@@ -73,9 +75,9 @@ internal static class StepCommands
             StagedTable table = new(run, run.Get(name));
             ReleaseStatus seen = await table.StatusAsync(token);
             ReleaseStepRequest step =
-                new() { Table = table.Name, Release = run.Get(release) ?? seen.Release, Ring = run.Get(from) ?? seen.Ring };
+                new() { Table = table.Name, Release = run.Get(release) ?? seen.Release, Ring = run.Get(from) ?? meantRing(seen) };
             // To the server, an empty field would mean "any".
-            if (step.Release == 0 || (step.Ring.Length == 0 && seen.Phase != ReleasePhase.AwaitingApproval))
+            if (step.Release == 0 || (step.Ring.Length == 0 && seen.Phase is ReleasePhase.Idle or ReleasePhase.Interrupted))
                 throw new CommandException(ExitCode.Failed, $"there is no running release to {verb}", $"see `{table.Command("status")}`");
             try
             {
