@@ -20,9 +20,6 @@ internal sealed class SyncLoop : IDisposable
     private static readonly TimeSpan FirstPause = TimeSpan.FromMilliseconds(100);
     private static readonly TimeSpan LongestPause = TimeSpan.FromSeconds(10);
 
-    /// <summary>A watch reconnects silently. After three missed progress messages, a read finds out what is wrong.</summary>
-    private static readonly TimeSpan WatchTimeout = TimeSpan.FromSeconds(30);
-
     private readonly Invocation _run;
     private readonly KeyFolder _folder;
     private readonly SyncedDirectory _directory;
@@ -64,32 +61,23 @@ internal sealed class SyncLoop : IDisposable
 
     public async Task RunAsync(CancellationToken token)
     {
+        await using SyncWatch watch = new(_client, _answers, _run.Context.Clock);
         TimeSpan pause = FirstPause;
         while (true)
         {
             bool isUpdated = await TryAsync("keeping the current files", UpdateAsync(waitsForKeys: true, token), token);
             _isAnnounced &= isUpdated;
-            // The watch stays open while the hook runs. Otherwise a staged release would take a slow hook for a crash.
-            using CancellationTokenSource watching = CancellationTokenSource.CreateLinkedTokenSource(token);
-            Task changed = isUpdated ? WaitForChangeAsync(watching.Token) : Task.CompletedTask;
-            try
+            await watch.StopAsync();
+            Task changed = isUpdated ? watch.StartAsync(_folder.WatchAfter(_revision), token) : Task.CompletedTask;
+            // A hook that is pending from before a crash does not need the site.
+            bool isHookDone = await TryAsync("will retry", RunHookAsync(isUpdated, token), token);
+            if (isUpdated && isHookDone && await TryAsync("watch ended", changed, token))
             {
-                // A hook that is pending from before a crash does not need the site.
-                bool isHookDone = await TryAsync("will retry", RunHookAsync(isUpdated, token), token);
-                if (isUpdated && isHookDone && await TryAsync("watch ended", changed, token))
-                {
-                    pause = FirstPause;
-                    continue;
-                }
-
-                await Task.Delay(pause, _run.Context.Clock, token);
-            }
-            finally
-            {
-                await watching.CancelAsync();
-                await changed.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                pause = FirstPause;
+                continue;
             }
 
+            await Task.Delay(pause, _run.Context.Clock, token);
             pause = 2 * pause < LongestPause ? 2 * pause : LongestPause;
         }
     }
@@ -192,26 +180,6 @@ internal sealed class SyncLoop : IDisposable
         catch (CommandException e)
         {
             await TryAsync("could not report the failure", _answers.RejectAsync(state.Revision, e.Message, token), token);
-        }
-    }
-
-    private async Task WaitForChangeAsync(CancellationToken token)
-    {
-        using CancellationTokenSource idle = new(WatchTimeout, _run.Context.Clock);
-        using CancellationTokenSource waiting = CancellationTokenSource.CreateLinkedTokenSource(token, idle.Token);
-        try
-        {
-            await foreach (WatchResponse message in _client.Kv.WatchAsync(_folder.WatchAfter(_revision), waiting.Token))
-            {
-                if (message.Events.Count > 0)
-                    return;
-                idle.CancelAfter(WatchTimeout);
-                await _answers.RepeatAsync(waiting.Token);
-            }
-        }
-        catch (OperationCanceledException) when (!token.IsCancellationRequested)
-        {
-            // The watch has timed out.
         }
     }
 

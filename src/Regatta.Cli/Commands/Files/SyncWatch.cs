@@ -1,0 +1,59 @@
+using Regatta.Client;
+using Regatta.Protocol.V1;
+
+namespace Regatta.Cli.Commands.Files;
+
+/// <summary>
+/// Tells <c>regatta sync</c> of the next change. The watch stays open after that, while the files are written and the hook runs. Otherwise
+/// a staged release would take a slow disk or hook for a crash. Not thread-safe.
+/// </summary>
+internal sealed class SyncWatch(RegattaClient client, SyncAnswers answers, TimeProvider clock) : IAsyncDisposable
+{
+    /// <summary>A watch reconnects silently. After three missed progress messages, a read finds out what is wrong.</summary>
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(30);
+
+    private (CancellationTokenSource Stop, Task Running, Task Changed)? _open;
+
+    /// <summary>Completes at the first change, or when the watch ends. Any earlier watch must have been stopped.</summary>
+    public Task StartAsync(CreateWatch request, CancellationToken token)
+    {
+        CancellationTokenSource stop = CancellationTokenSource.CreateLinkedTokenSource(token);
+        TaskCompletionSource first = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        Task running = RunAsync(request, first, stop.Token);
+        _open = (stop, running, Task.WhenAny(first.Task, running).Unwrap());
+        return _open.Value.Changed;
+    }
+
+    public async Task StopAsync()
+    {
+        if (_open is not var (stop, running, changed))
+            return;
+        _open = null;
+        await stop.CancelAsync();
+        await Task.WhenAll(running, changed).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        stop.Dispose();
+    }
+
+    public ValueTask DisposeAsync() => new(StopAsync());
+
+    private async Task RunAsync(CreateWatch request, TaskCompletionSource first, CancellationToken token)
+    {
+        using CancellationTokenSource idle = new(Timeout, clock);
+        using CancellationTokenSource waiting = CancellationTokenSource.CreateLinkedTokenSource(token, idle.Token);
+        try
+        {
+            await foreach (WatchResponse message in client.Kv.WatchAsync(request, waiting.Token))
+            {
+                idle.CancelAfter(Timeout);
+                if (message.Events.Count > 0)
+                    first.TrySetResult();
+                else
+                    await answers.RepeatAsync(waiting.Token);
+            }
+        }
+        catch (OperationCanceledException) when (!token.IsCancellationRequested)
+        {
+            // The watch has timed out.
+        }
+    }
+}
