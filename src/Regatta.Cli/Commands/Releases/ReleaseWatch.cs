@@ -23,7 +23,7 @@ internal sealed class ReleaseWatch(Invocation run, StagedTable table)
         while (status.Release == id && !status.IsStuck)
         {
             // JSON is one document, so it has only the final status.
-            if (redraws || (format != OutputFormat.Json && !status.Equals(previous)))
+            if (redraws || (format != OutputFormat.Json && Stage(status) != Stage(previous)))
                 await ShowAsync();
             (previous, status) = (status, await PollAsync(status, token));
         }
@@ -34,6 +34,9 @@ internal sealed class ReleaseWatch(Invocation run, StagedTable table)
         State? outcome = status.Releases.FirstOrDefault(release => release.Id == id)?.State;
         if (outcome != State.Completed)
             throw new CommandException(ExitCode.Failed, $"release {id} was {(outcome == State.Aborted ? "aborted" : "replaced or lost")}");
+
+        // A log gets the status again only for a new step or verdict.
+        static (long?, ReleaseVerdict?) Stage(ReleaseStatus? one) => (one?.Log[^1].Sequence, one?.Judgement?.Verdict);
 
         async Task ShowAsync()
         {
