@@ -11,7 +11,7 @@ open Regatta.Testing
 let private rollBack (node: Node) (options: string) = node.Run $"release rollback default --yes {options}"
 
 let private twice =
-    drill "a rollback replaces a release in progress, and no repetition brings the bad release back" (fun fleet ->
+    drill "a rollback replaces a release in progress, and no repetition or restore brings the bad release back" (fun fleet ->
         task {
             let! node = StepTests.staged fleet
 
@@ -20,6 +20,8 @@ let private twice =
                 do! node.Complete()
 
             let! bad = node.Status()
+            let backups = fleet.Path "backups"
+            do! succeeds (node.Run $"backup create {backups}")
             do! node.Release("b", "1")
             do! rollBack node "-m outage" |> exits 0 "this aborts release"
             do! node.Pause()
@@ -30,6 +32,7 @@ let private twice =
             do! node |> statusSays "default is complete"
             do! rollBack node "--now" |> exits 0 "nothing to roll back"
             do! rollBack node $"--to {bad.Stable}" |> exits 1 "was itself rolled back"
+            do! node.Run $"backup restore {backups} --replace --yes" |> exits 1 $"would bring back release {bad.Stable}"
             do! StepTests.rings node "a=2" "a=2"
             do! refused "was rolled back: outage" (node.StartRelease())
         })

@@ -9,9 +9,9 @@ using Regatta.Server.Releases.Steps;
 
 namespace Regatta.Server.Backups;
 
-/// <summary>Keeps a restore from turning off staged releases, replacing a plan, or undoing a hotfix. Thread-safe.</summary>
+/// <summary>Keeps a restore from turning off staged releases, replacing a plan, or undoing a hotfix or a rollback. Thread-safe.</summary>
 /// <remarks>
-/// A restore is recorded in the catalogue before it reads the decision. A plan or hotfix is committed before <see cref="FenceAsync"/> reads
+/// A restore is recorded in the catalogue before it reads the decision. Those steps are committed before <see cref="FenceAsync"/> reads
 /// the catalogue. So at least one of them sees the other.
 /// </remarks>
 internal sealed class StagedRestores(
@@ -57,7 +57,7 @@ internal sealed class StagedRestores(
                 + $"`regatta release start {name}`. To replace the table anyway, run `regatta release remove {name}` first");
     }
 
-    /// <summary>Cancels a restore or import that may have missed a committed plan or hotfix. Call this before acknowledging one.</summary>
+    /// <summary>Cancels a restore or import that may have missed one of those steps. Call this before acknowledging one.</summary>
     /// <exception cref="ServerException">The table was replaced already, or that is unknown.</exception>
     public async Task FenceAsync(ServedTable table, CallDeadline deadline)
     {
@@ -75,12 +75,20 @@ internal sealed class StagedRestores(
 
     private static bool Stages(Decision decision, string name) => decision.Phase != ReleasePhase.Removing && decision.Table == name;
 
+    /// <summary>An aborted release does no harm: the rings remember the abort.</summary>
+    private static bool IsRolledBackSince(Decision current, Release old) =>
+        old is { IsRolledBack: false, RollbackTo: 0 } && !current.Aborted.Contains(old.Id)
+            && (current.Failures.Any(failure => failure.Id == old.Id)
+                || (current.IsRollingBack() && old.Id > current.Find(current.Release)!.RollbackTo));
+
     private static IEnumerable<string> Losses(Decision current, Decision? backup)
     {
         if (backup is null || !Stages(backup, current.Table))
             yield return "turn off its staged releases";
         else if (!backup.Plan.Equals(current.Plan))
             yield return "replace its release plan";
+        if (backup?.Releases.LastOrDefault(one => IsRolledBackSince(current, one)) is { } bad)
+            yield return $"bring back release {bad.Id}, which was rolled back";
         string[] keys = [.. current.Hotfixes.Where(static fix => !fix.IsLifted).Except(backup?.Hotfixes ?? [])
             .Select(static fix => Excerpt.Quoted(fix.Key))];
         if (keys.Length > 0)

@@ -43,7 +43,7 @@ internal sealed partial class TableRestores(
         new(ErrorKind.Aborted, "a table of that name was created meanwhile, and nothing was changed: restore again");
 
     private static readonly ServerError Cancelled = new(
-        ErrorKind.Aborted, "a release plan, a hotfix or another attempt for this table came first, and nothing was changed: try again");
+        ErrorKind.Aborted, "a plan, hotfix, rollback or another attempt for this table came first, and nothing was changed: try again");
 
     /// <summary>One restore at a time, so that nodes that lag can still get their snapshots.</summary>
     private SemaphoreSlim Turn { get; } = new(1);

@@ -246,7 +246,7 @@ internal sealed class ReleaseOperations(
             Actor actor = ActorOf(call) with { SeesValues = access.SeesValues(call, name) };
             Decision decision = await decisions.CommitAsync(table, actor, TakeAsync, deadline);
             await rings.CompleteAsync(table, decision, deadline);
-            if (request is HotfixRequest)
+            if (request is HotfixRequest or RollbackRequest)
                 await restores.FenceAsync(table, deadline);
             return access.Redact(call, queries.StatusOf(table, decision));
 
