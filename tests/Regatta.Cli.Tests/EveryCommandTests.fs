@@ -212,7 +212,10 @@ let private everyCommand (directory: string) =
         use! fake = FakeSite.start ()
         fake.State.Nodes <- [ [ SiteNode(NodeId = 1UL, Address = "host-1:8445", State = SiteNode.Types.State.Member) ] ]
         File.WriteAllText(Path.Combine(directory, "txn"), "compares:\nexists(\"key\")\nsuccess:\nget key\nput other 1\n")
-        let plan = "rings: [{ name: canary, sites: [site-1], bake: 1h }, { name: world, bake: 1h, approve: true }]\nhotfix-keys: [kill/]"
+
+        let plan =
+            "rings: [{ name: canary, sites: [site-1], bake: 1h }, { name: world, bake: 1h, approve: true }]\nhotfix-keys: [kill/]"
+
         File.WriteAllText(Path.Combine(directory, "plan.yaml"), plan)
         let endpoints = Map [ LeaderSite, nodes[0]; FollowerSite, nodes[1]; Fake, fake.Endpoint; Nowhere, "127.0.0.1:1" ]
         let stopped = lazy (dev.Stop())

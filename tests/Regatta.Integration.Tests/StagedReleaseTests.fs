@@ -62,7 +62,10 @@ type private SyncedNginx(endpoint: string) =
 let private serving (version: int) = $"return 200 'version {version}\\n';"
 
 let private startPrometheus (scratch: Scratch) (rings: (string * SyncedNginx) list) =
-    let targets = [ for ring, server in rings -> $"{{ targets: ['{server.Address}'], labels: {{ ring: {ring} }} }}" ] |> String.concat ", "
+    let targets =
+        [ for ring, server in rings -> $"{{ targets: ['{server.Address}'], labels: {{ ring: {ring} }} }}" ]
+        |> String.concat ", "
+
     let file = scratch.Sub "prometheus.yml"
     File.WriteAllText(file, $"scrape_configs: [{{ job_name: nginx, scrape_interval: 2s, static_configs: [{targets}] }}]")
     Prometheus.Start(file, scratch.Sub "prometheus")

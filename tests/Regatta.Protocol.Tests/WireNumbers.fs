@@ -824,7 +824,11 @@ let private messages =
         "3 evidence repeated regatta.v1ext.Evidence"
         "4 is_held bool" ]
       "regatta.v1ext.Evidence",
-      [ "1 kind regatta.v1ext.Evidence.Kind"; "2 ring string"; "3 verdict regatta.v1ext.ReleaseVerdict"; "4 detail string"; "5 is_pending bool" ]
+      [ "1 kind regatta.v1ext.Evidence.Kind"
+        "2 ring string"
+        "3 verdict regatta.v1ext.ReleaseVerdict"
+        "4 detail string"
+        "5 is_pending bool" ]
       "regatta.v1ext.Release",
       [ "1 id int64"
         "2 state regatta.v1ext.Release.State"
@@ -878,11 +882,7 @@ let private messages =
         "4 readers repeated regatta.peer.ExpectedReaders" ]
       "regatta.peer.KeptRejection", [ "1 ring string"; "2 site string"; "3 rejection regatta.v1ext.Rejection" ]
       "regatta.peer.ExpectedReaders",
-      [ "1 ring string"
-        "2 group uint32"
-        "3 counts map<string, uint32>"
-        "4 missing uint32"
-        "5 excused uint32" ]
+      [ "1 ring string"; "2 group uint32"; "3 counts map<string, uint32>"; "4 missing uint32"; "5 excused uint32" ]
       "regatta.peer.FailedRelease", [ "1 id int64"; "2 ending string" ]
       "regatta.peer.ChangeHashes", [ "1 values map<fixed64, fixed64>" ]
       "regatta.peer.RingTarget", [ "1 name string"; "2 slot int32"; "3 release int64" ]

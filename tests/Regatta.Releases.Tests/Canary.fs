@@ -29,7 +29,10 @@ let background (work: CancellationToken -> Task) =
 /// `regatta sync` to the directory `app`, with a hook that runs in the test's directory.
 let sync (fleet: Fleet) (node: Node) (hook: string) (options: string list) =
     let directory = fleet.Path "app"
-    let arguments = [ "sync"; directory; "--endpoints"; $"127.0.0.1:{node.Ports.Clients}"; "--exec"; $"cd {directory}/..; {hook}" ]
+
+    let arguments =
+        [ "sync"; directory; "--endpoints"; $"127.0.0.1:{node.Ports.Clients}"; "--exec"; $"cd {directory}/..; {hook}" ]
+
     background (fun stop -> start (arguments @ options) Stream.Null TextWriter.Null stop)
 
 let planFile (fleet: Fleet) (plan: string) =

@@ -61,12 +61,15 @@ let private serviceDown =
         task { do! node.Gets("default@world", "pay=100") })
 
 let private held =
-    afterBadRelease "an application that was well holds a rollback by rejecting it, until --now" "test ! -e later || grep -q bad app/pay" (fun node ->
-        task {
-            do! node |> statusSays "is held in ring canary.*1 rejected.*rollback default --now"
-            do! StepTests.rings node "pay=100" "pay=bad"
-            do! succeeds (rollBack node "--now")
-        })
+    afterBadRelease
+        "an application that was well holds a rollback by rejecting it, until --now"
+        "test ! -e later || grep -q bad app/pay"
+        (fun node ->
+            task {
+                do! node |> statusSays "is held in ring canary.*1 rejected.*rollback default --now"
+                do! StepTests.rings node "pay=100" "pay=bad"
+                do! succeeds (rollBack node "--now")
+            })
 
 let private killSwitch =
     drill "no CI run switches a kill switch off until the hotfix is lifted" (fun fleet ->

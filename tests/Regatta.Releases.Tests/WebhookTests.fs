@@ -65,8 +65,7 @@ type private Receiver() =
             listener.Abort()
             (ports :> IDisposable).Dispose()
 
-let private store (fleet: Fleet) (secrets: string list) =
-    File.WriteAllLines(fleet.Path "default", [ for one in secrets -> "whsec_" + one ])
+let private store (fleet: Fleet) (secrets: string list) = File.WriteAllLines(fleet.Path "default", [ for one in secrets -> "whsec_" + one ])
 
 let private options (fleet: Fleet) (site: string) = named site @ [ "--webhook.secrets-dir"; fleet.Path "." ]
 

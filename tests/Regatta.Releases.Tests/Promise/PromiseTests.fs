@@ -31,14 +31,25 @@ let private isProof (rig: Rig) (run: Process) =
 /// Adds an instance that gives proof, and keeps only the sites that are dead before the start.
 let private withHealthyCanary scenario =
     let healthy =
-        { Site = "lab-1"; Key = "pay"; Style = Watches; Reaction = Copes; Restart = None; From = beginning; Until = None }
+        { Site = "lab-1"
+          Key = "pay"
+          Style = Watches
+          Reaction = Copes
+          Restart = None
+          From = beginning
+          Until = None }
 
     { Instances = healthy :: scenario.Instances
       Check = if scenario.Check = NoCheck then NoCheck else Passes
-      Faults = scenario.Faults |> List.filter (function Dies(site, at) -> site <> "lab-1" && at < 0 | Restarts _ -> false) }
+      Faults =
+        scenario.Faults
+        |> List.filter (function
+            | Dies(site, at) -> site <> "lab-1" && at < 0
+            | Restarts _ -> false) }
 
 let private leavingAt (until: int option -> int option) scenario =
-    { scenario with Instances = [ for one in scenario.Instances -> { one with Until = until one.Until } ] }
+    { scenario with
+        Instances = [ for one in scenario.Instances -> { one with Until = until one.Until } ] }
 
 let private force (rig: Rig) values =
     rig.Start(values, false)
@@ -88,9 +99,19 @@ let private stopped =
 let private crashLoop =
     property "a change stays in the first ring if its only reader was down at the start, and then crashes on every restart" (fun scenario ->
         let looping =
-            { Site = "lab-1"; Key = "pay"; Style = Watches; Reaction = Crashes 0; Restart = Some 1; From = 1; Until = None }
+            { Site = "lab-1"
+              Key = "pay"
+              Style = Watches
+              Reaction = Crashes 0
+              Restart = Some 1
+              From = 1
+              Until = None }
 
-        let rig = Rig { scenario with Instances = looping :: List.filter (fun one -> one.Key <> "pay") scenario.Instances }
+        let rig =
+            Rig
+                { scenario with
+                    Instances = looping :: List.filter (fun one -> one.Key <> "pay") scenario.Instances }
+
         rig.Start(bad, false)
         if isAlive scenario "lab-1" 0 then Expect.isFalse (leavesCanary rig) "it has left the ring")
 
@@ -166,4 +187,6 @@ let private scaledDown =
 
         Expect.equal (rig.Outcome()) State.Completed (string rig.Decision.Judgement))
 
-let tests = testList "promise" [ proof; stopped; crashLoop; earlierRing; remembered; goingBack; completes; scaledDown ] |> Tier.medium
+let tests =
+    testList "promise" [ proof; stopped; crashLoop; earlierRing; remembered; goingBack; completes; scaledDown ]
+    |> Tier.medium

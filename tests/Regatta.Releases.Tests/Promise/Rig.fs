@@ -74,7 +74,13 @@ type internal Rig(scenario: Scenario) =
         let id = ReaderId($"host-{number}:{earlier.Count}", name, KeySpan.Of(KeyRange.Single (bytes instance.Key).Memory))
 
         let run =
-            { Instance = instance; Id = id; Started = time; Value = ""; Loaded = time; HasAnswered = false; Ended = None }
+            { Instance = instance
+              Id = id
+              Started = time
+              Value = ""
+              Loaded = time
+              HasAnswered = false
+              Ended = None }
 
         earlier.Add run
         connect run
@@ -87,7 +93,8 @@ type internal Rig(scenario: Scenario) =
             | Polls interval -> (time - run.Started) % interval = 0
             | _ -> true
 
-        if looks && instance.Style.IsPolls then node.Tally.Read(run.Id, node.ShowsRelease decision.Mark, now (), CancellationToken.None)
+        if looks && instance.Style.IsPolls then
+            node.Tally.Read(run.Id, node.ShowsRelease decision.Mark, now (), CancellationToken.None)
 
         if looks && value <> run.Value then
             run.Value <- value
@@ -133,7 +140,9 @@ type internal Rig(scenario: Scenario) =
         | _ -> ReleaseVerdict.Pass
 
     let judge () =
-        let checks = [| for ring in decision.Rings -> DatedEvidence(Evidence(Ring = ring.Name, Verdict = checkOf ring.Name), now ()) |]
+        let checks =
+            [| for ring in decision.Rings -> DatedEvidence(Evidence(Ring = ring.Name, Verdict = checkOf ring.Name), now ()) |]
+
         let found = Verdicts.Of(decision, siteReports (), checks, now (), clock (), fun _ -> true)
         let next = Bake.Next(last, decision, found, now (), clock ())
         last <- next
@@ -169,7 +178,9 @@ type internal Rig(scenario: Scenario) =
         let silent = siteReports () |> Array.filter Regatta.Server.Health.Diagnosis.IsSilent |> Array.map _.Name
 
         rig.Step(fun next ->
-            let changes = [| for key, value in List.sort values -> ReleaseMessages.Change(bytes key, next.Table.Get(bytes key), bytes value) |]
+            let changes =
+                [| for key, value in List.sort values -> ReleaseMessages.Change(bytes key, next.Table.Get(bytes key), bytes value) |]
+
             next.Start(Release(IsInsisted = insists), changes, silent))
 
     member rig.RollBack(atOnce: bool) =
