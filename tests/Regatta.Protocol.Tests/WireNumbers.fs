@@ -879,12 +879,15 @@ let private messages =
       [ "1 release int64"
         "2 silent_sites repeated string"
         "3 rejections repeated regatta.peer.KeptRejection"
-        "4 readers repeated regatta.peer.ExpectedReaders" ]
+        "4 readers repeated regatta.peer.ExpectedReaders"
+        "5 denied map<string, regatta.v1ext.Rejection>"
+        "6 read_ranges repeated regatta.v1ext.ReadRange"
+        "7 suspects repeated bytes" ]
       "regatta.peer.KeptRejection", [ "1 ring string"; "2 site string"; "3 rejection regatta.v1ext.Rejection" ]
       "regatta.peer.ExpectedReaders",
       [ "1 ring string"; "2 group uint32"; "3 counts map<string, uint32>"; "4 missing uint32"; "5 excused uint32" ]
       "regatta.peer.FailedRelease", [ "1 id int64"; "2 ending string" ]
-      "regatta.peer.ChangeHashes", [ "1 values map<fixed64, fixed64>" ]
+      "regatta.peer.ChangeHashes", [ "1 values map<fixed64, fixed64>"; "2 read_ranges repeated regatta.v1ext.ReadRange" ]
       "regatta.peer.RingTarget", [ "1 name string"; "2 slot int32"; "3 release int64" ]
       "regatta.peer.RingState",
       [ "1 mark int64"

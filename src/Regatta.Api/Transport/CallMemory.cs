@@ -106,6 +106,8 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
     /// </summary>
     public bool HasReplyQueue => connection.Replies.IsWaitedFor;
 
+    public ClientConnection Connection => connection;
+
     public LargeReads.OfConnection Reads => connection.Reads;
 
     /// <summary>Starts a read when it has a turn (see <see cref="LargeReads"/>), or memory if its connection is short of that.</summary>

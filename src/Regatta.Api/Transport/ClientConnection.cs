@@ -32,6 +32,11 @@ internal sealed class ClientConnection(ClientConnections all, ConnectionContext 
 
     public ClientConnections All => all;
 
+    /// <summary>The client's address, as its first call has formatted it. Every read of a staged table needs it.</summary>
+    public string? Peer { get; set; }
+
+    public CancellationToken Closed => context.ConnectionClosed;
+
     public LargeReads.OfConnection Reads { get; } = new(all.LargeReads);
 
     /// <summary>Index in the list of <see cref="ClientConnections"/>, which maintains it.</summary>

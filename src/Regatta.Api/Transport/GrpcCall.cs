@@ -1,5 +1,4 @@
 using Grpc.Core;
-using Microsoft.AspNetCore.Connections.Features;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Http.Features;
 using Microsoft.Extensions.Primitives;
@@ -35,7 +34,7 @@ internal sealed class GrpcCall : Call
 
     public override string Method => _context.Method[(_context.Method.LastIndexOf('.') + 1)..].Replace('/', '.');
 
-    public override string Peer => _context.Peer;
+    public override string Peer => Memory.Connection.Peer ??= _context.Peer;
 
     public override DateTime Deadline => _context.Deadline;
 
@@ -66,7 +65,7 @@ internal sealed class GrpcCall : Call
 
     public override string Application => Uri.UnescapeDataString(Headers[SiteMetadata.Application].ToString());
 
-    public override CancellationToken Disconnected => _http.Features.Get<IConnectionLifetimeFeature>()!.ConnectionClosed;
+    public override CancellationToken Disconnected => Memory.Connection.Closed;
 
     public override Caller Identity => IsFromSite
         ? SiteMetadata.ReadCaller(Headers)

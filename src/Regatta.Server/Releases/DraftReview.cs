@@ -14,9 +14,28 @@ namespace Regatta.Server.Releases;
 internal sealed class DraftReview(
     StagedView table, Decision decision, DraftChanges draft, IReadOnlyList<SiteReport> reports, Func<string, bool> hasTable)
 {
+    private const int MostSuspects = 16;
+
     public FailedChanges Failed { get; } = FailedChanges.Compare(table, decision, draft.Changes);
 
-    public string[] SilentSites => [.. decision.Rings.SelectMany(SitesOf).Where(Diagnosis.IsSilent).Select(static site => site.Name)];
+    private string[] SilentSites => [.. decision.Rings.SelectMany(SitesOf).Where(Diagnosis.IsSilent).Select(static site => site.Name)];
+
+    private TableFeedback[] FirstRing => field ??=
+        [.. SitesOf(decision.Rings[0]).SelectMany(static site => site.Feedback).Where(one => one.Served?.Table == decision.Table)];
+
+    private IEnumerable<ReadRange> ReadRanges => FeedbackSums.Sum(FirstRing).ReadRanges;
+
+    /// <summary>What the release keeps from its start.</summary>
+    public KeptEvidence Evidence()
+    {
+        ByteString[] suspects = [.. Failed.Keys.Except(KeySpan.Outside(Failed.ReadThen, Failed.Keys))];
+        return new KeptEvidence
+        {
+            SilentSites = { SilentSites },
+            ReadRanges = { ReadRanges },
+            Suspects = { KeySpan.Outside(ReadRanges, suspects).Union(suspects).Take(MostSuspects) },
+        };
+    }
 
     public IEnumerable<string> Warnings()
     {
@@ -34,14 +53,7 @@ internal sealed class DraftReview(
 
     private SiteReport[] SitesOf(RingTarget ring) => RingSites.Of(decision.Plan, ring.Name, reports, hasTable);
 
-    private ByteString[] UnreadKeys()
-    {
-        TableFeedback[] feedback =
-            [.. SitesOf(decision.Rings[0]).SelectMany(static site => site.Feedback).Where(one => one.Served?.Table == decision.Table)];
-        // Just after init, no site has reported on the table.
-        if (feedback.Length == 0)
-            return [];
-        KeySpan[] read = [.. FeedbackSums.Sum(feedback).ReadRanges.Select(KeySpan.Of)];
-        return [.. draft.Changes.Select(static change => change.Key).Where(key => !read.Any(span => span.Contains(key)))];
-    }
+    /// <summary>Just after init, no site has reported on the table, and nothing is known.</summary>
+    private ByteString[] UnreadKeys() =>
+        FirstRing.Length == 0 ? [] : KeySpan.Outside(ReadRanges, draft.Changes.Select(static change => change.Key));
 }

@@ -76,7 +76,7 @@ internal sealed class ReleaseOperations(
                 IsInsisted = request.Insist,
                 Warnings = { review.Warnings() },
             };
-            next.Start(release, draft.Changes, review.SilentSites);
+            next.Start(release, draft.Changes, review.Evidence());
         });
 
     public Task<ReleaseStatus> RollbackAsync(Call call, RollbackRequest request) =>

@@ -28,17 +28,21 @@ let private isProof (rig: Rig) (run: Process) =
        | Answers(_, mayReject) -> mayReject && run.HasAnswered
        | _ -> true
 
+let private healthy =
+    { Site = "lab-1"
+      Key = "pay"
+      Style = Watches
+      Reaction = Copes
+      Restart = None
+      From = beginning
+      Until = None }
+
+let private withOnlyReader reader scenario =
+    { scenario with
+        Instances = reader :: List.filter (fun one -> one.Key <> reader.Key) scenario.Instances }
+
 /// Adds an instance that gives proof, and keeps only the sites that are dead before the start.
 let private withHealthyCanary scenario =
-    let healthy =
-        { Site = "lab-1"
-          Key = "pay"
-          Style = Watches
-          Reaction = Copes
-          Restart = None
-          From = beginning
-          Until = None }
-
     { Instances = healthy :: scenario.Instances
       Check = if scenario.Check = NoCheck then NoCheck else Passes
       Faults =
@@ -86,9 +90,9 @@ let private stopped =
 
             for run in exposed do
                 match run.Instance with
-                | { Reaction = Rejects; Style = Answers(delay, mayReject) } when run.HasAnswered && run.Loaded + delay <= bake ->
-                    // A node forgets a rejection that it has refused, or not acknowledged yet.
-                    let mayBeLost = scenario.Faults |> List.exists _.IsRestarts && (not mayReject || run.Started > 0)
+                | { Reaction = Rejects; Style = Answers(delay, _) } when run.HasAnswered && run.Loaded + delay <= bake ->
+                    // A node forgets a rejection that it has not reported yet.
+                    let mayBeLost = scenario.Faults |> List.exists _.IsRestarts && run.Started > 0
                     Expect.isTrue mayBeLost $"{run.Id.Application} has rejected it"
                 | _ -> ()
 
@@ -98,22 +102,19 @@ let private stopped =
 
 let private crashLoop =
     property "a change stays in the first ring if its only reader was down at the start, and then crashes on every restart" (fun scenario ->
-        let looping =
-            { Site = "lab-1"
-              Key = "pay"
-              Style = Watches
-              Reaction = Crashes 0
-              Restart = Some 1
-              From = 1
-              Until = None }
-
-        let rig =
-            Rig
-                { scenario with
-                    Instances = looping :: List.filter (fun one -> one.Key <> "pay") scenario.Instances }
-
+        let rig = Rig(withOnlyReader { healthy with Reaction = Crashes 0; Restart = Some 1; From = 1 } scenario)
         rig.Start(bad, false)
         if isAlive scenario "lab-1" 0 then Expect.isFalse (leavesCanary rig) "it has left the ring")
+
+let private nextCommit =
+    property "a change that has killed its only reader does not pass along with the next commit" (fun scenario ->
+        let rig = Rig(withOnlyReader { healthy with Reaction = Crashes 0 } scenario)
+        rig.Start(bad, false)
+
+        if isAlive scenario "lab-1" 0 then
+            if rig.Outcome() = State.InProgress then rig.Step _.Abort()
+            rig.Start([ "pay", "bad"; "web", "newer" ], false)
+            Expect.isFalse (leavesCanary rig) "it has left the ring")
 
 let private earlierRing =
     property "a release does not complete while the first ring's check cannot be reached" (fun scenario ->
@@ -188,5 +189,5 @@ let private scaledDown =
         Expect.equal (rig.Outcome()) State.Completed (string rig.Decision.Judgement))
 
 let tests =
-    testList "promise" [ proof; stopped; crashLoop; earlierRing; remembered; goingBack; completes; scaledDown ]
+    testList "promise" [ proof; stopped; crashLoop; nextCommit; earlierRing; remembered; goingBack; completes; scaledDown ]
     |> Tier.medium

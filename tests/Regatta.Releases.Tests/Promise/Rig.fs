@@ -11,6 +11,7 @@ open Regatta.Protocol.V1Ext
 open Regatta.Recovery.Tests
 open Regatta.Releases.Tests
 open Regatta.Releases.Tests.Promise.Scenario
+open Regatta.Server.Releases
 open Regatta.Server.Releases.Feedback
 open Regatta.Server.Releases.Judging
 open Regatta.Server.Releases.Steps
@@ -175,13 +176,12 @@ type internal Rig(scenario: Scenario) =
     member _.Step(step: NextDecision -> unit) = commit "alice" "by hand" step
 
     member rig.Start(values: (string * string) list, insists: bool) =
-        let silent = siteReports () |> Array.filter Regatta.Server.Health.Diagnosis.IsSilent |> Array.map _.Name
-
         rig.Step(fun next ->
             let changes =
                 [| for key, value in List.sort values -> ReleaseMessages.Change(bytes key, next.Table.Get(bytes key), bytes value) |]
 
-            next.Start(Release(IsInsisted = insists), changes, silent))
+            let review = DraftReview(next.Table, decision, DraftChanges(0L, changes, [||], [||]), siteReports (), fun _ -> true)
+            next.Start(Release(IsInsisted = insists), changes, review.Evidence()))
 
     member rig.RollBack(atOnce: bool) =
         rig.Step(fun next ->

@@ -49,7 +49,8 @@ type internal Operator(context: SimulationContext, oracle: Oracle, bug: PlantedB
 
         expected |> Option.map (fun after -> after, [ seen ])
 
-    let insist (next: NextDecision) (changes: ResizeArray<ValueChange>) () = next.Start(Release(IsInsisted = true), changes, [])
+    let insist (next: NextDecision) (changes: ResizeArray<ValueChange>) () =
+        next.Start(Release(IsInsisted = true), changes, Regatta.Protocol.Peer.KeptEvidence())
 
     let start (next: NextDecision) state =
         for _ in 0 .. context.Random.Next 3 do

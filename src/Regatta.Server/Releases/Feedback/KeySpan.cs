@@ -15,9 +15,13 @@ internal readonly record struct KeySpan(ByteString Start, ByteString End)
     private static readonly Comparer<ByteString> KeyOrder =
         Comparer<ByteString>.Create(static (one, other) => one.Span.SequenceCompareTo(other.Span));
 
-    public static KeySpan Of(KeyRange keys) => new(
-        ByteString.CopyFrom(keys.Start.Span),
-        keys.IsSingle ? WireBytes.Bytes((byte[])[.. keys.Start.Span, 0]) : ByteString.CopyFrom(keys.End.Span));
+    public static KeySpan Of(KeyRange keys)
+    {
+        if (!keys.IsSingle)
+            return new(ByteString.CopyFrom(keys.Start.Span), ByteString.CopyFrom(keys.End.Span));
+        byte[] next = [.. keys.Start.Span, 0];
+        return new(WireBytes.Bytes(next.AsMemory(..^1)), WireBytes.Bytes(next));
+    }
 
     public static KeySpan Of(ReadRange range) => new(range.Start, range.End);
 
@@ -37,6 +41,13 @@ internal readonly record struct KeySpan(ByteString Start, ByteString End)
             .OrderBy(at => at == 0 ? -1 : apart[at - 1].End.Span.CommonPrefixLength(apart[at].Start.Span)).Take(MostRanges).Order()];
         return firsts.Zip(
             firsts.Skip(1).Append(apart.Count), (first, next) => new ReadRange { Start = apart[first].Start, End = apart[next - 1].End });
+    }
+
+    /// <summary>The keys that none of the ranges contains.</summary>
+    public static ByteString[] Outside(IEnumerable<ReadRange> ranges, IEnumerable<ByteString> keys)
+    {
+        KeySpan[] spans = [.. ranges.Select(Of).Distinct()];
+        return [.. keys.Where(key => !spans.Any(span => span.Contains(key)))];
     }
 
     public bool Contains(ByteString key) => KeyOrder.Compare(key, Start) >= 0 && (End.IsEmpty || KeyOrder.Compare(key, End) < 0);

@@ -22,6 +22,8 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
     private readonly ReleaseThresholds _limits = decision.Plan.Thresholds ?? new ReleaseThresholds();
     private readonly SiteReport[] _heard = [.. sites.Where(static site => !Diagnosis.IsSilent(site))];
 
+    private bool IsFirst => ring.Name == decision.Rings[0].Name;
+
     private bool IsLast => ring.Name == decision.Rings[^1].Name;
 
     private bool HasPassed => ring.Name != decision.Ring || decision.Phase == ReleasePhase.AwaitingApproval;
@@ -42,6 +44,8 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
         yield return current.IsPartial ? Open(Kind.Readers, "waiting for a node that did not answer") : OfReaders(current);
         if (decision.Plan.Checks.Count == 0 && !HasPassed && !IsLast && !current.IsPartial)
             yield return OfProof(current.Proof);
+        if (IsFirst && !HasPassed && MinReaders > 0 && !current.IsPartial && KeySpan.Outside(current.ReadRanges, kept.Suspects) is [_, ..])
+            yield return Dated(Kind.Proof, Unknown, "a change has failed before, and the readers that its key had then are still missing");
 
         if (decision.Plan.Checks.Count == 0 || !wasSilent[false].Any())
             yield break;
@@ -58,7 +62,7 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
     /// started within those seconds. Other rings get it later.
     /// </summary>
     private bool WasSilentBefore(SiteReport site, DateTimeOffset clock) => Diagnosis.IsSilent(site) && !HasRelease(site)
-        && (kept.SilentSites.Contains(site.Name) || (ring.Name != decision.Rings[0].Name && site.HasAgeMs
+        && (kept.SilentSites.Contains(site.Name) || (!IsFirst && site.HasAgeMs
             && clock.ToUnixTimeMilliseconds() - (long)site.AgeMs < decision.Find(decision.Release)!.StartedMs));
 
     private bool HasRelease(SiteReport site) => RingSites.HasRelease(site, decision.Table, ring);
@@ -96,9 +100,11 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
         kept.Rejections.AddRange(all.Skip(known.Length));
 
         TableFeedback feedback = FeedbackOf(sites);
+        if (feedback.Denied is not null)
+            kept.Denied.TryAdd(ring.Name, feedback.Denied);
         string detail = $"{feedback.Accepted} accepted, {all.Length} rejected" + (all is [var first, ..] ? Quote(first.Rejection) : "");
         return all.Length > _limits.MaxRejections ? Dated(Kind.Applications, ifRejected, detail)
-            : feedback.Denied is { } denied
+            : kept.Denied.TryGetValue(ring.Name, out Rejection? denied) && all.All(one => one.Rejection.Application != denied.Application)
                 ? Dated(Kind.Applications, ifDenied, $"{detail}; one tried to reject, but lacks the right `reject`{Quote(denied)}")
             : Dated(Kind.Applications, Pass, detail);
 

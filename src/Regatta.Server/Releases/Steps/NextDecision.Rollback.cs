@@ -63,7 +63,7 @@ internal sealed partial class NextDecision
     {
         FailedRelease failure = new() { Id = release.Id, Ending = ending };
         Decision.Failures.Add(failure);
-        SetHashes(failure, FailedChanges.Hash(changes));
+        SetHashes(failure, new ChangeHashes(FailedChanges.Hash(changes)) { ReadRanges = { Decision.CopyKept().ReadRanges } });
         if (Decision.Failures.Count > KeptEntries)
             SetHashes(Decision.Failures[0], new ChangeHashes());
     }
@@ -77,7 +77,7 @@ internal sealed partial class NextDecision
             ChangeHashes failed = Table.ReadHashes(failure.Id);
             Dictionary<ulong, ulong> rest = failed.Values.Where(change => !passed.Values.Contains(change)).ToDictionary();
             if (rest.Count < failed.Values.Count)
-                SetHashes(failure, new ChangeHashes { Values = { rest } });
+                SetHashes(failure, new ChangeHashes { Values = { rest }, ReadRanges = { failed.ReadRanges } });
         }
     }
 

@@ -72,8 +72,8 @@ internal sealed partial class NextDecision
 
     /// <param name="source">Says where the content comes from. The other fields are filled in.</param>
     /// <param name="changes">Against <see cref="Table"/>, in key order.</param>
-    /// <param name="silentSites">The release will not wait for these.</param>
-    public void Start(Release source, IReadOnlyList<ValueChange> changes, IEnumerable<string> silentSites)
+    /// <param name="known">What the sites' reports say at the start.</param>
+    public void Start(Release source, IReadOnlyList<ValueChange> changes, KeptEvidence known)
     {
         RequireIdle();
         string? repeated = FailedChanges.Compare(Table, Decision, changes).Repeated;
@@ -85,7 +85,7 @@ internal sealed partial class NextDecision
         }
 
         Begin(new Release(source) { IsInsisted = repeated is not null }, changes);
-        Decision.Kept.SilentSites.AddRange(silentSites);
+        Decision.Kept.MergeFrom(known);
     }
 
     public void Abort() => Abort(_actor.Message);
