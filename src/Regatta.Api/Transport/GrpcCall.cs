@@ -67,6 +67,8 @@ internal sealed class GrpcCall : Call
 
     public override CancellationToken Disconnected => Memory.Connection.Closed;
 
+    public override ReadRate StagedReads => Memory.Connection.StagedReads;
+
     public override Caller Identity => IsFromSite
         ? SiteMetadata.ReadCaller(Headers)
         : _http.Features.Get<ClientConnection>()!.Certified(_http.Connection.ClientCertificate);

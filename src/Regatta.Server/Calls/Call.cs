@@ -59,6 +59,9 @@ internal abstract class Call
     /// <summary>Cancelled when the caller's connection closes. Remains valid after the call.</summary>
     public abstract CancellationToken Disconnected { get; }
 
+    /// <summary>Counts the reads of staged tables on the caller's connection.</summary>
+    public abstract ReadRate StagedReads { get; }
+
     /// <summary>The call is a read that waits for a change, so its watch ends with the first event.</summary>
     public bool IsLongPoll { get; set; }
 

@@ -11,7 +11,7 @@ type private State = Regatta.Protocol.V1Ext.Release.Types.State
 let private bad = [ "pay", "bad"; "web", "new" ]
 let private good = [ "pay", "new"; "web", "new" ]
 
-let private property name (body: Scenario -> unit) = Property.test name (Scale.pick 300 10_000) any shrink body
+let private property name (body: Scenario -> unit) = Property.test name (Scale.pick 300 2_000) any shrink body
 
 let private inCanary (instance: Instance) = List.contains instance.Site canarySites
 

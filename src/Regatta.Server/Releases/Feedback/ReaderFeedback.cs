@@ -17,6 +17,9 @@ namespace Regatta.Server.Releases.Feedback;
 /// </remarks>
 internal sealed class ReaderFeedback(ServedTables served, StagedTables staged, RingAlias alias, ServerOptions options, TimeProvider time)
 {
+    // Per connection and second, while no release is in progress. Noting all reads costs a busy client about a fifth of its rate.
+    private const int MostIdleReads = 200;
+
     private readonly ConcurrentDictionary<string, Entry> _tables = new(StringComparer.Ordinal);
 
     private TimeSpan Now => time.GetElapsedTime(0);
@@ -50,7 +53,9 @@ internal sealed class ReaderFeedback(ServedTables served, StagedTables staged, R
     /// <summary>Notes a read of a staged table.</summary>
     public void Read(Call call, string table, Query query, in ReadResult result)
     {
-        if (call.IsObserver || call.IsLongPoll || call.IsFromSite)
+        // Without the lock: if this misses the arrival of a release, the next second's reads notice it.
+        bool isSurplus = call.StagedReads.Add(Now) > MostIdleReads && _tables.GetValueOrDefault(table)?.Readers.Tally.IsCounting != true;
+        if (isSurplus || call.IsObserver || call.IsLongPoll || call.IsFromSite)
             return;
         long revision = query.Revision > 0 ? query.Revision : result.Header.Revision;
         foreach (KeyRange keys in ValuesRead(query, result))
