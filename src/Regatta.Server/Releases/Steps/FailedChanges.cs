@@ -33,7 +33,8 @@ internal sealed record FailedChanges(IReadOnlySet<ByteString> Keys, IReadOnlyLis
         foreach (FailedRelease failure in decision.Failures)
         {
             ChangeHashes hashes = table.ReadHashes(failure.Id);
-            (ulong, ulong)[] failed = [.. hashes.Values.Where(one => !hotfixed.Contains(one.Key)).Select(static one => (one.Key, one.Value))];
+            (ulong, ulong)[] failed =
+                [.. hashes.Values.Where(one => !hotfixed.Contains(one.Key)).Select(static one => (one.Key, one.Value))];
             if (!failed.Any(proposed.Contains))
                 continue;
             keys.UnionWith(failed.SelectMany(change => proposed[change]));
