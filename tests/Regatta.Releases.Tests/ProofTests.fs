@@ -136,12 +136,15 @@ let private durable =
 let private deadCheck =
     drill "a check of an earlier ring that cannot be reached holds the release, and the status shows it" (fun fleet ->
         task {
-            let! service = fleet.Leader()
-            let check = $"checks: [{{ http: 'http://127.0.0.1:{service.Ports.Rest}/readyz' }}]"
-            let! node = labWith fleet ("rings: [{ name: canary, sites: [lab] }, { name: world, bake: 1h }]\n" + check)
+            let! node = fleet.Leader(named "lab")
+            // The console's page stands for the service's health check.
+            use service = new Relay()
+            service.LeadTo(Some node.Ports.Rest)
+            let rings = "rings: [{ name: canary, sites: [lab] }, { name: world, bake: 1h }]"
+            do! init fleet node $"{rings}\nchecks: [{{ http: '{service.Address}/' }}]"
             do! node.Release("pay", "200")
             do! node |> statusSays "is baking in ring world"
-            do! service.Stop()
+            service.Close()
             do! node |> statusSays "waiting for evidence.*check +canary +unknown[^\n]*cannot be reached"
         })
 
