@@ -61,11 +61,26 @@ let private shows (node: Node) (key: string) (value: string) =
 let private logs (node: Node) (words: string) = until $"the log has: {words}" (fun () -> Task.FromResult(node.Log.Contains words))
 
 /// Copies the files of an idle node that runs: what a crash would leave, with writes that only its log has.
-let private crashImage (node: Node) (target: string) =
-    for file in Directory.GetFiles(node.Data, "*", SearchOption.AllDirectories) do
-        let copy = Path.Combine(target, Path.GetRelativePath(node.Data, file))
-        Directory.CreateDirectory(nonNull (Path.GetDirectoryName copy)) |> ignore
-        if Path.GetFileName file <> "lock" then File.Copy(file, copy)
+/// Even an idle node flushes and compacts, and a copy shows one instant only if no file has changed meanwhile.
+let rec private crashImage (node: Node) (target: string) =
+    let files () = set [ for file in DirectoryInfo(node.Data).GetFiles("*", SearchOption.AllDirectories) -> file.FullName, file.Length ]
+
+    let isConsistent =
+        try
+            let before = files ()
+
+            for file, _ in before do
+                let copy = Path.Combine(target, Path.GetRelativePath(node.Data, file))
+                Directory.CreateDirectory(nonNull (Path.GetDirectoryName copy)) |> ignore
+                if Path.GetFileName file <> "lock" then File.Copy(file, copy)
+
+            files () = before
+        with :? FileNotFoundException ->
+            false
+
+    if not isConsistent then
+        if Directory.Exists target then Directory.Delete(target, true)
+        crashImage node target
 
 let private withoutMajority =
     drill "a node that restarts without a majority answers serializable reads, and refuses a forced promotion" (fun fleet ->
