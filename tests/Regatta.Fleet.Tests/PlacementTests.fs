@@ -158,7 +158,8 @@ let private releasesAndForget =
         task {
             let! home = fleet.Leader(named "home")
             let plan = fleet.Path "plan.yaml"
-            File.WriteAllText(plan, "rings:\n  - { name: canary, sites: [eu-1, us-1, us-2], bake: 1s }\n  - { name: world }\n")
+            let rings = "rings: [{ name: canary, sites: [eu-1, us-1, us-2], bake: 1s }, { name: world }]"
+            File.WriteAllLines(plan, [ rings; "thresholds: { min-readers: 0 }" ])
             do! runAll home.Run [ "table create flags"; "site set eu-* --tables flags --yes"; "site set us-* --tables default --yes" ]
             let! gone = fleet.Follower(home, named "us-1")
             do! comesToSay "still reports" (fun () -> home.Run "site forget us-1 --dry-run")
