@@ -32,9 +32,6 @@ internal sealed class ClientConnection(ClientConnections all, ConnectionContext 
 
     public ClientConnections All => all;
 
-    /// <summary>The client's address, as its first call has formatted it. Every read of a staged table needs it.</summary>
-    public string? Peer { get; set; }
-
     public ReadRate StagedReads { get; } = new();
 
     public CancellationToken Closed => context.ConnectionClosed;

@@ -34,7 +34,7 @@ internal sealed class GrpcCall : Call
 
     public override string Method => _context.Method[(_context.Method.LastIndexOf('.') + 1)..].Replace('/', '.');
 
-    public override string Peer => Memory.Connection.Peer ??= _context.Peer;
+    public override string Peer => _context.Peer;
 
     public override DateTime Deadline => _context.Deadline;
 
