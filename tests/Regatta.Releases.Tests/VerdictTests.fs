@@ -233,6 +233,16 @@ let private readers =
 
             Expect.equal effect expected (string feedback)))
 
+let private unrelated =
+    testCase "a rejection by a watcher of other keys is ignored only if it was failing before" (fun () ->
+        for wasFailing, release in [ true, 0L; false, 2L ] do
+            let node, rejection = TableReaders "lab", Answer("shop", "no", "host:1", true)
+            node.Tally.Open(ReaderId("host:1", "shop", span ("x", "y"), false), true, at 0)
+            if wasFailing then node.Add(1L, rejection) |> ignore
+            node.Serve(baking "canary", "t@canary", RingState(Release = Release(Id = 2L)), at 0)
+            node.SetChanges [ ValueChange(Key = bytes "k") ]
+            Expect.equal (node.Add(2L, rejection).Release) release "the release that it counts for")
+
 let private covers =
     let apart = [ for letter in 'a' .. 'o' -> $"{letter}1", $"{letter}2" ]
     let long = String('k', 63)
@@ -261,4 +271,4 @@ let private applications =
         tally.Describe feedback
         Expect.equal feedback (withRejection (TableFeedback(Accepted = 9_999u)) "1" "two lines") "feedback")
 
-let tests = testList "verdicts" (verdicts @ bakes @ readers @ covers @ [ rollback; applications ])
+let tests = testList "verdicts" (verdicts @ bakes @ readers @ covers @ [ rollback; applications; unrelated ])

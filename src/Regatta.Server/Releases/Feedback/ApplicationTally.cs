@@ -41,7 +41,7 @@ internal sealed class ApplicationTally
     private readonly Dictionary<string, Answer> _others = [];
 
     // These outlast a release: who was well with the content before it, and who has accepted anything on which connection.
-    private readonly HashSet<string> _well = [];
+    private readonly Dictionary<string, bool> _well = [];
     private readonly Dictionary<string, string> _names = [];
 
     public void BeginRelease()
@@ -55,12 +55,6 @@ internal sealed class ApplicationTally
     /// <summary>Takes an answer about other content than a release in progress.</summary>
     public void AddEarlier(Answer answer)
     {
-        if (answer.Rejection is not null)
-        {
-            _well.Remove(answer.Application);
-            return;
-        }
-
         // Nobody says when an application ends. Those that still run are learned again from their next answers.
         if (Math.Max(_well.Count, _names.Count) >= MostApplications)
         {
@@ -68,15 +62,19 @@ internal sealed class ApplicationTally
             _names.Clear();
         }
 
-        _well.Add(answer.Application);
-        _names[answer.Connection] = answer.Application;
+        _well[answer.Application] = answer.Rejection is null;
+        if (answer.Rejection is null)
+            _names[answer.Connection] = answer.Application;
     }
+
+    /// <summary>Whether the application has rejected the content before the release.</summary>
+    public bool WasFailing(string application) => !_well.GetValueOrDefault(application, true);
 
     /// <summary>Takes an answer about the release in progress.</summary>
     /// <returns>False: it does not count, because the application was not known to be well before this rollback.</returns>
     public bool Add(Answer answer, bool isRollback)
     {
-        if (isRollback && answer.Rejection is not null && !_well.Contains(answer.Application))
+        if (isRollback && answer.Rejection is not null && !_well.GetValueOrDefault(answer.Application))
             return false;
         if (answer is { Rejection: not null, MayReject: true })
         {

@@ -61,7 +61,9 @@ internal sealed class TableReaders(string site)
             return new AcknowledgeResponse { PrecedesRollback = isRollback && !_decision!.IsInLastRing() };
         }
 
-        bool isUnrelated = answer.Rejection is not null && _trial is not null && Tally.IsUnaffected(answer.Application, _trial);
+        // An application that starts to fail now may have read a changed key at another node.
+        bool isUnrelated = answer.Rejection is not null && _applications.WasFailing(answer.Application)
+            && _trial is not null && Tally.IsUnaffected(answer.Application, _trial);
         return new AcknowledgeResponse { Release = !isUnrelated && _applications.Add(answer, isRollback) ? _served!.Release : 0 };
     }
 
