@@ -11,6 +11,7 @@ let main argv =
             "Regatta.Node"
             [ OptionTests.tests
               TableNameTests.tests
+              SiteStateTests.tests
               ReferenceDocsTests.tests
               testSequencedGroup "shared nodes" CallCatalogueTests.tests
               CatalogueTests.tests

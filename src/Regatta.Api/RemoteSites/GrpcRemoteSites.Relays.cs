@@ -14,7 +14,7 @@ namespace Regatta.Api.RemoteSites;
 internal sealed partial class GrpcRemoteSites
 {
     /// <summary>By default there is no relay.</summary>
-    public Upstream Upstream { private get; init; } = new();
+    public SiteLeadership? Leadership { private get; init; }
 
     public Uri UpstreamNode => endpoints.Current.Address;
 
@@ -38,7 +38,8 @@ internal sealed partial class GrpcRemoteSites
     private async Task<TReply> CallLeaderSiteAsync<TReply>(
         Func<CallInvoker, AsyncUnaryCall<TReply>> call, Func<RpcException, bool> isUnreachable, CancellationToken cancellationToken)
     {
-        LeaderSiteAttempts attempts = new(endpoints, leaderSite, Upstream, new RelayOrder(Relays: 0, IsRepeatable: true, Upstream.Epoch));
+        RelayOrder order = new(Relays: 0, IsRepeatable: true, Leadership?.Upstream.Epoch ?? default);
+        LeaderSiteAttempts attempts = new(endpoints, leaderSite, Leadership, order);
         while (true)
         {
             ChannelRoute route = attempts.Next();

@@ -11,10 +11,11 @@ namespace Regatta.Api.RemoteSites;
 /// The routes of one call for the leader site: each of that site's nodes, and then the relay if none has answered. The caller decides
 /// whether the call may be sent again. Not thread-safe.
 /// </summary>
-internal sealed class LeaderSiteAttempts(ChannelSet relay, ChannelSet leaderSite, Upstream upstream, RelayOrder order)
+/// <param name="leadership">Null: the call never goes through a relay.</param>
+internal sealed class LeaderSiteAttempts(ChannelSet relay, ChannelSet leaderSite, SiteLeadership? leadership, RelayOrder order)
 {
-    private readonly bool _hadRelay = upstream.Relay is not null;
-    private bool _isRelayed = upstream is { Relay: not null, Detours: true };
+    private readonly bool _hadRelay = leadership?.Upstream.Relay is not null;
+    private bool _isRelayed = leadership?.Upstream is { Relay: not null, Detours: true };
 
     // Without a relay one connection serves both purposes, so calls avoid a node whose stream has failed.
     private readonly ChannelSet _direct = relay.Addresses.SequenceEqual(leaderSite.Addresses) ? relay : leaderSite;
@@ -48,11 +49,11 @@ internal sealed class LeaderSiteAttempts(ChannelSet relay, ChannelSet leaderSite
         _direct.Leave(route);
         _wasAnswered |= isAnswer;
         if (!isAnswer)
-            upstream.Doubted.Raise();
+            leadership?.ReachDoubted.Raise();
         if (++_failures < _direct.Count)
             return true;
         _failures = 0;
-        return _isRelayed = (_hadRelay || upstream.Relay is not null) && !_wasAnswered;
+        return _isRelayed = (_hadRelay || leadership?.Upstream.Relay is not null) && !_wasAnswered;
     }
 
     private ChannelRoute WithOrder(ChannelRoute route) =>

@@ -18,7 +18,7 @@ namespace Regatta.Api.RemoteSites;
 /// the client's session has seen the table, the table's incarnation (which changes when a table is recreated). If they do not match, the
 /// leader site refuses the call before it has any effect (guarantee G7 in docs/reference/guarantees.md). Go Regatta ignores the token.
 /// </remarks>
-internal sealed partial class LeaderSiteCalls(SiteChannels channels, Upstream upstream, TimeProvider time)
+internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeadership leadership, TimeProvider time)
 {
     private const string HereInstead = "a local read is answered here";
 
@@ -28,7 +28,7 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, Upstream up
     public async Task<TReply> WriteAsync<TReply>(
         ForwardedCall call, Func<CallInvoker, CallOptions, AsyncUnaryCall<TReply>> method, CallDeadline deadline)
     {
-        LeaderSiteAttempts attempts = Attempts(new RelayOrder(Relays: 0, IsRepeatable: false, upstream.Epoch));
+        LeaderSiteAttempts attempts = Attempts(new RelayOrder(Relays: 0, IsRepeatable: false, leadership.Upstream.Epoch));
         while (true)
         {
             ChannelRoute route = attempts.Next();
@@ -54,7 +54,7 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, Upstream up
     public async Task<(TReply Reply, Metadata Trailers)> ReadAsync<TReply>(
         ForwardedCall call, Func<CallInvoker, CallOptions, AsyncUnaryCall<TReply>> method, CallDeadline deadline, bool hedges = false)
     {
-        LeaderSiteAttempts attempts = Attempts(new RelayOrder(Relays: 0, IsRepeatable: true, upstream.Epoch));
+        LeaderSiteAttempts attempts = Attempts(new RelayOrder(Relays: 0, IsRepeatable: true, leadership.Upstream.Epoch));
         while (true)
         {
             ChannelRoute route = attempts.Next();
@@ -85,7 +85,7 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, Upstream up
         ForwardedCall call, Func<CallInvoker, CallOptions, AsyncServerStreamingCall<TReply>> method, Func<TReply, Task> send)
     {
         CancellationToken token = call.Client.Cancellation;
-        LeaderSiteAttempts attempts = Attempts(new RelayOrder(Relays: 0, IsRepeatable: true, upstream.Epoch));
+        LeaderSiteAttempts attempts = Attempts(new RelayOrder(Relays: 0, IsRepeatable: true, leadership.Upstream.Epoch));
         while (true)
         {
             ChannelRoute route = attempts.Next();
@@ -196,5 +196,5 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, Upstream up
     private static bool LeaveIfGone(RpcException e, ChannelRoute route, LeaderSiteAttempts attempts) =>
         (e.StatusCode == StatusCode.Unavailable || BrokenCall.NeverSent(e) || BrokenCall.Broke(e)) && attempts.Leave(route, e);
 
-    private LeaderSiteAttempts Attempts(RelayOrder order) => new(channels.Upstream, channels.LeaderSite, upstream, order);
+    private LeaderSiteAttempts Attempts(RelayOrder order) => new(channels.Upstream, channels.LeaderSite, leadership, order);
 }

@@ -33,7 +33,7 @@ internal static class ApiServices
             parts.Get<SiteChannels>().Upstream, parts.Get<SiteChannels>().LeaderSite, parts.Get<NodeCertificates>().LeaderSite, options,
             parts.Get<TimeProvider>())
         {
-            Upstream = parts.Get<Upstream>(),
+            Leadership = parts.Get<SiteLeadership>(),
         })
         .AddSingleton<LeaderSiteCalls>()
         .AddSingleton<IForwarder, GrpcForwarder>()

@@ -64,11 +64,7 @@ internal static class ServerServices
         .AddSingleton(static parts =>
         {
             NodeIdentity identity = parts.Get<NodeDirectory>().Identity;
-            return new SiteLeadership(
-                identity.Site, identity.LeadsFirstEpoch, parts.Get<TableCatalogue>(), parts.Get<ILogger<SiteLeadership>>())
-            {
-                Succeeds = identity.Succeeds,
-            };
+            return parts.Create<SiteLeadership>(new SiteState(identity.Site, identity.LeadsFirstEpoch, identity.Succeeds));
         })
         .AddStartStep<TablesStart>(static (tables, token) => tables.OpenTablesAsync(token));
 
@@ -132,11 +128,10 @@ internal static class ServerServices
             token => parts.Get<SiteJoin>().RenewAsync(() => parts.Get<IRemoteSites>().LeaderAddresses, token));
 
     private static IServiceCollection AddRelays(this IServiceCollection services) => services
-        .AddAll(typeof(Upstream), typeof(UpstreamRoutes), typeof(UpstreamSelector), typeof(Offers), typeof(CycleTrace))
-        .AddAll(typeof(RelayGate), typeof(RelayedCalls), typeof(LeaderSiteReach))
+        .AddAll(typeof(UpstreamRoutes), typeof(UpstreamSelector), typeof(Offers), typeof(CycleTrace))
+        .AddAll(typeof(RelayGate), typeof(RelayedCalls))
         .AddLoop<UpstreamSelector>(static selector => selector.RunAsync)
-        .AddLoop<RelayGate>(static gate => gate.RunAsync)
-        .AddLoop<LeaderSiteReach>(static reach => reach.RunAsync);
+        .AddLoop<RelayGate>(static gate => gate.RunAsync);
 
     private static IServiceCollection AddData(this IServiceCollection services) => services
         .AddAll(typeof(Router), typeof(Sessions), typeof(CatchUp), typeof(FollowerHistoryCheck), typeof(HotKeys), typeof(Traffic))

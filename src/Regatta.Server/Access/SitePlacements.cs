@@ -28,9 +28,10 @@ internal sealed class SitePlacements(
         node.Who is null ? Caller.OfSiteName(node.SiteName) : new Caller(node.Who, [.. node.Groups ?? []]);
 
     /// <summary>What limits this site according to a view of the catalogue. The leader site is never limited.</summary>
-    public Placement? OwnIn(ITableView view) => leadership.Leads || leadership.MustTakeOver || AccessRecords.ReadPlacements(view).IsEmpty
-        ? null
-        : AccessRecords.Read(view).LimitOf(Own);
+    public Placement? OwnIn(ITableView view) =>
+        leadership.Role is SiteRole.Leader or SiteRole.Recovered || AccessRecords.ReadPlacements(view).IsEmpty
+            ? null
+            : AccessRecords.Read(view).LimitOf(Own);
 
     /// <summary>Tells a site's identity by its name. The certificate of a site without a replication address is not known.</summary>
     public Func<string, Caller> Identities()

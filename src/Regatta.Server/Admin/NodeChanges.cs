@@ -28,7 +28,7 @@ internal sealed class NodeChanges(
         access.CheckTablesToken(call);
         tables.ThrowIfClosed();
         // A new node would not know that the site has lost the right to write.
-        if (leadership.MustTakeOver)
+        if (leadership.Role == SiteRole.Recovered)
             throw ServerError.Precondition("this site was recovered, and is not promoted yet; /readyz says why").ToException();
         using CallDeadline deadline = deadlines.Start(call);
         if (request.NodeId is 0 or > NodeSet.MaxNodeId)

@@ -132,7 +132,7 @@ internal sealed partial class Promotion(
         await gossip.RegisterAsync(node, identity, deadline.Token);
         if (successor == leadership.Site || gossip.AddressesOf(successor).IsEmpty)
             throw NoAddress.ToException();
-        await BeginAsync(new SiteEpoch(catalogue.Epoch.Number + 1, successor, leadership.Site), deadline);
+        await BeginAsync(leadership.Current.EpochToAppoint(successor), deadline);
     }
 
     private void Admit(Call call)
@@ -196,15 +196,14 @@ internal sealed partial class Promotion(
             return new FollowingResponse();
         _ = breaks.Above(known: 0, request.BumpRevision);
         breaks.ThrowIfClockIsWrong(request.BumpRevision);
-        bool isRecovered = leadership.MustTakeOver;
+        bool isRecovered = leadership.Role == SiteRole.Recovered;
         PromotionPlan plan = await catchUp.RunAsync(request, deadline);
-        if (isRecovered && !leadership.MustTakeOver)
+        if (isRecovered && leadership.Role != SiteRole.Recovered)
             throw new ServerError(ErrorKind.Aborted, "another site was promoted meanwhile, and this one follows it").ToException();
         if (request.BumpRevision > 0)
             _ = breaks.Above(plan.Tables.Max(static table => (long)table.FormerLeaderRevision), request.BumpRevision);
-        // A table may have reached an epoch that the catalogue has not, and a restart forgets what gossip has told.
-        long latest = served.Snapshot.Tables.Select(static table => table.Group.Reader.Epoch.Number).Append(leadership.Latest.Number).Max();
-        await BeginAsync(new SiteEpoch(latest + 1, leadership.Site, leadership.Site), deadline, (long)request.BumpRevision);
+        long inTables = served.Snapshot.Tables.Select(static table => table.Group.Reader.Epoch.Number).DefaultIfEmpty().Max();
+        await BeginAsync(leadership.Current.EpochToPromote(inTables), deadline, (long)request.BumpRevision);
         // The epoch does not begin in these tables. So after a crash they are still missing, and the command can be repeated.
         foreach (PlannedTable missing in plan.Tables.Where(static table => table.Missing.Length > 0))
         {
@@ -260,10 +259,10 @@ internal sealed partial class Promotion(
     {
         catchUp.ThrowIfLimited();
         // A recovered site that never had followers needs no address for them.
-        if (!gossip.HasAddress && !(leadership.MustTakeOver && catalogue.SiteNodes().IsEmpty))
+        if (!gossip.HasAddress && !(leadership.Role == SiteRole.Recovered && catalogue.SiteNodes().IsEmpty))
             throw NoAddress.ToException();
         // A recovered leader site must get back to work: until it leads, nobody can grant it a right.
-        if (!leadership.MustTakeOver)
+        if (leadership.Role != SiteRole.Recovered)
             gossip.ThrowUnlessMayLead();
     }
 

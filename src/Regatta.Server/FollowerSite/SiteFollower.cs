@@ -78,8 +78,8 @@ internal sealed class SiteFollower
     {
         get
         {
-            if (_leadership.MustTakeOver)
-                return "this site was recovered, and is being promoted" + (_leadership.TakeoverObstacle is { } why ? ": " + why : "");
+            if (_leadership.Current is { Role: SiteRole.Recovered } state)
+                return "this site was recovered, and is being promoted" + (state.TakeoverObstacle is { } why ? ": " + why : "");
             if (_leadership.Leads)
                 return _served.Snapshot.Tables.All(_leadership.HasBegun) ? null : "waiting for the last writes of the former leader site";
             return _reconciler.IsCurrent ? null : "opening new tables";
@@ -89,7 +89,8 @@ internal sealed class SiteFollower
     /// <summary>Runs until it is cancelled. Call it after the catalogue has applied its log, and before calls are served.</summary>
     public Task RunAsync(CancellationToken cancellationToken) => WorkLoop.RunAllAsync(
         [
-            token => WorkLoop.RunAsync(RefreshAsync, [_leadership.Gossiped, _served.Published, _routes.Changed], _time, _logger, token),
+            token => WorkLoop.RunAsync(
+                RefreshAsync, [_leadership.Changed, _leadership.UpstreamChanged, _served.Published], _time, _logger, token),
             token => _puller.RunAsync(() => _targetsChanged.Next, token),
             token => _goPuller.RunAsync(() => _targetsChanged.Next, token),
             _handover.RunAsync,

@@ -18,7 +18,7 @@ namespace Regatta.Server.FollowerSite;
 /// </summary>
 internal sealed class SiteFollowing(
     SiteFollower follower, SiteLeadership leadership, ServerOptions options, TableCatalogue catalogue, ServedTables served,
-    Freshness freshness, SiteRpc rpc, IRemoteSites sites, Upstream upstream, TimeProvider time)
+    Freshness freshness, SiteRpc rpc, IRemoteSites sites, TimeProvider time)
 {
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan AskAgain = TimeSpan.FromMilliseconds(20);
@@ -119,7 +119,7 @@ internal sealed class SiteFollowing(
             : new Following
             {
                 State = StateOf(status.State),
-                Reason = status.Reason.Length > 0 && upstream.Relay is { } relay
+                Reason = status.Reason.Length > 0 && leadership.Upstream.Relay is { } relay
                     ? $"{status.Reason} (through the relay '{relay.Name}')"
                     : status.Reason,
                 LeaderRevision = (ulong)status.LeaderSiteRevision,

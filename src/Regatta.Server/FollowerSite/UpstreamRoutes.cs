@@ -16,24 +16,20 @@ internal sealed record UpstreamRoute(NamedSite? Relay, ImmutableArray<Uri> Addre
 /// the leader site and at the upstream that <c>UpstreamSelector</c> has chosen. Thread-safe.
 /// </summary>
 internal sealed class UpstreamRoutes(
-    Upstream upstream, SiteLeadership leadership, TableCatalogue catalogue, EpochGossip gossip, IRemoteSites sites, ServerOptions options)
+    SiteLeadership leadership, TableCatalogue catalogue, EpochGossip gossip, IRemoteSites sites, ServerOptions options)
 {
     private readonly Lock _gate = new();
     private readonly ImmutableArray<Uri> _configured = [.. options.ReplicationLeaderAddress.Distinct()];
 
     /// <summary>A null value stands for whichever site leads.</summary>
     private volatile ImmutableDictionary<Uri, NamedSite?> _known = ImmutableDictionary<Uri, NamedSite?>.Empty;
-    private volatile bool _mustChoose = true;
     private Guid? _founder;
-
-    /// <summary>Raised when <see cref="Connect"/> may have another result.</summary>
-    public Signal Changed { get; } = new();
 
     /// <summary>False while this site leads, takes over, or follows Go Regatta.</summary>
     public bool MayUseRelays => !_configured.IsEmpty && !catalogue.FollowsGoRegatta && leadership.Latest.Site != leadership.Site;
 
     /// <summary>The node has no upstream yet, and pulls nothing.</summary>
-    public bool MustChoose => _mustChoose && MayUseRelays;
+    public bool MustChoose => !leadership.Upstream.IsChosen && MayUseRelays;
 
     /// <summary>Configured addresses that have not answered yet.</summary>
     public IEnumerable<Uri> Unidentified => _configured.Where(address => !_known.ContainsKey(address));
@@ -64,8 +60,8 @@ internal sealed class UpstreamRoutes(
     public ImmutableArray<Uri> LeaderAddresses()
     {
         // If the site has moved, the catalogue learns its new addresses only from there.
-        if (leadership.Source is { } source)
-            return [.. Registered(source).Union(source == leadership.Latest.Site ? leadership.ToldAddresses : [])];
+        if (leadership.Current is { Source: { } source } state)
+            return [.. Registered(source).Union(source == state.Latest.Site ? state.ToldAddresses : [])];
         if (_configured.IsEmpty)
             return [];
         return LeaderSiteRank == _configured.Length && Founder is { } founder && Registered(founder) is { IsEmpty: false } registered
@@ -93,8 +89,7 @@ internal sealed class UpstreamRoutes(
     public void Abandon()
     {
         lock (_gate)
-            (_mustChoose, upstream.Relay) = (true, null);
-        Changed.Raise();
+            leadership.Report(new SiteEvent.Abandon());
     }
 
     /// <param name="route">Null: the leader site.</param>
@@ -105,9 +100,6 @@ internal sealed class UpstreamRoutes(
             Point(route);
             Connect();
         }
-
-        upstream.Doubted.Raise();
-        Changed.Raise();
     }
 
     /// <summary>Updates the channels after a change of the epoch or of addresses.</summary>
@@ -116,27 +108,25 @@ internal sealed class UpstreamRoutes(
     {
         lock (_gate)
         {
-            SiteEpoch latest = leadership.Latest;
+            SiteState state = leadership.Current;
+            SiteEpoch latest = state.Latest;
             // A configured site that has handed over becomes a relay. It follows its successor, so that closes no cycle.
-            if (latest != upstream.Epoch && latest.By == upstream.Epoch.Site && upstream.Relay is null && MayUseRelays && !_mustChoose
-                && Relays().FirstOrDefault(route => route.Relay!.Id == latest.By) is { } former)
+            if (state.HasUpstreamHandedOver && MayUseRelays && Relays().FirstOrDefault(route => route.Relay!.Id == latest.By) is { } former)
                 Point(former);
-            upstream.Epoch = latest;
-            ImmutableArray<Uri> leader = leadership.Source == leadership.Site ? [] : LeaderAddresses();
+            ImmutableArray<Uri> leader = state.Source == state.Site ? [] : LeaderAddresses();
             bool isNew = !leader.SequenceEqual(sites.LeaderAddresses);
             if (isNew && !leader.IsEmpty)
                 sites.RedirectLeaderSite(leader);
             if (isNew)
-                upstream.Doubted.Raise();
+                leadership.ReachDoubted.Raise();
             // After the redirect: until then calls may need the relay.
-            if (!MayUseRelays || (upstream.Relay?.Id == latest.Site && !leader.IsEmpty))
-                upstream.Relay = null;
+            leadership.Report(new SiteEvent.Follow(latest, KnowsLeaderSite: !leader.IsEmpty, MayUseRelays));
             // A successor is connected to the former leader site already.
             if (leader.IsEmpty)
-                return upstream.Relay is not null || (latest.Site == leadership.Site && !latest.IsForced) ? latest : null;
+                return leadership.Upstream.Relay is not null || (latest.Site == leadership.Site && !latest.IsForced) ? latest : null;
             if (MustChoose)
                 return null;
-            if (upstream.Relay is null && !leader.SequenceEqual(sites.UpstreamAddresses))
+            if (leadership.Upstream.Relay is null && !leader.SequenceEqual(sites.UpstreamAddresses))
                 sites.RedirectUpstream(leader, (int)options.RaftNodeId);
             return latest;
         }
@@ -147,7 +137,7 @@ internal sealed class UpstreamRoutes(
         // The site's other nodes take over if this one fails.
         if (route is { Relay: { } relay })
             sites.RedirectUpstream([.. route.Addresses.Union(_configured.Where(address => RelayAt(address) == relay))], first: 0);
-        (_mustChoose, upstream.Relay) = (false, route?.Relay);
+        leadership.Report(new SiteEvent.Choose(route?.Relay));
     }
 
     private NamedSite? RelayAt(Uri address) =>

@@ -11,7 +11,8 @@ namespace Regatta.Server.Monitoring;
 /// Reports, per table, whether this node can serve reads and writes. Thread-safe; cheap enough to be called several times a second.
 /// </summary>
 internal sealed class Readiness(
-    ServedTables served, IGroupHost groups, SiteFollower follower, TableArrivals arrivals, StartProgress progress, Upstream upstream)
+    ServedTables served, IGroupHost groups, SiteFollower follower, TableArrivals arrivals, StartProgress progress,
+    SiteLeadership leadership)
 {
     private const int MostNames = 10;
 
@@ -49,7 +50,7 @@ internal sealed class Readiness(
     public IEnumerable<string> Warnings() => LowDisks().Concat(MissingTables()).Concat(follower.HasUpstream ? Cycles() : []);
 
     /// <summary>Names a cycle of upstreams. It keeps the node from being ready only if there is no other upstream.</summary>
-    public IEnumerable<string> Cycles() => upstream.Cycle is { } cycle ? [cycle] : [];
+    public IEnumerable<string> Cycles() => leadership.Upstream.Cycle is { } cycle ? [cycle] : [];
 
     /// <summary>A warning for each node of the site that is low on disk space.</summary>
     public IEnumerable<string> LowDisks() => Disks

@@ -14,13 +14,13 @@ internal sealed partial class RecoveredSite(
     private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
 
     /// <summary>Runs until it is cancelled.</summary>
-    public Task RunAsync(CancellationToken cancellationToken) => leadership.MustTakeOver
+    public Task RunAsync(CancellationToken cancellationToken) => leadership.Role == SiteRole.Recovered
         ? WorkLoop.RunAsync(TakeOverAsync, [], time, logger, cancellationToken)
         : Task.CompletedTask;
 
     private async Task<TimeSpan> TakeOverAsync(CancellationToken cancellationToken)
     {
-        if (!leadership.MustTakeOver)
+        if (leadership.Role != SiteRole.Recovered)
             return Timeout.InfiniteTimeSpan;
         try
         {
@@ -28,9 +28,9 @@ internal sealed partial class RecoveredSite(
         }
         catch (ServerException e) when (!cancellationToken.IsCancellationRequested)
         {
-            if (e.Message != leadership.TakeoverObstacle)
+            if (e.Message != leadership.Current.TakeoverObstacle)
                 LogRefused(e.Message);
-            leadership.TakeoverObstacle = e.Message;
+            leadership.Report(new SiteEvent.FailTakeover(e.Message));
         }
 
         return RetryDelay;

@@ -8,7 +8,7 @@ using Regatta.Server.Sites;
 namespace Regatta.Server.Relays;
 
 /// <summary>Finds out whether a relay gets its data from this site: rule 7 of docs/design/decisions/0054. Thread-safe.</summary>
-internal sealed class CycleTrace(Upstream upstream, EpochGossip gossip, IRemoteSites sites, SiteRpc rpc, TimeProvider time)
+internal sealed class CycleTrace(SiteLeadership leadership, EpochGossip gossip, IRemoteSites sites, SiteRpc rpc, TimeProvider time)
 {
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(1);
 
@@ -56,7 +56,7 @@ internal sealed class CycleTrace(Upstream upstream, EpochGossip gossip, IRemoteS
     public Task<TraceResponse> ContinueAsync(TraceRequest request, CancellationToken cancellationToken)
     {
         // In this order: the intent ends after the move.
-        Uri?[] next = [_intent, upstream.Relay is null ? null : sites.UpstreamNode];
+        Uri?[] next = [_intent, leadership.Upstream.Relay is null ? null : sites.UpstreamNode];
         return FirstCycleAsync(token => next.OfType<Uri>().Distinct().Select(node => AskAsync(node, request, token)), cancellationToken);
     }
 

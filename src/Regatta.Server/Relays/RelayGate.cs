@@ -38,12 +38,12 @@ internal sealed class RelayGate(
     public RelayRefusal? Refusal(ServedTable table, SiteEpoch followed)
     {
         SiteEpoch latest = leadership.Latest;
-        if (followed > latest || catalogue.FollowsGoRegatta || leadership.MustTakeOver)
+        if (followed > latest || catalogue.FollowsGoRegatta || leadership.Role == SiteRole.Recovered)
             return RelayRefusal.OtherEpoch;
         if (leadership.Leads)
             return table == Catalogue || leadership.HasBegun(table) ? null : RelayRefusal.BeforeEpoch;
         RelayedTable own = new(table.Group.Reader.Epoch, table.HasArrived && served.HasCatalogue, IsFenced(table) || IsFenced(Catalogue));
-        return RelayRules.Refusal(own, latest, followed, leadership.HasAppointed);
+        return RelayRules.Refusal(own, latest, followed, leadership.Role == SiteRole.HandedOver);
     }
 
     /// <summary>
@@ -51,7 +51,7 @@ internal sealed class RelayGate(
     /// have been fenced before, and no chain hash verifies a snapshot.
     /// </summary>
     public bool IsUnconfirmed(ServedTable table, FeedItem answer, FeedPosition caller) =>
-        answer is FeedItem.UseSnapshot && caller.Next > 1 && table != Catalogue && !leadership.HasAppointed
+        answer is FeedItem.UseSnapshot && caller.Next > 1 && table != Catalogue && leadership.Role != SiteRole.HandedOver
         && freshness.Staleness(table) is null;
 
     /// <summary>The error for the caller.</summary>

@@ -12,11 +12,12 @@ namespace Regatta.Server.Relays;
 /// </summary>
 /// <remarks>The simulation of a fleet has a copy of these calls and timers: change its <c>Selector.fs</c>, too.</remarks>
 internal sealed partial class UpstreamSelector(
-    Upstream upstream, UpstreamRoutes routes, Offers offers, CycleTrace cycles, IRemoteSites sites, FreshnessProbes probes,
+    SiteLeadership leadership, UpstreamRoutes routes, Offers offers, CycleTrace cycles, IRemoteSites sites, FreshnessProbes probes,
     TimeProvider time, ILogger<UpstreamSelector> logger)
 {
     private static readonly TimeSpan LookInterval = TimeSpan.FromMilliseconds(250);
     private static readonly TimeSpan AskInterval = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan ReachInterval = TimeSpan.FromSeconds(2);
 
     private readonly UpstreamChoice _choice = new(offers.Margin);
     private readonly long _started = time.GetTimestamp();
@@ -33,7 +34,8 @@ internal sealed partial class UpstreamSelector(
         await WorkLoop.RunAllAsync(
             [
                 token => WorkLoop.RunAsync(IdentifyAsync, AskInterval, time, logger, token),
-                token => WorkLoop.RunAsync(LookAsync, [routes.Changed], time, logger, token),
+                token => WorkLoop.RunAsync(LookAsync, [leadership.UpstreamChanged], time, logger, token),
+                token => WorkLoop.RunAsync(CheckReachAsync, [leadership.ReachDoubted], time, logger, token),
             ],
             cancellationToken);
     }
@@ -56,7 +58,7 @@ internal sealed partial class UpstreamSelector(
 
         UpstreamRoute[] all = [.. relays, new UpstreamRoute(Relay: null, Addresses: [], routes.LeaderSiteRank)];
         int current = routes.MustChoose ? -1
-            : upstream.Relay is null ? relays.Length
+            : leadership.Upstream.Relay is null ? relays.Length
             : Array.FindIndex(relays, route => route.Addresses[0] == sites.UpstreamNode);
         UpstreamOffer own = offers.Own();
         // With only the catalogue there are no watermarks that would show a failure.
@@ -64,7 +66,7 @@ internal sealed partial class UpstreamSelector(
         if (isWell && all.All(route => route.Rank >= all[current].Rank))
             return Rest(LookInterval);
 
-        all[^1] = all[^1] with { Addresses = upstream is { Relay: not null, Detours: true } ? [] : routes.LeaderAddresses() };
+        all[^1] = all[^1] with { Addresses = leadership.Upstream is { Relay: not null, Detours: true } ? [] : routes.LeaderAddresses() };
         await ChooseAsync(all, current, own, isWell, cancellationToken);
         // The decision to leave falls soon after the tables have become stale.
         bool isUrgent = _choice.IsPending || (!isWell && own.Staleness.Count > 1 && Worst(own, own) < 2 * offers.Margin);
@@ -72,10 +74,21 @@ internal sealed partial class UpstreamSelector(
         return (isUrgent ? AskInterval / 2 : AskInterval) * (1 - (Random.Shared.NextDouble() / 2));
     }
 
+    /// <summary>Below a relay: finds out whether the leader site answers, so that clients do not wait for a firewall that drops.</summary>
+    private async Task<TimeSpan> CheckReachAsync(CancellationToken cancellationToken)
+    {
+        if (leadership.Upstream.Relay is null)
+            return Timeout.InfiniteTimeSpan;
+        bool[] answers =
+            await Task.WhenAll(routes.LeaderAddresses().Select(node => offers.IdentifyAsync(node, ReachInterval, cancellationToken)));
+        leadership.Report(new SiteEvent.Reach(IsDirect: answers.Contains(true)));
+        return leadership.Upstream.Detours ? ReachInterval : Timeout.InfiniteTimeSpan;
+    }
+
     private TimeSpan Rest(TimeSpan interval)
     {
         _choice.Reset();
-        upstream.Cycle = null;
+        leadership.Report(new SiteEvent.FindCycle(null));
         return interval;
     }
 
@@ -132,9 +145,9 @@ internal sealed partial class UpstreamSelector(
 
     private void Report(string cycle)
     {
-        if (upstream.Cycle is null)
+        if (leadership.Upstream.Cycle is null)
             LogCycle(cycle);
-        upstream.Cycle = cycle;
+        leadership.Report(new SiteEvent.FindCycle(cycle));
     }
 
     [LoggerMessage(LogLevel.Information, "Upstream changed to {Site} at {Address}")]

@@ -218,9 +218,8 @@ internal sealed partial class EpochGossip(
             return;
         }
 
-        leadership.Hear(
-            epoch,
-            [.. theirs.LeaderAddresses.Select(static text => SiteAddress.TryRead(text, out Uri? address) ? address : null).OfType<Uri>()]);
+        IEnumerable<Uri?> told = theirs.LeaderAddresses.Select(static text => SiteAddress.TryRead(text, out Uri? address) ? address : null);
+        leadership.Report(new SiteEvent.Hear(epoch, [.. told.OfType<Uri>()]));
         if (!theirs.Signature.IsEmpty && epoch == leadership.Latest)
             _believed = new Believed(epoch, theirs, time.GetTimestamp());
     }
@@ -248,7 +247,7 @@ internal sealed partial class EpochGossip(
             return new Meeting(believed.Said) { Node = Self };
         ImmutableArray<Uri> addresses = AddressesOf(latest.Site);
         if (addresses.IsEmpty)
-            addresses = latest.Site == leadership.Site && address is not null ? [address] : leadership.ToldAddresses;
+            addresses = latest.Site == leadership.Site && address is not null ? [address] : leadership.Current.ToldAddresses;
         message.LeaderAddresses.AddRange(addresses.Select(Text));
         if (signs)
             rights.Sign(message);

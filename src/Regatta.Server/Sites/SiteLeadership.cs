@@ -1,4 +1,3 @@
-using System.Collections.Immutable;
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
 using Regatta.Server.Calls;
@@ -8,83 +7,67 @@ using Regatta.Tables;
 namespace Regatta.Server.Sites;
 
 /// <summary>
-/// Tracks which site is the leader site, and so whether this site may accept writes. Thread-safe; cheap enough for every request.
+/// Owns this node's <see cref="SiteState"/>, which has all rules. Other classes read the current value, wait for the next, or report an
+/// event. Thread-safe. Between changes a read takes no lock and allocates nothing.
 /// </summary>
-/// <remarks>
-/// The newest known epoch (the numbered period of one leader site) decides. It comes from the catalogue (the replicated system table), or
-/// from gossip if the catalogue does not have it yet.
-/// </remarks>
-/// <param name="site">Id of this site.</param>
-/// <param name="hasFounded">Whether this site is the original leader site, which leads until another site is promoted.</param>
-internal sealed partial class SiteLeadership(Guid site, bool hasFounded, TableCatalogue catalogue, ILogger<SiteLeadership> logger)
+internal sealed partial class SiteLeadership
 {
-    /// <summary>
-    /// More changes of the leader site than there can be. A wrong number could not be taken back: later epochs have higher ones.
-    /// </summary>
-    private const long MostNumber = 1 << 20;
-
     private readonly Lock _gate = new();
-    private volatile Heard _heard = new(default, []);
+    private readonly TableCatalogue _catalogue;
+    private readonly ILogger _logger;
+    private volatile SiteState _state;
 
-    public Guid Site => site;
-
-    /// <summary>The epoch in which this site led under another id, before <c>regatta site recover</c>; null: there is none.</summary>
-    public SiteEpoch? Succeeds { get; init; }
-
-    /// <summary>
-    /// This site was recovered from one disk of the leader site, which may lack acknowledged writes, and no site was promoted since. It
-    /// accepts no writes until it has promoted itself by force.
-    /// </summary>
-    public bool MustTakeOver => Succeeds == Latest;
-
-    /// <summary>Why the last attempt to take over has failed; null: none has.</summary>
-    public string? TakeoverObstacle { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
-
-    /// <summary>Raised when another site has told something new.</summary>
-    public Signal Gossiped { get; } = new();
-
-    /// <summary>The latest epoch that this node knows.</summary>
-    public SiteEpoch Latest => _heard.Epoch is var heard && heard > catalogue.Epoch ? heard : catalogue.Epoch;
-
-    /// <summary>This site leads: it accepts writes to the catalogue, and to every table that <see cref="HasBegun"/> its epoch.</summary>
-    public bool Leads => catalogue.Epoch is var own && _heard.Epoch <= own && (own.Number == 0 ? hasFounded : own.Site == site);
-
-    /// <summary>This site has handed over, and the successor may still need its last writes.</summary>
-    public bool HasAppointed => catalogue.Epoch is var own && _heard.Epoch <= own && own.By == site && own.Site != site;
-
-    /// <summary>The site whose changes this one pulls; null: the one that has founded the history.</summary>
-    public Guid? Source => Latest is { Number: > 0 } latest ? latest.Site == site ? latest.By : latest.Site : null;
-
-    /// <summary>Where other sites said that the site of <see cref="Latest"/> is.</summary>
-    public ImmutableArray<Uri> ToldAddresses => _heard is { } heard && heard.Epoch == Latest ? heard.Addresses : [];
+    public SiteLeadership(SiteState initial, TableCatalogue catalogue, ILogger<SiteLeadership> logger)
+    {
+        (_state, _catalogue, _logger) = (initial, catalogue, logger);
+        Step(new SiteEvent.Restart(catalogue.Epoch));
+    }
 
     /// <summary>
-    /// Whether the table's history has reached the catalogue's epoch. Until then a new leader site lacks writes of the former one, or has
-    /// not begun its own epoch there.
+    /// Never older than the catalogue: the first read after an epoch was applied makes the transition, so no write is admitted in between.
+    /// On an idle node that reader is the reconciler of tables.
     /// </summary>
-    public bool HasBegun(ServedTable table) => table.Group.Reader.Epoch == catalogue.Epoch && table.HasArrived;
+    public SiteState Current => _state is var state && state.Own == _catalogue.Epoch ? state : CatchUp();
+
+    /// <summary>Raised when the role, an epoch or the announced addresses of the leader site have changed.</summary>
+    public Signal Changed { get; } = new();
+
+    /// <summary>Raised when an upstream was chosen or abandoned.</summary>
+    public Signal UpstreamChanged { get; } = new();
+
+    /// <summary>Raised when it is in doubt whether the leader site can be reached directly: a call has failed, or a route is new.</summary>
+    public Signal ReachDoubted { get; } = new();
+
+    public Guid Site => _state.Site;
+
+    public SiteRole Role => Current.Role;
+
+    public bool Leads => Current.Leads;
+
+    /// <inheritdoc cref="SiteState.Latest"/>
+    public SiteEpoch Latest => Current.Latest;
+
+    public Upstream Upstream => _state.Upstream;
+
+    /// <inheritdoc cref="SiteState.Accepts"/>
+    public bool Accepts(ServedTable table) => Current.Accepts(ProgressOf(table));
+
+    /// <inheritdoc cref="SiteState.HasBegun"/>
+    public bool HasBegun(ServedTable table) => Current.HasBegun(ProgressOf(table));
+
+    /// <inheritdoc cref="SiteState.MustBegin"/>
+    public bool MustBegin(ServedTable table) => Current.MustBegin(ProgressOf(table));
+
+    /// <inheritdoc cref="SiteState.IsNew"/>
+    public bool IsNew(ServedTable table) => Current.IsNew(ProgressOf(table));
 
     /// <summary>
     /// Whether the table's history has reached <see cref="Latest"/>. Until then it may have writes that the new leader site lacks.
     /// </summary>
     public bool IsCurrent(ServedTable table) => table.Group.Reader.Epoch == Latest;
 
-    /// <summary>
-    /// Whether this site begins the catalogue's epoch in the table. A table that was created in the epoch is unknown to
-    /// the former leader site.
-    /// </summary>
-    public bool Begins(ServedTable table) => catalogue.Epoch is { Number: > 0 } own
-        ? table.Group.Reader.Epoch <= own && (IsNew(table) ? own.Site : own.By) == site
-        : Leads;
-
-    /// <summary>Whether the table was created in the catalogue's epoch.</summary>
-    public bool IsNew(ServedTable table) => CatalogueKeys.EpochOf(table.Incarnation.Number) == catalogue.Epoch.Number;
-
     /// <summary>Whether this site has created the table with this incarnation number, and has led since.</summary>
-    public bool HasCreated(long number) => Leads && CatalogueKeys.EpochOf(number) == catalogue.Epoch.Number;
-
-    /// <summary>Whether this site accepts writes to the table.</summary>
-    public bool Accepts(ServedTable table) => Leads && HasBegun(table);
+    public bool HasCreated(long number) => Current is { Leads: true } state && CatalogueKeys.EpochOf(number) == state.Own.Number;
 
     /// <summary>Returns the table if this site accepts writes to it.</summary>
     /// <exception cref="ServerException"><see cref="ErrorKind.NotLeaderSite"/>.</exception>
@@ -104,27 +87,49 @@ internal sealed partial class SiteLeadership(Guid site, bool hasFounded, TableCa
             throw Failures.Proposal(outcome, deadline);
     }
 
-    /// <summary>Takes over what another site has told.</summary>
-    /// <param name="addresses">Replication URLs of the site that leads in that epoch; empty: not known.</param>
-    public void Hear(SiteEpoch epoch, ImmutableArray<Uri> addresses)
+    /// <summary>Makes the transition for an event.</summary>
+    public void Report(SiteEvent happened)
     {
         lock (_gate)
         {
-            SiteEpoch latest = Latest;
-            if (epoch < latest || epoch.Number is 0 or > MostNumber
-                || (epoch == latest && (addresses.IsEmpty || addresses.SequenceEqual(ToldAddresses))))
-                return;
-            _heard = new Heard(epoch, addresses);
-            if (epoch > latest)
-                LogHeard(epoch.Site, epoch.Number);
+            CatchUp();
+            Step(happened);
         }
-
-        Gossiped.Raise();
     }
 
-    [LoggerMessage(LogLevel.Warning, "Site {Site:N} leads now, in epoch {Epoch}")]
-    private partial void LogHeard(Guid site, long epoch);
+    private static TableProgress ProgressOf(ServedTable table) =>
+        new(table.Group.Reader.Epoch, table.HasArrived, CatalogueKeys.EpochOf(table.Incarnation.Number));
 
-    /// <summary>The latest leader site learned by gossip: its epoch and the addresses of its nodes.</summary>
-    private sealed record Heard(SiteEpoch Epoch, ImmutableArray<Uri> Addresses);
+    private SiteState CatchUp()
+    {
+        lock (_gate)
+        {
+            if (_catalogue.Epoch is var applied && applied != _state.Own)
+                Step(_state.EventOf(applied));
+            return _state;
+        }
+    }
+
+    private void Step(SiteEvent happened)
+    {
+        (SiteState next, SiteEffects effects) = _state.Step(happened);
+        _state = next;
+        if (effects.HasFlag(SiteEffects.Log))
+        {
+            LogLevel level = happened is SiteEvent.Hear ? LogLevel.Warning : LogLevel.Information;
+            (string action, SiteEpoch epoch) = (happened.GetType().Name, happened is SiteEvent.Hear ? next.Latest : next.Own);
+            LogRoleChanged(level, action, next.Role, epoch.Number, epoch.Site, epoch.By);
+        }
+
+        if (effects.HasFlag(SiteEffects.Wake))
+            Changed.Raise();
+        if (effects.HasFlag(SiteEffects.Reconnect))
+            UpstreamChanged.Raise();
+        if (effects.HasFlag(SiteEffects.CheckReach))
+            ReachDoubted.Raise();
+    }
+
+    [LoggerMessage(
+        EventName = "RoleChanged", Message = "Site role is {Role} after {Action} with epoch {Epoch} of site {Site:N}, begun by {By:N}")]
+    private partial void LogRoleChanged(LogLevel level, string action, SiteRole role, long epoch, Guid site, Guid by);
 }

@@ -32,9 +32,7 @@ internal sealed partial class TableEpochs(SiteLeadership leadership, TableCatalo
     private async Task<TimeSpan> BeginMissingAsync(CancellationToken cancellationToken)
     {
         SiteEpoch epoch = catalogue.Epoch;
-        // A forced epoch would make a part of a table count as all of it.
-        ServedTable[] missing = [.. served.Snapshot.Tables.Where(table =>
-            !leadership.HasBegun(table) && leadership.Begins(table) && (table.HasArrived || !epoch.IsForced || leadership.IsNew(table)))];
+        ServedTable[] missing = [.. served.Snapshot.Tables.Where(leadership.MustBegin)];
         ParallelOptions parallel = new() { MaxDegreeOfParallelism = Parallelism, CancellationToken = cancellationToken };
         await Parallel.ForEachAsync(
             missing.Where(table => table.Group.LeaderNodeId == options.RaftNodeId), parallel, async (table, token) =>

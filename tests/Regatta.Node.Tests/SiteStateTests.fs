@@ -1,0 +1,151 @@
+/// The transitions of a site's role and upstream. No node runs.
+module Regatta.Node.Tests.SiteStateTests
+
+open System
+open System.Collections.Immutable
+open Expecto
+open Regatta.Core
+open Regatta.Server.Sites
+
+let private site (digit: char) = Guid(String(digit, 32))
+let private low, me, high = site '1', site '2', site '3'
+let private first = SiteEpoch()
+let private epoch (number: int) leader by = SiteEpoch(int64 number, leader, by)
+let private here, there = Uri "http://here", Uri "http://there"
+
+/// What happens to a state.
+type private Input = SiteState -> SiteEvent
+
+let private just (happened: SiteEvent) : Input = fun _ -> happened
+let private apply applied : Input = fun state -> state.EventOf applied
+let private hearAt (addresses: Uri list) heard = just (SiteEvent.Hear(heard, ImmutableArray.CreateRange addresses))
+let private hear heard = hearAt [] heard
+let private restart: Input = fun state -> SiteEvent.Restart state.Own
+let private follow followed = just (SiteEvent.Follow(followed, true, true))
+
+/// The last state, and the effects of the last input.
+let private run (initial: SiteState) (inputs: Input list) =
+    let step (state: SiteState, _) (input: Input) = state.Step(input state).ToTuple()
+    List.fold step (initial, SiteEffects.None) (restart :: inputs)
+
+let private after initial inputs = fst (run initial inputs)
+let private founder = SiteState(me, true, Nullable())
+let private follower = SiteState(me, false, Nullable())
+let private recovered = SiteState(me, false, Nullable first)
+let private appointed, handedOver, forced, foreign = epoch 1 me low, epoch 1 high me, epoch 1 me me, epoch 1 high low
+let private later = epoch 2 low low
+let private changed = SiteEffects.Log ||| SiteEffects.Wake
+
+let private roles =
+    [ "the founder starts", founder, [], SiteRole.Leader, first
+      "another site starts", follower, [], SiteRole.Follower, first
+      "a recovered site starts", recovered, [], SiteRole.Recovered, first
+      "a recovered site promotes itself", recovered, [ apply forced ], SiteRole.Leader, forced
+      "a recovered site hears of a successor", recovered, [ hear later ], SiteRole.Follower, later
+      "the leader site appoints another", founder, [ apply handedOver ], SiteRole.HandedOver, handedOver
+      "its successor is replaced", founder, [ apply handedOver; hear later ], SiteRole.Follower, later
+      "the leader site hears of a successor", founder, [ hear later ], SiteRole.Follower, later
+      "the founder pulls another site's epoch", founder, [ apply foreign ], SiteRole.Follower, foreign
+      "a restart forgets what was heard", founder, [ hear later; restart ], SiteRole.Leader, first
+      "a restart keeps the catalogue's epoch", founder, [ apply foreign; restart ], SiteRole.Follower, foreign
+      "a site only hears that it is appointed", follower, [ hear appointed ], SiteRole.Follower, appointed
+      "a site pulls its appointment", follower, [ hear appointed; apply appointed ], SiteRole.Leader, appointed
+      "a site pulls an outdated appointment", follower, [ hear later; apply appointed ], SiteRole.Follower, later
+      "a site loses a tie of epochs", follower, [ apply forced; hear foreign ], SiteRole.Follower, foreign
+      "a snapshot takes the catalogue back", follower, [ apply appointed; apply first ], SiteRole.Follower, first ]
+    |> List.map (fun (name, initial, inputs, role, latest) ->
+        testCase $"the role is {role} when {name}" (fun () ->
+            let state, effects = run initial inputs
+            Expect.equal (state.Role, state.Leads, state.Latest, effects) (role, (role = SiteRole.Leader), latest, changed) "the result"))
+
+let private announcements =
+    let known = [ hearAt [ here ] foreign ]
+
+    [ "of epoch 0 is ignored", [ hearAt [ here ] first ], SiteEffects.None, []
+      "of the highest epoch counts", [ hearAt [ here ] (epoch 1_048_576 low low) ], changed, [ here ]
+      "above the highest epoch is ignored", [ hearAt [ here ] (epoch 1_048_577 low low) ], SiteEffects.None, []
+      "of an older epoch is ignored", known @ [ hearAt [ there ] forced ], SiteEffects.None, [ here ]
+      "that is repeated is ignored", known @ known, SiteEffects.None, [ here ]
+      "without addresses keeps the known ones", known @ [ hear foreign ], SiteEffects.None, [ here ]
+      "of new addresses is not logged", known @ [ hearAt [ there ] foreign ], SiteEffects.Wake, [ there ]
+      "gives no addresses for a later epoch", known @ [ apply later ], changed, [] ]
+    |> List.map (fun (name, inputs, expected, addresses) ->
+        testCase $"an announcement {name}" (fun () ->
+            let state, effects = run follower inputs
+            Expect.equal (effects, List.ofSeq state.ToldAddresses) (expected, addresses) "effects and addresses"))
+
+let private tables =
+    let complete reached = TableProgress(reached, true, 0L)
+    let incomplete reached = TableProgress(reached, false, 0L)
+    let created = TableProgress(first, false, 1L)
+    let accepts, begins, waits = (true, false), (false, true), (false, false)
+
+    [ "the founder accepts writes", founder, [], complete first, accepts
+      "the founder begins a recreated table", founder, [], incomplete first, begins
+      "a replaced founder accepts no writes", founder, [ hear later ], complete first, waits
+      "a follower site begins no table", follower, [], incomplete first, waits
+      "a successor waits for the last writes", follower, [ apply appointed ], complete first, waits
+      "a successor waits for all of a table", follower, [ apply appointed ], incomplete appointed, waits
+      "a successor accepts writes in its epoch", follower, [ apply appointed ], complete appointed, accepts
+      "a successor begins its new tables", follower, [ apply appointed ], created, begins
+      "a site that hands over begins its tables", founder, [ apply handedOver ], complete first, begins
+      "a site that hands over completes a recreated table", founder, [ apply handedOver ], incomplete handedOver, begins
+      "a site that hands over leaves new tables alone", founder, [ apply handedOver ], created, waits
+      "a forced epoch begins in a complete table", follower, [ apply forced ], complete first, begins
+      "a forced epoch does not begin in a part of a table", follower, [ apply forced ], incomplete first, waits
+      "a forced epoch begins in a new table", follower, [ apply forced ], created, begins
+      "no epoch begins after a later one", follower, [ apply forced ], complete later, waits ]
+    |> List.map (fun (name, initial, inputs, table, expected) ->
+        testCase name (fun () ->
+            let state = after initial inputs
+            Expect.equal (state.Accepts table, state.MustBegin table) expected "accepts, must begin"))
+
+let private upstreams =
+    let relay = NamedSite(high, "relay")
+    let choose = just (SiteEvent.Choose relay)
+    let direct, relayed = Upstream(IsChosen = true, Epoch = foreign), Upstream(IsChosen = true, Epoch = foreign, Relay = relay)
+    let none = SiteEffects.None
+
+    [ "is chosen", [ follow foreign; choose ], relayed, SiteEffects.Reconnect ||| SiteEffects.CheckReach
+      "is abandoned", [ choose; just (SiteEvent.Abandon()) ], Upstream(), SiteEffects.Reconnect
+      "stays in another site's epoch", [ choose; follow later ], Upstream(IsChosen = true, Epoch = later, Relay = relay), none
+      "that leads is no relay", [ choose; follow foreign ], direct, none
+      "that leads at an unknown address is a relay", [ choose; just (SiteEvent.Follow(foreign, false, true)) ], relayed, none
+      "is no relay if none may be used", [ choose; just (SiteEvent.Follow(foreign, false, false)) ], direct, none
+      "carries calls to an unreachable leader site", [ just (SiteEvent.Reach false) ], Upstream(Detours = true), none
+      "that closes a cycle is noted", [ just (SiteEvent.FindCycle "a, b") ], Upstream(Cycle = "a, b"), none ]
+    |> List.map (fun (name, inputs, upstream, expected) ->
+        testCase $"an upstream {name}" (fun () ->
+            let state, effects = run follower inputs
+            Expect.equal (state.Upstream, effects) (upstream, expected) "upstream and effects"))
+
+let private handover =
+    testCase "an upstream has handed over only if it was the leader site and began the next epoch" (fun () ->
+        let has inputs = (after follower (hear later :: follow later :: inputs)).HasUpstreamHandedOver
+        let direct, next = just (SiteEvent.Choose null), hear (epoch 3 high low)
+        Expect.isTrue (has [ direct; next ]) "planned"
+        Expect.isFalse (has [ direct ]) "the same epoch"
+        Expect.isFalse (has [ next ]) "none chosen"
+        Expect.isFalse (has [ just (SiteEvent.Choose(NamedSite(high, "relay"))); next ]) "a relay"
+        Expect.isFalse (has [ direct; hear (epoch 3 high high) ]) "forced")
+
+let private actions =
+    testCase "an applied epoch has the model's name, and decides whose changes the site needs" (fun () ->
+        let read applied = follower.EventOf(applied).GetType().Name, Option.ofNullable (after follower [ apply applied ]).Source
+        Expect.equal (read first) ("PullCatalogue", None) "the first"
+        Expect.equal (read appointed) ("PullCatalogue", Some low) "appointed"
+        Expect.equal (read handedOver) ("Appoint", Some high) "handed over"
+        Expect.equal (read forced) ("Promote", Some me) "forced")
+
+let private proposals =
+    testCase "a proposed epoch follows all that the site knows" (fun () ->
+        Expect.equal ((after follower [ apply forced ]).EpochToAppoint high) (epoch 2 high me) "planned"
+        let state = after follower [ hear later ]
+        Expect.equal (state.EpochToPromote 1L, state.EpochToPromote 5L) (epoch 3 me me, epoch 6 me me) "forced")
+
+let private obstacle =
+    testCase "a failed takeover keeps the role and notes the reason" (fun () ->
+        let state, effects = run recovered [ just (SiteEvent.FailTakeover "why") ]
+        Expect.equal (state.Role, string state.TakeoverObstacle, effects) (SiteRole.Recovered, "why", SiteEffects.None) "the result")
+
+let tests = testList "Site state" (roles @ announcements @ tables @ upstreams @ [ handover; actions; proposals; obstacle ])
