@@ -11,6 +11,15 @@ internal sealed class Signal
     /// <summary>Completes at the next <see cref="Raise"/>.</summary>
     public Task Next => Volatile.Read(ref _next).Task;
 
+    /// <summary>Waits until a condition on the signalled state holds.</summary>
+    public Task UntilAsync(Func<bool> holds, TimeProvider time, CancellationToken cancellationToken) => NextChange.UntilAsync(
+        next =>
+        {
+            next.Of(this);
+            return holds();
+        },
+        time, cancellationToken);
+
     /// <summary>Call this after the state has changed.</summary>
     public void Raise() => Interlocked.Exchange(ref _next, new(TaskCreationOptions.RunContinuationsAsynchronously)).SetResult();
 }

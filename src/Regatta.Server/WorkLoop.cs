@@ -10,16 +10,23 @@ internal static partial class WorkLoop
     /// <summary>Runs passes until cancelled. An error is logged and does not end the loop.</summary>
     /// <param name="pass">Does the work, and returns the longest time until the next pass.</param>
     /// <param name="signals">Each starts the next pass early.</param>
+    public static Task RunAsync(
+        Func<CancellationToken, Task<TimeSpan>> pass, Signal[] signals, TimeProvider time, ILogger logger, CancellationToken stopping) =>
+        RunAsync((_, token) => pass(token), signals, time, logger, stopping);
+
+    /// <summary>The same for a pass that names further changes which start the next one.</summary>
     public static async Task RunAsync(
-        Func<CancellationToken, Task<TimeSpan>> pass, Signal[] signals, TimeProvider time, ILogger logger, CancellationToken stopping)
+        Func<NextChange, CancellationToken, Task<TimeSpan>> pass, Signal[] signals, TimeProvider time, ILogger logger,
+        CancellationToken stopping)
     {
         while (!stopping.IsCancellationRequested)
         {
-            Task[] changes = [.. signals.Select(static signal => signal.Next)];
+            NextChange next = new();
+            next.Of(signals);
             TimeSpan delay = RetryDelay;
             try
             {
-                delay = await pass(stopping);
+                delay = await pass(next, stopping);
             }
             catch (Exception e)
             {
@@ -27,10 +34,7 @@ internal static partial class WorkLoop
                     LogFailed(logger, e);
             }
 
-            using CancellationTokenSource woken = CancellationTokenSource.CreateLinkedTokenSource(stopping);
-            Task due = Task.Delay(delay, time, woken.Token);
-            if (await Task.WhenAny([due, .. changes]) != due)
-                await woken.CancelAsync();
+            await next.WaitAsync(delay, time, stopping);
         }
     }
 

@@ -57,7 +57,7 @@ internal static class ServerServices
         .AddReleases();
 
     private static IServiceCollection AddTables(this IServiceCollection services) => services
-        .AddSingleton<TablesStart>()
+        .AddAll(typeof(TablesStart), typeof(GroupLeaders))
         .AddSingleton(static parts => new ServedTables { CatalogueArrival = parts.Get<ArrivalStore>().Of(CatalogueKeys.CatalogueGroup) })
         .AddSingleton(static parts => parts.Create<TableReconciler>(
             (Func<long, bool>)parts.Get<SiteLeadership>().HasCreated, (ITableView view) => parts.Get<SitePlacements>().OwnIn(view)))

@@ -32,6 +32,9 @@ public sealed partial class TablePuller(
     /// </summary>
     public SiteEpoch Epoch { get; init; }
 
+    /// <summary>Called after each stream, when <see cref="Status"/> says why it has ended. It must not block.</summary>
+    public Action? StreamEnded { get; init; }
+
     /// <summary>How often this puller has begun to fetch a snapshot.</summary>
     public int SnapshotAttempts { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
 
@@ -91,6 +94,7 @@ public sealed partial class TablePuller(
                 wait = backoff.Next();
             }
 
+            StreamEnded?.Invoke();
             if (await Task.WhenAny(retry, PauseAsync(wait, cancellationToken)).ConfigureAwait(false) == retry)
                 backoff.Reset();
         }

@@ -29,7 +29,8 @@ internal sealed partial class Promotion(
     SiteFollowing following, EpochGossip gossip, IRemoteSites sites, Authorizer access, CallDeadlines deadlines, TimeProvider time,
     HistoryBreaks breaks, PromotionCatchUp catchUp, GoHandover fromGo, SitePlacements placements, ILogger<Promotion> logger)
 {
-    private static readonly TimeSpan LookAgain = TimeSpan.FromMilliseconds(10);
+    // Before other nodes are asked again.
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(10);
 
     private static readonly TimeSpan Settling = TimeSpan.FromSeconds(2);
 
@@ -38,10 +39,6 @@ internal sealed partial class Promotion(
             + "and replication.advertise-address if it is 0.0.0.0");
 
     private SemaphoreSlim Turn { get; } = new(1);
-
-    /// <summary>This site leads all tables, not only the catalogue.</summary>
-    private bool LeadsAll => leadership.Leads && reconciler.IsCurrent
-        && served.Snapshot.Tables.All(table => leadership.HasBegun(table) && table.HasArrived);
 
     /// <summary>What a forced promotion, or one from Go Regatta, would do. Changes nothing.</summary>
     /// <exception cref="ServerException">This site cannot be promoted.</exception>
@@ -94,8 +91,7 @@ internal sealed partial class Promotion(
             FollowingResponse before = await (request.Force ? ForceAsync(request, deadline)
                 : request.FromGoRegatta ? TakeOverFromGoAsync(request, deadline)
                 : AskForHandoverAsync(deadline));
-            while (!LeadsAll)
-                await Task.Delay(LookAgain, time, deadline.Token);
+            await NextChange.UntilAsync(LeadsAll, time, deadline.Token);
             return Describe(before, deadline.Token);
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
@@ -119,8 +115,7 @@ internal sealed partial class Promotion(
         Guid successor = CommandMessages.Id(node.Site);
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
         // This site may still lack writes of its predecessor. The successor must get them, too.
-        while (leadership.Leads && !LeadsAll)
-            await Task.Delay(LookAgain, time, deadline.Token);
+        await NextChange.UntilAsync(next => LeadsAll(next) || !leadership.Leads, time, deadline.Token);
         if (!leadership.Leads)
             throw ServerError.NotLeaderSite.ToException();
         if (served.Snapshot.Faults.Values.FirstOrDefault() is { } fault)
@@ -133,6 +128,14 @@ internal sealed partial class Promotion(
         if (successor == leadership.Site || gossip.AddressesOf(successor).IsEmpty)
             throw NoAddress.ToException();
         await BeginAsync(leadership.Current.EpochToAppoint(successor), deadline);
+    }
+
+    /// <summary>Whether this site leads all tables, not only the catalogue.</summary>
+    /// <param name="next">Ends when that may have changed.</param>
+    private bool LeadsAll(NextChange next)
+    {
+        next.Of(leadership.Changed, reconciler.Passed);
+        return leadership.Leads && reconciler.IsCurrent && served.Snapshot.Tables.All(table => leadership.HasBegun(table, next));
     }
 
     private void Admit(Call call)
@@ -183,7 +186,7 @@ internal sealed partial class Promotion(
     private async Task<bool> NeedsForceAsync(CallDeadline deadline)
     {
         await catchUp.BarrierAsync(deadline);
-        if (LeadsAll)
+        if (LeadsAll(new NextChange()))
             return false;
         ThrowUnlessFit();
         return true;
@@ -236,7 +239,7 @@ internal sealed partial class Promotion(
             FollowingResponse found = await following.AllAsync(deadline);
             if (!found.Tables.Any(Lags) || time.GetElapsedTime(started) > Settling)
                 return found;
-            await Task.Delay(LookAgain, time, deadline);
+            await Task.Delay(RetryDelay, time, deadline);
         }
     }
 
@@ -300,7 +303,7 @@ internal sealed partial class Promotion(
                 when (e.Failure == LeaderSiteFailure.Unreachable && (attempt < nodes || time.GetElapsedTime(started) < Settling))
             {
                 // Perhaps a site that leads no more, and this one has yet to find the next.
-                await Task.Delay(LookAgain, time, deadline.Token);
+                await Task.Delay(RetryDelay, time, deadline.Token);
             }
             catch (LeaderSiteException e)
             {

@@ -19,7 +19,7 @@ namespace Regatta.Server.Admin;
 /// </summary>
 internal sealed partial class PromotionCatchUp(
     SiteInventory inventory, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, ArrivalStore arrivals,
-    IRemoteSites sites, IGroupHost groups, ServerOptions options, TimeProvider time,
+    IRemoteSites sites, IGroupHost groups, GroupLeaders leaders, ServerOptions options, TimeProvider time,
     SiteLeadership leadership, ILogger<PromotionCatchUp> logger)
 {
     private const int Parallelism = 4;
@@ -27,8 +27,6 @@ internal sealed partial class PromotionCatchUp(
     private const int MostSnapshotAttempts = 3;
 
     private const string NotPromoted = "this site was not promoted";
-
-    private static readonly TimeSpan LookAgain = TimeSpan.FromMilliseconds(10);
 
     // How long a site that has just answered may be unreachable.
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(10);
@@ -57,13 +55,11 @@ internal sealed partial class PromotionCatchUp(
     public async Task BarrierAsync(CallDeadline deadline)
     {
         await ThrowWithoutMajorityAsync(catalogue.Group, deadline);
-        while (!reconciler.IsCurrent)
-            await Task.Delay(LookAgain, time, deadline.Token);
+        await reconciler.Passed.UntilAsync(() => reconciler.IsCurrent, time, deadline.Token);
         ThrowIfLimited();
         await Task.WhenAll(served.Snapshot.Tables.Select(table => ThrowWithoutMajorityAsync(table.Group, deadline)));
         // Such a table would count as missing.
-        while (served.Snapshot.Tables.Any(static table => table.Group.Withheld is not null))
-            await Task.Delay(LookAgain, time, deadline.Token);
+        await leaders.Changed.UntilAsync(() => served.Snapshot.Tables.All(static one => one.Group.Withheld is null), time, deadline.Token);
     }
 
     /// <summary>What <see cref="RunAsync"/> would do. Changes nothing.</summary>
@@ -145,18 +141,26 @@ internal sealed partial class PromotionCatchUp(
         // Such a snapshot could give up revocations, and there is no leader site that would repeat them.
         bool keepsOwn = group.GroupId == CatalogueKeys.CatalogueGroup && group.Reader.Revision > 0
             && group.Reader.Epoch < best.Position.Epoch;
+        Signal interrupted = new();
         TablePuller puller = new(
             group, name, incarnation, comparesHistory: true, source, new PullOptions(), Random.Shared, time, logger,
             keepsOwn ? null : snapshots)
         {
             Epoch = best.Position.Epoch,
+            StreamEnded = interrupted.Raise,
         };
         using CancellationTokenSource ending = new();
         Task pulling = puller.RunAsync(ending.Token);
         try
         {
-            for (long reached = time.GetTimestamp(); (group.Reader.Epoch, group.Reader.Revision).CompareTo(best.Position) < 0;)
+            long reached = time.GetTimestamp();
+            while (true)
             {
+                NextChange next = new();
+                next.Of(interrupted);
+                next.Of(group);
+                if ((group.Reader.Epoch, group.Reader.Revision).CompareTo(best.Position) >= 0)
+                    return;
                 PullStatus status = puller.Status;
                 if (status.State != PullState.LeaderUnreachable)
                     reached = time.GetTimestamp();
@@ -179,7 +183,7 @@ internal sealed partial class PromotionCatchUp(
                             + $"--skip-sites {node.Site}").ToException();
                 }
 
-                await Task.Delay(LookAgain, time, deadline.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                await next.WaitAsync(NextChange.Unsignalled, time, deadline.Token);
             }
         }
         finally

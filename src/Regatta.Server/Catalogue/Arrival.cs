@@ -16,6 +16,12 @@ internal sealed class Arrival(long revision)
     public long Revision
     {
         get => Volatile.Read(ref _revision);
-        set => Volatile.Write(ref _revision, value);
+        set
+        {
+            if (Interlocked.Exchange(ref _revision, value) != value)
+                Changed.Raise();
+        }
     }
+
+    public Signal Changed { get; } = new();
 }

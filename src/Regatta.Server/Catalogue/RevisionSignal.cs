@@ -6,29 +6,30 @@ namespace Regatta.Server.Catalogue;
 /// </summary>
 internal sealed class RevisionSignal
 {
-    private readonly Signal _changed = new();
     private long _reached;
     private volatile bool _isClosed;
+
+    public Signal Changed { get; } = new();
 
     public long Reached => Volatile.Read(ref _reached);
 
     public void Set(long revision)
     {
         Volatile.Write(ref _reached, revision);
-        _changed.Raise();
+        Changed.Raise();
     }
 
     /// <summary>Fails all waiters: the revision will not change any more.</summary>
     public void Close()
     {
         _isClosed = true;
-        _changed.Raise();
+        Changed.Raise();
     }
 
     /// <exception cref="ObjectDisposedException">The signal was closed before the revision was reached.</exception>
     public async Task WaitAsync(long revision, CancellationToken cancellationToken)
     {
-        for (Task changed = _changed.Next; Reached < revision; changed = _changed.Next)
+        for (Task changed = Changed.Next; Reached < revision; changed = Changed.Next)
         {
             ObjectDisposedException.ThrowIf(_isClosed && Reached < revision, this);
             await changed.WaitAsync(cancellationToken);

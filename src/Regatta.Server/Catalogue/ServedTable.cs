@@ -12,8 +12,6 @@ namespace Regatta.Server.Catalogue;
 /// </summary>
 internal sealed class ServedTable(string name, Incarnation incarnation, ITableGroup group, long nodeId)
 {
-    private static readonly TimeSpan LookAgain = TimeSpan.FromMilliseconds(10);
-
     private volatile ServedTable? _replaced;
 
     public string Name { get; } = name;
@@ -64,10 +62,15 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
     private long CompleteAt => Math.Max(First, Arrival.Revision);
 
     /// <summary>Completes when the table has arrived, or when the wait is cancelled.</summary>
-    public async Task WaitForArrivalAsync(TimeProvider time, CancellationToken cancellationToken)
+    public Task WaitForArrivalAsync(TimeProvider time, CancellationToken cancellationToken) =>
+        HasArrived ? Task.CompletedTask : NextChange.TryUntilAsync(next => WatchedBy(next).HasArrived, time, cancellationToken);
+
+    /// <summary>Ends a wait when this table may have arrived, or has changed after its arrival.</summary>
+    public ServedTable WatchedBy(NextChange next)
     {
-        while (!HasArrived && !cancellationToken.IsCancellationRequested)
-            await Task.Delay(LookAgain, time, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        next.Of(Arrival.Changed);
+        next.Of(Group, CompleteAt);
+        return this;
     }
 
     /// <summary>The header of a reply that shows the table at <paramref name="revision"/>.</summary>

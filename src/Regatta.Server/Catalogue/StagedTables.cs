@@ -4,7 +4,7 @@ using Regatta.Server.Releases.Steps;
 
 namespace Regatta.Server.Catalogue;
 
-/// <summary>Finds this node's staged tables and their rings, and reads their hidden records. Never waits. Thread-safe.</summary>
+/// <summary>Finds this node's staged tables and their rings, and reads their hidden records. Thread-safe.</summary>
 internal sealed class StagedTables(ServedTables served)
 {
     private readonly ConditionalWeakTable<ServedTable, Tuple<long, Decision?>> _decisions = [];
@@ -37,6 +37,18 @@ internal sealed class StagedTables(ServedTables served)
 
         return cached.Item2;
     }
+
+    /// <summary>Waits for a condition on a table, its draft and its rings.</summary>
+    /// <returns>False: the wait was cancelled.</returns>
+    public Task<bool> TryUntilAsync(string name, Func<bool> holds, TimeProvider time, CancellationToken token) => NextChange.TryUntilAsync(
+        next =>
+        {
+            next.Of(served.Published);
+            foreach (ServedTable table in served.Snapshot.Tables.Where(table => StagedName.TableOf(table.Name) == name))
+                table.WatchedBy(next);
+            return holds();
+        },
+        time, token);
 
     /// <summary>All tables that are named like rings of this one, including obsolete ones.</summary>
     public IEnumerable<ServedTable> NamedAfter(ServedTable table) =>

@@ -48,6 +48,9 @@ internal sealed partial class TableReconciler(
     /// </summary>
     public bool IsCurrent => _done.Value == new CataloguePlace(catalogue.Epoch, catalogue.Group.Reader.Revision);
 
+    /// <summary>Raised after each pass.</summary>
+    public Signal Passed => _reconciled.Changed;
+
     /// <summary>Completes after a pass that saw this catalogue revision.</summary>
     /// <exception cref="ObjectDisposedException">There will be none: the node stops.</exception>
     public Task WaitAsync(long revision, CancellationToken cancellationToken) => _reconciled.WaitAsync(revision, cancellationToken);

@@ -19,9 +19,9 @@ namespace Regatta.Server.FollowerSite;
 /// lists in a row lack it, and its data is quarantined instead of deleted.
 /// </remarks>
 internal sealed partial class GoCatalogue(
-    TableCatalogue catalogue, IRemoteSites leader, ServerOptions options, TimeProvider time, ILogger<GoCatalogue> logger)
+    TableCatalogue catalogue, IRemoteSites leader, GroupLeaders leaders, ServerOptions options, TimeProvider time,
+    ILogger<GoCatalogue> logger)
 {
-    private static readonly TimeSpan LookAgain = TimeSpan.FromMilliseconds(50);
     private static readonly TimeSpan AskAgain = TimeSpan.FromSeconds(1);
 
     private volatile PullStatus? _status;
@@ -37,7 +37,17 @@ internal sealed partial class GoCatalogue(
 
     /// <summary>Runs until cancelled. Two nodes may run it at the same time: each change has a condition.</summary>
     public Task RunAsync(CancellationToken cancellationToken) => WorkLoop.RunAsync(
-        async token => !catalogue.FollowsGoRegatta ? Timeout.InfiniteTimeSpan : Leads ? await AskAsync(token) : LookAgain,
+        async token =>
+        {
+            for (Task elected = leaders.Changed.Next; catalogue.FollowsGoRegatta; elected = leaders.Changed.Next)
+            {
+                if (Leads)
+                    return await AskAsync(token);
+                await elected.WaitAsync(token);
+            }
+
+            return Timeout.InfiniteTimeSpan;
+        },
         [], time, logger, cancellationToken);
 
     /// <returns>Delay before the next listing.</returns>

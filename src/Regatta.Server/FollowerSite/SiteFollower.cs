@@ -25,9 +25,6 @@ internal sealed class SiteFollower
     // How often to look for changed addresses of the leader site's nodes, if nothing signals a change.
     private static readonly TimeSpan AddressInterval = TimeSpan.FromSeconds(1);
 
-    // While this site takes over, a table leaves the targets when it reaches the new epoch. Nothing signals that.
-    private static readonly TimeSpan TakeoverInterval = TimeSpan.FromMilliseconds(50);
-
     /// <summary>Raised when <see cref="Targets"/> or their leaders may have changed.</summary>
     private readonly Signal _targetsChanged = new();
     private readonly TableCatalogue _catalogue;
@@ -154,9 +151,12 @@ internal sealed class SiteFollower
             : tables.Prepend(new PullTarget(LeaderSiteTables.Catalogue, _catalogue.Incarnation, _catalogue.Group) { Epoch = epoch });
     }
 
-    private Task<TimeSpan> RefreshAsync(CancellationToken cancellationToken)
+    private Task<TimeSpan> RefreshAsync(NextChange next, CancellationToken cancellationToken)
     {
-        bool isTakingOver = _leadership.Leads && !_served.Snapshot.Tables.All(_leadership.HasBegun);
+        // While this site takes over, a table leaves the targets when it reaches the new epoch.
+        bool pulls = !_leadership.Leads;
+        foreach (ServedTable table in pulls ? [] : _served.Snapshot.Tables)
+            pulls |= !_leadership.HasBegun(table, next);
         _followed = new StrongBox<SiteEpoch?>(_routes.Connect());
         if (_upstream != _sites.UpstreamAddresses)
         {
@@ -165,7 +165,7 @@ internal sealed class SiteFollower
         }
 
         _targetsChanged.Raise();
-        return Task.FromResult(isTakingOver ? TakeoverInterval : AddressInterval);
+        return Task.FromResult(pulls ? AddressInterval : Timeout.InfiniteTimeSpan);
     }
 
     private async Task<bool> AnswersAsync(PullTarget target, CancellationToken cancellationToken)

@@ -18,7 +18,7 @@ namespace Regatta.Server.FollowerSite;
 /// </summary>
 internal sealed class SiteFollowing(
     SiteFollower follower, SiteLeadership leadership, ServerOptions options, TableCatalogue catalogue, ServedTables served,
-    Freshness freshness, SiteRpc rpc, IRemoteSites sites, TimeProvider time)
+    Freshness freshness, SiteRpc rpc, IRemoteSites sites, GroupLeaders leaders, TimeProvider time)
 {
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan AskAgain = TimeSpan.FromMilliseconds(20);
@@ -72,10 +72,13 @@ internal sealed class SiteFollowing(
     {
         while (true)
         {
+            NextChange next = new();
+            next.Of(leaders.Changed, leadership.Changed);
+            bool hasLeader = table.Group.LeaderNodeId != 0;
             ServerError? refused = await TryAdoptAsync(table, deadline);
             if (refused is not { General: ErrorKind.Unavailable })
                 return refused;
-            await Task.Delay(AskAgain, time, deadline).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await next.WaitAsync(hasLeader ? AskAgain : Timeout.InfiniteTimeSpan, time, deadline);
             if (deadline.IsCancellationRequested)
                 return refused;
         }

@@ -24,9 +24,6 @@ internal sealed class TableArrivals(
     private static readonly TimeSpan GraceInterval = TimeSpan.FromMilliseconds(10);
     private static readonly TimeSpan Interval = TimeSpan.FromMilliseconds(200);
 
-    // An older snapshot may take a table below its arrival without any change of the catalogue.
-    private static readonly TimeSpan IdleInterval = TimeSpan.FromSeconds(1);
-
     private readonly long _started = time.GetTimestamp();
     private volatile bool _hadAll = !store.IsNew;
 
@@ -56,7 +53,7 @@ internal sealed class TableArrivals(
 
     /// <summary>Runs until it is cancelled.</summary>
     public Task RunAsync(CancellationToken cancellationToken) =>
-        WorkLoop.RunAsync(AskAsync, [served.Published], time, logger, cancellationToken);
+        WorkLoop.RunAsync(AskAsync, [served.Published, leadership.Changed], time, logger, cancellationToken);
 
     /// <summary>Answers another node of this site.</summary>
     public ArrivalsResponse Answer(ArrivalsRequest request)
@@ -88,7 +85,11 @@ internal sealed class TableArrivals(
             store.NoteAllArrived();
         bool isAwaited = missing.Any(table => GraceLeft(table) > TimeSpan.Zero)
             || (!served.HasCatalogue && time.GetElapsedTime(_started) < Grace);
-        return isAwaited ? GraceInterval : heard.Count > 0 ? Interval : IdleInterval;
+        if (heard.Count > 0)
+            return isAwaited ? GraceInterval : Interval;
+        // An older snapshot may take a fetched table below its arrival without any change of the catalogue.
+        bool hasCreatedAll = leadership.Leads && served.Snapshot.Tables.All(static table => table.Arrival.Revision == 0);
+        return hasCreatedAll ? Timeout.InfiniteTimeSpan : NextChange.Unsignalled;
     }
 
     // A table in which this site's epoch has begun has everything before it. Watermarks also come if another node pulls the table.

@@ -14,22 +14,23 @@ internal sealed partial class TableEraser(
     TableCatalogue catalogue,
     TableReconciler reconciler,
     SiteLeadership leadership,
+    GroupLeaders leaders,
     ServerOptions options,
     TimeProvider time,
     ILogger<TableEraser> logger)
 {
-    // Nothing signals a new Raft leader, or a change that was on its way when the table was taken.
-    private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
 
     private readonly HashSet<long> _kept = [];
 
     /// <summary>Runs until it is cancelled.</summary>
-    public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(EraseAllAsync, [served.Published], time, logger, stopping);
+    public Task RunAsync(CancellationToken stopping) =>
+        WorkLoop.RunAsync(EraseAllAsync, [served.Published, leaders.Changed], time, logger, stopping);
 
-    private async Task<TimeSpan> EraseAllAsync(CancellationToken stopping)
+    private async Task<TimeSpan> EraseAllAsync(NextChange next, CancellationToken stopping)
     {
-        IReadOnlyList<ServedTable> excluded = served.Snapshot.Excluded;
-        foreach (ServedTable table in excluded.Where(one => one.Group.Reader.Revision > 0 && one.Group.LeaderNodeId == options.RaftNodeId))
+        ServedTable[] led = [.. served.Snapshot.Excluded.Where(table => table.Group.LeaderNodeId == options.RaftNodeId)];
+        foreach (ServedTable table in led.Where(HasData))
         {
             if (leadership.IsCurrent(table))
                 await EraseAsync(table, stopping);
@@ -37,7 +38,12 @@ internal sealed partial class TableEraser(
                 LogKept(table.Name);
         }
 
-        return excluded.Count > 0 ? Interval : Timeout.InfiniteTimeSpan;
+        // A change may have been on its way when the table was taken.
+        foreach (ServedTable table in led)
+            next.Of(table.Group);
+        return led.Any(HasData) ? RetryDelay : Timeout.InfiniteTimeSpan;
+
+        static bool HasData(ServedTable table) => table.Group.Reader.Revision > 0;
     }
 
     private async Task EraseAsync(ServedTable table, CancellationToken stopping)

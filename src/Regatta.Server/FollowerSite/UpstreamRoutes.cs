@@ -25,8 +25,11 @@ internal sealed class UpstreamRoutes(
     private volatile ImmutableDictionary<Uri, NamedSite?> _known = ImmutableDictionary<Uri, NamedSite?>.Empty;
     private Guid? _founder;
 
+    /// <summary>False: this site was started as the leader site, and only ever pulls from its successors.</summary>
+    public bool IsConfigured => !_configured.IsEmpty;
+
     /// <summary>False while this site leads, takes over, or follows Go Regatta.</summary>
-    public bool MayUseRelays => !_configured.IsEmpty && !catalogue.FollowsGoRegatta && leadership.Latest.Site != leadership.Site;
+    public bool MayUseRelays => IsConfigured && !catalogue.FollowsGoRegatta && leadership.Latest.Site != leadership.Site;
 
     /// <summary>The node has no upstream yet, and pulls nothing.</summary>
     public bool MustChoose => !leadership.Upstream.IsChosen && MayUseRelays;

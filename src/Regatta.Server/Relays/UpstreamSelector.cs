@@ -27,9 +27,11 @@ internal sealed partial class UpstreamSelector(
 
     private TimeSpan Now => time.GetElapsedTime(_started);
 
-    /// <summary>Runs until it is cancelled. Call it once.</summary>
+    /// <summary>Runs until it is cancelled, if there is anything to choose from. Call it once.</summary>
     public async Task RunAsync(CancellationToken cancellationToken)
     {
+        if (!routes.IsConfigured)
+            return;
         await IdentifyAsync(cancellationToken);
         await WorkLoop.RunAllAsync(
             [

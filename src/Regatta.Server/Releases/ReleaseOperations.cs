@@ -21,8 +21,6 @@ internal sealed class ReleaseOperations(
     DraftComparison drafts, ReleaseQueries queries, SiteLeadership leadership, ReleaseAdmission admission, ReleaseChecks checks,
     StagedRestores restores, TimeProvider time)
 {
-    private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(20);
-
     public Task<ReleaseStatus> InitAsync(Call call, InitReleasesRequest request)
     {
         admission.AuthorizeSetup(call, request.Table);
@@ -262,13 +260,16 @@ internal sealed class ReleaseOperations(
     /// <summary>Waits for <see cref="RingTables"/>, which may run on another node.</summary>
     private async Task WaitAsync(Func<bool> isDone, ServedTable table, CallDeadline deadline)
     {
-        while (!isDone())
+        if (!await staged.TryUntilAsync(table.Name, IsDone, time, deadline.Token))
+            throw deadline.Expired($"the site will finish this; see `regatta release status {table.Name}`", WriteOutcome.Applied);
+
+        bool IsDone()
         {
+            if (isDone())
+                return true;
             if (served.Snapshot.Find(table.Name)?.Incarnation != table.Incarnation)
                 throw new ServerException(ErrorKind.Unknown, $"table '{table.Name}' was replaced or closed meanwhile; repeat the command");
-            await Task.Delay(PollInterval, time, deadline.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            if (deadline.Token.IsCancellationRequested)
-                throw deadline.Expired($"the site will finish this; see `regatta release status {table.Name}`", WriteOutcome.Applied);
+            return false;
         }
     }
 }

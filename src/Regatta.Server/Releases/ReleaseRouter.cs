@@ -1,5 +1,6 @@
 using Google.Protobuf;
 using Regatta.Protocol.V1Ext;
+using Regatta.RaftLog;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
@@ -14,7 +15,6 @@ internal sealed class ReleaseRouter(
 {
     // The step has succeeded by then, so slow replication must not turn it into an error.
     private static readonly TimeSpan ArrivalWait = TimeSpan.FromSeconds(5);
-    private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(5);
 
     /// <param name="request">Forwarded if this is a follower site.</param>
     /// <param name="run">Called if this is the leader site.</param>
@@ -47,9 +47,8 @@ internal sealed class ReleaseRouter(
             if (forwarded.IsToGoRegatta)
                 throw ServerError.Precondition("the leader site runs Go Regatta, which has no releases; promote this site").ToException();
             IMessage reply = await leaderSite.ReleaseAsync(forwarded, request, deadline);
-            long began = time.GetTimestamp();
-            while (!Shows(name, reply) && time.GetElapsedTime(began) < ArrivalWait && !deadline.Token.IsCancellationRequested)
-                await Task.Delay(PollInterval, time, deadline.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            using TimeLimit limit = new(ArrivalWait, time, deadline.Token);
+            await staged.TryUntilAsync(name, () => Shows(name, reply), time, limit.Token);
             return (T)reply;
         }
     }

@@ -41,7 +41,7 @@ internal sealed class Router(
             }
             catch (ServerException e) when (e.Error.Kind == ErrorKind.NotLeaderSite && !call.IsFromSite)
             {
-                await Task.Delay(RetryDelay, time, deadline.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                await PauseAsync(table, deadline);
                 if (deadline.Token.IsCancellationRequested)
                     throw;
             }
@@ -62,6 +62,15 @@ internal sealed class Router(
         if (comparesHistory && !isToGo && tables.Find(table) is { } here)
             state = leadership.IsCurrent(here) ? StateOf(here) : throw ServerError.NotLeaderSite.ToException();
         return new ForwardedCall(call, table, catalogue.History, access.CallerOf(call), state) { IsToGoRegatta = isToGo };
+    }
+
+    /// <summary>A new leader site waits until the table has begun its epoch. Another site is asked again after a backoff.</summary>
+    private Task PauseAsync(ByteString name, CallDeadline deadline)
+    {
+        NextChange next = new();
+        next.Of(leadership.Changed, tables.Published);
+        bool awaitsTable = leadership.Leads && tables.Find(name) is { } table && !leadership.HasBegun(table, next);
+        return next.WaitAsync(awaitsTable ? NextChange.Unsignalled : RetryDelay, time, deadline.Token);
     }
 
     /// <summary>Null: the table is being closed or replaced by a snapshot, or this node may have a different state than its site.</summary>

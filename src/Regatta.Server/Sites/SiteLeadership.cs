@@ -55,6 +55,9 @@ internal sealed partial class SiteLeadership
     /// <inheritdoc cref="SiteState.HasBegun"/>
     public bool HasBegun(ServedTable table) => Current.HasBegun(ProgressOf(table));
 
+    /// <summary>The same. If it is false, the table's next change ends <paramref name="next"/>.</summary>
+    public bool HasBegun(ServedTable table, NextChange next) => HasBegun(table) || HasBegun(table.WatchedBy(next));
+
     /// <inheritdoc cref="SiteState.MustBegin"/>
     public bool MustBegin(ServedTable table) => Current.MustBegin(ProgressOf(table));
 

@@ -15,27 +15,25 @@ namespace Regatta.Server.Sites;
 /// created in the new epoch. Each node handles the tables of which it is the Raft leader.
 /// </remarks>
 internal sealed partial class TableEpochs(SiteLeadership leadership, TableCatalogue catalogue, ServedTables served, HistoryBreaks breaks,
-    ServerOptions options, TimeProvider time, ILogger<TableEpochs> logger)
+    GroupLeaders leaders, ServerOptions options, TimeProvider time, ILogger<TableEpochs> logger)
 {
     private const int Parallelism = 8;
 
-    // Writes wait for the epoch, so a table that lacks it is tried again soon: its leader may have changed.
+    // Writes wait for the epoch, so a proposal that had no effect is repeated soon.
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(20);
-
-    // A snapshot may take a table back to an earlier epoch without any change of the catalogue.
-    private static readonly TimeSpan IdleDelay = TimeSpan.FromSeconds(1);
 
     /// <summary>Runs until it is cancelled.</summary>
     public Task RunAsync(CancellationToken cancellationToken) =>
-        WorkLoop.RunAsync(BeginMissingAsync, [served.Published], time, logger, cancellationToken);
+        WorkLoop.RunAsync(BeginMissingAsync, [served.Published, leaders.Changed], time, logger, cancellationToken);
 
     private async Task<TimeSpan> BeginMissingAsync(CancellationToken cancellationToken)
     {
         SiteEpoch epoch = catalogue.Epoch;
-        ServedTable[] missing = [.. served.Snapshot.Tables.Where(leadership.MustBegin)];
+        ServedTable[] missing =
+            [.. served.Snapshot.Tables.Where(table => table.Group.LeaderNodeId == options.RaftNodeId && leadership.MustBegin(table))];
         ParallelOptions parallel = new() { MaxDegreeOfParallelism = Parallelism, CancellationToken = cancellationToken };
         await Parallel.ForEachAsync(
-            missing.Where(table => table.Group.LeaderNodeId == options.RaftNodeId), parallel, async (table, token) =>
+            missing, parallel, async (table, token) =>
             {
                 long latest = table.Group.Reader.Break.Revision;
                 // After reading the break: if another node has begun the table meanwhile, the command has no effect.
@@ -49,7 +47,9 @@ internal sealed partial class TableEpochs(SiteLeadership leadership, TableCatalo
                 if (outcome.Result is ReplicatedResult { IsApplied: true } && epoch.Number > 0)
                     LogBegun(epoch.Number, epoch.Site, table.Name, outcome.Result.Revision);
             });
-        return missing.Length > 0 ? RetryDelay : IdleDelay;
+        // A snapshot may take a table back to an earlier epoch without any change of the catalogue.
+        bool mayBegin = epoch.By == leadership.Site || epoch.Site == leadership.Site;
+        return missing.Length > 0 ? RetryDelay : mayBegin ? NextChange.Unsignalled : Timeout.InfiniteTimeSpan;
     }
 
     /// <summary>The revision of the history break with which the epoch begins in a table; 0: it begins without one.</summary>
