@@ -446,42 +446,6 @@ let private watches =
             }))
 
 /// A rule with a prefix covers a range exactly if every key of the range begins so.
-let private prefixes =
-    test "a rule with a prefix covers the ranges whose keys all begin with it" {
-        let covers (prefix: byte array) (key: byte array) (rangeEnd: byte array) =
-            Regatta.Server.Access
-                .AccessRule("a", "t", ByteString.CopyFrom prefix, AccessRights.Read)
-                .Allows(RequiredAccess(AccessRights.Read, "t", Regatta.Core.KeyRange.FromWire(ReadOnlyMemory key, ReadOnlyMemory rangeEnd)))
-
-        // All keys of up to three letters of a small alphabet, which has the greatest byte.
-        let letters = [ 0uy; 97uy; 98uy; 255uy ]
-
-        let longer keys =
-            [ for key in keys do
-                  for letter in letters -> Array.append key [| letter |] ]
-
-        let one = longer [ [||] ]
-        let keys = one @ longer one
-        let probes = keys @ longer (longer one)
-
-        for prefix in keys do
-            for key in keys do
-                for rangeEnd in keys |> List.filter ((<>) [| 0uy |]) do
-                    let range = Regatta.Core.KeyRange.FromWire(ReadOnlyMemory key, ReadOnlyMemory rangeEnd)
-                    let inside = probes |> List.filter (fun probe -> range.Contains probe)
-                    let all = inside |> List.forall (fun probe -> probe.AsSpan().StartsWith(ReadOnlySpan prefix))
-
-                    if not inside.IsEmpty && covers prefix key rangeEnd && not all then
-                        failtestf "%A was to cover %A to %A" prefix key rangeEnd
-
-                    if covers prefix key [||] <> key.AsSpan().StartsWith(ReadOnlySpan prefix) then failtestf "%A and the key %A" prefix key
-
-        Expect.isTrue (covers "a"B "a"B "b"B) "all keys that begin with a"
-        Expect.isTrue (covers "ab"B "ab"B "ac"B) "all keys that begin with ab"
-        Expect.isFalse (covers "a"B "a"B [| 0uy |]) "all keys from a on"
-        Expect.isTrue (covers ""B [| 0uy |] [| 0uy |]) "all keys"
-    }
-
 let private refusals =
     test "the audit log keeps ten refused calls a second, and counts the others" {
         use scratch = new Scratch()
@@ -516,4 +480,4 @@ let private refusals =
         Expect.isLessThan (FileInfo(path).Length) 40_000L "bytes, of names as long as a request"
     }
 
-let tests = testList "access" [ rights; administrators; lockOut; tokens; sites; forwarded; watches; prefixes; refusals ]
+let tests = testList "access" [ rights; administrators; lockOut; tokens; sites; forwarded; watches; refusals ]

@@ -8,7 +8,7 @@ let private steps = [ StepTests.tests; Tier.medium RecoveryTests.tests; Tier.med
 
 let private readers = [ ReaderTests.tests; LaggingReaderTests.tests ]
 
-let private evidence = [ VerdictTests.tests; EvidenceTests.tests; OutageTests.tests; CheckTests.tests ]
+let private evidence = [ EvidenceTests.tests; OutageTests.tests; CheckTests.tests ]
 
 let private guards =
     [ PlanRuleTests.tests; GuardTests.tests; RightsTests.tests; ForwardingTests.tests; ProgressTests.tests ]

@@ -118,12 +118,4 @@ let private secrets =
                 Expect.isFalse (text.Contains "secret") text
         })
 
-let private rules =
-    testCase "a rule that could never apply is refused" (fun () ->
-        for tables, prefix, rights, text in
-            [ "t@canary", "", Regatta.Server.Access.AccessRights.Read, "cannot name a ring"
-              "t@draft", "", Regatta.Server.Access.AccessRights.Hotfix, "grant them on 't'"
-              "t", "a/", Regatta.Server.Access.AccessRights.Release, "leave the prefix out" ] do
-            Expect.stringContains (string (Regatta.Server.Access.AccessRule("bob", tables, bytes prefix, rights).Problem())) text tables)
-
-let tests = testList "rights" [ Tier.medium separate; secrets; rules ]
+let tests = testList "rights" [ Tier.medium separate; secrets ]

@@ -1,26 +1,29 @@
 /// The rules of judging, without nodes or clocks. Times are in seconds.
-module Regatta.Releases.Tests.VerdictTests
+module Regatta.Server.Tests.VerdictTests
 
 open System
 open System.Threading
 open Expecto
+open Google.Protobuf
 open Regatta.Protocol.Peer
 open Regatta.Protocol.V1Ext
-open Regatta.Recovery.Tests
 open Regatta.Server.Releases.Feedback
 open Regatta.Server.Releases.Judging
 
+let private bytes (text: string) = ByteString.CopyFromUtf8 text
 let private at (seconds: int) = TimeSpan.FromSeconds(float seconds)
 
 /// Release 2 has reached this ring. Every ring bakes for a minute.
 let private baking (ring: string) =
-    let plan = planOf [ "canary", [ "lab" ]; "europe", [ "eu-*" ]; "world", [] ]
+    let plan = ReleasePlan()
+    plan.Rings.AddRange [ for name in [ "canary"; "europe"; "world" ] -> RingPlan(Name = name, BakeMs = 60_000UL) ]
+    plan.Rings[0].Sites.Add "lab"
+    plan.Rings[1].Sites.Add "eu-*"
     let decision = Decision(Table = "t", Plan = plan, Phase = ReleasePhase.Baking, Stable = 1L, Release = 2L, Ring = ring)
     decision.Releases.Add(Release(Id = 2L))
     let current = plan.Rings |> Seq.findIndex (fun one -> one.Name = ring)
 
     for index, one in Seq.indexed plan.Rings do
-        one.BakeMs <- 60_000UL
         decision.Rings.Add(RingTarget(Name = one.Name, Release = (if index <= current then 2L else 1L)))
 
     decision
@@ -83,6 +86,92 @@ let private rollback =
             let failing = DatedEvidence(Evidence(Ring = "canary", Verdict = ReleaseVerdict.Fail), at 0)
             Expect.equal (assess decision [ healthy ] [ failing ] 0).Verdict expected "verdict")
 
+/// Each case changes the decision, and names a part of the assessment: "VERDICT RING VERDICT: DETAIL. RING VERDICT: DETAIL. ..."
+let private evidence =
+    let limits thresholds (decision: Decision) = decision.Plan.Thresholds <- thresholds
+    let rollingBack (decision: Decision) = decision.Releases[0].RollbackTo <- 1L
+    let checking (decision: Decision) = decision.Plan.Checks.Add(ReleaseCheck())
+    let after sites (decision: Decision) = decision.Kept <- (assess decision sites [] 0).Kept
+    let silentLab (decision: Decision) = decision.Kept.SilentSites.Add "lab"
+    let suspect (decision: Decision) = decision.Kept.Suspects.Add(bytes "k")
+    let excused (decision: Decision) = decision.Kept.Readers.Add(ExpectedReaders(Ring = "canary", Excused = 3u))
+    let started ms (decision: Decision) = decision.Releases[0].StartedMs <- ms
+    let waived = limits (ReleaseThresholds(MinReaders = 0u))
+    let silent name = SiteReport(Name = name, AgeMs = 20_000UL)
+    let denied = lab (TableFeedback(Denied = Rejection(Application = "cart", Reason = "bad")))
+    let proof counts = [ lab (TableFeedback(Proof = counts)) ]
+    let eu name feedback = report name "europe" 2L feedback
+    let world name feedback = [ healthy; eu "eu-1" (TableFeedback()); report name "world" 2L feedback ]
+
+    let group (readers: ReaderGroup) =
+        let feedback = TableFeedback()
+        feedback.Groups.Add readers
+        [ lab feedback ]
+
+    let inCanary =
+        [ "a healthy site", ignore, [ healthy ], "Pass canary Pass: 1 of 1 sites have the release. canary Pass: 0 accepted, 0 rejected."
+          "a site that fell silent", ignore, [ silent "lab" ], "Unknown: 0 of 1 sites have the release; missing: lab (silent)."
+          "no site, where 0 % suffice", limits (ReleaseThresholds(MinSitesPercent = 0u)), [], "Unknown: 0 of 1 sites"
+          "a site that was silent before", silentLab, [], "Unknown: the ring needs at least one site; silent before the start: lab."
+          "a site that got the release and is silent again", silentLab, [ aged 11 healthy ], "missing: lab (silent)."
+          "a rejection that the site forgot", after [ rejecting ], [ healthy ], "Fail: 0 accepted, 1 rejected (shop: no)."
+          "a tolerated rejection", limits (ReleaseThresholds(MaxRejections = 1u)), [ rejecting ], "Pass: 0 accepted, 1 rejected"
+          "a denied rejection", after [ denied ], [ healthy ], "Unknown: 0 accepted, 0 rejected; one tried to reject"
+          "a rejected rollback", rollingBack, [ rejecting ], "Unknown, held canary Unknown: 0 accepted, 1 rejected"
+          "a check without an answer", checking, [ healthy ], "0 reading changed keys. canary Unknown: the checks have not answered"
+          "a partial report", ignore, [ lab (TableFeedback(IsPartial = true)) ], "Pass, pending: waiting for a node"
+          "a failed change without its readers", suspect, [ healthy ], "Unknown: a change has failed before"
+          "readers that the site forgot", after [ lab (ofTen 0u 0u) ], [ healthy ], "10 of 10 readers of a changed key are missing."
+          "excused readers", excused, [ lab (ofTen 3u 0u) ], "Pass: 7 reading changed keys."
+          "a strict plan", limits (ReleaseThresholds(MaxLostWatchersPercent = 0u)), [ lab (ofTen 1u 0u) ], "Fail: 1 of 10 readers"
+          "one reader that left early", ignore, group (ReaderGroup(LeftEarly = 1u)), "Pass: 0 reading"
+          "two readers that left early", ignore, group (ReaderGroup(LeftEarly = 2u)), "are missing; new ones keep leaving"
+          "awaited readers", ignore, group (ReaderGroup(Awaited = 2u, LeftEarly = 1u)), "for 2 of 2 readers of a changed key."
+          "waived proof", waived, [ lab (ofTen 0u 3u) ], "Pass: 10 reading changed keys. canary Pass: none: the plan waives it"
+          "enough proof", ignore, [ healthy ], "Pass: readers that have lived with the change: 1, 1 needed."
+          "young proof", ignore, proof (ProofCounts(Baking = 1u)), "Pass, pending: readers that have the change: 1, 1 needed."
+          "a missing answer", ignore, proof (ProofCounts(Unanswered = 1u)), "pending: waiting for applications; 1 yet to answer."
+          "a reader without rights", ignore, proof (ProofCounts(Unauthorized = 1u)), "0, 1 needed; 1 not counted for lack of" ]
+
+    let inEurope =
+        [ "a ring without sites", ignore, [ healthy ], "Unknown europe Unknown: no known site belongs to the ring"
+          "a lower share of sites", limits (ReleaseThresholds(MinSitesPercent = 80u)), europe 8, "Pass: 8 of 10 sites"
+          "a site without the release", ignore, europe 9, "missing: eu-10."
+          "a silence from before the start", started -19_999L, silent "eu-0" :: europe 10, "release; silent before the start: eu-0."
+          "a silence since the start", started -20_000L, silent "eu-0" :: europe 10, "10 of 11 sites"
+          "the readers of a silent site", ignore, [ aged 11 (eu "eu-1" (ofTen 0u 0u)) ], "europe Pass: 0 reading"
+          "readers at two sites", after [ eu "eu-1" (ofTen 0u 0u) ], [ eu "eu-2" (ofTen 0u 0u) ], "Unknown: 10 of 20 readers"
+          "a failed change after the first ring", suspect, healthy :: europe 10, "Pass europe"
+          "a rollback that an earlier ring rejects", rollingBack, [ rejecting ], "Pass europe" ]
+
+    let inWorld =
+        [ "a last ring without sites", ignore, [], "world Pass: there is no site to wait for."
+          "readers that move within the last ring", after (world "a" (ofTen 0u 0u)), world "b" (ofTen 0u 3u), "world Pass: 10 reading"
+          "a rollback that the last ring rejects", rollingBack, world "a" (rejected ()), "Pass world Unknown" ]
+
+    let note text applies = if applies then $", %s{text}" else ""
+
+    [ for ring, cases in [ "canary", inCanary; "europe", inEurope; "world", inWorld ] do
+          for name, change, sites, expected in cases ->
+              testCase $"the evidence explains the verdict on {name}" (fun () ->
+                  let decision = Decision(baking ring, Kept = KeptEvidence(Release = 2L))
+                  change decision
+                  let found = assess decision sites [] 0
+                  let parts = [ for one in found.Evidence -> $""" {one.Ring} {one.Verdict}{note "pending" one.IsPending}: {one.Detail}.""" ]
+                  Expect.stringContains (string found.Verdict + note "held" found.IsHeld + String.concat "" parts) expected "assessment") ]
+
+let private reasons =
+    testCase "the reason of a judgement is a failure, else unknown evidence, else pending evidence" (fun () ->
+        let judgement = Judgement()
+
+        for verdict, isPending, expected in
+            [ ReleaseVerdict.Pass, false, ""
+              ReleaseVerdict.Pass, true, "ring 'r': Pass"
+              ReleaseVerdict.Unknown, false, "ring 'r': Unknown"
+              ReleaseVerdict.Fail, false, "ring 'r' failed: Fail" ] do
+            judgement.Evidence.Add(Evidence(Ring = "r", Verdict = verdict, IsPending = isPending, Detail = string verdict))
+            Expect.equal (Bake.ReasonOf judgement) expected "reason")
+
 /// Judges one report at a time, and commits the judgement as the controller does.
 type private Controller(decision: Decision) =
     let mutable last: Bake | null = null
@@ -126,6 +215,11 @@ let private bakes =
           decision.Phase <- ReleasePhase.Paused
           controller.Sees(healthy, 70, BakeStep.None)
           controller.Sees(rejecting, 71, BakeStep.Abort))
+      bake "a ring that awaits approval passes only once it is approved" (fun decision controller ->
+          decision.Phase <- ReleasePhase.AwaitingApproval
+          controller.Sees(healthy, 70, BakeStep.Record)
+          decision.IsApproved <- true
+          controller.Sees(healthy, 71, BakeStep.Pass))
       bake "readers that came late, or a node that did not answer, delay the pass without a restart" (fun _ controller ->
           controller.Sees(lab (ofTen 0u 3u), 60, BakeStep.Record)
           controller.Sees(lab (TableFeedback(ofTen 3u 0u, IsPartial = true)), 61, BakeStep.None)
@@ -271,4 +365,4 @@ let private applications =
         tally.Describe feedback
         Expect.equal feedback (withRejection (TableFeedback(Accepted = 9_999u)) "1" "two lines") "feedback")
 
-let tests = testList "verdicts" (verdicts @ bakes @ readers @ covers @ [ rollback; applications; unrelated ])
+let tests = testList "verdicts" (verdicts @ evidence @ bakes @ readers @ covers @ [ rollback; reasons; applications; unrelated ])
