@@ -20,7 +20,8 @@ let private withSeeds first last isOrderly losesDisks beginsApart =
                 failtest $"seed {seed}: {error}")
 
 let private test name isOrderly losesDisks beginsApart =
-    testList name [ withSeeds 1 80 isOrderly losesDisks beginsApart; Tier.medium (withSeeds 81 1000 isOrderly losesDisks beginsApart) ]
+    let last = if Scale.current = Brief then 8 else 80
+    testList name [ withSeeds 1 last isOrderly losesDisks beginsApart; Tier.medium (withSeeds 81 1000 isOrderly losesDisks beginsApart) ]
 
 let tests =
     testList

@@ -23,6 +23,8 @@ type internal RunSettings =
         Width: int
         /// A test that has not ended after this time fails, and the others get their turn.
         TimeLimit: TimeSpan
+        /// No test starts after one has failed.
+        StopsAtFailure: bool
         Journal: TestJournal option
     }
 
@@ -70,13 +72,14 @@ type internal ExpectoFramework(root: Test, settings: RunSettings) =
                 | _ -> return TestFailed e
         }
 
-    let execute (publish: TestNode -> Task) (token: CancellationToken) (test: FlatTest) : Task =
+    let execute (publish: TestNode -> Task) (token: CancellationToken) (hasFailed: bool ref) (test: FlatTest) : Task =
         task {
-            if not token.IsCancellationRequested then
+            if not (token.IsCancellationRequested || settings.StopsAtFailure && hasFailed.Value) then
                 do! publish (node test [ InProgressTestNodeStateProperty.CachedInstance ])
                 let began, usedBefore = time.GetTimestamp(), ProcessorTime.used ()
                 let! outcome = outcomeOf test token
                 let took, ended = time.GetElapsedTime began, time.GetUtcNow()
+                if outcome.IsTestFailed then hasFailed.Value <- true
 
                 // Ctrl-C also ends the nodes of a test, so its outcome says nothing.
                 if not token.IsCancellationRequested then
@@ -111,7 +114,7 @@ type internal ExpectoFramework(root: Test, settings: RunSettings) =
                         for test in selected request.Filter do
                             do! publish (node test [ DiscoveredTestNodeStateProperty.CachedInstance ])
                     | :? RunTestExecutionRequest as request ->
-                        do! TestSchedule.run settings.Width (execute publish context.CancellationToken) (selected request.Filter)
+                        do! TestSchedule.run settings.Width (execute publish context.CancellationToken (ref false)) (selected request.Filter)
                     | _ -> ()
                 finally
                     context.Complete()

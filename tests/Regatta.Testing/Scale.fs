@@ -9,7 +9,7 @@ module internal Variable =
 
 /// How much a run does; REGATTA_TEST_SCALE selects it. docs/how-to/testing.md describes the tiers.
 type Scale =
-    /// The tests of Medium with smaller counts, for mutation testing, which repeats them hundreds of times.
+    /// For mutation testing: the tests of Quick with smaller counts, until the first failure.
     | Brief
     /// `dotnet test`.
     | Quick
@@ -42,7 +42,7 @@ module Tier =
     let private onlyIf included (test: Test) = if included then test else TestList([], Normal)
 
     /// For tests that take many seconds, or need root or more than the .NET SDK.
-    let medium test = onlyIf (Scale.current <> Quick) test
+    let medium test = onlyIf (Scale.current >= Medium) test
 
     /// For tests that are too slow for `.ci/run`.
     let long test = onlyIf (Scale.current = Long) test

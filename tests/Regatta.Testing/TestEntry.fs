@@ -23,6 +23,7 @@ let private settings () =
     { Filter = defaultArg (Variable.read "REGATTA_TEST_FILTER") ""
       Width = Variable.read "REGATTA_TEST_PARALLEL" |> Option.map (int >> max 1) |> Option.defaultValue width
       TimeLimit = TimeSpan.FromMinutes(float (Scale.pick 10 300))
+      StopsAtFailure = (Scale.current = Brief)
       Journal = Variable.read "REGATTA_TEST_JOURNAL" |> Option.map journalIn }
 
 /// The `main` of a test project.
