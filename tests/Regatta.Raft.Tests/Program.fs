@@ -11,6 +11,7 @@ let private all =
           CommitTests.tests
           VoteTests.tests
           PersistedTests.tests
+          InputTests.tests
           ScenarioTests.tests
           SimulationTests.tests
           LoopTests.tests ]

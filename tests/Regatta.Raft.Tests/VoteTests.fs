@@ -10,7 +10,7 @@ let private members = Membership(NodeSet.Of [ 1; 2; 3 ])
 let private learner = Membership(NodeSet.Of [ 2; 3 ], NodeSet.Of [ 1 ])
 
 /// Node 1 is in term 2, with these entries; what it says to node 2.
-let private answer kind membership vote leader isSilent (term: int64) (terms: int64 list) (index, logTerm) =
+let private answer kind membership vote leader isSilent (term: int64) (terms: int64 list) (index, logTerm) () =
     let core = RaftCore(1, HardState(2L, vote), LogIndex(0L, 0L, membership, List.map EntryHeader terms), 0L, options)
     if leader <> 0 then core.Receive(Message(MessageKind.Append, leader, 1, 2L)) |> ignore
     if isSilent then core.MissLeader()
@@ -41,7 +41,7 @@ let tests =
     testList
         "votes"
         [ for name, expected, isGranted in cases do
-              testCase name (fun () -> Expect.equal isGranted expected "granted")
+              testCase name (fun () -> Expect.equal (isGranted ()) expected "granted")
 
           testCase "two leaders in one term, after older disks were restored: a new term decides" (fun () ->
               let core = RaftCore(1, HardState(2L, 0), LogIndex(0L, 0L, members, []), 0L, options)

@@ -1,0 +1,98 @@
+/// Single inputs that scenarios rarely produce: late replies, wrong requests, and limits.
+module Regatta.Raft.Tests.InputTests
+
+open System
+open Expecto
+open Regatta.Raft.Core
+
+let private options = CoreOptions(MaxEntriesPerMessage = 2, MaxEntriesInFlight = 3)
+let private members = Membership(NodeSet.Of [ 1; 2; 3 ])
+
+/// Node 1, with a snapshot at index 1, and entries 2 and 3. All are of term 1.
+let private start term commit =
+    RaftCore(1, HardState(term, 0), LogIndex(1L, 1L, members, [ EntryHeader 1L; EntryHeader 1L ]), commit, options)
+
+let private sent (core: RaftCore) =
+    let messages = ResizeArray<Message>()
+    core.TakeMessages messages
+    [ for one in messages -> $"{one.Kind} {one.Index} to {one.To}" ]
+
+let private answer (core: RaftCore) message =
+    core.Receive message |> ignore
+    sent core
+
+let private append index term = Message(MessageKind.Append, 2, 1, 2L, Index = index, LogTerm = term)
+let private snapshot index = Message(MessageKind.Snapshot, 2, 1, 2L, Index = index, LogTerm = 1L)
+let private accepted index = Message(MessageKind.AppendReply, 2, 1, 2L, IsGranted = true, IsMember = true, Index = index)
+let private refused index last = Message(MessageKind.AppendReply, 2, 1, 2L, Index = index, Commit = last)
+
+/// It follows node 2 in term 2, and has committed entry 2.
+let private follower (name: string) body =
+    testCase $"a follower {name}" (fun () ->
+        let core = start 2L 2L
+        answer core (append 2L 1L) |> ignore
+        body core)
+
+/// It leads term 2, and has sent its probes.
+let private leader (name: string) body =
+    testCase $"a leader {name}" (fun () ->
+        let core = start 1L 1L
+        answer core (Message(MessageKind.Campaign, 2, 1, 1L)) |> ignore
+        answer core (Message(MessageKind.VoteReply, 2, 1, 2L, IsGranted = true)) |> ignore
+        body core)
+
+let private followers =
+    [ testCase "a core refuses a term or commit index that its log contradicts" (fun () ->
+          for term, commit in [ 0L, 1L; 1L, 0L; 1L, 4L ] do
+              Expect.throwsT<ArgumentOutOfRangeException> (fun () -> start term commit |> ignore) $"term {term}, commit {commit}")
+      follower "reports a leader that contradicts its committed entries, or that its caller refuses" (fun core ->
+          for message, accepts in [ append 1L 2L, true; append 2L 2L, true; append 2L 1L, false; snapshot 9L, false ] do
+              Expect.isTrue (core.Receive(message, accepts).IsContradiction) "a contradiction")
+      follower "acknowledges a snapshot that it has committed, and does not restore it" (fun core ->
+          Expect.equal (answer core (snapshot 2L)) [ "AppendReply 2 to 2" ] "reply"
+          Expect.isFalse (core.Restore(2L, 1L, members, 2L)) "restored")
+      follower "takes the term of a snapshot's sender" (fun core ->
+          Expect.isTrue (core.Restore(9L, 3L, members, 3L)) "restored"
+          Expect.equal (core.Term, sent core) (3L, [ "NewTerm 0 to 2" ]) "term and messages")
+      follower "ignores what only a leader can do, a repeated sync, and another node's resignation" (fun core ->
+          core.StepDown()
+          core.TransferLeadership 3
+          core.Persisted core.Extent
+          Expect.stringContains (string (core.ProposeMembership members)) "does not lead" "refusal"
+          Expect.isEmpty (answer core (Message(MessageKind.NotLeading, 3, 1, 2L))) "messages"
+          Expect.equal (core.Leader, core.Successor, core.HasCommittedInTerm) (2, 0, false) "state")
+      follower "doubts its leader after a reconnection, until the next message" (fun core ->
+          core.Reconnect 2
+          Expect.isTrue core.IsLeaderSilent "before"
+          answer core (append 2L 1L) |> ignore
+          Expect.isFalse core.IsLeaderSilent "after") ]
+
+let private leaders =
+    [ leader "does not campaign, and hands over only to another voter" (fun core ->
+          core.Campaign()
+          core.TransferLeadership 1
+          core.TransferLeadership 4
+          Expect.isEmpty (answer core (Message(MessageKind.Campaign, 2, 1, 2L))) "messages"
+          Expect.equal (core.Role, core.Successor, core.IsLeaderSilent) (Role.Leader, 0, false) "state")
+      leader "ignores replies that a later one has overtaken" (fun core ->
+          Expect.isEmpty (answer core (refused 2L 1L)) "another probe"
+          answer core (accepted 3L) |> ignore
+          Expect.isEmpty (answer core (accepted 2L) @ answer core (refused 3L 1L)) "messages"
+          Expect.equal core.Progress[0].Match 3L "match index")
+      leader "offers a snapshot again only to a node that waits for one" (fun core ->
+          Expect.isFalse (core.OfferSnapshots()) "before"
+          Expect.equal (answer core (refused 3L 0L)) [ "Snapshot 1 to 2" ] "first offer"
+          Expect.isEmpty (answer core (refused 3L 0L)) "a repeated refusal"
+          Expect.equal (core.OfferSnapshots(), sent core) (true, [ "Snapshot 1 to 2" ]) "second offer")
+      leader "limits the entries in flight" (fun core ->
+          answer core (accepted 3L) |> ignore
+          List.init 9 (fun _ -> core.Propose()) |> ignore
+          Expect.equal (sent core) [ "Append 3 to 2"; "Append 5 to 2" ] "messages")
+      leader "counts a node as following from its reply until it asks for a pre-vote" (fun core ->
+          let following () = [ for one in core.Progress.ToArray() -> one.IsFollowing ]
+          answer core (accepted 3L) |> ignore
+          Expect.equal (following ()) [ true; false ] "before"
+          answer core (Message(MessageKind.PreVote, 2, 1, 2L)) |> ignore
+          Expect.equal (following ()) [ false; false ] "after") ]
+
+let tests = testList "inputs" (followers @ leaders)
