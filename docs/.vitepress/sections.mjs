@@ -65,7 +65,7 @@ export const sections = {
     'docs/design/decisions/readme.md': 'Decision records',
     'docs/design/track-record.md': 'Defects found so far',
     'docs/design/planted-bugs.md': 'Planted bugs',
-    'docs/design/mutants.md': 'Surviving mutants',
+    'docs/design/mutants.md': 'Mutation scores',
     'chaos/README.md': 'Chaos',
     'tla/README.md': 'TLA+ specifications',
   },
