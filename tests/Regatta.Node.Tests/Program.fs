@@ -11,7 +11,6 @@ let main argv =
             "Regatta.Node"
             [ OptionTests.tests
               TableNameTests.tests
-              SiteStateTests.tests
               ReferenceDocsTests.tests
               testSequencedGroup "shared nodes" CallCatalogueTests.tests
               CatalogueTests.tests

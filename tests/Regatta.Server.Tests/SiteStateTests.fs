@@ -1,5 +1,5 @@
 /// The transitions of a site's role and upstream. No node runs.
-module Regatta.Node.Tests.SiteStateTests
+module Regatta.Server.Tests.SiteStateTests
 
 open System
 open System.Collections.Immutable
