@@ -19,7 +19,8 @@ internal sealed partial class CallRunner
         for (int attempts = 1; ; attempts++)
         {
             Attempt attempt = new(_endpoints.Current, session, session?.Token, observed);
-            using CancellationTokenSource idle = CancellationTokenSource.CreateLinkedTokenSource(token);
+            using CancellationTokenSource idle = new(Timeout.InfiniteTimeSpan, Clock);
+            using CancellationTokenRegistration cancelled = token.Register(idle.Cancel);
             using AsyncServerStreamingCall<TReply> stream = call(
                 attempt.Invoker, new CallOptions(Headers(attempt.Sent), cancellationToken: idle.Token));
             for (bool started = false; ; started = true)

@@ -33,6 +33,7 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
             PingTimeout = TimeSpan.FromSeconds(10),
             MaxReceiveBytes = options.MaxReceiveBytes,
             Clock = options.Clock,
+            OpenChannel = options.OpenChannel,
             Certificates = options.Certificates is { } files
                 ? new CertificateStore(files, options.Clock, NullLogger.Instance)
                 : CertificateStore.OfSystem,

@@ -1,3 +1,4 @@
+using Regatta.Protocol.Channels;
 using Regatta.Security;
 
 namespace Regatta.Client;
@@ -61,6 +62,9 @@ public sealed record ClientOptions
 
     /// <summary>Clock for deadlines.</summary>
     public TimeProvider Clock { get; init; } = TimeProvider.System;
+
+    /// <inheritdoc cref="ChannelSettings.OpenChannel"/>
+    internal OpenChannel? OpenChannel { get; init; }
 
     /// <param name="endpoints">The nodes as text: <c>HOST:PORT</c> or <c>https://HOST:PORT</c>, separated by commas.</param>
     /// <exception cref="FormatException">One of them is no endpoint, or there is none.</exception>

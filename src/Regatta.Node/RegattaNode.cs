@@ -70,7 +70,7 @@ public sealed partial class RegattaNode : IAsyncDisposable
     /// <exception cref="NodeStartException">The node cannot start with these options; the message says what to change.</exception>
     public static Task<RegattaNode> StartAsync(
         NodeOptions options, ILoggerFactory loggers, TimeProvider time, CancellationToken cancellationToken) =>
-        StartAsync(options, GroupHosting.OpenAsync, loggers, time, cancellationToken);
+        StartAsync(options, new NodeEnvironment(), loggers, time, cancellationToken);
 
     /// <summary>
     /// Stops accepting calls, waits for running ones and closes all files: within 10 seconds, or earlier if <paramref name="cutShort"/> is
@@ -81,13 +81,13 @@ public sealed partial class RegattaNode : IAsyncDisposable
     public async ValueTask DisposeAsync() => await StopAsync();
 
     internal static async Task<RegattaNode> StartAsync(
-        NodeOptions options, OpenGroups openGroups, ILoggerFactory loggers, TimeProvider time, CancellationToken cancellationToken)
+        NodeOptions options, NodeEnvironment environment, ILoggerFactory loggers, TimeProvider time, CancellationToken cancellationToken)
     {
         string[] problems = [.. OptionRules.Problems(options)];
         if (problems.Length > 0)
             throw new NodeStartException(string.Join("; ", problems));
-        NodeHost host = new(options, loggers, time);
-        (IServiceProvider parts, ListenAddress rest) = await host.StartAsync(openGroups, cancellationToken);
+        NodeHost host = new(options, environment, loggers, time);
+        (IServiceProvider parts, ListenAddress rest) = await host.StartAsync(cancellationToken);
         RegattaNode node = new(host, parts, rest, loggers.CreateLogger<RegattaNode>());
         node.LogStarted(options.RaftNodeId, node.ApiAddress, rest, node._served.Snapshot.Tables.Count);
         return node;

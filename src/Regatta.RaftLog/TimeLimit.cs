@@ -19,6 +19,9 @@ public sealed class TimeLimit : IDisposable
 
     public CancellationToken Token => _any.Token;
 
+    /// <summary>Sets a new timeout, counted from now. <see cref="Timeout.InfiniteTimeSpan"/> suspends it.</summary>
+    public void Restart(TimeSpan duration) => _over.CancelAfter(duration);
+
     public void Dispose()
     {
         _any.Dispose();

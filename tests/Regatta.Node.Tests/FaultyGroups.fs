@@ -242,7 +242,7 @@ type FaultyHost(inner: IGroupHost) =
         member _.DiskShortage = inner.DiskShortage
         member _.Replaced = inner.Replaced
         member _.StageAsync(groupId, far, least, copied, token) = inner.StageAsync(groupId, far, least, copied, token)
-        member _.OpenReplaced replaced = inner.OpenReplaced replaced
+        member _.OpenReplaced(replaced, table) = inner.OpenReplaced(replaced, &table)
         member _.BuildAsync(incarnation, revision, epoch, pages, token) = inner.BuildAsync(incarnation, revision, epoch, pages, token)
         member _.CopyAsync(groupId, leastRevision, token) = inner.CopyAsync(groupId, leastRevision, token)
 

@@ -185,17 +185,19 @@ module Nodes =
             let mutable host = None
 
             let opening =
-                OpenGroups(fun directory options certificates progress loggers time token ->
+                OpenGroups(fun directory options loggers time token ->
                     task {
-                        let! inner = GroupHosting.OpenAsync(directory, options, certificates, progress, loggers, time, token)
+                        let! inner = GroupHosting.OpenAsync(directory, options, loggers, time, token)
                         let faulty = FaultyHost inner
                         prepare faulty
                         host <- Some faulty
                         return faulty :> Regatta.Tables.Hosting.IGroupHost
                     })
 
+            let environment = NodeEnvironment(OpenGroups = opening)
+
             let! node =
-                RegattaNode.StartAsync(optionsAs role directory settings, opening, loggers, TimeProvider.System, CancellationToken.None)
+                RegattaNode.StartAsync(optionsAs role directory settings, environment, loggers, TimeProvider.System, CancellationToken.None)
 
             return new RunningNode(node, host.Value, loggers)
         }

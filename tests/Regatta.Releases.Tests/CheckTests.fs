@@ -117,7 +117,8 @@ let private realPrometheus =
             File.WriteAllText(fleet.Path "prometheus.yml", "")
             use! prometheus = Prometheus.Start(fleet.Path "prometheus.yml", fleet.Path "prometheus")
             let check (query: string) = ReleaseCheck(querying query, Prometheus = prometheus.Address)
-            use checks = new ReleaseChecks(TimeProvider.System)
+            use client = new Net.Http.HttpClient(Regatta.Node.Startup.NodeEnvironment().NewHttpHandler.Invoke())
+            let checks = ReleaseChecks(client, TimeProvider.System)
             let decision = decisionWith (List.map check [ "max(vector(0)/vector(0))"; "missing"; "vector(0)"; "0.01"; "1/0" ])
             let! results = checks.RunAsync(decision, FailureStreaks(), TimeSpan.Zero, CancellationToken.None)
             Expect.equal [ for one in results -> one.Evidence.Verdict ] [ unknown; unknown; pass; pass; fail ] $"%A{results}"

@@ -9,7 +9,7 @@ using Regatta.Server.Options;
 namespace Regatta.Api.RemoteSites;
 
 /// <summary>The client of replication.v1.Invitations. Each request has a connection of its own, without a client certificate.</summary>
-internal sealed class GrpcInvitations(ServerOptions options, TimeProvider time)
+internal sealed class GrpcInvitations(ServerOptions options, TimeProvider time, OpenChannel? open)
 {
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(10);
 
@@ -17,8 +17,8 @@ internal sealed class GrpcInvitations(ServerOptions options, TimeProvider time)
     public async Task<RedeemResponse> RedeemAsync(
         Uri node, RedeemRequest request, CertificateStore trusted, CancellationToken cancellationToken)
     {
-        using ChannelSet channel =
-            LeaderSiteEndpoints.Open([node], (int)options.ReplicationMaxReceiveBytes, first: 0, isPatient: false, trusted, options, time);
+        using ChannelSet channel = LeaderSiteEndpoints.Open(
+            [node], (int)options.ReplicationMaxReceiveBytes, first: 0, isPatient: false, trusted, options, time, open);
         try
         {
             return await new Invitations.InvitationsClient(channel.Current.Invoker).RedeemAsync(

@@ -23,14 +23,14 @@ namespace Regatta.Api.RemoteSites;
 /// <param name="leaderSite">Those to the nodes of the leader site.</param>
 /// <param name="certificates">The TLS certificates for connections to https:// addresses.</param>
 internal sealed partial class GrpcRemoteSites(
-    ChannelSet endpoints, ChannelSet leaderSite, CertificateStore certificates, ServerOptions options, TimeProvider time)
+    ChannelSet endpoints, ChannelSet leaderSite, CertificateStore certificates, ServerOptions options, TimeProvider time, OpenChannel? open)
     : IRemoteSites, IDisposable
 {
     private const int GossipBytes = 1 << 20;
     private static readonly TimeSpan AnswerTimeout = TimeSpan.FromSeconds(5);
 
     private readonly GossipChannels _gossip =
-        new(node => LeaderSiteEndpoints.Open([node], GossipBytes, first: 0, isPatient: false, certificates, options, time), time);
+        new(node => LeaderSiteEndpoints.Open([node], GossipBytes, first: 0, isPatient: false, certificates, options, time, open), time);
 
     private readonly Dictionary<Uri, GrpcRemoteSites> _sources = [];
 
@@ -143,8 +143,8 @@ internal sealed partial class GrpcRemoteSites(
             if (!_sources.TryGetValue(node, out GrpcRemoteSites? source))
             {
                 ChannelSet channel = LeaderSiteEndpoints.Open(
-                    [node], (int)options.ReplicationMaxReceiveBytes, first: 0, isPatient: false, certificates, options, time);
-                _sources[node] = source = new GrpcRemoteSites(channel, channel, certificates, options, time) { IsForPromotion = true };
+                    [node], (int)options.ReplicationMaxReceiveBytes, first: 0, isPatient: false, certificates, options, time, open);
+                _sources[node] = source = new(channel, channel, certificates, options, time, open) { IsForPromotion = true };
             }
 
             return source;

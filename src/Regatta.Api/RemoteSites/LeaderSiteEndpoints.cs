@@ -22,7 +22,7 @@ internal static class LeaderSiteEndpoints
     /// <param name="certificates">For https:// addresses.</param>
     public static ChannelSet Open(
         ImmutableArray<Uri> addresses, int maxReceiveBytes, int first, bool isPatient, CertificateStore certificates,
-        ServerOptions options, TimeProvider time) => new(
+        ServerOptions options, TimeProvider time, OpenChannel? open) => new(
             addresses,
             new ChannelSettings
             {
@@ -34,6 +34,7 @@ internal static class LeaderSiteEndpoints
                 // Large enough for a piece of a file without waiting for window updates.
                 StreamWindowBytes = 2 << 20,
                 Clock = time,
+                OpenChannel = open,
                 ConnectTo = options.ReplicationConnectTo,
                 Certificates = certificates,
                 FormatVersion = FormatVersion.Current,

@@ -21,6 +21,8 @@ internal sealed partial class TlsPort(string option, PortSecurity security, Time
     private long _logged;
     private int _refused;
 
+    public PortSecurity Security => security;
+
     public void Use(ListenOptions listen)
     {
         listen.UseHttps(new TlsHandshakeCallbackOptions
@@ -29,8 +31,8 @@ internal sealed partial class TlsPort(string option, PortSecurity security, Time
             OnConnection = context =>
             {
                 ClientConnection connection = context.Connection.Features.Get<ClientConnection>()!;
-                return ValueTask.FromResult(security.Certificates.Current.ForServer(
-                    security.NeedsClientCertificate, Refused, () => connection.Close("its CA is no longer trusted", time)));
+                return ValueTask.FromResult(Security.Certificates.Current.ForServer(
+                    Security.NeedsClientCertificate, Refused, () => connection.Close("its CA is no longer trusted", time)));
             },
         });
         listen.Use(static next => connection => BatchedOutput.ServeAsync(connection, next));

@@ -16,9 +16,8 @@ namespace Regatta.Api.Transport;
 
 /// <summary>An HTTP server on one port. All settings come from the node's options, none from the environment or files.</summary>
 /// <param name="option">The name of the option that sets the address, such as <c>api.address</c>, for error messages.</param>
-internal sealed class WebServer(string option, ListenAddress address, WebApplication application) : IAsyncDisposable
+internal sealed class WebServer(string option, ListenAddress address, WebApplication application) : IPortServer
 {
-    /// <summary>The address with the port that the system chose, and https if it has TLS. Valid after <see cref="StartAsync"/>.</summary>
     public ListenAddress Address { get; private set; } = address;
 
     /// <param name="tls">Null: none.</param>
@@ -58,7 +57,6 @@ internal sealed class WebServer(string option, ListenAddress address, WebApplica
         return builder;
     }
 
-    /// <exception cref="IOException">The address cannot be used.</exception>
     public async Task StartAsync(CancellationToken cancellationToken)
     {
         try
@@ -74,7 +72,6 @@ internal sealed class WebServer(string option, ListenAddress address, WebApplica
         Address = Address with { Port = uri.Port, UsesTls = uri.Scheme == Uri.UriSchemeHttps };
     }
 
-    /// <summary>Accepts no new connections and calls, and waits for running ones; aborts them when cancelled.</summary>
     public Task StopAsync(CancellationToken cancellationToken) => application.StopAsync(cancellationToken);
 
     public ValueTask DisposeAsync() => application.DisposeAsync();

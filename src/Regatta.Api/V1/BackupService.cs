@@ -11,7 +11,8 @@ namespace Regatta.Api.V1;
 /// <summary>
 /// Implements the gRPC service regatta.v1ext.Backup: sends a table's files to a client, and restores a table from such files.
 /// </summary>
-internal sealed class BackupService(TableCopies copies, TableRestores restores, AccessAdmin access, OpenStreams streams) : Backup.BackupBase
+internal sealed class BackupService(TableCopies copies, TableRestores restores, AccessAdmin access, OpenStreams streams, TimeProvider time)
+    : Backup.BackupBase
 {
     private static readonly ServerError TableFirst = ServerError.Invalid(
         "the first request must have a table, and the others what was asked for");
@@ -19,7 +20,7 @@ internal sealed class BackupService(TableCopies copies, TableRestores restores, 
     public override Task Copy(IAsyncStreamReader<CopyRequest> requestStream, IServerStreamWriter<CopyResponse> responseStream,
         ServerCallContext context) => streams.RunTransferAsync(context, async token =>
         {
-            CopyRequest first = await NextAsync(requestStream, token);
+            CopyRequest first = await NextAsync(requestStream, time, token);
             if (first.RequestCase != CopyRequest.RequestOneofCase.Table)
                 throw TableFirst.ToException();
             await copies.CopyAsync(GrpcCall.Of(context), first.Table, PartsAsync(requestStream, token), responseStream.WriteAsync, token);
@@ -28,11 +29,11 @@ internal sealed class BackupService(TableCopies copies, TableRestores restores, 
     public override Task Restore(IAsyncStreamReader<RestoreRequest> requestStream, IServerStreamWriter<RestoreResponse> responseStream,
         ServerCallContext context) => streams.RunTransferAsync(context, async token =>
         {
-            RestoreRequest first = await NextAsync(requestStream, token);
+            RestoreRequest first = await NextAsync(requestStream, time, token);
             if (first.Table is not { } table)
                 throw TableFirst.ToException();
             GrpcCall call = GrpcCall.Of(context);
-            using RemoteFiles files = new(requestStream, responseStream);
+            using RemoteFiles files = new(requestStream, responseStream, time);
             long incarnation = await restores.RestoreAsync(call, table, files.ReadAsync, token);
             await call.EndAsync(error: null);
             // A stop of the node must not cancel this: the client would learn that nothing was written.
@@ -47,21 +48,21 @@ internal sealed class BackupService(TableCopies copies, TableRestores restores, 
     public override async Task<RestoreAccessResponse> RestoreAccess(RestoreAccessRequest request, ServerCallContext context) =>
         new() { Installed = await access.RestoreAsync(GrpcCall.Of(context), request.Access, request.DryRun) };
 
-    private static async IAsyncEnumerable<FilePart> PartsAsync(
+    private async IAsyncEnumerable<FilePart> PartsAsync(
         IAsyncStreamReader<CopyRequest> requests, [EnumeratorCancellation] CancellationToken token)
     {
-        while (await requests.MovesOnAsync(token))
+        while (await requests.MovesOnAsync(time, token))
             yield return requests.Current.Part ?? throw TableFirst.ToException();
     }
 
-    private static async Task<T> NextAsync<T>(IAsyncStreamReader<T> requests, CancellationToken token) =>
-        await requests.MovesOnAsync(token) ? requests.Current : throw TableFirst.ToException();
+    private static async Task<T> NextAsync<T>(IAsyncStreamReader<T> requests, TimeProvider time, CancellationToken token) =>
+        await requests.MovesOnAsync(time, token) ? requests.Current : throw TableFirst.ToException();
 
     /// <summary>
     /// Reads a backup's files from the client during a restore, by requesting one byte range at a time over the call's stream.
     /// </summary>
-    private sealed class RemoteFiles(IAsyncStreamReader<RestoreRequest> requests, IServerStreamWriter<RestoreResponse> replies)
-        : IDisposable
+    private sealed class RemoteFiles(
+        IAsyncStreamReader<RestoreRequest> requests, IServerStreamWriter<RestoreResponse> replies, TimeProvider time) : IDisposable
     {
         private readonly SemaphoreSlim _turn = new(1);
         private bool _isBroken;
@@ -77,7 +78,7 @@ internal sealed class BackupService(TableCopies copies, TableRestores restores, 
                 _isBroken = true;
                 await replies.WriteAsync(
                     new RestoreResponse { Part = new FilePart { File = (uint)file, Offset = (ulong)offset, Count = (uint)count } }, token);
-                RestoreRequest answer = await NextAsync(requests, token);
+                RestoreRequest answer = await NextAsync(requests, time, token);
                 _isBroken = false;
                 return answer.RequestCase == RestoreRequest.RequestOneofCase.Data ? answer.Data.Memory : throw TableFirst.ToException();
             }

@@ -8,7 +8,8 @@ using Regatta.Server.Imports;
 namespace Regatta.Api.V1;
 
 /// <summary>Implements the gRPC service regatta.v1ext.Import: fills a table from another store, with that store's revisions.</summary>
-internal sealed class ImportService(TableImports imports, ImportLoads loads, OpenStreams streams) : Import.ImportBase
+internal sealed class ImportService(TableImports imports, ImportLoads loads, OpenStreams streams, TimeProvider time)
+    : Import.ImportBase
 {
     private static readonly ServerError Incomplete = ServerError.Invalid("the stream has ended before a request without more");
 
@@ -27,8 +28,8 @@ internal sealed class ImportService(TableImports imports, ImportLoads loads, Ope
     public override Task<ImportStatus> Finish(ImportFinishRequest request, ServerCallContext context) =>
         imports.FinishAsync(GrpcCall.Of(context), request);
 
-    private static async Task<T> NextAsync<T>(IAsyncStreamReader<T> requests, CancellationToken token) =>
-        await requests.MovesOnAsync(token) ? requests.Current : throw Incomplete.ToException();
+    private async Task<T> NextAsync<T>(IAsyncStreamReader<T> requests, CancellationToken token) =>
+        await requests.MovesOnAsync(time, token) ? requests.Current : throw Incomplete.ToException();
 
     /// <param name="serve">Gets the first request, and a function that asks the client for the next one.</param>
     private Task ServeAsync<T>(

@@ -10,7 +10,8 @@ using Regatta.Server.LeaderSite;
 namespace Regatta.Api.V1;
 
 /// <summary>Implements the gRPC service maintenance.v1.Maintenance, for the commands backup and restore of Go Regatta.</summary>
-internal sealed class MaintenanceService(TableFeeds feeds, TableRestores restores, OpenStreams streams) : Maintenance.MaintenanceBase
+internal sealed class MaintenanceService(TableFeeds feeds, TableRestores restores, OpenStreams streams, TimeProvider time)
+    : Maintenance.MaintenanceBase
 {
     private static readonly ServerError InfoFirst = ServerError.Invalid("the first message must have info, and the others a chunk");
 
@@ -26,7 +27,7 @@ internal sealed class MaintenanceService(TableFeeds feeds, TableRestores restore
     {
         await streams.RunTransferAsync(context, async token =>
         {
-            if (!await requestStream.MovesOnAsync(token) || requestStream.Current.Info is not { } info)
+            if (!await requestStream.MovesOnAsync(time, token) || requestStream.Current.Info is not { } info)
                 throw InfoFirst.ToException();
             try
             {
@@ -37,7 +38,7 @@ internal sealed class MaintenanceService(TableFeeds feeds, TableRestores restore
                 or ErrorKind.Unauthenticated or ErrorKind.PermissionDenied)
             {
                 // The restore command shows an error only if it could send everything. Otherwise it prints "EOF".
-                while (await requestStream.MovesOnAsync(token))
+                while (await requestStream.MovesOnAsync(time, token))
                 {
                     // The rest is dropped.
                 }
@@ -51,10 +52,10 @@ internal sealed class MaintenanceService(TableFeeds feeds, TableRestores restore
     public override Task<ResetResponse> Reset(ResetRequest request, ServerCallContext context) => throw new ServerException(
         ErrorKind.Unimplemented, "a follower site fetches snapshots by itself; for a table that has diverged, use `regatta table adopt`");
 
-    private static async IAsyncEnumerable<ReadOnlyMemory<byte>> ChunksAsync(
+    private async IAsyncEnumerable<ReadOnlyMemory<byte>> ChunksAsync(
         IAsyncStreamReader<RestoreMessage> requests, [EnumeratorCancellation] CancellationToken token)
     {
-        while (await requests.MovesOnAsync(token))
+        while (await requests.MovesOnAsync(time, token))
             yield return requests.Current.Chunk?.Data.Memory ?? throw InfoFirst.ToException();
     }
 }

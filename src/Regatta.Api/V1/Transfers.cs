@@ -1,5 +1,6 @@
 using Grpc.Core;
 using Regatta.Api.Transport;
+using Regatta.RaftLog;
 using Regatta.Server;
 
 namespace Regatta.Api.V1;
@@ -31,10 +32,9 @@ internal static class Transfers
 
     /// <summary>Waits for the next request, but not for ever.</summary>
     /// <returns>False: the client has ended its stream.</returns>
-    public static async Task<bool> MovesOnAsync<T>(this IAsyncStreamReader<T> requests, CancellationToken token)
+    public static async Task<bool> MovesOnAsync<T>(this IAsyncStreamReader<T> requests, TimeProvider time, CancellationToken token)
     {
-        using CancellationTokenSource limit = CancellationTokenSource.CreateLinkedTokenSource(token);
-        limit.CancelAfter(LongestPause);
+        using TimeLimit limit = new(LongestPause, time, token);
         try
         {
             return await requests.MoveNext(limit.Token);

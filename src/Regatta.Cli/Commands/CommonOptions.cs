@@ -157,6 +157,7 @@ internal sealed class CommonOptions(CommandContext context)
             WriteMessage = parsed.GetValue(Message) ?? "",
             Session = parsed.GetValue(Session) is { } file ? SessionFile.Open(file, context.Error) : null,
             Clock = context.Clock,
+            OpenChannel = context.OpenChannel,
         };
     }
 

@@ -1,6 +1,7 @@
 using System.Text;
 using Regatta.Cli.Output;
 using Regatta.Platform;
+using Regatta.Protocol.Channels;
 
 namespace Regatta.Cli.Running;
 
@@ -28,6 +29,9 @@ internal sealed record CommandContext
     public bool WithoutColors => Environment.TryGetValue("NO_COLOR", out string? value) && value.Length > 0;
 
     public TimeProvider Clock { get; init; } = TimeProvider.System;
+
+    /// <inheritdoc cref="ChannelSettings.OpenChannel"/>
+    public OpenChannel? OpenChannel { get; init; }
 
     /// <summary>Writes a command's result to the standard output.</summary>
     public async Task PrintAsync(Action<OutputSink> write)

@@ -8,6 +8,7 @@ using Regatta.Api.Transport;
 using Regatta.Api.V1;
 using Regatta.Node.Options;
 using Regatta.Node.Startup;
+using Regatta.Protocol.Channels;
 using Regatta.Server.Routing;
 using Regatta.Server.Sites;
 
@@ -16,7 +17,8 @@ namespace Regatta.Node.Composition;
 /// <summary>Registers the components of Regatta.Api, and the ports that serve them, for dependency injection.</summary>
 internal static class ApiServices
 {
-    public static IServiceCollection AddApi(this IServiceCollection services, NodeOptions options, bool followsGoRegatta) => services
+    public static IServiceCollection AddApi(
+        this IServiceCollection services, NodeOptions options, bool followsGoRegatta, OpenChannel? open) => services
         .AddAll(typeof(CallGuard), typeof(OpenStreams), typeof(HealthService), typeof(StalenessTrailers), typeof(KvHandlers))
         .AddAll(typeof(V1Services), typeof(KvService), typeof(LeaseService), typeof(TablesService), typeof(SiteService))
         .AddAll(typeof(AccessService), typeof(BackupService), typeof(HistoryService), typeof(ImportService), typeof(MaintenanceService))
@@ -27,11 +29,11 @@ internal static class ApiServices
             .Select(static option => new OptionValue(option.Key, OptionCatalog.Find(option.Key)!.Type, option.Value))))
         .AddAll(typeof(EtcdServices), typeof(EtcdForwardedService), typeof(LogService), typeof(SnapshotService), typeof(MetadataService))
         .AddSingleton(parts => new SiteChannels(
-            GroupHosting.LeaderSiteChannels(options, parts.Get<NodeCertificates>(), followsGoRegatta, parts.Get<TimeProvider>()),
-            GroupHosting.LeaderSiteChannels(options, parts.Get<NodeCertificates>(), followsGoRegatta, parts.Get<TimeProvider>())))
+            GroupHosting.LeaderSiteChannels(options, parts.Get<NodeCertificates>(), followsGoRegatta, parts.Get<TimeProvider>(), open),
+            GroupHosting.LeaderSiteChannels(options, parts.Get<NodeCertificates>(), followsGoRegatta, parts.Get<TimeProvider>(), open)))
         .AddSingleton<IRemoteSites>(parts => new GrpcRemoteSites(
             parts.Get<SiteChannels>().Upstream, parts.Get<SiteChannels>().LeaderSite, parts.Get<NodeCertificates>().LeaderSite, options,
-            parts.Get<TimeProvider>())
+            parts.Get<TimeProvider>(), open)
         {
             Leadership = parts.Get<SiteLeadership>(),
         })

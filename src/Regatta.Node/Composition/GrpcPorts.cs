@@ -34,7 +34,7 @@ internal sealed partial class GrpcPorts(
     // With the time for closing, less than the ten seconds that a stop may take.
     private static readonly TimeSpan DrainTime = TimeSpan.FromSeconds(6);
 
-    private readonly List<WebServer> _servers = [];
+    private readonly List<IPortServer> _servers = [];
     private readonly ILogger _logger = loggers.CreateLogger<GrpcPorts>();
 
     public ClientConnections Clients { get; } = factory.ForClients();
@@ -108,7 +108,7 @@ internal sealed partial class GrpcPorts(
         string option, ListenAddress address, PortSecurity? security, Port port, Action<IServicePort> addServices,
         ClientConnections connections, RequestDelegate? http, CancellationToken cancellationToken)
     {
-        WebServer server = GrpcServer.Build(option, address, factory.Tls(option, security), port, addServices, connections, loggers, http);
+        IPortServer server = factory.Grpc(option, address, factory.Tls(option, security), port, addServices, connections, loggers, http);
         _servers.Add(server);
         await factory.StartAsync(server, option, cancellationToken);
         return server.Address;

@@ -12,8 +12,6 @@ internal static class MetricsServices
 {
     public static IServiceCollection AddNodeMetrics(this IServiceCollection services) => services
         .AddSingleton(static parts => MetricsEndpoint.Recorded(parts.Get<IMeterFactory>()))
-        // It must listen before the first call.
-        .AddStartStep<PrometheusExport>(static (_, _) => Task.CompletedTask)
         .AddSingleton(static parts => new CallStatistics(parts.Get<IMeterFactory>().Create(CallStatistics.MeterName)))
         .AddSingleton(static parts => parts.Create<NodeMetrics>(parts.Get<GrpcPorts>().Clients))
         // Resolved at each request: the metrics need the ports.

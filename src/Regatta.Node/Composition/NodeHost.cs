@@ -31,25 +31,25 @@ namespace Regatta.Node.Composition;
 /// then a .NET host with the server and its gRPC ports. Each is registered for closing before the next one starts, so a failed start closes
 /// everything.
 /// </summary>
-internal sealed partial class NodeHost(NodeOptions options, ILoggerFactory loggers, TimeProvider time)
+internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment environment, ILoggerFactory loggers, TimeProvider time)
 {
     private readonly Stack<Func<CancellationToken, Task>> _close = new();
     private readonly StartProgress _progress = new();
     private readonly AllowedHosts _hosts = new(options.RestAllowedHosts);
-    private readonly PortFactory _ports = new(options, time, loggers);
-    private readonly SiteJoin _join = new(new GrpcInvitations(options, time).RedeemAsync, options, time, loggers.CreateLogger<SiteJoin>());
+    private readonly PortFactory _ports = new(options, environment, time, loggers);
+    private readonly SiteJoin _join =
+        new(new GrpcInvitations(options, time, environment.OpenChannel).RedeemAsync, options, time, loggers.CreateLogger<SiteJoin>());
     private readonly ILogger _logger = loggers.CreateLogger<NodeHost>();
     private Task<string>? _diskFailure;
     private volatile RestHandlers? _started;
 
     /// <returns>The node's parts, and the address of the port for operators.</returns>
     /// <exception cref="NodeStartException">The node cannot start with its options.</exception>
-    public async Task<(IServiceProvider Parts, ListenAddress RestAddress)> StartAsync(
-        OpenGroups openGroups, CancellationToken cancellationToken)
+    public async Task<(IServiceProvider Parts, ListenAddress RestAddress)> StartAsync(CancellationToken cancellationToken)
     {
         try
         {
-            return await OpenAsync(openGroups, cancellationToken);
+            return await OpenAsync(cancellationToken);
         }
         catch (Exception e)
         {
@@ -81,7 +81,7 @@ internal sealed partial class NodeHost(NodeOptions options, ILoggerFactory logge
         }
     }
 
-    private async Task<(IServiceProvider, ListenAddress)> OpenAsync(OpenGroups openGroups, CancellationToken cancellationToken)
+    private async Task<(IServiceProvider, ListenAddress)> OpenAsync(CancellationToken cancellationToken)
     {
         NodeDirectory directory = NodeDirectory.OpenInSite(options.DataDirectory, options.Role, options.RaftNodeId);
         _close.Push(_ =>
@@ -94,16 +94,14 @@ internal sealed partial class NodeHost(NodeOptions options, ILoggerFactory logge
         ThrowUnlessItFits(directory.Identity);
 
         NodeCertificates certificates = new(options, time, loggers.CreateLogger<CertificateStore>());
-        WebServer rest = RestServer.Build(
-            options.RestAddress, _ports.Tls("rest.address", certificates.Rest), _hosts, options.RestReadTimeout, () => _started,
-            () => "the node is starting: " + _progress.WaitsFor, MapRoutes, _ports.ForTools(), loggers);
-        _close.Push(_ => _ports.CloseAsync(rest));
-        await _ports.StartAsync(rest, "rest.address", cancellationToken);
+        ListenAddress rest = environment.ServesHttp ? await StartRestAsync(certificates, cancellationToken) : options.RestAddress;
 
         // A new node of a site with several nodes learns the site's identity from the others.
         if (directory.Identity.State == NodeState.New && !options.HasOtherNodes)
-            directory.Found(await GroupHosting.NewHistoryAsync(options, certificates, _progress, loggers, time, cancellationToken));
-        IGroupHost groups = await openGroups(directory, options, certificates, _progress, loggers, time, cancellationToken);
+            directory.Found(await NewHistoryAsync(cancellationToken));
+        IGroupHost groups = await environment.OpenGroups(
+            directory, GroupHosting.Options(options, certificates, NewHistoryAsync) with { Progress = _progress }, loggers, time,
+            cancellationToken);
         _close.Push(_ => groups.DisposeAsync().AsTask());
         _diskFailure = groups.Failure;
         ArrivalStore arrivals = new(directory);
@@ -117,25 +115,44 @@ internal sealed partial class NodeHost(NodeOptions options, ILoggerFactory logge
         host.Services.GetServices<IHostedService>();
         _close.Push(host.StopAsync);
         await host.StartAsync(cancellationToken);
-        _started = Handlers(host.Services, certificates);
-        return (host.Services, rest.Address);
+        _started = environment.ServesHttp ? Handlers(host.Services, certificates) : null;
+        return (host.Services, rest);
+
+        Task<Guid> NewHistoryAsync(CancellationToken token) =>
+            GroupHosting.NewHistoryAsync(options, certificates, _progress, loggers, time, environment.OpenChannel, token);
+    }
+
+    private async Task<ListenAddress> StartRestAsync(NodeCertificates certificates, CancellationToken cancellationToken)
+    {
+        WebServer rest = RestServer.Build(
+            options.RestAddress, _ports.Tls("rest.address", certificates.Rest), _hosts, options.RestReadTimeout, () => _started,
+            () => "the node is starting: " + _progress.WaitsFor, MapRoutes, _ports.ForTools(), loggers);
+        _close.Push(_ => _ports.CloseAsync(rest));
+        await _ports.StartAsync(rest, "rest.address", cancellationToken);
+        return rest.Address;
     }
 
     private IHost Build(
         NodeDirectory directory, NodeCertificates certificates, IGroupHost groups, TableCatalogue catalogue, ArrivalStore arrivals)
     {
         HostApplicationBuilder builder = Host.CreateEmptyApplicationBuilder(new HostApplicationBuilderSettings());
+        // The exporter must listen before the first call.
+        if (environment.ServesHttp)
+            builder.Services.AddStartStep<PrometheusExport>(static (_, _) => Task.CompletedTask);
         builder.Services
+            // Each part limits its own stop, by the node's clock.
+            .Configure<HostOptions>(static host => host.ShutdownTimeout = Timeout.InfiniteTimeSpan)
             .AddSingleton<IHostLifetime, InertLifetime>()
             .AddSingleton<ILoggerFactory>(new QuietLoggers(loggers))
             .AddSingleton(time).AddSingleton(options).AddSingleton<ServerOptions>(options).AddSingleton(_progress).AddSingleton(_ports)
             .AddSingleton(directory).AddSingleton(certificates).AddSingleton(catalogue).AddSingleton(arrivals).AddSingleton(_join)
             .AddSingleton(groups).AddSingleton(groups.Site).AddSingleton(groups.Membership)
+            .AddSingleton(_ => new HttpClient(environment.NewHttpHandler()) { Timeout = Timeout.InfiniteTimeSpan })
             .AddSingleton<LoopFailure>()
             .AddLoop<NodeCertificates>(static stores => stores.RunAsync)
             .AddNodeMetrics()
             .AddServer(options)
-            .AddApi(options, catalogue.FollowsGoRegatta)
+            .AddApi(options, catalogue.FollowsGoRegatta, environment.OpenChannel)
             // After the ports: a promotion needs this node's address for other sites.
             .AddLoop<RecoveredSite>(static site => site.RunAsync);
         return builder.Build();

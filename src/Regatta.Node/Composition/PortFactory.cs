@@ -1,6 +1,7 @@
 using Microsoft.Extensions.Logging;
 using Regatta.Api.Transport;
 using Regatta.Node.Options;
+using Regatta.Node.Startup;
 using Regatta.Server.Options;
 
 namespace Regatta.Node.Composition;
@@ -9,7 +10,7 @@ namespace Regatta.Node.Composition;
 /// Creates the TLS setup and the connection limits of each listening port, dividing the node's memory and file descriptors among them. Also
 /// starts and closes the ports' servers.
 /// </summary>
-internal sealed partial class PortFactory(NodeOptions options, TimeProvider time, ILoggerFactory loggers)
+internal sealed partial class PortFactory(NodeOptions options, NodeEnvironment environment, TimeProvider time, ILoggerFactory loggers)
 {
     /// <summary>How long a port may take to close once its calls have ended or were aborted.</summary>
     public static readonly TimeSpan CloseTime = TimeSpan.FromSeconds(1);
@@ -22,6 +23,8 @@ internal sealed partial class PortFactory(NodeOptions options, TimeProvider time
         options.MaxCallBytes > 0
             ? options.MaxCallBytes
             : Math.Clamp(GC.GetGCMemoryInfo().TotalAvailableMemoryBytes / 8, 16L << 20, 1L << 30);
+
+    public BuildGrpcServer Grpc => environment.BuildGrpcServer;
 
     /// <summary>For api.address and etcd.listen together.</summary>
     public ClientConnections ForClients() => Connections(_bytes, eighths: 5, options.ApiMaxConcurrentConnections);
@@ -36,14 +39,14 @@ internal sealed partial class PortFactory(NodeOptions options, TimeProvider time
         security is null ? null : new TlsPort(option, security, time, loggers.CreateLogger<TlsPort>());
 
     /// <exception cref="IOException">The address cannot be used.</exception>
-    public async Task StartAsync(WebServer server, string option, CancellationToken cancellationToken)
+    public async Task StartAsync(IPortServer server, string option, CancellationToken cancellationToken)
     {
         await server.StartAsync(cancellationToken);
         if (server.Address is { UsesTls: false, IsLoopback: false })
             LogExposed(option, server.Address);
     }
 
-    public async Task CloseAsync(WebServer server)
+    public async Task CloseAsync(IPortServer server)
     {
         using CancellationTokenSource limit = new(CloseTime, time);
         await server.StopAsync(limit.Token);

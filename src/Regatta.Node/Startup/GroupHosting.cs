@@ -12,42 +12,35 @@ namespace Regatta.Node.Startup;
 
 /// <summary>Opens the Raft groups in a node's data directory. Tests replace it to inject failures.</summary>
 internal delegate Task<IGroupHost> OpenGroups(
-    NodeDirectory directory, NodeOptions options, NodeCertificates certificates, StartProgress progress, ILoggerFactory loggers,
-    TimeProvider time,
-    CancellationToken cancellationToken);
+    NodeDirectory directory, GroupHostOptions options, ILoggerFactory loggers, TimeProvider time, CancellationToken cancellationToken);
 
 /// <summary>Opens a node's Raft groups (one per table) and its channels to the leader site, as configured by the node's options.</summary>
 internal static class GroupHosting
 {
     public static async Task<IGroupHost> OpenAsync(
-        NodeDirectory directory, NodeOptions options, NodeCertificates certificates, StartProgress progress, ILoggerFactory loggers,
-        TimeProvider time,
-        CancellationToken cancellationToken) =>
-        await GroupHost.OpenAsync(
-            directory, Options(options, certificates, token => NewHistoryAsync(options, certificates, progress, loggers, time, token)) with
-            {
-                Progress = progress,
-            }, loggers, time, cancellationToken);
+        NodeDirectory directory, GroupHostOptions options, ILoggerFactory loggers, TimeProvider time, CancellationToken token) =>
+        await GroupHost.OpenAsync(directory, options, loggers, time, token);
 
     /// <summary>The history of a site whose nodes start for the first time.</summary>
     public static async Task<Guid> NewHistoryAsync(
         NodeOptions options, NodeCertificates certificates, StartProgress progress, ILoggerFactory loggers, TimeProvider time,
-        CancellationToken cancellationToken)
+        OpenChannel? open, CancellationToken cancellationToken)
     {
         if (options.Role == NodeRole.Leader)
             return Guid.NewGuid();
-        using ChannelSet endpoints = LeaderSiteChannels(options, certificates, isGo: false, time);
-        using GrpcRemoteSites sites = new(endpoints, endpoints, certificates.LeaderSite, options, time);
+        using ChannelSet endpoints = LeaderSiteChannels(options, certificates, isGo: false, time, open);
+        using GrpcRemoteSites sites = new(endpoints, endpoints, certificates.LeaderSite, options, time, open);
         return await new LeaderSiteHistory(sites, progress, time, loggers.CreateLogger<LeaderSiteHistory>()).AskAsync(cancellationToken);
     }
 
     /// <param name="isGo">The leader site runs Go Regatta; while that is not known, false.</param>
-    public static ChannelSet LeaderSiteChannels(NodeOptions options, NodeCertificates certificates, bool isGo, TimeProvider time) =>
+    public static ChannelSet LeaderSiteChannels(
+        NodeOptions options, NodeCertificates certificates, bool isGo, TimeProvider time, OpenChannel? open) =>
         LeaderSiteEndpoints.Open(
             options.ReplicationLeaderAddress, (int)options.ReplicationMaxReceiveBytes, (int)options.RaftNodeId, isGo,
-            certificates.LeaderSite, options, time);
+            certificates.LeaderSite, options, time, open);
 
-    private static GroupHostOptions Options(
+    public static GroupHostOptions Options(
         NodeOptions options, NodeCertificates certificates, Func<CancellationToken, Task<Guid>> newHistory) => new()
         {
             Log = options.Log with { OpenFiles = options.OpenFiles.FilesOfLog },

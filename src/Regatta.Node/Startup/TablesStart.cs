@@ -89,7 +89,7 @@ internal sealed partial class TablesStart(
             await restores.GiveUpAtStartAsync(cancellationToken);
     }
 
-    /// <summary>As <see cref="SiteMembership.LastGroup"/> wants it.</summary>
+    /// <summary>As <see cref="ISiteMembership.LastGroup"/> wants it.</summary>
     private long? LastGroup()
     {
         try

@@ -16,7 +16,7 @@ namespace Regatta.Protocol.Channels;
 public sealed class ChannelSet : IDisposable
 {
     private readonly ChannelSettings _settings;
-    private readonly ConcurrentDictionary<Uri, Lazy<GrpcChannel>> _channels = new();
+    private readonly ConcurrentDictionary<Uri, Lazy<ChannelBase>> _channels = new();
     private readonly ConcurrentDictionary<Uri, ReadActivity> _activity = new();
     private volatile Nodes _nodes;
 
@@ -75,19 +75,21 @@ public sealed class ChannelSet : IDisposable
 
     public void Dispose()
     {
-        foreach (Lazy<GrpcChannel> channel in _channels.Values.Where(static channel => channel.IsValueCreated))
-            channel.Value.Dispose();
+        foreach (Lazy<ChannelBase> channel in _channels.Values.Where(static channel => channel.IsValueCreated))
+            ((IDisposable)channel.Value).Dispose();
     }
 
     internal ReadActivity ActivityOf(Uri address) => _activity.GetOrAdd(address, static _ => new ReadActivity());
 
     private Nodes New(ImmutableArray<Uri> addresses, int first) =>
-        new(addresses, [.. addresses.Select(address => _channels.GetOrAdd(address, node => new Lazy<GrpcChannel>(() => Open(node))))])
+        new(addresses, [.. addresses.Select(address => _channels.GetOrAdd(address, node => new Lazy<ChannelBase>(() => Open(node))))])
         {
             Current = addresses.IsEmpty ? 0 : first % addresses.Length,
         };
 
-    private GrpcChannel Open(Uri address) => GrpcChannel.ForAddress(address, new GrpcChannelOptions
+    private ChannelBase Open(Uri address) => _settings.OpenChannel?.Invoke(address, _settings, ActivityOf(address)) ?? OpenTcp(address);
+
+    private GrpcChannel OpenTcp(Uri address) => GrpcChannel.ForAddress(address, new GrpcChannelOptions
     {
         HttpHandler = _settings.FormatVersion is { } version ? new FormatVersionHeader(version, Handler(address)) : Handler(address),
         DisposeHttpClient = true,
@@ -143,7 +145,7 @@ public sealed class ChannelSet : IDisposable
     }
 
     /// <summary>One list of node addresses with their channels; <c>Redirect</c> replaces it as a whole.</summary>
-    private sealed class Nodes(ImmutableArray<Uri> addresses, Lazy<GrpcChannel>[] channels)
+    private sealed class Nodes(ImmutableArray<Uri> addresses, Lazy<ChannelBase>[] channels)
     {
         /// <summary>Index of the node in use.</summary>
         public int Current;
@@ -189,4 +191,10 @@ public sealed record ChannelSettings
 
     /// <summary>The format version that a node states in its calls to other sites; null for clients.</summary>
     public int? FormatVersion { get; init; }
+
+    /// <summary>Null: channels use TCP.</summary>
+    internal OpenChannel? OpenChannel { get; init; }
 }
+
+/// <summary>Opens a channel on a network other than the system's. The channel must be <see cref="IDisposable"/>.</summary>
+internal delegate ChannelBase OpenChannel(Uri address, ChannelSettings settings, ReadActivity activity);

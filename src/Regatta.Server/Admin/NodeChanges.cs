@@ -14,7 +14,7 @@ namespace Regatta.Server.Admin;
 /// Checks this node's security options against a proposed list of nodes (HOST:PORT by node id). Returns why they would be unsafe, or null.
 /// </param>
 internal sealed class NodeChanges(
-    Authorizer access, ServedTables tables, SiteMembership membership, SiteLeadership leadership, CallDeadlines deadlines,
+    Authorizer access, ServedTables tables, ISiteMembership membership, SiteLeadership leadership, CallDeadlines deadlines,
     ServerOptions options, Func<IEnumerable<KeyValuePair<long, string>>, string?> exposedPort)
 {
     private const string FateUnknown = "the change may still be made; `regatta node list` shows it, and it can be repeated";

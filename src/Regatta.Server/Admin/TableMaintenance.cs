@@ -8,7 +8,6 @@ using Regatta.Server.Catalogue;
 using Regatta.Server.FollowerSite;
 using Regatta.Server.Members;
 using Regatta.Server.Sites;
-using Regatta.Storage.Stores;
 using Regatta.Tables;
 using Regatta.Tables.Hosting;
 using Regatta.Tables.State;
@@ -171,7 +170,7 @@ internal sealed class TableMaintenance(
         {
             foreach (ReplacedState state in found)
             {
-                using TableStore table = groups.OpenReplaced(state);
+                using IDisposable open = groups.OpenReplaced(state, out ITableReader table);
                 IEnumerable<WatchEvent> changes = SurplusChanges.Read(table, state.History.FirstRevision, state.History.LastRevision);
                 bool isCatalogue = state.GroupId == CatalogueKeys.CatalogueGroup;
                 if (isCatalogue)

@@ -52,7 +52,7 @@ internal sealed class NodeTables(
     };
 
     /// <summary>Copies a table, and records its staleness. Call it after a read barrier.</summary>
-    public async Task<(TableCopy Copy, TableFiles Files)> OpenAsync(ServedTable table, CancellationToken cancellationToken)
+    public async Task<(ITableFiles Copy, TableFiles Files)> OpenAsync(ServedTable table, CancellationToken cancellationToken)
     {
         // Before the revision is read: the copy has at least what the bound promises.
         TimeSpan? staleness = freshness.StalenessAtBarrier(table);
@@ -60,7 +60,7 @@ internal sealed class NodeTables(
         long revision = table.Group.Reader.Revision;
         if (table.Group.Reader.IsErased)
             throw new IOException($"table '{table.Name}' was taken from this site");
-        TableCopy copy = await groups.CopyAsync(table.Group.GroupId, revision, cancellationToken);
+        ITableFiles copy = await groups.CopyAsync(table.Group.GroupId, revision, cancellationToken);
         TableFiles files = CopyMessages.Write(copy.Manifest, epoch);
         if (freshness.IsKnown)
             files.StalenessMs = staleness is { } known ? (ulong)Freshness.Milliseconds(known) : BackedUpTable.UnknownStaleness;
@@ -83,7 +83,7 @@ internal sealed class NodeTables(
         BarrierOutcome barrier = await group.ReadBarrierAsync(cancellationToken);
         if (!barrier.Succeeded || group.Withheld is not null)
             throw new TryAgainException($"table '{table}' cannot be read by this node: {barrier.Reason ?? group.Withheld}");
-        (TableCopy copy, TableFiles files) = await RetriedAsync(() => OpenAsync(found, cancellationToken));
+        (ITableFiles copy, TableFiles files) = await RetriedAsync(() => OpenAsync(found, cancellationToken));
         return new Copy(copy, files);
     }
 
@@ -100,7 +100,7 @@ internal sealed class NodeTables(
     }
 
     /// <summary>Adapts a snapshot of a local table to the interface from which backups read files.</summary>
-    private sealed class Copy(TableCopy copy, TableFiles files) : ICopiedTable
+    private sealed class Copy(ITableFiles copy, TableFiles files) : ICopiedTable
     {
         public TableFiles Files => files;
 

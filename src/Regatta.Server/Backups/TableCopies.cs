@@ -44,7 +44,7 @@ internal sealed class TableCopies(
         {
             using (CallDeadline deadline = deadlines.Start(call))
                 await table.Group.BarrierAsync(deadline);
-            (TableCopy copy, TableFiles files) = await source.OpenAsync(table, token);
+            (ITableFiles copy, TableFiles files) = await source.OpenAsync(table, token);
             await using (copy)
             {
                 await SendAsync(new CopyResponse { Files = files });

@@ -78,7 +78,7 @@ internal sealed partial class TableRestores(
             await ReceivedSnapshot.ReceiveAsync(chunks, directory.ScratchPath, () => groups.DiskShortage, cancellationToken);
         // The backup has no revisions. Its keys get one that no table of this name has used.
         long revision = breaks.Above(KnownRevision(name), bump: 0);
-        using BuiltSnapshot files = await groups.BuildAsync(
+        await using ITableFiles files = await groups.BuildAsync(
             catalogue.Incarnation, revision, epoch: default, backup.Pages(revision, cancellationToken).ToAsyncEnumerable(),
             cancellationToken);
         await InstallAsync(new RestoreTable { Name = name, Replace = true }, files.Manifest, files.ReadAsync, cancellationToken);

@@ -16,11 +16,11 @@ internal sealed class CallDeadline : IDisposable
     private static readonly TimeSpan LongestTimer = TimeSpan.FromMilliseconds(uint.MaxValue - 1);
 
     private readonly CallDeadlines _pool;
-    private CancellationTokenSource _source = new();
+    private CancellationTokenSource _source;
     private CancellationTokenRegistration _caller;
     private volatile bool _callerIsGone;
 
-    internal CallDeadline(CallDeadlines pool) => _pool = pool;
+    internal CallDeadline(CallDeadlines pool) => (_pool, _source) = (pool, pool.NewSource());
 
     public CancellationToken Token => _source.Token;
 
@@ -49,7 +49,7 @@ internal sealed class CallDeadline : IDisposable
         if (!_source.TryReset())
         {
             _source.Dispose();
-            _source = new CancellationTokenSource();
+            _source = _pool.NewSource();
         }
         _callerIsGone = false;
         _pool.Return(this);

@@ -32,6 +32,8 @@ internal sealed class CallDeadlines(TimeSpan defaultDeadline, TimeProvider time)
         return deadline;
     }
 
+    internal CancellationTokenSource NewSource() => new(Timeout.InfiniteTimeSpan, time);
+
     internal void Return(CallDeadline deadline)
     {
         if (Interlocked.Increment(ref _count) <= Kept)

@@ -48,7 +48,7 @@ internal sealed class GoLeaderSite(
         await _turns.WaitAsync(cancellationToken);
         try
         {
-            using BuiltSnapshot files = await BuildAsync(Find(table, incarnation), cancellationToken);
+            await using ITableFiles files = await BuildAsync(Find(table, incarnation), cancellationToken);
             return await groups.StageAsync(
                 group.GroupId, new OfferedFiles(files.Manifest, files.ReadAsync).AnswerAsync, leastRevision, copied: null,
                 cancellationToken);
@@ -116,7 +116,7 @@ internal sealed class GoLeaderSite(
             throw other;
     }
 
-    private async Task<BuiltSnapshot> BuildAsync(ServedTable table, CancellationToken cancellationToken)
+    private async Task<ITableFiles> BuildAsync(ServedTable table, CancellationToken cancellationToken)
     {
         using ReceivedSnapshot snapshot = await SnapshotAsync(table, cancellationToken);
         long revision = snapshot.Revision!.Value;

@@ -88,7 +88,7 @@ internal sealed partial class ImportLoads(
 
         async Task<InstallCommand> StageAsync()
         {
-            using BuiltSnapshot files = await groups.BuildAsync(incarnation, restore.First, epoch, pages, cancellationToken);
+            await using ITableFiles files = await groups.BuildAsync(incarnation, restore.First, epoch, pages, cancellationToken);
             return await groups.StageAsync(
                 group.GroupId, new OfferedFiles(files.Manifest, files.ReadAsync).AnswerAsync, restore.First, copied: null,
                 cancellationToken);

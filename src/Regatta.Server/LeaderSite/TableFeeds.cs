@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
 using Google.Protobuf;
 using Regatta.Core;
+using Regatta.RaftLog;
 using Regatta.Replication.Feed;
 using Regatta.Replication.Pull;
 using Regatta.Replication.Relays;
@@ -120,19 +121,19 @@ internal sealed class TableFeeds(
         using ITableView view = table.Group.Reader.OpenView();
         if (table.Group.Reader.IsErased)
             throw ServerError.TableClosed.ToException();
-        using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, view.Ending);
+        using TimeLimit ending = new(Timeout.InfiniteTimeSpan, time, cancellationToken, view.Ending);
         try
         {
             using SnapshotWriter writer = new(ByteString.CopyFromUtf8(table.Name), view, isBackup);
             while (writer.TryRead(ChunkBytes, out ReadOnlyMemory<byte> chunk, ending.Token))
             {
                 reauthorize();
-                ending.CancelAfter(options.ApiStallTimeout);
+                ending.Restart(options.ApiStallTimeout);
                 // The backup command of Go Regatta refuses messages above 4 MiB, and one record may be larger.
                 for (; chunk.Length > 2 * ChunkBytes; chunk = chunk[ChunkBytes..])
                     await send(chunk[..ChunkBytes], ending.Token);
                 await send(chunk, ending.Token);
-                ending.CancelAfter(Timeout.InfiniteTimeSpan);
+                ending.Restart(Timeout.InfiniteTimeSpan);
             }
         }
         catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)

@@ -200,14 +200,14 @@ internal sealed class LocalReads(
         try
         {
             using RangeReader reader = new(view, range, _pageBytes);
-            using CancellationTokenSource stalled = CancellationTokenSource.CreateLinkedTokenSource(call.Cancellation, view.Ending);
+            using TimeLimit stalled = new(Timeout.InfiniteTimeSpan, time, call.Cancellation, view.Ending);
             while (!reader.Finished)
             {
                 await scheduler.RunAsync(reader.Advance, isLarge: false, call.Cancellation);
                 RangePage page = reader.Take();
-                stalled.CancelAfter(options.ApiStallTimeout);
+                stalled.Restart(options.ApiStallTimeout);
                 await send(new ReadResult(table.Header(view.Revision), page), stalled.Token);
-                stalled.CancelAfter(Timeout.InfiniteTimeSpan);
+                stalled.Restart(Timeout.InfiniteTimeSpan);
             }
         }
         catch (RevisionCompactedException)

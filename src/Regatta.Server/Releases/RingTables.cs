@@ -88,7 +88,7 @@ internal sealed partial class RingTables(
     private async Task CopyAsync(ServedTable table, string ring, int slot, CancellationToken cancellationToken)
     {
         string name = StagedName.RingOf(table.Name, ring);
-        await using TableCopy copy = await groups.CopyAsync(table.Group.GroupId, table.Group.Reader.Revision, cancellationToken);
+        await using ITableFiles copy = await groups.CopyAsync(table.Group.GroupId, table.Group.Reader.Revision, cancellationToken);
         AppliedState copied = copy.Manifest.Applied;
         long first = (table.Group.Reader.Staging with { Slot = slot }).After(copied.Revision);
         await restores.CreateAsync(

@@ -83,6 +83,8 @@ public sealed class GroupHost : IGroupHost
 
     public SiteMembership Membership { get; }
 
+    ISiteMembership IGroupHost.Membership => Membership;
+
     public IReadOnlyCollection<long> OnDisk => _lifecycle.OnDisk;
 
     public Task<string> Failure => Context.FailStop.Failure;
@@ -151,8 +153,12 @@ public sealed class GroupHost : IGroupHost
         }
     }
 
-    public TableStore OpenReplaced(ReplacedState replaced) =>
-        TableStore.Open(replaced.Path, TableStore.ReadFlushed(replaced.Path).Incarnation, _environment);
+    public IDisposable OpenReplaced(ReplacedState replaced, out ITableReader table)
+    {
+        TableStore store = TableStore.Open(replaced.Path, TableStore.ReadFlushed(replaced.Path).Incarnation, _environment);
+        table = store;
+        return store;
+    }
 
     public ValueTask<ITableGroup> StartAsync(GroupSpec spec, CancellationToken cancellationToken) =>
         _lifecycle.StartAsync(spec, cancellationToken);
@@ -174,7 +180,7 @@ public sealed class GroupHost : IGroupHost
         long groupId, RemoteSiteCall remote, long leastRevision, Incarnation? copied, CancellationToken cancellationToken) =>
         _staging.StageAsync(groupId, remote, leastRevision, copied, cancellationToken);
 
-    public Task<BuiltSnapshot> BuildAsync(
+    public Task<ITableFiles> BuildAsync(
         Incarnation incarnation, long revision, SiteEpoch epoch, IAsyncEnumerable<IReadOnlyList<LoadedRecord>> pages,
         CancellationToken cancellationToken) => BuiltSnapshot.OfAsync(
             _directory.ScratchPath, incarnation, revision, epoch,
@@ -183,7 +189,7 @@ public sealed class GroupHost : IGroupHost
                 : page),
             _environment, cancellationToken);
 
-    public Task<TableCopy> CopyAsync(long groupId, long leastRevision, CancellationToken cancellationToken) =>
+    public Task<ITableFiles> CopyAsync(long groupId, long leastRevision, CancellationToken cancellationToken) =>
         _server.CopyAsync(groupId, leastRevision, cancellationToken);
 
     public ValueTask<ReadOnlyMemory<byte>> ServeFilesAsync(

@@ -24,7 +24,7 @@ public interface IGroupHost : IAsyncDisposable
     ISiteLink Site { get; }
 
     /// <summary>Changes the nodes of the site.</summary>
-    SiteMembership Membership { get; }
+    ISiteMembership Membership { get; }
 
     /// <summary>Groups that have state or log on this node's disk, started or not.</summary>
     IReadOnlyCollection<long> OnDisk { get; }
@@ -49,9 +49,9 @@ public interface IGroupHost : IAsyncDisposable
     /// </summary>
     IReadOnlyList<ReplacedState> Replaced { get; }
 
-    /// <summary>Opens a former state for reading; the caller disposes it.</summary>
+    /// <summary>Opens a former state for reading, until the result is disposed.</summary>
     /// <exception cref="StorageException">It is damaged, or already open.</exception>
-    TableStore OpenReplaced(ReplacedState replaced);
+    IDisposable OpenReplaced(ReplacedState replaced, out ITableReader table);
 
     /// <summary>Opens the group's state and log, replays what is not applied yet and joins the group. Idempotent.</summary>
     /// <exception cref="InvalidDataException">
@@ -99,7 +99,7 @@ public interface IGroupHost : IAsyncDisposable
     /// <param name="pages">The records in any order. A key without a lease may be repeated; its last record counts.</param>
     /// <exception cref="IOException">Disk space is low.</exception>
     /// <exception cref="StorageException">The disk cannot be written.</exception>
-    Task<BuiltSnapshot> BuildAsync(
+    Task<ITableFiles> BuildAsync(
         Incarnation incarnation, long revision, SiteEpoch epoch, IAsyncEnumerable<IReadOnlyList<LoadedRecord>> pages,
         CancellationToken cancellationToken);
 
@@ -110,7 +110,7 @@ public interface IGroupHost : IAsyncDisposable
     /// <exception cref="IOException">The node makes too many copies now, or its disk failed.</exception>
     /// <exception cref="TimeoutException">The disk was too slow; call again.</exception>
     /// <exception cref="ObjectDisposedException">The group does not run on this node.</exception>
-    Task<TableCopy> CopyAsync(long groupId, long leastRevision, CancellationToken cancellationToken);
+    Task<ITableFiles> CopyAsync(long groupId, long leastRevision, CancellationToken cancellationToken);
 
     /// <summary>Serves the calls of <see cref="StageAsync"/> of another site: the files of one snapshot, in checked pieces.</summary>
     /// <param name="asker">Identifies the fetching node in all its calls.</param>

@@ -32,7 +32,7 @@ internal sealed class SnapshotServer : IAsyncDisposable
         ServeAsync(BitConverter.ToInt64(asker.ToByteArray()) | long.MinValue, groupId, call, request, cancellationToken);
 
     /// <inheritdoc cref="IGroupHost.CopyAsync"/>
-    public Task<TableCopy> CopyAsync(long groupId, long leastRevision, CancellationToken cancellationToken)
+    public Task<ITableFiles> CopyAsync(long groupId, long leastRevision, CancellationToken cancellationToken)
     {
         long reader = Interlocked.Increment(ref _lastReader);
         RemoteSitePeer here = new((call, request, token) => ServeAsync(reader, groupId, call, request, token).AsTask());

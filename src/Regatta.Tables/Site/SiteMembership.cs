@@ -14,7 +14,7 @@ namespace Regatta.Tables.Site;
 /// caught up. The catalogue's group comes last, because new tables start with its members. Thread-safe.
 /// </summary>
 /// <remarks>See docs/design/decisions/0028.</remarks>
-public sealed class SiteMembership
+public sealed class SiteMembership : ISiteMembership
 {
     /// <summary>The Raft group of the catalogue.</summary>
     public const long CatalogueGroup = 1;
@@ -46,18 +46,12 @@ public sealed class SiteMembership
         _groups = groups;
     }
 
-    /// <summary>
-    /// Greatest id of the tables' groups; null: not every table runs on this node. To be set by the layer that knows the tables.
-    /// </summary>
     public Func<long?> LastGroup { get; set; } = static () => null;
 
-    /// <summary>This node was removed from the site: it gets no changes any more.</summary>
     public bool IsRemoved => Dismissed.IsCompleted || (Committed is { } list && list.Find(_context.NodeId) is null);
 
-    /// <summary>Completes when no group needs this node any more. The node then stops.</summary>
     public Task Dismissed => _dismissed.Task;
 
-    /// <summary>The site's nodes as this one knows them, also those that are leaving; ascending by id.</summary>
     public ImmutableArray<MemberNode> Nodes
     {
         get
@@ -77,11 +71,6 @@ public sealed class SiteMembership
 
     internal NodeList? Committed => NodeList.Of(Catalogue?.Entries.Members);
 
-    /// <summary>Adds a node, or gives one another address. Can be called on any node, and repeated.</summary>
-    /// <param name="address">HOST:PORT for the other nodes.</param>
-    /// <returns>Null: done; a new node joins as soon as it runs. Otherwise why not, and nothing was changed.</returns>
-    /// <exception cref="OperationCanceledException">The change may still be made.</exception>
-    /// <exception cref="TimeoutException">No leader has confirmed the change in time. It may still be made.</exception>
     public async Task<string?> AddAsync(int id, string address, CancellationToken cancellationToken)
     {
         string? whyNot = await AskLeaderAsync(new NodeChange(id, address), cancellationToken).ConfigureAwait(false);
@@ -91,12 +80,6 @@ public sealed class SiteMembership
         return whyNot;
     }
 
-    /// <summary>Removes a node, which may be lost. Can be called on any node, and repeated.</summary>
-    /// <returns>
-    /// Null: the other nodes go on without it, and <see cref="Nodes"/> shows when it has left. Otherwise why not, and nothing was changed.
-    /// </returns>
-    /// <exception cref="OperationCanceledException">The change may still be made.</exception>
-    /// <exception cref="TimeoutException">No leader has confirmed the change in time. It may still be made.</exception>
     public Task<string?> RemoveAsync(int id, CancellationToken cancellationToken) =>
         AskLeaderAsync(new NodeChange(id, ""), cancellationToken);
 

@@ -9,7 +9,7 @@ namespace Regatta.Tables.Snapshots;
 /// The files of a table that this node has built from records, to be staged as <see cref="OfferedFiles"/>. Disposing deletes them.
 /// Thread-safe.
 /// </summary>
-public sealed class BuiltSnapshot : IDisposable
+internal sealed class BuiltSnapshot : ITableFiles
 {
     private readonly string _root;
 
@@ -17,7 +17,6 @@ public sealed class BuiltSnapshot : IDisposable
 
     public SnapshotManifest Manifest { get; }
 
-    /// <param name="file">Index in the manifest, from 0.</param>
     public async Task<ReadOnlyMemory<byte>> ReadAsync(int file, long offset, int count, CancellationToken cancellationToken)
     {
         using SafeFileHandle handle = File.OpenHandle(Path.Combine(FilesIn(_root), Manifest.Files[file].Name));
@@ -25,10 +24,14 @@ public sealed class BuiltSnapshot : IDisposable
         return bytes.AsMemory(0, await RandomAccess.ReadAsync(handle, bytes, offset, cancellationToken).ConfigureAwait(false));
     }
 
-    public void Dispose() => Directory.Delete(_root, recursive: true);
+    public ValueTask DisposeAsync()
+    {
+        Directory.Delete(_root, recursive: true);
+        return ValueTask.CompletedTask;
+    }
 
     /// <param name="scratch">A directory that is emptied at every start.</param>
-    internal static async Task<BuiltSnapshot> OfAsync(
+    internal static async Task<ITableFiles> OfAsync(
         string scratch, Incarnation incarnation, long revision, SiteEpoch epoch, IAsyncEnumerable<IReadOnlyList<LoadedRecord>> pages,
         StorageEnvironment environment, CancellationToken cancellationToken)
     {

@@ -3,7 +3,7 @@ namespace Regatta.Tables.Snapshots;
 /// <summary>
 /// A point-in-time copy of a table's files, such as for a backup. It stays readable and unchanged until it is disposed. Thread-safe.
 /// </summary>
-public sealed class TableCopy : IAsyncDisposable
+internal sealed class TableCopy : ITableFiles
 {
     private readonly SnapshotCalls _calls;
     private readonly IDisposable _kept;
@@ -14,7 +14,7 @@ public sealed class TableCopy : IAsyncDisposable
     public SnapshotManifest Manifest { get; }
 
     /// <exception cref="IOException">The node already makes as many copies as it may; or its disk failed.</exception>
-    internal static async Task<TableCopy> OpenAsync(
+    internal static async Task<ITableFiles> OpenAsync(
         SnapshotCalls calls, Func<Guid, IDisposable> keep, long leastRevision, CancellationToken cancellationToken)
     {
         while (true)
@@ -35,10 +35,6 @@ public sealed class TableCopy : IAsyncDisposable
         }
     }
 
-    /// <param name="file">Index in the manifest, from 0.</param>
-    /// <param name="count">1 to 1 MiB; within the file.</param>
-    /// <exception cref="InvalidDataException">The manifest has no such part.</exception>
-    /// <exception cref="IOException">The table was deleted.</exception>
     public async Task<ReadOnlyMemory<byte>> ReadAsync(int file, long offset, int count, CancellationToken cancellationToken)
     {
         await foreach (ReadOnlyMemory<byte>? part in _calls.ReadAsync(

@@ -7,24 +7,13 @@ using Regatta.Server.Releases.Feedback;
 namespace Regatta.Server.Releases.Judging;
 
 /// <summary>Runs the HTTP and Prometheus checks of plans. Thread-safe.</summary>
-internal sealed class ReleaseChecks(TimeProvider time) : IDisposable
+internal sealed class ReleaseChecks(HttpClient http, TimeProvider time)
 {
     private const int MostBodyBytes = 1 << 20;
     private const int MostCharacters = 200;
     private const string Reach = "make it reachable from every node of the leader site, or correct the plan and run `regatta release init`";
 
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(5);
-
-    private readonly HttpClient _http = NewHttpClient();
-
-    // A redirect to a login page would pass, and a proxy's own 502 would fail. Connections expire so that DNS changes take effect.
-    public static HttpClient NewHttpClient() => new(new SocketsHttpHandler
-    {
-        AllowAutoRedirect = false,
-        UseProxy = false,
-        UseCookies = false,
-        PooledConnectionLifetime = TimeSpan.FromMinutes(1),
-    });
 
     /// <summary>Runs every check for every ring. A check that fails or has no data still works.</summary>
     /// <exception cref="ServerException">A check cannot be reached, or its answer cannot be used.</exception>
@@ -58,8 +47,6 @@ internal sealed class ReleaseChecks(TimeProvider time) : IDisposable
         }
     }
 
-    public void Dispose() => _http.Dispose();
-
     private static ReleaseCheck Expand(ReleaseCheck check, string table, string ring, long release)
     {
         return check.HasHttp
@@ -85,7 +72,7 @@ internal sealed class ReleaseChecks(TimeProvider time) : IDisposable
         using TimeLimit limit = new(Timeout, time, cancellationToken);
         try
         {
-            using HttpResponseMessage response = await _http.SendAsync(request, HttpCompletionOption.ResponseHeadersRead, limit.Token);
+            using HttpResponseMessage response = await http.SendAsync(request, HttpCompletionOption.ResponseHeadersRead, limit.Token);
             if (check.HasHttp)
                 return CheckAnswer.OfHttp((int)response.StatusCode);
             await response.Content.LoadIntoBufferAsync(MostBodyBytes, limit.Token);

@@ -11,11 +11,9 @@ using Regatta.Server.Releases.Steps;
 namespace Regatta.Server.Releases.Webhooks;
 
 /// <summary>Posts events to the webhooks of plans. Thread-safe.</summary>
-internal sealed partial class WebhookClient(ServerOptions options, TimeProvider time, ILogger<WebhookClient> logger) : IDisposable
+internal sealed partial class WebhookClient(HttpClient http, ServerOptions options, TimeProvider time, ILogger<WebhookClient> logger)
 {
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(15);
-
-    private readonly HttpClient _http = ReleaseChecks.NewHttpClient();
 
     /// <summary>Sends the pending events in order, until one fails.</summary>
     /// <returns>The new cursor.</returns>
@@ -36,8 +34,6 @@ internal sealed partial class WebhookClient(ServerOptions options, TimeProvider 
         return cursor;
     }
 
-    public void Dispose() => _http.Dispose();
-
     /// <returns>The problem; null if the receiver has accepted the message.</returns>
     private async Task<string?> PostAsync(Decision decision, WebhookMessage message, CancellationToken cancellationToken)
     {
@@ -53,7 +49,7 @@ internal sealed partial class WebhookClient(ServerOptions options, TimeProvider 
             request.Headers.Add("webhook-id", message.Id);
             request.Headers.Add("webhook-timestamp", now.ToString(CultureInfo.InvariantCulture));
             request.Headers.Add("webhook-signature", message.Sign(secrets, now));
-            using HttpResponseMessage response = await _http.SendAsync(request, HttpCompletionOption.ResponseHeadersRead, limit.Token);
+            using HttpResponseMessage response = await http.SendAsync(request, HttpCompletionOption.ResponseHeadersRead, limit.Token);
             return response.IsSuccessStatusCode ? null : $"the receiver returned {(int)response.StatusCode} instead of 2xx";
         }
         catch (ServerException e)

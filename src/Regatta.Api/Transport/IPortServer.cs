@@ -1,0 +1,16 @@
+using Regatta.Server.Options;
+
+namespace Regatta.Api.Transport;
+
+/// <summary>The server of one listening port.</summary>
+internal interface IPortServer : IAsyncDisposable
+{
+    /// <summary>The address with the port that the system chose, and https if it has TLS. Valid after <see cref="StartAsync"/>.</summary>
+    ListenAddress Address { get; }
+
+    /// <exception cref="IOException">The address cannot be used.</exception>
+    Task StartAsync(CancellationToken cancellationToken);
+
+    /// <summary>Accepts no new connections and calls, and waits for running ones; aborts them when cancelled.</summary>
+    Task StopAsync(CancellationToken cancellationToken);
+}
