@@ -2,6 +2,7 @@ namespace Regatta.Testing.Tables
 
 open System
 open System.Runtime.InteropServices
+open System.Threading
 open Regatta.Core
 open Regatta.Core.Changes
 
@@ -12,7 +13,16 @@ type MemoryState =
         { Rows: Row array
           Changes: Map<struct (int64 * int), byte array>
           Hidden: Map<int64, byte array>
+          /// TTL and granting index by id.
+          Leases: Map<int64, int64 * int64>
+          /// The changelog was compacted below this revision.
+          Floor: int64
           Applied: AppliedState }
+
+    member state.Position = state.Applied
+
+    /// The same content at another position.
+    member state.At(position: AppliedState) = { state with Applied = position }
 
 [<NoComparison>]
 type private Write =
@@ -21,9 +31,10 @@ type private Write =
     | DeleteRows of first: byte array * last: byte array
     | AppendChange of struct (int64 * int) * byte array
     | SetHidden of id: int64 * byte array
+    | SetLease of id: int64 * ttl: int64 * granted: int64
 
 [<Sealed>]
-type private MemoryBatch(handles: Handles) =
+type private MemoryBatch(handles: Handles, growth: SizeCounter | null) =
     let writes = ResizeArray<Write>()
     let mutable disposed = false
     do handles.Take()
@@ -37,6 +48,8 @@ type private MemoryBatch(handles: Handles) =
 
     interface ITableBatch with
         member _.Put(key, header, value) = add (PutRow { Key = key.ToArray(); Header = header; Value = value.ToArray() })
+        member _.Growth = growth
+        member _.SetLease(id, ttl, granted) = add (SetLease(id, ttl, granted))
         member _.Delete key = add (DeleteRow(key.ToArray()))
         member _.DeleteRange(first, last) = add (DeleteRows(first.ToArray(), last.ToArray()))
         member _.SetHidden(id, value) = add (SetHidden(id, value.ToArray()))
@@ -57,10 +70,24 @@ type MemoryTableStore(incarnation: Incarnation) =
         { Rows = [||]
           Changes = Map.empty
           Hidden = Map.empty
+          Leases = Map.empty
+          Floor = 1L
           Applied = AppliedState(0L, 0L, 0L, incarnation, ChainHash()) }
 
+    let mutable ending = new CancellationTokenSource()
+    let mutable replacements = 0
+    let mutable savesBefore = 0L
+    let mutable leaseChanges = 0L
+    let mutable size: SizeCounter | null = null
+
+    let current () = if ending.IsCancellationRequested then raise (ObjectDisposedException "store") else state
+
+    let keysOf (seen: MemoryState) lease =
+        [| for row in seen.Rows do
+               if row.Header.Lease = lease then ReadOnlyMemory row.Key |]
+
     let latest =
-        lazy (new MemoryView((fun () -> state.Rows), (fun () -> state.Applied.Revision), Map.empty, handles, false) :> ITableView)
+        lazy (new MemoryView((fun () -> state.Rows), (fun () -> state.Applied.Revision), Map.empty, handles, false, CancellationToken.None) :> ITableView)
 
     let write (rows: ResizeArray<Row>) changes write =
         match write with
@@ -68,7 +95,8 @@ type MemoryTableStore(incarnation: Incarnation) =
             if Map.containsKey position changes then invalidOp $"revision and part {position} are in the changelog already"
 
             Map.add position record changes
-        | SetHidden _ -> changes
+        | SetHidden _
+        | SetLease _ -> changes
         | PutRow row ->
             let position = Rows.lowerBound rows (ReadOnlySpan row.Key)
 
@@ -97,6 +125,12 @@ type MemoryTableStore(incarnation: Incarnation) =
         | SetHidden(id, value) -> Map.add id value hidden
         | _ -> hidden
 
+    let writeLease leases write =
+        match write with
+        | SetLease(id, 0L, _) -> Map.remove id leases
+        | SetLease(id, ttl, granted) -> Map.add id (ttl, granted) leases
+        | _ -> leases
+
     let moved (applied: AppliedState) index term owner =
         AppliedState(
             index,
@@ -115,7 +149,7 @@ type MemoryTableStore(incarnation: Incarnation) =
         let keep (struct (revision, part) as at) record later =
             if revision > first || (revision = first && part >= firstPart) then (at, record) :: later else later
 
-        Map.foldBack keep state.Changes []
+        if first > state.Applied.Revision then [] else Map.foldBack keep state.Changes []
 
     /// All of the store as it stands; setting it is what a crash or a restore does.
     member _.State
@@ -131,6 +165,36 @@ type MemoryTableStore(incarnation: Incarnation) =
 
     /// Starts from a copy of another table's files, including its changelog.
     member _.CopyFrom(other: MemoryState) = state <- { other with Applied = moved other.Applied 1L 1L incarnation }
+
+    /// Installs a snapshot as the real store does: readers of the changelog fail, and views keep the former state unless they are ended.
+    member _.Replace(next: MemoryState, endsViews: bool) =
+        let former = ending
+        state <- next
+        replacements <- replacements + 1
+        leaseChanges <- 0L
+        size <- null
+
+        if endsViews then
+            ending <- new CancellationTokenSource()
+            former.CancelAsync() |> ignore
+
+    /// Reads fail from now on.
+    member _.Close() = ending.CancelAsync() |> ignore
+
+    member _.IsClosed = ending.IsCancellationRequested
+
+    /// Keeps so many revisions of the changelog.
+    member _.CompactChangelog(kept: int64) =
+        if int64 state.Changes.Count >= kept / 2L then
+            let revisions = [| for struct (revision, _) in state.Changes.Keys -> revision |] |> Array.distinct |> Array.rev
+            let floorFor (count: int64) =
+                if count = 0L then state.Applied.Revision + 1L
+                elif count < revisions.Length then revisions[int count] + 1L
+                else state.Floor
+
+            let floor = floorFor kept
+            savesBefore <- floorFor (kept / 2L)
+            state <- { state with Floor = floor; Changes = state.Changes |> Map.filter (fun (struct (revision, _)) _ -> revision >= floor) }
 
     /// Views, cursors and batches that are not disposed yet.
     member _.OpenHandles = handles.Open
@@ -149,10 +213,10 @@ type MemoryTableStore(incarnation: Incarnation) =
     interface ITableStore with
         member _.Applied = state.Applied
         member _.Latest = latest.Value
-        member _.NewBatch() = new MemoryBatch(handles)
+        member _.NewBatch() = new MemoryBatch(handles, size)
 
-        /// Here nothing is ever lost; but saving must not do harm.
-        member _.SavesBefore = state.Applied.Revision / 2L
+        /// Saving must do no harm even if nothing is compacted.
+        member _.SavesBefore = max savesBefore (state.Applied.Revision / 2L)
 
         member _.Write(batch, next) =
             match batch with
@@ -162,8 +226,12 @@ type MemoryTableStore(incarnation: Incarnation) =
                 let rows = ResizeArray state.Rows
                 let changes = batch.Writes |> Seq.fold (write rows) state.Changes
 
+                if batch.Writes.Exists _.IsSetLease then leaseChanges <- next.Index + 1L
+
                 state <-
                     { Rows = rows.ToArray()
+                      Leases = Seq.fold writeLease state.Leases batch.Writes
+                      Floor = state.Floor
                       Changes = changes
                       Hidden = Seq.fold writeHidden state.Hidden batch.Writes
                       Applied = next }
@@ -177,7 +245,7 @@ type MemoryTableStore(incarnation: Incarnation) =
         member _.Staging = state.Applied.Staging
 
         member _.Get(key, withValue) =
-            let read = state
+            let read = current ()
 
             match Rows.tryFind read.Rows key with
             | ValueSome row ->
@@ -186,17 +254,35 @@ type MemoryTableStore(incarnation: Incarnation) =
             | ValueNone -> PointRead(read.Applied.Revision, false, RecordHeader(), ReadOnlyMemory.Empty)
 
         member _.OpenView() =
-            let seen = state
-            new MemoryView((fun () -> seen.Rows), (fun () -> seen.Applied.Revision), seen.Hidden, handles, true)
+            let seen = current ()
+            new MemoryView((fun () -> seen.Rows), (fun () -> seen.Applied.Revision), seen.Hidden, handles, true, ending.Token)
+
+        member _.ReadLeases withKeys =
+            let seen = current ()
+            [| for KeyValue(id, (ttl, granted)) in seen.Leases -> TableLease(id, ttl, granted, (if withKeys then keysOf seen id else [||])) |]
+
+        member _.ReadLeaseKeys id = keysOf (current ()) id
+
+        member _.LeaseChanges =
+            if leaseChanges = 0L && not state.Leases.IsEmpty then leaseChanges <- state.Applied.Index + 1L
+            leaseChanges
+
+        member _.Size = size
+
+        member store.StartCounting counter =
+            size <- counter
+            (store :> ITableReader).OpenView()
 
         member _.ReadChain revision =
-            let seen = state
+            let seen = current ()
 
             if revision < 0L || revision > seen.Applied.Revision then
                 raise (ArgumentOutOfRangeException(nameof revision, revision, $"the store is at {seen.Applied.Revision}"))
 
+            let isKept = revision = 0L || revision >= min seen.Floor seen.Applied.Revision
+
             let chain =
-                if revision = 0L then
+                if revision = 0L || not isKept then
                     ChainHash()
                 elif revision = seen.Applied.Revision then
                     seen.Applied.Chain
@@ -204,17 +290,20 @@ type MemoryTableStore(incarnation: Incarnation) =
                 else
                     ChangeCodec.ReadChain(ReadOnlyMemory(snd (List.head (changesFrom (struct (revision, 0))))))
 
-            ChainRead(true, chain, min 1L seen.Applied.Revision)
+            ChainRead(isKept, chain, min seen.Floor seen.Applied.Revision)
 
         member _.Times = Array.empty
 
         member _.OpenChanges(from, parts) =
-            let next = ref (struct (from, 0))
+            let next, opened = ref (struct (from, 0)), replacements
 
             { new IChangeReader with
                 member _.BytesLeft = changesFrom next.Value |> List.sumBy (fun (_, record) -> int64 record.Length)
 
                 member _.Read maxBytes =
+                    let seen, struct (wanted, _) = current (), next.Value
+                    if opened <> replacements then raise (ObjectDisposedException "store")
+
                     let records =
                         changesFrom next.Value
                         |> Seq.filter (fun (struct (_, part), record) -> ChangeCodec.IsWanted(part, ReadOnlySpan record, parts))
@@ -228,9 +317,13 @@ type MemoryTableStore(incarnation: Incarnation) =
                         |> Seq.map (fun (_, (_, record)) -> record)
                         |> Seq.toArray
 
-                    if Array.isEmpty records then
+                    if wanted < seen.Floor then
+                        ChangelogRead.Compacted seen.Floor :> ChangelogRead
+                    elif Array.isEmpty records then
                         ChangelogRead.CaughtUp() :> ChangelogRead
                     else
                         let last = Array.last records
-                        next.Value <- struct (last.Revision, last.Part + 1)
+                        let more = struct (last.Revision, last.Part + 1)
+                        let isWanted (struct (revision, part), record: byte array) = revision = last.Revision && ChangeCodec.IsWanted(part, ReadOnlySpan record, parts)
+                        next.Value <- if List.exists isWanted (changesFrom more) then more else struct (last.Revision + 1L, 0)
                         ChangelogRead.Records(ImmutableCollectionsMarshal.AsImmutableArray records) }

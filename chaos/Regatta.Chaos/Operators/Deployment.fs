@@ -10,10 +10,6 @@ open Regatta.Testing
 open Regatta.Testing.Nodes
 open Regatta.Toxiproxy
 
-/// Connections to the node of a site, without faults. etcd's API has a port for each table.
-[<NoComparison; NoEquality>]
-type Endpoint = { Site: int; Name: string; Port: int; V1: CallInvoker; Etcd: Map<string, CallInvoker> }
-
 /// Three sites of one node, each of which may lead. A site has one address for all others, so a fault of its link hits them all.
 type Deployment private (regatta: string, ports: (Ports * Ports) list, links: Links, journal: Journal) =
     static let place site : Place = { Site = site; Node = 0 }
@@ -59,6 +55,7 @@ type Deployment private (regatta: string, ports: (Ports * Ports) list, links: Li
                 Name = $"site {site}"
                 Port = own.Clients
                 V1 = connect own.Clients
+                Clock = TimeProvider.System
                 Etcd = Map [ for table, port in etcdPorts (own, more) -> table, connect port ] } ]
 
     /// Creates directories and links, without starting nodes.

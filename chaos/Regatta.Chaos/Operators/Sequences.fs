@@ -46,7 +46,7 @@ let private perform (sites: Deployment) (seed: int) (history: History) (journal:
         let operator = Operator(sites, tokens, scratch.Sub "backups", history, journal)
         let! first = operator.Settle()
         let mutable leader = first
-        use applications = new Applications(sites.Endpoints, tokens, history, seed)
+        use applications = new Applications(sites.Endpoints, tokens, history, seed, slowdown = 1)
         let episodes = Steps.ofSeed seed
 
         for number in 1 .. episodes.Length do
@@ -91,7 +91,7 @@ let play (options: SequenceOptions) (seed: int) : Task<Verdict * string list> =
             options.Say line
 
         let journal = Journal(clock, say)
-        let history = History clock
+        let history = History(fun () -> clock.Now)
         use! sites = Deployment.Open(options.Regatta, server.Url, journal)
 
         try

@@ -82,6 +82,7 @@ type RingSites private (regatta: string, ports: Map<Place, Ports>, proxies: Port
           Name = Place.name place
           Port = ports[place].Clients
           V1 = sites.V1 place
+          Clock = System.TimeProvider.System
           Etcd = Map [ Flags.table, (snd channels[place]).Current.Invoker ] }
 
     /// Disconnects these nodes from all others, and ends the previous partition.

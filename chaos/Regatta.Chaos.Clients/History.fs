@@ -1,7 +1,6 @@
 namespace Regatta.Chaos.Operators
 
 open System.Collections.Generic
-open Regatta.Chaos
 
 /// The tables of a sequence, and the keys that the checks know.
 module Layout =
@@ -62,11 +61,11 @@ type Event =
 type Entry = { By: string; During: Period; Event: Event }
 
 /// Records the entries of one sequence. Thread-safe.
-type History(clock: RunClock) =
+type History(now: unit -> int64) =
     let entries = List<Entry>()
     let mutable writes = 0
 
-    member _.Now = clock.Now
+    member _.Now = now ()
     /// The number of acknowledged writes so far.
     member _.Writes = lock entries (fun () -> writes)
     member _.Entries = lock entries (fun () -> List.ofSeq entries)
@@ -77,4 +76,4 @@ type History(clock: RunClock) =
             entries.Add { By = by; During = during; Event = event })
 
     /// Adds something that ends now.
-    member history.Add(by: string, began: int64, event: Event) = history.Add(by, { Began = began; Ended = clock.Now }, event)
+    member history.Add(by: string, began: int64, event: Event) = history.Add(by, { Began = began; Ended = now () }, event)

@@ -21,7 +21,7 @@ type Cache(name: string, table: string, history: History) =
     member _.Copy = copy
 
     /// Lists the table if that is needed, and watches it for some time.
-    member _.Follow(by: string, client: ITableClient, limit: TimeSpan, stop: CancellationToken) =
+    member _.Follow(by: string, client: ITableClient, limit: TimeSpan, clock: TimeProvider, stop: CancellationToken) =
         task {
             if copy.IsNone then
                 let began = history.Now
@@ -29,14 +29,15 @@ type Cache(name: string, table: string, history: History) =
                 history.Add(by, began, Listed(table, listing))
                 copy <- Some listing
 
-            use ending = CancellationTokenSource.CreateLinkedTokenSource stop
-            ending.CancelAfter limit
+            use timeout = new CancellationTokenSource(limit, clock)
+            use ending = CancellationTokenSource.CreateLinkedTokenSource(stop, timeout.Token)
             let! isCompacted = client.Watch(copy.Value.Revision, apply by, ending.Token)
             if isCompacted then copy <- None
         }
 
 /// The clients of a sequence: for each table and API writers, readers, caches and holders of locks; sessions; and owners of tokens.
-type Applications(sites: Endpoint list, tokens: Tokens, history: History, seed: int) =
+/// `slowdown` multiplies their pauses.
+type Applications(sites: Endpoint list, tokens: Tokens, history: History, seed: int, slowdown: int) =
     let seeds = Random seed
     let working = new CancellationTokenSource()
     let watching = new CancellationTokenSource()
@@ -56,7 +57,7 @@ type Applications(sites: Endpoint list, tokens: Tokens, history: History, seed: 
             while not stop.IsCancellationRequested do
                 let site = among[draw.Next among.Length]
                 let! (_: unit option) = Calls.attempt (fun () -> step draw site $"{name} of {site.Name}" history.Now)
-                do! Task.Delay(TimeSpan.FromMilliseconds(float pause), TimeProvider.System)
+                do! Task.Delay(TimeSpan.FromMilliseconds(float (pause * slowdown) * (0.5 + draw.NextDouble())), site.Clock)
         }
 
     let write table (client: Endpoint -> ITableClient) (draw: Random) site (by: string) (began: int64) =
@@ -91,9 +92,9 @@ type Applications(sites: Endpoint list, tokens: Tokens, history: History, seed: 
         let token = ref ""
         let own: (string * int64) option ref = ref None
 
-        let send (call: CallOptions -> AsyncUnaryCall<'a>) =
+        let send site (call: CallOptions -> AsyncUnaryCall<'a>) =
             task {
-                let options = Calls.options tokens.Admin
+                let options = Calls.at site tokens.Admin
                 (nonNull options.Headers).Add("regatta-session", token.Value)
                 use running = call options
                 let! reply = running.ResponseAsync
@@ -109,12 +110,12 @@ type Applications(sites: Endpoint list, tokens: Tokens, history: History, seed: 
                     match own.Value with
                     | Some(key, written) when draw.Next 4 > 0 ->
                         let! reply =
-                            send (fun options -> kv.RangeAsync(V1.RangeRequest(Table = Calls.bytes table, Key = Calls.bytes key), options))
+                            send site (fun options -> kv.RangeAsync(V1.RangeRequest(Table = Calls.bytes table, Key = Calls.bytes key), options))
 
                         history.Add(by, began, SessionRead(table, written, reply.Kvs.Count > 0))
                     | _ ->
                         let key = $"session/{unique ()}"
-                        let! _ = send (fun options -> kv.PutAsync(V1.PutRequest(Table = Calls.bytes table, Key = Calls.bytes key), options))
+                        let! _ = send site (fun options -> kv.PutAsync(V1.PutRequest(Table = Calls.bytes table, Key = Calls.bytes key), options))
                         own.Value <- Some(key, began)
                 with :? RpcException as e when e.StatusCode = StatusCode.FailedPrecondition ->
                     token.Value <- ""
@@ -128,7 +129,7 @@ type Applications(sites: Endpoint list, tokens: Tokens, history: History, seed: 
     let watchers =
         [ for cache, client in caches ->
               repeat cache.Name sites 100 watching (fun draw site by _ ->
-                  cache.Follow(by, client site, TimeSpan.FromMilliseconds(float (draw.Next(500, 6000))), watching.Token)) ]
+                  cache.Follow(by, client site, TimeSpan.FromMilliseconds(float (draw.Next(500, 6000))), site.Clock, watching.Token)) ]
 
     let workers =
         [ for api, table, client in clients do

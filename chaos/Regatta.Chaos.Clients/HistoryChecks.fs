@@ -2,8 +2,8 @@
 module Regatta.Chaos.Operators.HistoryChecks
 
 let private seconds (time: int64) = $"%.1f{float time / 1e6} s"
-let private who (entry: Entry) = $"{entry.By} at {seconds entry.During.Began}"
-let private overlap (a: Period) (b: Period) = a.Began <= b.Ended && b.Began <= a.Ended
+let who (entry: Entry) = $"{entry.By} at {seconds entry.During.Began}"
+let overlap (a: Period) (b: Period) = a.Began <= b.Ended && b.Began <= a.Ended
 
 /// The first key in which two contents differ.
 let private difference (a: Map<string, string>) (b: Map<string, string>) =
@@ -12,7 +12,7 @@ let private difference (a: Map<string, string>) (b: Map<string, string>) =
     $"{key} is {shown key a} and {shown key b}"
 
 /// Whether two sites may have led at once during a period: from a split until the sites meet.
-let private isSplit (history: Entry list) =
+let isSplit (history: Entry list) =
     let meetings =
         [ for entry in history do
               if entry.Event = Met then entry.During.Ended ]

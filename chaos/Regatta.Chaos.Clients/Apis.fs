@@ -7,6 +7,10 @@ open Google.Protobuf
 open Grpc.Core
 open Regatta.Protocol
 
+/// Connections to one node. etcd's API has a port for each table.
+[<NoComparison; NoEquality>]
+type Endpoint = { Site: int; Name: string; Port: int; V1: CallInvoker; Etcd: Map<string, CallInvoker>; Clock: TimeProvider }
+
 /// One change of a watch: revision, key, and the value unless the key was deleted.
 type Change = int64 * string * string option
 
@@ -21,7 +25,7 @@ type ITableClient =
     /// Takes a lock and releases it. Returns its fencing number, unless it was lost at once.
     abstract Lock: name: string -> Task<int64 option>
 
-module internal Calls =
+module Calls =
     let bytes (text: string) = ByteString.CopyFromUtf8 text
     let first = bytes Layout.prefix
     let afterLast = bytes (Layout.prefix.Replace('/', '0'))
@@ -32,10 +36,16 @@ module internal Calls =
         if token <> "" then all.Add("authorization", $"Bearer {token}")
         all
 
-    let within (seconds: float) (token: string) = CallOptions(headers token, Nullable(DateTime.UtcNow.AddSeconds seconds))
+    let timed (clock: TimeProvider) (seconds: float) (token: string) =
+        CallOptions(headers token, Nullable(clock.GetUtcNow().UtcDateTime.AddSeconds seconds))
+
+    let within seconds token = timed TimeProvider.System seconds token
 
     /// Short: a client that waits for a site that is cut off sees nothing meanwhile.
     let options token = within 2.0 token
+
+    /// The same by the clock of an endpoint.
+    let at (endpoint: Endpoint) token = timed endpoint.Clock 2.0 token
 
     let listing (reply: V1.RangeResponse) =
         { Revision = int64 reply.Header.Revision
@@ -70,7 +80,7 @@ type V1Table(endpoint: Endpoint, table: string, token: string) =
     member _.List(consistency: V1.Consistency) =
         task {
             let request = V1.RangeRequest(Table = name, Key = Calls.first, RangeEnd = Calls.afterLast, Consistency = consistency)
-            let! reply = kv.RangeAsync(request, Calls.options token).ResponseAsync
+            let! reply = kv.RangeAsync(request, Calls.at endpoint token).ResponseAsync
             return Calls.listing reply
         }
 
@@ -78,7 +88,7 @@ type V1Table(endpoint: Endpoint, table: string, token: string) =
         member _.Put(key, value) =
             task {
                 let request = V1.PutRequest(Table = name, Key = Calls.bytes key, Value = Calls.bytes value)
-                let! reply = kv.PutAsync(request, Calls.options token).ResponseAsync
+                let! reply = kv.PutAsync(request, Calls.at endpoint token).ResponseAsync
                 return int64 reply.Header.Revision
             }
 
@@ -123,10 +133,10 @@ type V1Table(endpoint: Endpoint, table: string, token: string) =
         member _.Lock lock =
             task {
                 let grant = V1Ext.GrantLeaseRequest(Table = name, TtlSeconds = Calls.leaseSeconds)
-                let! lease = leases.GrantAsync(grant, Calls.options token).ResponseAsync
+                let! lease = leases.GrantAsync(grant, Calls.at endpoint token).ResponseAsync
                 let request = V1Ext.LockRequest(Table = name, Name = Calls.bytes lock, Lease = lease.Id)
-                let! held = leases.LockAsync(request, Calls.options token).ResponseAsync
-                let! _ = leases.RevokeAsync(V1Ext.LeaseRequest(Table = name, Id = lease.Id), Calls.options token).ResponseAsync
+                let! held = leases.LockAsync(request, Calls.at endpoint token).ResponseAsync
+                let! _ = leases.RevokeAsync(V1Ext.LeaseRequest(Table = name, Id = lease.Id), Calls.at endpoint token).ResponseAsync
                 return Some held.CreateRevision
             }
 
@@ -143,7 +153,7 @@ type EtcdTable(endpoint: Endpoint, table: string, token: string) =
         member _.Put(key, value) =
             task {
                 let! reply =
-                    kv.PutAsync(Etcd.PutRequest(Key = Calls.bytes key, Value = Calls.bytes value), Calls.options token).ResponseAsync
+                    kv.PutAsync(Etcd.PutRequest(Key = Calls.bytes key, Value = Calls.bytes value), Calls.at endpoint token).ResponseAsync
 
                 return reply.Header.Revision
             }
@@ -151,7 +161,7 @@ type EtcdTable(endpoint: Endpoint, table: string, token: string) =
         member _.List() =
             task {
                 let request = Etcd.RangeRequest(Key = Calls.first, RangeEnd = Calls.afterLast, Serializable = true)
-                let! reply = kv.RangeAsync(request, Calls.options token).ResponseAsync
+                let! reply = kv.RangeAsync(request, Calls.at endpoint token).ResponseAsync
                 let content = Map [ for pair in reply.Kvs -> pair.Key.ToStringUtf8(), pair.Value.ToStringUtf8() ]
                 return { Revision = reply.Header.Revision; Content = content }
             }
@@ -175,10 +185,10 @@ type EtcdTable(endpoint: Endpoint, table: string, token: string) =
 
         member _.Lock lock =
             task {
-                let! lease = leases.LeaseGrantAsync(Etcd.LeaseGrantRequest(TTL = Calls.leaseSeconds), Calls.options token).ResponseAsync
+                let! lease = leases.LeaseGrantAsync(Etcd.LeaseGrantRequest(TTL = Calls.leaseSeconds), Calls.at endpoint token).ResponseAsync
                 let request = Etcd.LockRequest(Name = Calls.bytes lock, Lease = lease.ID)
-                let! held = Etcd.Lock.LockClient(invoker).LockAsync(request, Calls.options token).ResponseAsync
-                let! own = kv.RangeAsync(Etcd.RangeRequest(Key = held.Key), Calls.options token).ResponseAsync
-                let! _ = leases.LeaseRevokeAsync(Etcd.LeaseRevokeRequest(ID = lease.ID), Calls.options token).ResponseAsync
+                let! held = Etcd.Lock.LockClient(invoker).LockAsync(request, Calls.at endpoint token).ResponseAsync
+                let! own = kv.RangeAsync(Etcd.RangeRequest(Key = held.Key), Calls.at endpoint token).ResponseAsync
+                let! _ = leases.LeaseRevokeAsync(Etcd.LeaseRevokeRequest(ID = lease.ID), Calls.at endpoint token).ResponseAsync
                 return own.Kvs |> Seq.tryHead |> Option.map _.CreateRevision
             }

@@ -1,0 +1,124 @@
+/// What must hold within a bound of virtual time after all faults have ended.
+module Regatta.Simulator.Convergence
+
+open System
+open System.Threading.Tasks
+open Regatta.Chaos.Operators
+open Regatta.Core
+open Regatta.Protocol
+open Regatta.Testing.Simulation
+
+/// In seconds.
+let private bound = 60.0
+
+/// Why a node does not follow the leader site, whose tables were at these positions a moment ago.
+let private lag (positions: (string * AppliedState) list) (node: Node) =
+    let own = node.Tables |> Seq.map (fun (struct (_, store)) -> store) |> List.ofSeq
+
+    let lacks (name: string, wanted: AppliedState) =
+        match own |> List.tryFind (fun store -> store.Applied.Incarnation = wanted.Incarnation) with
+        | None -> Some $"lacks {name}"
+        | Some store when store.Epoch <> wanted.Epoch -> Some $"has {name} in epoch {store.Epoch.Number}, not {wanted.Epoch.Number}"
+        | Some store when store.Revision < wanted.Revision -> Some $"has revision {store.Revision} of {name}, not {wanted.Revision}"
+        | Some store ->
+            let chain = store.ReadChain wanted.Revision
+            if wanted.Revision > 0L && chain.Found && chain.Chain <> wanted.Chain then Some $"has another history of {name}" else None
+
+    List.tryPick lacks positions
+    |> Option.orElseWith (fun () -> Seq.tryHead node.NotReadyReasons |> Option.map ((+) "is not ready: "))
+    |> Option.map (fun text -> node.Site, $"{node.Name} {text}")
+
+/// Writes through every site, and waits until all nodes have that and the leader site hears from all sites.
+let private disagreement (fleet: Fleet) (oracle: Oracle) =
+    task {
+        let leader = oracle.Leaders.Head
+        let options () = Calls.timed fleet.World.Clock 10.0 fleet.Tokens.Admin
+
+        let write (site: Site) =
+            task {
+                try
+                    let request = V1.PutRequest(Table = Calls.bytes Layout.kept, Key = Calls.bytes "agreed")
+                    let! _ = V1.KV.KVClient(fleet.EndpointOf(site.Nodes[0]).V1).PutAsync(request, options ())
+                    return None
+                with :? Grpc.Core.RpcException as e ->
+                    return Some(site, $"{site.Name} accepts no write: {e.Status.Detail}")
+            }
+
+        let! refusals = Task.WhenAll(List.map write fleet.Sites)
+        let positions = [ for struct (name, store) in leader.Nodes[0].Tables -> name, store.Applied ]
+        let nodes = leader :: fleet.Sites |> Seq.distinct |> Seq.collect _.Nodes
+        let! lagging = fleet.Await(4.0, fun () -> Task.FromResult(Seq.tryPick (lag positions) nodes))
+        let listing = V1Ext.Site.SiteClient(fleet.EndpointOf(leader.Nodes[0]).V1)
+        let! listed = Calls.attempt (fun () -> listing.SitesAsync(V1Ext.SitesRequest(), options ()).ResponseAsync)
+
+        let unheard (site: Site) =
+            let isHeard = listed |> Option.exists (fun all -> all.Sites |> Seq.exists (fun one -> one.Name = site.Name && one.AgeMs < 15_000UL))
+            if isHeard then None else Some(site, $"{leader.Name} has no report of {site.Name}")
+
+        return List.tryPick id [ lagging; yield! refusals; List.tryPick unheard fleet.Sites ]
+    }
+
+/// Ends all faults. Returns whether the sites then agree.
+let settle (fleet: Fleet) (oracle: Oracle) (operator: Operator) =
+    task {
+        do! operator.Heal()
+
+        let! problem =
+            fleet.Await(bound, fun () ->
+                task {
+                    do! operator.Repair()
+                    return! disagreement fleet oracle
+                })
+
+        match problem with
+        | None -> operator.NoteAgreement()
+        | Some(site, text) ->
+            let! _ = fleet.Run(site, "status --all")
+            fleet.Journal.Finds("convergence", text, oracle.Circumstances site)
+
+        return problem.IsNone
+    }
+
+let private lostWrites (fleet: Fleet) (operator: Operator) (table: ITableStore) =
+    let history = fleet.Journal.History
+
+    for entry in history.Entries do
+        match entry.Event with
+        | Written(name, revision, key, _) when name = Layout.kept ->
+            let stored = table.Get(Calls.bytes(key).Span, false)
+
+            if stored.Header.ModRevision < revision && not (operator.MayLoseWrites { entry.During with Ended = history.Now }) then
+                fleet.Journal.Finds("lost write", $"the table lacks revision {revision}, of {HistoryChecks.who entry}")
+        | _ -> ()
+
+/// Checks the final state of tables, leases, caches and tokens. The sites must agree, and only the caches may still run.
+let conclude (fleet: Fleet) (oracle: Oracle) (operator: Operator) (caches: Cache list) =
+    task {
+        let history, leader = fleet.Journal.History, oracle.Leaders.Head.Nodes[0]
+        let kept = fleet.Table(leader, Layout.kept).Value
+        let! lease = fleet.Await(bound, fun () -> Task.FromResult(Seq.tryHead (kept.ReadLeases false)))
+        lease |> Option.iter (fun lease -> fleet.Journal.Finds("leases", $"a lease of {lease.Ttl} s has not expired in the end"))
+        lostWrites fleet operator kept
+
+        /// Records what is still wrong when the time is up.
+        let expect (by: string) (wrong: unit -> Task<Event option>) =
+            task {
+                let! event = fleet.Await(bound, fun () -> task {
+                    let! answer = Calls.attempt wrong
+                    return Option.flatten answer })
+
+                event |> Option.iter (fun event -> history.Add(by, history.Now, event))
+            }
+
+        for cache in caches do
+            do! expect cache.Name (fun () -> task {
+                let! actual = V1Table(fleet.EndpointOf leader, cache.Table, fleet.Tokens.Admin).List V1.Consistency.Site
+                return if cache.Copy |> Option.exists (fun copy -> copy.Content = actual.Content) then None else Some(CacheAtEnd(cache.Table, cache.Copy, actual)) })
+
+        for owner, token in fleet.Tokens.Guests do
+            if history.Entries |> List.exists (fun entry -> entry.Event = Revoked owner) then
+                for node in fleet.Endpoints do
+                    do! expect node.Name (fun () -> task {
+                        let! isAccepted = Tokens.isAccepted node token
+                        return if isAccepted then Some(TokenAtEnd(node.Site, owner, true)) else None })
+    }

@@ -1,0 +1,57 @@
+namespace Regatta.Simulator
+
+open System
+open System.Collections.Generic
+open Microsoft.Extensions.Logging
+open Regatta.Chaos.Operators
+open Regatta.Testing.Simulation
+
+/// A circumstance of a finding, by which known ones are told from new ones.
+type Circumstance =
+    /// The sites concerned are a second or more apart, the handshakes of a connection included.
+    | SlowLink
+    /// The leader site refuses the site: it was forgotten, or has lost its rights.
+    | Refused
+    /// The leader site's directories were restored from copies.
+    | RolledBack
+
+type Finding = { Check: string; Text: string; Circumstances: Circumstance list }
+
+/// A step as it happened. Times are virtual seconds.
+type Performed = { Kind: string; Site: string; From: float; mutable Until: float; Note: string }
+
+/// What happened in one run, and what was wrong.
+type Journal(world: World, isVerbose: bool) =
+    let findings = List<Finding>()
+    let reached = HashSet<string>()
+    let seconds () = world.Scheduler.Now.TotalSeconds
+    let say (line: string) = if isVerbose then Console.WriteLine $"%9.4f{seconds ()} {line}"
+
+    let finds check (text: string) circumstances =
+        if not (findings.Exists(fun known -> known.Check = check && known.Circumstances = circumstances)) then
+            say $"FINDING {check}: {text}"
+            findings.Add { Check = check; Text = text; Circumstances = circumstances }
+
+    do
+        world.Logged.Add(fun message ->
+            reached.Add message.Name |> ignore
+            if isVerbose then say $"  {message.Node.Name} {message.Name}: {message.Text} {message.Exception}"
+
+            match message.Exception with
+            | NonNull cause when message.Level >= LogLevel.Error ->
+                finds "internal error" $"{message.Node.Name} logs {message.Name}: {cause.GetType().Name}: {cause.Message}" []
+            | _ -> ())
+
+    member val History = History(fun () -> world.Scheduler.Now.Ticks / 10L)
+    member val Steps = List<Performed>()
+    member _.Seconds = seconds ()
+
+    /// The first one of each check and circumstances.
+    member _.Findings = List.ofSeq findings
+
+    /// The names of the log's events, and what `Reaches` has added.
+    member _.Reached: IReadOnlySet<string> = reached
+
+    member _.Say line = say line
+    member _.Finds(check, text, ?circumstances) = finds check text (defaultArg circumstances [])
+    member _.Reaches(state: string) = reached.Add state |> ignore

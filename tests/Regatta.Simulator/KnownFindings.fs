@@ -1,0 +1,15 @@
+/// Defects that the simulator finds and that are not mended yet. They are counted, and do not fail a run.
+module Regatta.Simulator.KnownFindings
+
+/// Each with the checks that show it, and the circumstance without which a finding is a new one.
+let all =
+    [ "forgotten-leader-returns", [ "two leader sites" ], Refused
+      "recover-ignores-denial", [ "takeover" ], Refused
+      "healed-leader", [ "two leader sites"; "takeover" ], SlowLink
+      "copy-restore-freezes-rules", [ "one history"; "convergence" ], RolledBack
+      "slow-edge-orphaned", [ "convergence" ], SlowLink ]
+
+let nameOf (finding: Finding) =
+    all
+    |> List.tryPick (fun (name, checks, circumstance) ->
+        if List.contains finding.Check checks && List.contains circumstance finding.Circumstances then Some name else None)

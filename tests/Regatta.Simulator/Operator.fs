@@ -1,0 +1,250 @@
+namespace Regatta.Simulator
+
+open System
+open System.Collections.Generic
+open System.IO
+open System.Threading.Tasks
+open Regatta.Chaos.Operators
+open Regatta.Testing.Simulation
+open Regatta.Testing.Simulation.Networking
+
+/// Performs the steps of a plan. Commands and faults of a set duration run in the background, so later steps overlap with them.
+type Operator(fleet: Fleet, oracle: Oracle) =
+    let world, journal = fleet.World, fleet.Journal
+    let history = journal.History
+    let backups = Path.Combine(world.Files, "backups")
+    let pending = List<Task>()
+    let limited = HashSet<Site>()
+    let restores = List<Period>()
+
+    /// The sites whose disks are being replaced. Other steps leave them alone.
+    let inRepair = HashSet<Site>()
+
+    let leader () = oracle.Leaders.Head
+    let note event = history.Add("operator", history.Now, event)
+    let run site line : Task = fleet.Run(site, line)
+
+    let rec siteOf target =
+        let followers = List.except [ leader () ] fleet.Sites
+        let pick index (sites: Site list) = sites[index % sites.Length]
+
+        match target with
+        | Leader -> leader ()
+        | Former -> List.tryItem 1 oracle.Leaders |> Option.defaultValue followers.Head
+        | Standby index -> followers |> List.filter (fun site -> fleet.PlanOf(site).MayLead) |> pick index
+        | Follower index -> pick index followers
+
+    let start (node: Node) =
+        if Seq.contains node node.Site.Nodes && not (inRepair.Contains node.Site) then
+            oracle.Look()
+            node.StartAsync() |> ignore
+
+    let lose (site: Site) loss =
+        match loss with
+        | Killed -> site.KillAsync()
+        | PoweredOff -> Task.WhenAll(site.Nodes |> Seq.map _.LosePowerAsync())
+        | CutOff state -> Task.FromResult(fleet.SetLinks(site, state, 0))
+
+    let bringBack (site: Site) =
+        fleet.SetLinks(site, LinkState.Up, 0)
+        Seq.iter start site.Nodes
+
+    let interrupt (node: Node) (ending: Task) (seconds: int) : Task =
+        task {
+            do! Task.WhenAll(ending, fleet.Sleep(float seconds))
+            start node
+        }
+
+    let lasting (seconds: int) (set: bool -> unit) : Task =
+        task {
+            set true
+            do! fleet.Sleep(float seconds)
+            set false
+        }
+
+    /// Ends the nodes of a site, works on their disks, and starts them.
+    let offline (site: Site) (stop: Site -> Task) (work: unit -> unit) : Task =
+        task {
+            if inRepair.Add site then
+                do! stop site
+                work ()
+                inRepair.Remove site |> ignore
+                Seq.iter start site.Nodes
+        }
+
+    let forgetsRules (site: Site) = site.Nodes |> Seq.iter (fun node -> note (Wiped(fleet.EndpointOf(node).Site)))
+
+    let force (site: Site) : Task =
+        task {
+            note Split
+            oracle.Forcing.Add site |> ignore
+            let began, before = journal.Seconds, oracle.Latest
+            let copies = [ for other in fleet.Sites do for table in Option.toList (fleet.Table(other.Nodes[0], Layout.kept)) -> other, table.Applied ]
+            let! outcome = fleet.Run(site, "site promote --force --yes")
+
+            // It must have caught up with every trusted site that it could ask.
+            match fleet.Table(site.Nodes[0], Layout.kept) with
+            | Some own when outcome.Code = 0 && own.Epoch.IsForced && own.Epoch.Site = site.Id && own.Epoch.Number = before.Number + 1L ->
+                for other, copy in copies do
+                    let isTrusted = fleet.PlanOf(other).MayLead && fleet.Refused.Count = 0 && limited.Count = 0
+                    let isNear = world.Network.RoundTrip(site.Name, other.Name).TotalSeconds < 0.5
+                    let isNewer = copy.Incarnation = own.Applied.Incarnation && copy.Epoch = before && copy.Revision > own.Break.Previous
+
+                    if isTrusted && isNear && isNewer && oracle.CouldAsk(site, other, began) then
+                        journal.Finds("catch-up", $"{site.Name} was promoted at revision {own.Break.Previous}, but {other.Name} had {copy.Revision}")
+            | _ -> ()
+        }
+
+    let refuse (site: Site) (command: string) =
+        fleet.Refused.Add site |> ignore
+        fleet.Run(leader (), command)
+
+    let retire (site: Site) : Task =
+        task {
+            let! outcome = refuse site $"site forget {site.Name} --force --yes"
+
+            for other in fleet.Sites do
+                if outcome.Code = 0 && List.contains site (fleet.UpstreamsOf other) then
+                    fleet.Configure(other, List.except [ site ] (fleet.UpstreamsOf other) @ [ leader () ])
+                    do! Task.WhenAll [ for node in other.Nodes do if node.IsRunning then interrupt node (node.StopAsync()) 0 ]
+        }
+
+    let rollBack (site: Site) (seconds: int) : Task =
+        task {
+            let putBack, epoch, id = ref None, oracle.Latest, site.Id
+            do! offline site _.StopAsync() (fun () -> putBack.Value <- Some(site.CopyDisks()))
+            do! fleet.Sleep(float seconds)
+
+            do!
+                offline site _.StopAsync() (fun () ->
+                    if putBack.Value.IsSome && oracle.Latest = epoch && site.Id = id then
+                        note Split
+                        forgetsRules site
+                        journal.Reaches "rolled back"
+                        putBack.Value.Value.Invoke())
+        }
+
+    let rebuild (site: Site) =
+        offline site _.KillAsync() (fun () ->
+            // A site that has led may have the only copy of an epoch or a revocation.
+            if not (List.contains site oracle.Leaders) && pending.TrueForAll _.IsCompleted then
+                forgetsRules site
+                fleet.Configure(site, List.distinct (fleet.UpstreamsOf site @ [ leader () ]))
+                site.Wipe())
+
+    let recover (node: Node) =
+        offline node.Site _.KillAsync() (fun () ->
+            note Split
+            oracle.Forcing.Remove node.Site |> ignore
+            if node.Site.Recover node then journal.Reaches "recovered")
+
+    let restore () : Task =
+        task {
+            let began = history.Now
+            if not (Directory.Exists backups) then do! run (leader ()) $"backup create {backups}"
+            do! run (leader ()) $"backup restore {backups} --replace --yes"
+            // Other nodes of the site may serve the replaced table a little longer.
+            restores.Add { Began = began; Ended = history.Now + 2_000_000L }
+        }
+
+    let recreate (site: Site) : Task =
+        task {
+            do! run site $"table delete {Layout.recreated} --yes"
+            do! run site $"table create {Layout.recreated}"
+        }
+
+    let revoke (guest: int) : Task =
+        task {
+            let (owner, _), began = fleet.Tokens.Guests[guest % fleet.Tokens.Guests.Length], history.Now
+            let! outcome = fleet.Run(leader (), $"access token delete {owner}")
+            if outcome.Code = 0 then history.Add("operator", began, Revoked owner)
+        }
+
+    /// The site of a step, and how it is done.
+    let resolve step : Site * (unit -> Task) =
+        let at target (work: Site -> Task) = let site = siteOf target in site, fun () -> work site
+        let on target index (work: Node -> Task) = at target (fun site -> work site.Nodes[index % site.Nodes.Count])
+        let atOnce (work: 'a -> unit) subject : Task = Task.FromResult(work subject)
+
+        match step with
+        | Lose(target, loss) -> at target (fun site -> lose site loss)
+        | Cut(from, target, state) ->
+            at from (atOnce (fun site -> if site <> siteOf target then world.Network.SetState(site.Name, (siteOf target).Name, state)))
+        | Slow(target, delay) -> at target (atOnce (fun site -> fleet.SetLinks(site, LinkState.Up, delay)))
+        | Return target -> at target (atOnce bringBack)
+        | Crash(target, index, seconds) -> on target index (fun node -> interrupt node (node.KillAsync()) seconds)
+        | Restart(target, index) -> on target index (fun node -> interrupt node (node.StopAsync()) 0)
+        | Pause(target, index, seconds) -> on target index (fun node -> lasting seconds node.set_IsPaused)
+        | Isolate(target, index, seconds) -> on target index (fun node -> lasting seconds node.set_IsIsolated)
+        | SlowDisk(target, index, delay) -> on target index (atOnce (fun node -> node.DiskDelay <- TimeSpan.FromMilliseconds(float delay)))
+        | Elections target -> at target (atOnce _.ForceElections())
+        | Skew(target, index, seconds) -> on target index (atOnce (fun node -> node.Machine.Skew <- TimeSpan.FromSeconds(float seconds)))
+        | Promote target -> at target (fun site -> run site "site promote")
+        | Force target -> at target force
+        | Failover(loss, target) -> at target (fun site -> Task.WhenAll(lose (leader ()) loss, force site))
+        | Recover(target, index) -> on target index recover
+        | Rebuild target -> at target rebuild
+        | Retire target -> at target retire
+        | Distrust target -> at target (fun site -> refuse site $"access revoke group:{site.Name} *")
+        | Limit target ->
+            at target (fun site ->
+                limited.Add site |> ignore
+                run (leader ()) $"site set {site.Name} --tables {Layout.kept} --yes")
+        | RollBack seconds -> at Leader (fun site -> rollBack site seconds)
+        | Backup target -> at target (fun site -> run site $"backup create {backups}")
+        | Restore -> at Leader (fun _ -> restore ())
+        | Recreate -> at Leader recreate
+        | Revoke guest -> at Leader (fun _ -> revoke guest)
+        | Inspect(target, command) -> at target (fun site -> run site command)
+        | Settle -> at Leader (atOnce ignore)
+
+    /// Whether a command may have given up writes during a period.
+    member _.MayLoseWrites(period: Period) = HistoryChecks.isSplit history.Entries period || restores.Exists(HistoryChecks.overlap period)
+
+    member _.Perform(number: int, step: Step) : Task =
+        let site, work = resolve step
+        let text = $"%0A{step}"
+        let performed = { Kind = text.Split(' ')[0]; Site = site.Name; From = journal.Seconds; Until = infinity; Note = $"{number}. {text}" }
+        journal.Steps.Add performed
+        journal.Say $"STEP {performed.Note} at {site.Name}"
+
+        let running =
+            task {
+                do! work ()
+                if not (step.IsLose || step.IsCut || step.IsSlow || step.IsSlowDisk || step.IsSkew) then performed.Until <- journal.Seconds
+            }
+
+        oracle.Look()
+        // The operator watches these procedures to their end.
+        if step.IsFailover || step.IsRebuild then running else Task.FromResult(pending.Add running)
+
+    /// Waits for the steps under way, and ends all faults.
+    member _.Heal() =
+        task {
+            do! Task.WhenAll pending
+            journal.Say "HEAL"
+            journal.Steps.ForEach(fun step -> step.Until <- min step.Until journal.Seconds)
+
+            for site in fleet.Sites do
+                site.Nodes |> Seq.iter (fun node -> node.DiskDelay <- TimeSpan.Zero)
+                bringBack site
+
+            // Sites that are not welcome run for a while before anybody notices.
+            if fleet.Refused.Count > 0 then do! fleet.Sleep 5.0
+        }
+
+    /// Does what the guides say to sites that cannot catch up by themselves. Repeat it until they agree.
+    member _.Repair() =
+        task {
+            for site in List.ofSeq (Seq.distinct (Seq.append fleet.Refused limited)) do
+                do! run (leader ()) $"site unset {site.Name} --yes"
+                do! run (leader ()) (fleet.Grant site)
+
+            if journal.Reached.Contains "rolled back" then
+                do! Task.WhenAll [ for site in fleet.Sites do for table in Layout.tables -> run site $"table adopt {table} --yes" ]
+        }
+
+    member _.NoteAgreement() =
+        note Met
+        fleet.Refused.Clear()
+        limited.Clear()

@@ -1,0 +1,108 @@
+namespace Regatta.Simulator
+
+open System
+open System.Collections.Generic
+open Regatta.Core
+open Regatta.Testing.Simulation
+open Regatta.Testing.Simulation.Groups
+
+/// Sees what every node applies, which no client or operator could. It knows which site leads, and checks the rules for leader sites.
+type Oracle(fleet: Fleet) =
+    /// A running site that can reach its successor learns of it within so many seconds.
+    static let gossipBound = 15.0
+
+    let world, journal = fleet.World, fleet.Journal
+    let chains = Dictionary<struct (Incarnation * SiteEpoch * int64), ChainHash>()
+    let owners = Dictionary<Guid, Site>()
+    let upSince = Dictionary<Site, float>()
+    let bootedAt = Dictionary<Site, float>()
+    let linkedSince = Dictionary<Site * Site, float>()
+    let forcing = HashSet<Site>()
+    let mutable latest = SiteEpoch()
+    let mutable latestSince = 0.0
+    let mutable leaders = [ fleet.Sites.Head ]
+
+    let since (times: Dictionary<_, float>) key = times.GetValueOrDefault(key, infinity)
+
+    let keep (times: Dictionary<_, float>) key holds = (if holds then times.TryAdd(key, journal.Seconds) else times.Remove key) |> ignore
+
+    let look () =
+        for site in fleet.Sites do
+            let isUp (node: Node) = node.IsServing && not (node.IsPaused || node.IsIsolated)
+            owners[site.Id] <- site
+            keep upSince site (Seq.forall isUp site.Nodes)
+            if not (site.Nodes |> Seq.exists _.IsRunning) then bootedAt[site] <- journal.Seconds
+
+            for other in fleet.Sites do
+                keep linkedSince (site, other) (world.Network.Connects(site.Name, other.Name))
+
+    let circumstances (site: Site) =
+        [ if fleet.Refused.Contains site then Refused
+          if journal.Reached.Contains "rolled back" then RolledBack
+          if world.Network.RoundTrip(site.Name, leaders.Head.Name).TotalSeconds * 4.4 >= 1.0 then SlowLink ]
+
+    /// Since when the site could have asked the leader site without a break.
+    let couldAskSince (site: Site) =
+        if leaders.Head.Id <> latest.Site then infinity
+        else List.max [ latestSince; since upSince leaders.Head; since linkedSince (site, leaders.Head) ]
+
+    let couldKnow (site: Site) =
+        couldAskSince site < bootedAt.GetValueOrDefault(site, 0.0) || max (couldAskSince site) (since upSince site) + gossipBound < journal.Seconds
+
+    let begins (site: Site) (epoch: SiteEpoch) =
+        journal.Reaches(if epoch.IsForced then "forced epoch" else "planned epoch")
+        if epoch.Number <= latest.Number then journal.Reaches "rival epochs"
+
+        if epoch.IsForced && not (forcing.Contains site) && site <> leaders.Head && couldKnow site then
+            journal.Finds("takeover", $"{site.Name} takes over by itself, although {leaders.Head.Name} leads and answers", circumstances site)
+
+        if epoch.CompareTo latest > 0 then
+            latest <- epoch
+            latestSince <- infinity
+            leaders <- owners[epoch.Site] :: List.except [ owners[epoch.Site] ] leaders
+
+    /// The first application of a revision, at any site.
+    let originates (node: Node) (entry: AppliedEntry) (epoch: SiteEpoch) =
+        if entry.Table.GroupId = 1L then
+            if epoch <> entry.Before.Epoch then begins node.Site epoch
+        elif epoch = entry.Before.Epoch && epoch.CompareTo latest < 0 && node.Site <> leaders.Head && latest.By <> node.Site.Id then
+            journal.Reaches "write at a replaced leader site"
+
+            if couldKnow node.Site then
+                let text = $"{node.Name} writes to {entry.Table.Name} in epoch {epoch.Number}, although {leaders.Head.Name} leads and answers"
+                journal.Finds("two leader sites", text, circumstances node.Site)
+
+    let applied (node: Node) (entry: AppliedEntry) =
+        let now = entry.Store.Applied
+        let key = struct (now.Incarnation, now.Epoch, now.Revision)
+        if entry.IsSnapshot then journal.Reaches "snapshot"
+
+        if chains.TryAdd(key, now.Chain) then
+            if not entry.IsSnapshot && now.Revision > entry.Before.Revision then originates node entry now.Epoch
+        elif chains[key] <> now.Chain && now.Revision > 0L then
+            let text = $"revision {now.Revision} of {entry.Table.Name} has another history at {node.Name}, in epoch {now.Epoch.Number}"
+            journal.Finds("one history", text, circumstances node.Site)
+
+        if entry.Table.GroupId = 1L && now.Epoch = latest && node.Site.Id = latest.Site then
+            latestSince <- min latestSince (journal.Seconds + 1.0)
+
+    do
+        world.Applied.Add(fun (struct (node, entry)) -> applied node entry)
+        world.Clock.CreateTimer((fun _ -> look ()), null, TimeSpan.Zero, TimeSpan.FromSeconds 0.5) |> ignore
+
+    /// The sites that have led, the one with the latest epoch first.
+    member _.Leaders = leaders
+
+    member _.Latest = latest
+
+    /// The sites at which an operator has asked for a forced promotion.
+    member _.Forcing = forcing
+
+    /// Call this after each change of a link or a process.
+    member _.Look() = look ()
+
+    member _.Circumstances site = circumstances site
+
+    /// Whether one site has been able to ask the other without a break since a time.
+    member _.CouldAsk(site: Site, other: Site, from: float) =
+        List.max [ since upSince site; since upSince other; since linkedSince (site, other) ] < from

@@ -1,0 +1,152 @@
+namespace Regatta.Simulator
+
+open System
+open Regatta.Testing.Simulation.Networking
+
+/// The site that a step is for. It is looked up when the step begins, so a step keeps its meaning when others are left out.
+type Target =
+    | Leader
+    /// The site that led last before the leader site; any follower site if there was none.
+    | Former
+    /// One of the follower sites that may be promoted, modulo their number.
+    | Standby of int
+    | Follower of int
+
+/// How a site is lost.
+type Loss =
+    | Killed
+    | PoweredOff
+    | CutOff of LinkState
+
+/// A fault, or something that an operator does. Nodes are counted modulo the size of their site.
+type Step =
+    | Lose of Target * Loss
+    /// One direction of one link.
+    | Cut of Target * Target * LinkState
+    | Slow of Target * milliseconds: int
+    /// Starts the site's nodes, and repairs its links.
+    | Return of Target
+    | Crash of Target * node: int * seconds: int
+    | Restart of Target * node: int
+    | Pause of Target * node: int * seconds: int
+    | Isolate of Target * node: int * seconds: int
+    | SlowDisk of Target * node: int * milliseconds: int
+    | Elections of Target
+    | Skew of Target * node: int * seconds: int
+    | Promote of Target
+    | Force of Target
+    /// The leader site is lost, and this site is promoted by force.
+    | Failover of Loss * Target
+    /// `site recover` on one disk of the site.
+    | Recover of Target * node: int
+    /// A follower site starts again with empty disks.
+    | Rebuild of Target
+    /// `site forget`, and its address leaves all configurations.
+    | Retire of Target
+    /// Its rights are revoked.
+    | Distrust of Target
+    /// It may have only one of the tables.
+    | Limit of Target
+    /// The leader site's directories are copied, and put back some time later.
+    | RollBack of seconds: int
+    | Backup of Target
+    | Restore
+    | Recreate
+    | Revoke of guest: int
+    /// A command that changes nothing.
+    | Inspect of Target * command: string
+    /// All faults end, and the sites must agree.
+    | Settle
+
+type SitePlan =
+    {
+        Name: string
+        Nodes: int
+        /// Empty for the first leader site.
+        Upstreams: string list
+        MayLead: bool
+        HasAddress: bool
+        /// Its share of the one-way delay of each of its links, in milliseconds.
+        Distance: int
+    }
+
+/// Everything about a run that is drawn before it begins.
+type Plan =
+    {
+        Seed: int
+        Sites: SitePlan list
+        /// Sites have certificates, so their rights count.
+        UsesTls: bool
+        /// Sites that lag need snapshots.
+        HasShortChangelog: bool
+        /// Each with its number in the seed's whole plan, and the milliseconds until the next one.
+        Steps: (int * Step * int) list
+    }
+
+module Plan =
+    let private oneOf (draw: Random) (choices: 'a list) = choices[draw.Next choices.Length]
+
+    let private sites (draw: Random) =
+        let names = List.take (draw.Next(3, 6)) [ "home"; "east"; "west"; "north"; "south" ]
+        let isTree, hasClusters = draw.Next 2 = 0, draw.Next 2 = 0
+
+        [ for index, name in List.indexed names do
+              let mayLead = index < 2 || (index = 2 && draw.Next 2 = 0)
+
+              { Name = name
+                Nodes = if hasClusters && draw.Next 3 = 0 then 3 else 1
+                Upstreams =
+                  if index = 0 then []
+                  elif isTree then List.take index names |> List.randomShuffleWith draw |> List.truncate (draw.Next(1, 3))
+                  else [ names.Head ]
+                MayLead = mayLead
+                HasAddress = mayLead || index < names.Length - 1 || draw.Next 2 = 0
+                Distance = if draw.Next 20 = 0 then draw.Next(300, 700) else draw.Next(1, 60) } ]
+
+    /// The kinds of steps, in families. Each seed uses only some families, so that their steps meet each other often.
+    let private families (draw: Random) : (unit -> Step) list list =
+        let any () = draw.Next 12
+        let standby () = Standby(any ())
+        let follower () = oneOf draw [ Former; Former; standby (); Follower(any ()) ]
+        let site () = oneOf draw [ Leader; follower () ]
+        let state () = oneOf draw [ LinkState.Stalled; LinkState.Refusing ]
+        let loss () = oneOf draw [ Killed; PoweredOff; CutOff(state ()) ]
+        let seconds () = oneOf draw [ 1; 3; 12 ]
+        let inspections = [ "status --all"; "site list"; "site surplus"; "table hash kept"; "site promote --force --dry-run" ]
+
+        [ [ (fun () -> Lose(site (), loss ())); (fun () -> Cut(site (), site (), state ())); (fun () -> Return(site ())) ]
+          [ (fun () -> Slow(site (), draw.Next(100, 1000))); (fun () -> Skew(site (), any (), draw.Next(-20, 20))) ]
+          [ (fun () -> Crash(site (), any (), seconds ())); (fun () -> Restart(site (), any ())); (fun () -> Elections(site ())) ]
+          [ (fun () -> Pause(site (), any (), seconds ()))
+            (fun () -> Isolate(site (), any (), seconds ()))
+            (fun () -> SlowDisk(site (), any (), draw.Next(20, 500))) ]
+          [ (fun () -> Promote(standby ())); (fun () -> Promote(site ())) ]
+          [ (fun () -> Failover(loss (), standby ())); (fun () -> Failover(loss (), standby ())); (fun () -> Force(site ())) ]
+          [ (fun () -> Recover(site (), any ())); (fun () -> Rebuild(Follower(any ()))) ]
+          [ (fun () -> Retire(follower ())); (fun () -> Distrust(follower ())); (fun () -> Limit(Follower(any ()))) ]
+          [ (fun () -> Backup(site ())); (fun () -> Restore); (fun () -> Recreate); (fun () -> Revoke(any ())) ]
+          [ (fun () -> oneOf draw [ RollBack(seconds ()); Settle ]); (fun () -> Inspect(site (), oneOf draw inspections)) ] ]
+
+    let ofSeed (seed: int) =
+        // Neighbouring seeds give Random similar first numbers.
+        let draw = Random(BitConverter.ToInt32(Security.Cryptography.SHA256.HashData(BitConverter.GetBytes seed), 0))
+        let kinds = families draw |> List.randomShuffleWith draw |> List.take (draw.Next(2, 6)) |> List.concat
+
+        { Seed = seed
+          Sites = sites draw
+          UsesTls = draw.Next 2 = 0
+          HasShortChangelog = draw.Next 3 = 0
+          Steps = [ for number in 1 .. draw.Next(4, 13) -> number, oneOf draw kinds (), draw.Next(oneOf draw [ 100; 2000; 8000 ]) ] }
+
+    let describe (plan: Plan) =
+        [ for site in plan.Sites do
+              let notes =
+                  [ $"{site.Nodes} nodes"
+                    $"{site.Distance} ms away"
+                    if not site.Upstreams.IsEmpty then "follows " + String.concat " or " site.Upstreams
+                    if site.MayLead then "may lead"
+                    if not site.HasAddress then "has no address" ]
+
+              $"""{site.Name}: {String.concat ", " notes}"""
+          if plan.UsesTls then "with TLS"
+          if plan.HasShortChangelog then "with a short changelog" ]

@@ -1,0 +1,91 @@
+module Regatta.Simulator.Program
+
+open System
+open System.CommandLine
+open System.IO
+
+let private label (finding: Finding) =
+    match KnownFindings.nameOf finding with
+    | Some name -> $"known ({name})"
+    | None -> "FAILED"
+
+let private isNew finding = (KnownFindings.nameOf finding).IsNone
+
+let private summarize (run: Run.Result) =
+    printfn $"seed {run.Plan.Seed}: %.0f{run.Journal.Seconds} s, trace %016x{run.Fingerprint}"
+
+    for finding in run.Journal.Findings do
+        printfn $"seed {run.Plan.Seed}: {label finding}: {finding.Check}: {finding.Text}"
+
+let private explain (run: Run.Result) (output: string) =
+    Plan.describe run.Plan |> List.iter (printfn "  %s")
+
+    for step in run.Journal.Steps do
+        printfn $"  %7.3f{step.From} s  {step.Note} at {step.Site}"
+
+    let page = Path.Combine(Directory.CreateDirectory(output).FullName, $"seed-{run.Plan.Seed}.html")
+    Report.write page run
+    printfn $"report: {page}\nlogs:   {Report.command run.Plan} --logs"
+
+/// Replays a seed. Unless its logs are wanted, a finding is shrunk and shown in a report.
+let private one (plan: Plan) verbosity output =
+    let run = Run.play verbosity plan
+    summarize run
+
+    match run.Journal.Findings |> List.sortByDescending isNew with
+    | finding :: _ when verbosity = Run.Quiet ->
+        let shrunk = Run.shrink finding run
+        printfn $"shrunk from {plan.Steps.Length} steps to {shrunk.Plan.Steps.Length}:"
+        summarize shrunk
+        explain shrunk output
+    | _ -> Plan.describe plan |> List.iter (printfn "  %s")
+
+    not (List.exists isNew run.Journal.Findings)
+
+let private many (seeds: int list) =
+    let runs =
+        [ for seed in seeds do
+              let run = Run.play Run.Quiet (Plan.ofSeed seed)
+              summarize run
+              run.Journal.Findings, List.ofSeq run.Journal.Reached, run.Journal.Seconds ]
+
+    let findings, reached, seconds = List.unzip3 runs
+
+    for name, count in List.concat reached @ List.collect (List.map label >> List.distinct) findings |> List.countBy id |> List.sort do
+        printfn $"%6d{count} {name}"
+
+    let failed = findings |> List.filter (List.exists isNew) |> List.length
+    printfn $"%.0f{List.sum seconds} virtual seconds, %.0f{List.sum seconds / Environment.CpuUsage.TotalTime.TotalSeconds} times real time"
+    printfn $"{seeds.Length - failed} passed, {failed} failed"
+    failed = 0
+
+[<EntryPoint>]
+let main arguments =
+    let root = RootCommand "Runs sites of real nodes on one thread, in virtual time. See docs/how-to/simulator.md."
+
+    let add name (description: string) (byDefault: 'a) =
+        let option = new CommandLine.Option<'a>(name, Description = description, DefaultValueFactory = fun _ -> byDefault)
+        root.Options.Add option
+        fun (parsed: ParseResult) -> parsed.GetRequiredValue option
+
+    let seed = add "--seed" "The seed, or the first one." 1
+    let seeds = add "--seeds" "How many seeds to run. A single one is shrunk if it has a finding." 1
+    let steps = add "--steps" "Only these steps of the seed, such as 2,5." ""
+    let logs = add "--logs" "Print the steps, the commands and the nodes' logs." false
+    let trace = add "--trace" "Also print every call and every applied entry." false
+    let output = add "--output" "The directory for reports." "chaos-report/sim"
+    let tree = add "--tree" "Instead of seeds, measure a tree of so many sites." 0
+
+    root.SetAction(fun (parsed: ParseResult) ->
+        let plan = Plan.ofSeed (seed parsed)
+        let isChosen (number: int, _, _) = steps parsed = "" || Array.contains (string number) ((steps parsed).Split ',')
+        let verbosity = if trace parsed then Run.Trace elif logs parsed then Run.Logs else Run.Quiet
+
+        let passes =
+            if tree parsed > 0 then Scale.run (tree parsed); true
+            elif seeds parsed > 1 then many (List.init (seeds parsed) ((+) plan.Seed))
+            else one { plan with Steps = List.filter isChosen plan.Steps } verbosity (output parsed)
+
+        if passes then 0 else 1)
+
+    root.Parse(arguments).Invoke()

@@ -1,0 +1,67 @@
+/// Runs one plan, and shrinks one that fails.
+module Regatta.Simulator.Run
+
+open System
+open System.Threading.Tasks
+open Regatta.Chaos.Operators
+open Regatta.Testing.Simulation
+
+type Verbosity =
+    | Quiet
+    /// Steps, commands and the nodes' logs.
+    | Logs
+    /// Also every call and every applied entry.
+    | Trace
+
+[<NoComparison; NoEquality>]
+type Result = { Plan: Plan; Journal: Journal; Fingerprint: uint64 }
+
+let private scenario (world: World) (plan: Plan) (journal: Journal) : Task =
+    task {
+        let fleet = Fleet(world, plan, journal)
+        let oracle = Oracle fleet
+        let operator = Operator(fleet, oracle)
+        do! fleet.Found()
+        let! isFounded = Convergence.settle fleet oracle operator
+        let applications = new Applications(fleet.Endpoints, fleet.Tokens, journal.History, plan.Seed, slowdown = 8)
+        let timed = TimedClients fleet
+        let mutable agrees = isFounded
+
+        for number, step, pause in plan.Steps @ [ 0, Settle, 0 ] do
+            if agrees && step = Settle then
+                let! settled = Convergence.settle fleet oracle operator
+                agrees <- settled
+            elif agrees then
+                do! operator.Perform(number, step)
+                do! fleet.Sleep(float pause / 1000.0)
+
+        do! Task.WhenAll(applications.StopWork(), timed.Stop())
+        if agrees then do! Convergence.conclude fleet oracle operator applications.Caches
+        timed.Check operator.MayLoseWrites
+
+        for check, found in HistoryChecks.findings journal.History.Entries do
+            journal.Finds(check, found.Head)
+    }
+
+let play (verbosity: Verbosity) (plan: Plan) =
+    let world = World plan.Seed
+    let journal = Journal(world, verbosity <> Quiet)
+    if verbosity = Trace then world.Scheduler.Tracer <- Action<string> Console.WriteLine
+
+    try
+        world.Run((fun () -> scenario world plan journal), TimeSpan.FromMinutes 30.0)
+    with e ->
+        journal.Say(string e)
+        journal.Finds("the run", $"{e.GetType().Name}: {e.Message}")
+
+    { Plan = plan; Journal = journal; Fingerprint = world.Scheduler.Fingerprint }
+
+/// Leaves out steps for as long as the same check fails in the same circumstances.
+let rec shrink (finding: Finding) (failed: Result) =
+    let isSame (other: Finding) = other.Check = finding.Check && KnownFindings.nameOf other = KnownFindings.nameOf finding
+
+    Regatta.Spec.Shrink.list (fun _ -> Seq.empty) failed.Plan.Steps
+    |> Seq.distinct
+    |> Seq.map (fun steps -> play Quiet { failed.Plan with Steps = steps })
+    |> Seq.tryFind (fun smaller -> List.exists isSame smaller.Journal.Findings)
+    |> Option.fold (fun _ smaller -> shrink finding smaller) failed

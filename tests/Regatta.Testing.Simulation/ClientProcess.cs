@@ -1,0 +1,70 @@
+using System.Text;
+using Grpc.Core;
+using Regatta.Cli;
+using Regatta.Cli.Running;
+using Regatta.Client;
+using Regatta.Core;
+using Regatta.Protocol.Channels;
+using Regatta.Security;
+using Regatta.Testing.Simulation.Networking;
+using Regatta.Testing.Simulation.Scheduling;
+
+namespace Regatta.Testing.Simulation;
+
+/// <summary>How a command has ended, and what it has printed.</summary>
+public sealed record CommandOutcome(int Code, string Output, string Errors);
+
+/// <summary>A process that calls nodes by the real command, the real client library, or plain gRPC. Disposing it is its crash.</summary>
+public sealed class ClientProcess : IDisposable
+{
+    private readonly Sockets _sockets;
+
+    internal ClientProcess(Network network, Machine machine) => _sockets = new Sockets(network, machine);
+
+    public string Name => _sockets.Machine.Name;
+
+    public CancellationToken Ended => _sockets.Died;
+
+    public RegattaClient Connect(ClientOptions options) => new(options with { Clock = _sockets.Machine, OpenChannel = _sockets.OpenChannel });
+
+    public CallInvoker Dial(Node node, int port) => Dial($"http://{node.Machine.Address}:{port}", CertificateStore.OfSystem);
+
+    /// <summary>Connects to any port, as a node of another site would.</summary>
+    public CallInvoker Dial(string url, CertificateStore certificates)
+    {
+        ChannelSettings settings = new()
+        {
+            ConnectTimeout = TimeSpan.FromSeconds(3),
+            PingDelay = TimeSpan.FromSeconds(5),
+            PingTimeout = TimeSpan.FromSeconds(5),
+            MaxReceiveBytes = null,
+            Clock = _sockets.Machine,
+            Certificates = certificates,
+            FormatVersion = FormatVersion.Current,
+        };
+        return _sockets.OpenChannel(new Uri(url), settings, new ReadActivity()).CreateCallInvoker();
+    }
+
+    /// <summary>Runs <c>regatta</c> without a terminal. Commands that start nodes or other programs are not simulated.</summary>
+    public async Task<CommandOutcome> RunAsync(string[] arguments, IReadOnlyDictionary<string, string> environment)
+    {
+        using MemoryStream output = new();
+        using StringWriter errors = new();
+        CommandContext context = new()
+        {
+            Input = Stream.Null,
+            InputIsTerminal = false,
+            Output = output,
+            OutputIsTerminal = false,
+            Error = errors,
+            ErrorIsTerminal = false,
+            Environment = new Dictionary<string, string>(environment) { ["XDG_CONFIG_HOME"] = ProcessFiles.Root },
+            Clock = _sockets.Machine,
+            OpenChannel = _sockets.OpenChannel,
+        };
+        int code = await CommandLine.RunAsync(arguments, context, Ended);
+        return new CommandOutcome(code, Encoding.UTF8.GetString(output.ToArray()), errors.ToString());
+    }
+
+    public void Dispose() => _sockets.CloseAll();
+}

@@ -1,0 +1,30 @@
+using System.Collections.Immutable;
+using Regatta.Testing.Simulation.Scheduling;
+
+namespace Regatta.Testing.Simulation.Groups;
+
+/// <summary>What the nodes of one site share in place of Raft's messages.</summary>
+internal sealed class Cluster(Scheduler scheduler, Snapshots snapshots, IEnumerable<long> nodes)
+{
+    public Scheduler Scheduler => scheduler;
+
+    public Snapshots Snapshots => snapshots;
+
+    public ImmutableSortedDictionary<long, Disk> Disks { get; } = nodes.ToImmutableSortedDictionary(static id => id, static _ => new Disk());
+
+    /// <summary>By node id: those that run.</summary>
+    public Dictionary<long, SimulatedHost> Hosts { get; } = [];
+
+    /// <summary>The nodes that are cut off from all others of the site. Clients and other sites still reach them.</summary>
+    public HashSet<long> Isolated { get; } = [];
+
+    /// <summary>By group id.</summary>
+    public Dictionary<long, SharedLog> Logs { get; } = [];
+
+    /// <summary>Call this after a node has connected or disconnected.</summary>
+    public void Review()
+    {
+        foreach (SharedLog log in Logs.Values)
+            log.Review();
+    }
+}

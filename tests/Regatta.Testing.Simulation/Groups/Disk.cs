@@ -1,0 +1,26 @@
+using Regatta.Tables.State;
+using Regatta.Testing.Tables;
+
+namespace Regatta.Testing.Simulation.Groups;
+
+/// <param name="Flushed">What a node starts from after a crash.</param>
+/// <param name="Logged">The same with the node's log applied.</param>
+internal sealed record StoredTable(MemoryState Flushed, MemoryState Logged);
+
+/// <summary>The tables that survive the crash of a node. Its few small files are in a real directory.</summary>
+internal sealed class Disk
+{
+    /// <summary>By group id.</summary>
+    public SortedDictionary<long, StoredTable> Tables { get; } = [];
+
+    public Dictionary<ReplacedState, MemoryState> Quarantined { get; } = [];
+
+    /// <summary>How much later than usual the node applies what is committed.</summary>
+    public TimeSpan ApplyDelay { get; set; }
+
+    /// <summary>It was restored from a copy, and no node has started from it since.</summary>
+    public bool IsCopy { get; set; }
+
+    public void Quarantine(long groupId, MemoryState state, ReplacedHistory history) =>
+        Quarantined.Add(new ReplacedState(groupId, $"quarantine/{groupId}", $"{Quarantined.Count}", history), state);
+}

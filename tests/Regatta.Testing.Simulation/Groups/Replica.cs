@@ -1,0 +1,87 @@
+using Regatta.Core;
+using Regatta.Core.Apply;
+using Regatta.Core.Codecs;
+using Regatta.Tables;
+using Regatta.Tables.State;
+using Regatta.Testing.Tables;
+
+namespace Regatta.Testing.Simulation.Groups;
+
+/// <summary>A node's state of one table: the real state machine over a store in memory.</summary>
+internal sealed class Replica : ICommandResults
+{
+    private readonly SimulatedHost _host;
+    private TableMachine _machine;
+    private CommandResult? _result;
+    private bool _isMaintenanceDue;
+
+    public Replica(SimulatedHost host, GroupSpec spec)
+    {
+        (_host, Spec, Store) = (host, spec, new MemoryTableStore(spec.Incarnation));
+        if (host.Disk.Tables.TryGetValue(spec.GroupId, out StoredTable? stored))
+            Store.State = stored.Flushed;
+        else
+            Flush();
+        _machine = new TableMachine(Store, host.SiteId);
+    }
+
+    public GroupSpec Spec { get; }
+
+    public MemoryTableStore Store { get; }
+
+    public AppliedState Applied => Store.State.Position;
+
+    public ExactView OpenView() => new(((ITableReader)Store).OpenView(), Applied.Chain);
+
+    public void Flush() => _host.Disk.Tables[Spec.GroupId] = new StoredTable(Store.State, Store.State);
+
+    public CommandResult? Apply(LogEntry entry, bool wantsResult)
+    {
+        AppliedState before = Applied;
+        InstallCommand? install = EntryReader.ReadInstall(entry.Payload);
+        bool installs = install?.Advances(before.Incarnation, before.Revision, before.Epoch) == true;
+        if (installs)
+            Install(install!, before.Index + 1, entry.Term);
+        else
+            _machine.Apply([new CommittedEntry(before.Index + 1, entry.Term, install is null ? entry.Payload : default, wantsResult ? this : null)]);
+        _host.Disk.Tables[Spec.GroupId] = _host.Disk.Tables[Spec.GroupId] with { Logged = Store.State };
+        _host.Scheduler.Trace(_host.Machine.Name, Spec.Name, Applied.Revision);
+        _host.Applied(new AppliedEntry(Spec, before, Store, installs));
+        if (!_isMaintenanceDue)
+            _host.Machine.After(_host.Options.MaintenanceInterval, Maintain);
+        _isMaintenanceDue = true;
+        return install is null ? _result : new ReplicatedResult(Applied.Revision, installs);
+    }
+
+    void ICommandResults.Set(int position, CommandResult result) => _result = result;
+
+    private void Install(InstallCommand install, long index, long term)
+    {
+        MemoryTableStore next = new(Spec.Incarnation);
+        MemoryState state = install.IsErasure
+            ? next.State.At(next.State.Position with { Compacted = Applied.Revision })
+            : _host.Snapshots[install.Files];
+        next.State = state.At(state.Position with { Index = index, Term = term });
+        ReplacedHistory? surplus = ReplacedHistory.GivenUp(Spec.Name, Store, next, _host.Machine.GetUtcNow());
+        if (surplus is not null)
+            _host.Disk.Quarantine(Spec.GroupId, Store.State, surplus);
+        Store.Replace(next.State, endsViews: surplus is not null || install.IsErasure);
+        _machine = new TableMachine(Store, _host.SiteId);
+        Flush();
+    }
+
+    private void Maintain()
+    {
+        _isMaintenanceDue = false;
+        if (Store.IsClosed)
+            return;
+        if (_host.Options.Changelog.Revisions is { } kept)
+            Store.CompactChangelog(kept);
+        if (Spec.FlushesAtOnce || _host.Scheduler.Random.Next(4) == 0)
+            Flush();
+    }
+}
+
+/// <summary>A node has applied one entry of a table's log. After a crash it may apply the entry again.</summary>
+/// <param name="Store">The state after it; valid only during the event.</param>
+public readonly record struct AppliedEntry(GroupSpec Table, AppliedState Before, ITableStore Store, bool IsSnapshot);

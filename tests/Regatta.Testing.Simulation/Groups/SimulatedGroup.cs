@@ -1,0 +1,236 @@
+using Regatta.Core;
+using Regatta.Core.Codecs;
+using Regatta.RaftLog;
+using Regatta.Server;
+using Regatta.Tables;
+
+namespace Regatta.Testing.Simulation.Groups;
+
+/// <summary>
+/// A table's group on one node. It learns of commits and leaders late. When it is cut off, it believes in its leader, or its own leadership,
+/// for an election timeout.
+/// </summary>
+internal sealed class SimulatedGroup : ITableGroup
+{
+    private const string Stopped = "The table's group has stopped.";
+    private const string NoLeader = "The table has no leader that this node can reach; nothing was written, try again.";
+
+    private static readonly EntryWriter Writer = new();
+
+    private readonly SimulatedHost _host;
+    private readonly Signal _changed = new();
+    private readonly Dictionary<LogEntry, TaskCompletionSource<ProposalOutcome>> _proposals = [];
+    private readonly Dictionary<TaskCompletionSource<ExactView?>, long> _views = [];
+    private long _commit;
+    private long? _silentSince;
+    private bool _isApplying;
+    private bool _isStopped;
+
+    public SimulatedGroup(SimulatedHost host, Replica replica, SharedLog log)
+    {
+        (_host, Replica, Log, Term) = (host, replica, log, log.Term);
+        // A single node knows that its whole log is committed.
+        if (host.Nodes.Length == 1)
+            ApplyUpTo(log.Commit);
+        else if (Reader.Revision > 0 && !replica.Spec.IsServedUncompared)
+            Withheld = "its state has not been compared with the leader's yet";
+    }
+
+    public Replica Replica { get; }
+
+    public SharedLog Log { get; }
+
+    public bool IsConnected => !_isStopped && _host.IsConnected;
+
+    public long GroupId => Replica.Spec.GroupId;
+
+    public ITableReader Reader => Replica.Store;
+
+    public long Term { get; private set; }
+
+    public long LeaderNodeId { get; private set; }
+
+    public string? Fault => null;
+
+    public string? Withheld { get; private set; }
+
+    public GroupStatus Status =>
+        new(GroupId, LeaderNodeId, Term, 1, _commit, _commit, Replica.Applied, 0, 0, 0, Reader.ReadChain(0).Oldest, Withheld);
+
+    private bool Leads => LeaderNodeId == _host.NodeId;
+
+    private bool HasContact => IsConnected && Log.Works && Term == Log.Term;
+
+    /// <summary>Hears from the leader soon, or notices its silence.</summary>
+    public void Listen()
+    {
+        if (IsConnected && Log.Works)
+        {
+            _host.Machine.After(_host.Scheduler.Milliseconds(0.05, 1), Hear);
+        }
+        else if (_silentSince is null)
+        {
+            long? since = _silentSince = _host.Machine.GetTimestamp();
+            _host.Machine.After(_host.Scheduler.Milliseconds(1000, 1500), () =>
+            {
+                if (_silentSince != since)
+                    return;
+                Follow(0, Term);
+                GiveUpProposals(before: long.MaxValue);
+            });
+        }
+    }
+
+    public async ValueTask<ProposalOutcome> ProposeAsync(TableCommand command, CancellationToken cancellationToken)
+    {
+        if (await AwaitLeaderAsync(() => HasContact || Leads, cancellationToken) is { Succeeded: false } failed)
+            return ProposalOutcome.Failed(failed.Failure, failed.Reason!);
+        Writer.Reset();
+        Writer.Append(command);
+        LogEntry entry = new(Term, Writer.ToPayload());
+        TaskCompletionSource<ProposalOutcome> outcome = _proposals[entry] = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        if (Term == Log.Term)
+            Log.Append(entry);
+        using (cancellationToken.Register(() => outcome.TrySetResult(Unknown("The call was cancelled."))))
+            return await outcome.Task;
+    }
+
+    public async ValueTask<BarrierOutcome> ReadBarrierAsync(CancellationToken cancellationToken)
+    {
+        await Task.Delay(TimeSpan.FromMilliseconds(1), _host.Machine, CancellationToken.None);
+        long? index = null;
+        return await AwaitLeaderAsync(() => Replica.Applied.Index >= (index ??= HasContact ? Log.Commit : null), cancellationToken);
+    }
+
+    public async ValueTask<long?> LastQuorumContactAsync(CancellationToken cancellationToken)
+    {
+        if (!Leads || !HasContact)
+            return null;
+        (long contact, long index) = (_host.Machine.GetTimestamp(), Log.Commit);
+        while (Replica.Applied.Index < index)
+            await NextChangeAsync(cancellationToken);
+        return _host.Nodes.Length == 1 ? contact : contact - (contact % _host.Options.Groups.HeartbeatInterval.Ticks);
+    }
+
+    public async ValueTask WaitForRevisionAsync(long revision, CancellationToken cancellationToken)
+    {
+        while (Reader.Revision < revision)
+            await NextChangeAsync(cancellationToken);
+    }
+
+    public async ValueTask<ExactView?> OpenViewAsync(long revision, CancellationToken cancellationToken)
+    {
+        ObjectDisposedException.ThrowIf(_isStopped, this);
+        if (Reader.Revision >= revision)
+            return Reader.Revision == revision ? Replica.OpenView() : null;
+        TaskCompletionSource<ExactView?> view = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        _views.Add(view, revision);
+        return await view.Task.WaitAsync(cancellationToken);
+    }
+
+    public async ValueTask<string?> MoveLeaderAsync(long nodeId, CancellationToken cancellationToken)
+    {
+        if (await AwaitLeaderAsync(() => HasContact, cancellationToken) is { Succeeded: false } failed)
+            return failed.Reason;
+        if (Log.Members.Find(member => member._host.NodeId == nodeId && member.IsConnected) is not { } successor)
+            return $"node {nodeId} cannot be reached";
+        if (successor != Log.Leader)
+            Log.TransferTo(successor);
+        return (await AwaitLeaderAsync(() => LeaderNodeId == nodeId, cancellationToken)).Reason;
+    }
+
+    /// <summary>Stops in an orderly way.</summary>
+    public ValueTask DisposeAsync()
+    {
+        if (Log.Leader == this && Log.Works && Log.Members.Find(member => member != this && member.IsConnected) is { } successor)
+            Log.TransferTo(successor);
+        if (!_isStopped)
+            Replica.Flush();
+        Abort();
+        return ValueTask.CompletedTask;
+    }
+
+    public void Abort()
+    {
+        (_isStopped, LeaderNodeId) = (true, 0);
+        Replica.Store.Close();
+        GiveUpProposals(before: long.MaxValue);
+        foreach (TaskCompletionSource<ExactView?> view in _views.Keys)
+            view.TrySetException(new ObjectDisposedException(null, Stopped));
+        _changed.Raise();
+        Log.Members.Remove(this);
+        Log.Review();
+    }
+
+    private static ProposalOutcome Unknown(string reason) => ProposalOutcome.Failed(GroupFailure.Unknown, reason);
+
+    private Task NextChangeAsync(CancellationToken cancellationToken) =>
+        _isStopped ? throw new ObjectDisposedException(null, Stopped) : _changed.Next.WaitAsync(cancellationToken);
+
+    private async ValueTask<BarrierOutcome> AwaitLeaderAsync(Func<bool> isDone, CancellationToken cancellationToken)
+    {
+        if (!_isStopped && !isDone())
+        {
+            using TimeLimit limit = new(_host.Options.Groups.LeaderTimeout, _host.Machine, cancellationToken);
+            while (!_isStopped && !isDone() && !limit.Token.IsCancellationRequested)
+                await _changed.Next.WaitAsync(limit.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+        return _isStopped ? new(GroupFailure.Stopped, Stopped)
+            : cancellationToken.IsCancellationRequested ? new(GroupFailure.Cancelled, "The call was cancelled; nothing was written.")
+            : isDone() ? default
+            : new(GroupFailure.NoLeader, NoLeader);
+    }
+
+    private void Hear()
+    {
+        if (!IsConnected || !Log.Works)
+            return;
+        (_silentSince, _commit) = (null, Log.Commit);
+        Follow(Log.Leader!._host.NodeId, Log.Term);
+        if (_isApplying)
+            return;
+        _isApplying = true;
+        _host.Machine.After(_host.Disk.ApplyDelay + _host.Scheduler.Milliseconds(0.05, 1), () =>
+        {
+            _isApplying = false;
+            if (!_isStopped)
+                ApplyUpTo(_commit);
+        });
+    }
+
+    private void Follow(long leader, long term)
+    {
+        if ((LeaderNodeId, Term) == (leader, term))
+            return;
+        (LeaderNodeId, Term) = (leader, term);
+        _host.OnLeaderChanged(GroupId);
+    }
+
+    private void ApplyUpTo(long index)
+    {
+        while (Replica.Applied.Index < index)
+        {
+            LogEntry entry = Log[Replica.Applied.Index + 1];
+            CommandResult? result = Replica.Apply(entry, _proposals.Remove(entry, out TaskCompletionSource<ProposalOutcome>? proposer));
+            proposer?.TrySetResult(ProposalOutcome.Applied(result!));
+            foreach ((TaskCompletionSource<ExactView?> view, long revision) in _views)
+            {
+                if (revision <= Reader.Revision && _views.Remove(view))
+                    view.SetResult(Replica.OpenView());
+            }
+        }
+        GiveUpProposals(before: Replica.Applied.Term);
+        Withheld = null;
+        _changed.Raise();
+    }
+
+    /// <param name="before">A term.</param>
+    private void GiveUpProposals(long before)
+    {
+        foreach ((LogEntry entry, TaskCompletionSource<ProposalOutcome> proposer) in _proposals)
+        {
+            if (entry.Term < before && _proposals.Remove(entry))
+                proposer.TrySetResult(Unknown("The table's leader has changed."));
+        }
+    }
+}

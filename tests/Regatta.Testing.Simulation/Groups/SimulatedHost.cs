@@ -1,0 +1,173 @@
+using System.Diagnostics.CodeAnalysis;
+using Regatta.Core;
+using Regatta.Tables;
+using Regatta.Tables.Disks;
+using Regatta.Tables.Hosting;
+using Regatta.Tables.Site;
+using Regatta.Tables.Snapshots;
+using Regatta.Tables.State;
+using Regatta.Testing.Simulation.Scheduling;
+using Regatta.Testing.Tables;
+
+namespace Regatta.Testing.Simulation.Groups;
+
+/// <summary>Takes the place of Raft and RocksDB for one run of one node.</summary>
+internal sealed partial class SimulatedHost(
+    Cluster cluster, long nodeId, Guid siteId, Machine machine, GroupHostOptions options, Action<AppliedEntry> applied) : IGroupHost
+{
+    private readonly Dictionary<long, SimulatedGroup> _groups = [];
+    private readonly CancellationTokenSource _stopped = new();
+    private readonly bool _isCopy = cluster.Disks[nodeId].IsCopy;
+
+    public event Action<long>? LeaderChanged;
+
+    public long NodeId => nodeId;
+
+    public Guid SiteId => siteId;
+
+    public Machine Machine => machine;
+
+    public GroupHostOptions Options => options;
+
+    public Action<AppliedEntry> Applied => applied;
+
+    public Scheduler Scheduler => cluster.Scheduler;
+
+    public Snapshots Snapshots => cluster.Snapshots;
+
+    public Disk Disk { get; } = cluster.Disks[nodeId];
+
+    public bool IsConnected => !_stopped.IsCancellationRequested && (Nodes.Length == 1 || !(machine.IsPaused || cluster.Isolated.Contains(nodeId)));
+
+    public ISiteLink Site => this;
+
+    public ISiteMembership Membership => this;
+
+    public IReadOnlyCollection<long> OnDisk => [.. Disk.Tables.Keys];
+
+    public Task<string> Failure { get; } = new TaskCompletionSource<string>().Task;
+
+    public IReadOnlyList<NodeDisk> Disks => [.. Nodes.Select(static node => new NodeDisk(node, DiskLevel.Normal, 1L << 40))];
+
+    public string? DiskShortage => null;
+
+    public IReadOnlyList<ReplacedState> Replaced => [.. Disk.Quarantined.Keys];
+
+    public void OnLeaderChanged(long groupId) => LeaderChanged?.Invoke(groupId);
+
+    public IDisposable OpenReplaced(ReplacedState replaced, out ITableReader table)
+    {
+        MemoryState state = Disk.Quarantined[replaced];
+        table = new MemoryTableStore(state.Position.Incarnation) { State = state };
+        return table.OpenView();
+    }
+
+    public async ValueTask<ITableGroup> StartAsync(GroupSpec spec, CancellationToken cancellationToken)
+    {
+        await UseDiskAsync(cancellationToken);
+        if (_groups.TryGetValue(spec.GroupId, out SimulatedGroup? running))
+            return running;
+        Replica replica = new(this, spec);
+        if (!cluster.Logs.TryGetValue(spec.GroupId, out SharedLog? log))
+            log = cluster.Logs[spec.GroupId] = new SharedLog(Scheduler, Nodes.Length, replica.Applied.Index, replica.Applied.Term);
+        SimulatedGroup group = _groups[spec.GroupId] = new SimulatedGroup(this, replica, log);
+        log.Members.Add(group);
+        log.Review();
+        OnLeaderChanged(spec.GroupId);
+        return group;
+    }
+
+    public bool HasUsableState(long groupId, bool withWholeLog) =>
+        !_isCopy && Disk.Tables.GetValueOrDefault(groupId) is { Flushed.Position.Revision: > 0 and var flushed } table
+        && (!withWholeLog || table.Logged.Position.Revision == flushed);
+
+    public bool TryGet(long groupId, [NotNullWhen(true)] out ITableGroup? group) => (group = _groups.GetValueOrDefault(groupId)) is not null;
+
+    public async ValueTask DropAsync(long groupId, CancellationToken cancellationToken) =>
+        await QuarantineAsync(groupId, epoch: 0, cancellationToken);
+
+    public async ValueTask<string> QuarantineAsync(long groupId, long epoch, CancellationToken cancellationToken)
+    {
+        if (_groups.Remove(groupId, out SimulatedGroup? group))
+            group.Abort();
+        await UseDiskAsync(cancellationToken);
+        if (epoch > 0 && group?.Replica is { Applied.Revision: > 0 and var last } replica)
+            Disk.Quarantine(groupId, replica.Store.State, new(replica.Spec.Name, 1, last, 0, machine.GetUtcNow()) { Epoch = epoch });
+        Disk.Tables.Remove(groupId);
+        if (!cluster.Disks.Values.Any(disk => disk.Tables.ContainsKey(groupId)))
+            cluster.Logs.Remove(groupId);
+        return $"quarantine/{groupId}";
+    }
+
+    public async Task<InstallCommand> StageAsync(
+        long groupId, RemoteSiteCall remote, long leastRevision, Incarnation? copied, CancellationToken cancellationToken)
+    {
+        MemoryState fetched = await Snapshots.FetchAsync(remote, leastRevision, machine, cancellationToken);
+        await UseDiskAsync(cancellationToken);
+        AppliedState own = StateOf(groupId).Position;
+        if (fetched.Position.Incarnation != (copied ?? own.Incarnation))
+            throw new InvalidDataException($"The snapshot is of the incarnation {fetched.Position.Incarnation}.");
+        if (copied is not null)
+            return Snapshots.Stage(fetched.At(fetched.Position with { Incarnation = own.Incarnation, Epoch = default }));
+        return (fetched.Position.Epoch, fetched.Position.Revision).CompareTo((own.Epoch, own.Revision)) > 0
+            ? Snapshots.Stage(fetched)
+            : throw new SnapshotUnavailableException(
+                SnapshotRefusal.Behind, $"The snapshot is at revision {fetched.Position.Revision}, but the table is already at {own.Revision}.");
+    }
+
+    public async Task<ITableFiles> BuildAsync(
+        Incarnation incarnation, long revision, SiteEpoch epoch, IAsyncEnumerable<IReadOnlyList<LoadedRecord>> pages,
+        CancellationToken cancellationToken)
+    {
+        MemoryTableStore built = new(incarnation);
+        ITableStore store = built;
+        using ITableBatch batch = store.NewBatch();
+        await foreach (var ((key, header, value), ttl) in pages.SelectMany(static page => page).WithCancellation(cancellationToken))
+        {
+            batch.Put(key.Span, header, value.Span);
+            if (header.Lease != 0)
+                batch.SetLease(header.Lease, ttl, granted: 1);
+        }
+        store.Write(batch, new AppliedState(1, 0, revision, incarnation, new((ulong)Scheduler.Random.NextInt64())) { Epoch = epoch });
+        built.CompactChangelog(0);
+        return Snapshots.FilesOf(built.State);
+    }
+
+    public async Task<ITableFiles> CopyAsync(long groupId, long leastRevision, CancellationToken cancellationToken)
+    {
+        await UseDiskAsync(cancellationToken);
+        return Snapshots.FilesOf(StateOf(groupId));
+    }
+
+    public async ValueTask<ReadOnlyMemory<byte>> ServeFilesAsync(
+        Guid asker, long groupId, byte call, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
+    {
+        await UseDiskAsync(cancellationToken);
+        return await Snapshots.ServeAsync(StateOf(groupId), call, request);
+    }
+
+    public async ValueTask DisposeAsync()
+    {
+        foreach (SimulatedGroup group in _groups.Values)
+            await group.DisposeAsync();
+        Crash();
+    }
+
+    /// <summary>From now on this run of the node affects neither its disk nor the other nodes.</summary>
+    public void Crash()
+    {
+        _ = _stopped.CancelAsync();
+        cluster.Hosts.Remove(nodeId);
+        foreach (SimulatedGroup group in _groups.Values)
+            group.Abort();
+    }
+
+    private MemoryState StateOf(long groupId) =>
+        _groups.GetValueOrDefault(groupId)?.Replica.Store.State ?? throw new ObjectDisposedException(null, $"Group {groupId} does not run.");
+
+    private async Task UseDiskAsync(CancellationToken cancellationToken)
+    {
+        await Task.Delay(Scheduler.Milliseconds(2, 40) + Disk.ApplyDelay, machine, cancellationToken);
+        ObjectDisposedException.ThrowIf(_stopped.IsCancellationRequested, this);
+    }
+}

@@ -1,0 +1,62 @@
+using Regatta.Testing.Simulation.Scheduling;
+
+namespace Regatta.Testing.Simulation.Networking;
+
+/// <summary>What a link does with packets.</summary>
+public enum LinkState
+{
+    Up,
+
+    /// <summary>Packets are dropped. A connection resumes if the link returns before its keepalive has failed.</summary>
+    Stalled,
+
+    /// <summary>Connections are reset and refused.</summary>
+    Refusing,
+}
+
+/// <summary>The links between sites, one for each direction, and the ports that listen.</summary>
+public sealed class Network(Scheduler scheduler)
+{
+    private readonly Dictionary<(string From, string To), Link> _links = [];
+
+    internal Scheduler Scheduler => scheduler;
+
+    internal Dictionary<string, Machine> Machines { get; } = [];
+
+    internal Dictionary<(string Address, int Port), Listener> Listeners { get; } = [];
+
+    /// <summary>A hash set enumerates in an order that depends only on its insertions and removals.</summary>
+    internal HashSet<Connection> Connections { get; } = [];
+
+    public void SetDelay(string from, string to, TimeSpan delay) => Between(from, to).Delay = delay;
+
+    public void SetState(string from, string to, LinkState state)
+    {
+        Between(from, to).State = state;
+        Review();
+    }
+
+    /// <summary>Whether packets get there and back.</summary>
+    public bool Connects(string site, string other) => (Between(site, other).State, Between(other, site).State) is (LinkState.Up, LinkState.Up);
+
+    public TimeSpan RoundTrip(string site, string other) => Between(site, other).Delay + Between(other, site).Delay;
+
+    internal Link Between(string from, string to) => _links.TryGetValue((from, to), out Link? link)
+        ? link
+        : _links[(from, to)] = new Link { Delay = TimeSpan.FromMilliseconds(from == to ? 0.2 : 10) };
+
+    /// <summary>Call this after a link or a machine has changed.</summary>
+    internal void Review()
+    {
+        foreach (Connection connection in Connections.ToArray())
+            connection.Review();
+    }
+}
+
+/// <summary>One direction between two sites.</summary>
+internal sealed class Link
+{
+    public TimeSpan Delay { get; set; }
+
+    public LinkState State { get; set; }
+}

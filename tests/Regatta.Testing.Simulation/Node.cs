@@ -1,0 +1,156 @@
+using Regatta.Core;
+using Regatta.Node.Options;
+using Regatta.Storage;
+using Regatta.Storage.DataDirectory;
+using Regatta.Testing.Simulation.Scheduling;
+
+namespace Regatta.Testing.Simulation;
+
+/// <summary>A node's machine and data directory, on which at most one process runs at a time.</summary>
+public sealed class Node
+{
+    public const int ApiPort = 8443;
+
+    private const string IdentityFile = "node.json";
+
+    private NodeProcess? _process;
+
+    internal Node(Site site, long id, Machine machine)
+    {
+        (Site, Id, Machine) = (site, id, machine);
+        site.World.Network.Machines.Add(machine.Address, machine);
+    }
+
+    public Site Site { get; }
+
+    public long Id { get; }
+
+    public Machine Machine { get; }
+
+    public string Name => Machine.Name;
+
+    public string Endpoint => $"{Machine.Address}:{ApiPort}";
+
+    public string AddressForSites => $"{(Site.UsesTls ? "https" : "http")}://{Machine.Address}:8444";
+
+    /// <summary>It has a process, which may be starting or stopping.</summary>
+    public bool IsRunning => _process is { Ended.IsCompleted: false };
+
+    /// <summary>What /readyz would say; empty: it is ready.</summary>
+    public IReadOnlyList<string> NotReadyReasons => IsRunning ? _process!.NotReadyReasons : ["the node does not run"];
+
+    /// <summary>It has started, and was not told to stop.</summary>
+    public bool IsServing => _process is { IsServing: true };
+
+    /// <summary>The stores of the catalogue and of the tables that it serves.</summary>
+    public IEnumerable<(string Name, ITableStore Store)> Tables => IsServing ? _process!.Tables : [];
+
+    /// <summary>As by SIGSTOP.</summary>
+    public bool IsPaused
+    {
+        get => Machine.IsPaused;
+        set
+        {
+            if (Machine.IsPaused == value)
+                return;
+            Machine.IsPaused = value;
+            Site.Cluster.Review();
+            Site.World.Network.Review();
+        }
+    }
+
+    /// <summary>It is cut off from the other nodes of its site only.</summary>
+    public bool IsIsolated
+    {
+        get => Site.Cluster.Isolated.Contains(Id);
+        set
+        {
+            if (value ? Site.Cluster.Isolated.Add(Id) : Site.Cluster.Isolated.Remove(Id))
+                Site.Cluster.Review();
+        }
+    }
+
+    /// <summary>Added to each use of the disk, and so to applying what is committed.</summary>
+    public TimeSpan DiskDelay { get => Site.Cluster.Disks[Id].ApplyDelay; set => Site.Cluster.Disks[Id].ApplyDelay = value; }
+
+    internal NodeIdentity Identity
+    {
+        get => NodeIdentityFile.Decode(IdentityFile, File.ReadAllBytes(Path.Combine(Data, IdentityFile)));
+        set => File.WriteAllBytes(Path.Combine(Data, IdentityFile), NodeIdentityFile.Encode(value));
+    }
+
+    /// <summary>By path.</summary>
+    internal Dictionary<string, byte[]> SmallFiles
+    {
+        get => Directory.GetFiles(Data, "*.json").ToDictionary(static path => path, File.ReadAllBytes);
+        set
+        {
+            Array.ForEach(Directory.CreateDirectory(Data).GetFiles(), static file => file.Delete());
+            foreach ((string path, byte[] content) in value)
+                File.WriteAllBytes(path, content);
+        }
+    }
+
+    private string Data => Path.Combine(Site.World.Files, Name);
+
+    /// <summary>Starts a process unless one runs.</summary>
+    /// <returns>Completes when it serves calls, or has ended.</returns>
+    public Task StartAsync()
+    {
+        if (!IsRunning)
+        {
+            SetPower(isOff: false);
+            _process = new NodeProcess(this, Options());
+        }
+        return _process!.Started;
+    }
+
+    /// <summary>As by SIGTERM.</summary>
+    public Task StopAsync()
+    {
+        IsPaused = false;
+        return _process?.StopAsync() ?? Task.CompletedTask;
+    }
+
+    /// <summary>As by SIGKILL. It takes effect at once; the task completes when the node can be started again.</summary>
+    public Task KillAsync()
+    {
+        _process?.Kill();
+        return StopAsync();
+    }
+
+    /// <summary>Kills the node. Others notice it only by their timeouts.</summary>
+    public Task LosePowerAsync()
+    {
+        SetPower(isOff: true);
+        return KillAsync();
+    }
+
+    private void SetPower(bool isOff)
+    {
+        if (Machine.IsOff == isOff)
+            return;
+        Machine.IsOff = isOff;
+        Site.World.Network.Review();
+    }
+
+    private NodeOptions Options()
+    {
+        Dictionary<string, string> own = new()
+        {
+            ["data-dir"] = Data,
+            ["insecure"] = "true",
+            ["memberlist.cluster-name"] = Site.Name,
+            ["api.address"] = $"http://{Endpoint}",
+            ["raft.node-id"] = $"{Id}",
+            ["raft.address"] = $"{Machine.Address}:8445",
+            ["raft.initial-members"] = string.Join(',', Site.Nodes.Select(static node => $"{node.Id}={node.Machine.Address}:8445")),
+            ["limits.max-call-bytes"] = "256MiB",
+        };
+        if (Site.HasAddress)
+            own["replication.address"] = AddressForSites;
+        NodeOptions defaults = new() { Role = Site.Role, OpenFiles = new OpenFileLimit(65_536) };
+        OptionsOutcome outcome = OptionCatalog.Apply(defaults, own.Concat(Site.Options));
+        return outcome.Options ?? throw new InvalidOperationException(string.Join("; ", outcome.Errors));
+    }
+}

@@ -1,0 +1,135 @@
+using System.Collections.Immutable;
+using Regatta.Core;
+using Regatta.Security;
+using Regatta.Storage.DataDirectory;
+using Regatta.Tables.Site;
+using Regatta.Testing.Simulation.Groups;
+using Regatta.Testing.Simulation.Scheduling;
+using Regatta.Testing.Tables;
+
+namespace Regatta.Testing.Simulation;
+
+/// <summary>The machines of one site, and what an operator can do with their disks while no node runs.</summary>
+public sealed class Site
+{
+    private readonly string _subnet;
+    private ImmutableArray<Guid> _stores;
+
+    internal Site(World world, string name, int number, int nodes, bool isLeader)
+    {
+        (World, Name, Role, _subnet) = (world, name, isLeader ? NodeRole.Leader : NodeRole.Follower, $"10.{number / 256}.{number % 256}");
+        Nodes = [.. Enumerable.Range(1, nodes).Select(id => new Node(this, id, new Machine(world.Scheduler, $"{name}-{id}", name, $"{_subnet}.{id}")))];
+        Wipe();
+    }
+
+    public World World { get; }
+
+    public string Name { get; }
+
+    /// <summary>The id by which epochs name it. It changes when the site is wiped or recovered.</summary>
+    public Guid Id => _stores[0];
+
+    public IReadOnlyList<Node> Nodes { get; private set; }
+
+    /// <summary>Options of its nodes, as in a configuration file. They apply from the next start.</summary>
+    public Dictionary<string, string> Options { get; } = [];
+
+    /// <summary>Whether it has a port for other sites, from the next start.</summary>
+    public bool HasAddress { get; set; } = true;
+
+    /// <summary>For <c>replication.leader-address</c> of other sites.</summary>
+    public string Addresses => string.Join(',', Nodes.Select(static node => node.AddressForSites));
+
+    internal NodeRole Role { get; }
+
+    internal Cluster Cluster { get; private set; } = null!;
+
+    internal ImmutableArray<Guid> Founders => _stores.Length > 1 ? _stores : [];
+
+    internal bool UsesTls => Options.ContainsKey("replication.cert-filename");
+
+    /// <summary>Gives the site an identity towards other sites. Clients still use tokens without TLS.</summary>
+    public void UseTls()
+    {
+        CertificateFiles files = ProcessFiles.CertificateOf(Name);
+        Options["replication.cert-filename"] = files.Certificate;
+        Options["replication.key-filename"] = files.Key;
+        Options["replication.ca-filename"] = files.Authorities;
+    }
+
+    /// <summary>Starts a process of an application or an operator in this site.</summary>
+    public ClientProcess NewClient(string name) => new(World.Network, new Machine(World.Scheduler, name, Name, $"{_subnet}.100"));
+
+    public Task StartAsync() => Task.WhenAll(Nodes.Select(static node => node.StartAsync()));
+
+    public Task StopAsync() => Task.WhenAll(Nodes.Select(static node => node.StopAsync()));
+
+    public Task KillAsync() => Task.WhenAll(Nodes.Select(static node => node.KillAsync()));
+
+    /// <summary>Every group that has a leader elects another one.</summary>
+    public void ForceElections()
+    {
+        foreach (SharedLog log in Cluster.Logs.Values.Where(static log => log.Works))
+            log.ElectAnother();
+    }
+
+    /// <summary>Empties all disks.</summary>
+    public void Wipe()
+    {
+        _stores = [.. Nodes.Select(_ => World.Scheduler.NewGuid())];
+        Guid history = World.Scheduler.NewGuid();
+        Load([]);
+        foreach ((Node node, Guid store) in Nodes.Zip(_stores))
+        {
+            node.SmallFiles = [];
+            // Epochs are ordered by site ids, so these must come from the seed.
+            node.Identity = Role == NodeRole.Leader
+                ? new NodeIdentity(Role, node.Id, history, store, NodeState.Member, Founders)
+                : new NodeIdentity(Role, node.Id, Guid.Empty, store, NodeState.New, []);
+        }
+    }
+
+    /// <summary>Copies all data directories.</summary>
+    /// <returns>Puts the copies back.</returns>
+    public Action CopyDisks()
+    {
+        var (nodes, stores, tables, files) = (Nodes, _stores, NewestOf(Cluster.Disks.Values), Nodes.Select(one => one.SmallFiles).ToArray());
+        return () =>
+        {
+            (Nodes, _stores) = (nodes, stores);
+            Load(tables);
+            foreach ((Node node, Dictionary<string, byte[]> own) in Nodes.Zip(files))
+                (node.SmallFiles, Cluster.Disks[node.Id].IsCopy) = (own, true);
+        };
+    }
+
+    /// <summary>Has the effect of <c>regatta site recover</c>, which itself needs RocksDB: the node becomes a site of its own.</summary>
+    /// <returns>False: it is refused, because the node has no tables.</returns>
+    public bool Recover(Node survivor)
+    {
+        (NodeIdentity old, var tables) = (survivor.Identity, NewestOf([Cluster.Disks[survivor.Id]]));
+        if (tables.GetValueOrDefault(SiteMembership.CatalogueGroup)?.Position.Epoch is not SiteEpoch epoch)
+            return false;
+        (Nodes, _stores) = ([survivor], [World.Scheduler.NewGuid()]);
+        Load(tables);
+        bool leads = epoch.Number == 0 ? old.LeadsFirstEpoch : epoch.Site == old.Site;
+        survivor.Identity = new NodeIdentity(Role, old.NodeId, old.History, Id, NodeState.Member, []) { Succeeds = leads ? epoch : old.Succeeds };
+        return true;
+    }
+
+    private static Dictionary<long, MemoryState> NewestOf(IEnumerable<Disk> disks) => disks.SelectMany(static disk => disk.Tables)
+        .GroupBy(static table => table.Key, static table => table.Value.Logged)
+        .ToDictionary(static copies => copies.Key, static copies => copies.MaxBy(static state => state.Position.Index)!);
+
+    private void Load(Dictionary<long, MemoryState> tables)
+    {
+        if (Nodes.Any(static node => node.IsRunning))
+            throw new InvalidOperationException($"stop the nodes of {Name} before their disks are changed");
+        Cluster = new Cluster(World.Scheduler, World.Snapshots, Nodes.Select(static node => node.Id));
+        foreach (Disk disk in Cluster.Disks.Values)
+        {
+            foreach ((long group, MemoryState state) in tables)
+                disk.Tables[group] = new StoredTable(state, state);
+        }
+    }
+}
