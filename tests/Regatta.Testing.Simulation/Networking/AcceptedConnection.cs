@@ -3,6 +3,7 @@ using Grpc.Core;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Http.Features;
+using Microsoft.Extensions.Primitives;
 using Regatta.Api.Transport;
 using Regatta.Protocol.Channels;
 using Regatta.Testing.Simulation.Scheduling;
@@ -32,7 +33,10 @@ internal sealed class AcceptedConnection(Listener port, Connection client, ITlsC
         http.Features.Set(Features.Get<ClientConnection>());
         http.Features.Set(tls);
         foreach (Metadata.Entry header in headers)
-            http.Request.Headers.Append(header.Key, header.IsBinary ? Convert.ToBase64String(header.ValueBytes) : header.Value);
+        {
+            string value = header.IsBinary ? Convert.ToBase64String(header.ValueBytes) : header.Value;
+            http.Request.Headers[header.Key] = StringValues.Concat(http.Request.Headers[header.Key], value);
+        }
         http.Request.Headers[FormatVersionHeader.Name] = client.Settings.FormatVersion?.ToString(CultureInfo.InvariantCulture);
 
         ServerCall served = new(call, http, headers, timeout, Machine);
