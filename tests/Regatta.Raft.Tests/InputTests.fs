@@ -2,6 +2,7 @@
 module Regatta.Raft.Tests.InputTests
 
 open System
+open System.Collections.Immutable
 open Expecto
 open Regatta.Raft.Core
 
@@ -22,6 +23,10 @@ let private answer (core: RaftCore) message =
     sent core
 
 let private append index term = Message(MessageKind.Append, 2, 1, 2L, Index = index, LogTerm = term)
+
+let private entries index terms =
+    Message(MessageKind.Append, 2, 1, 2L, Index = index, LogTerm = 1L, Entries = ImmutableArray.CreateRange(List.map EntryHeader terms))
+
 let private snapshot index = Message(MessageKind.Snapshot, 2, 1, 2L, Index = index, LogTerm = 1L)
 let private accepted index = Message(MessageKind.AppendReply, 2, 1, 2L, IsGranted = true, IsMember = true, Index = index)
 let private refused index last = Message(MessageKind.AppendReply, 2, 1, 2L, Index = index, Commit = last)
@@ -46,11 +51,29 @@ let private followers =
           for term, commit in [ 0L, 1L; 1L, 0L; 1L, 4L ] do
               Expect.throwsT<ArgumentOutOfRangeException> (fun () -> start term commit |> ignore) $"term {term}, commit {commit}")
       follower "reports a leader that contradicts its committed entries, or that its caller refuses" (fun core ->
-          for message, accepts in [ append 1L 2L, true; append 2L 2L, true; append 2L 1L, false; snapshot 9L, false ] do
+          for message, accepts in [ append 1L 2L, true; entries 1L [ 2L ], true; append 2L 1L, false; snapshot 9L, false ] do
               Expect.isTrue (core.Receive(message, accepts).IsContradiction) "a contradiction")
       follower "acknowledges a snapshot that it has committed, and does not restore it" (fun core ->
           Expect.equal (answer core (snapshot 2L)) [ "AppendReply 2 to 2" ] "reply"
           Expect.isFalse (core.Restore(2L, 1L, members, 2L)) "restored")
+      follower "keeps the entries that it has, and acknowledges only those that are synced" (fun core ->
+          Expect.equal (core.Receive(entries 2L [ 1L; 2L ])) (Received(4L, 0L, false)) "the first new entry"
+          let written = core.Extent
+          Expect.isEmpty (answer core (entries 2L [ 1L; 2L; 2L ])) "before the sync"
+          core.Persisted written
+          Expect.equal (sent core) [ "AppendReply 4 to 2" ] "after the sync")
+      follower "compacts its log to a snapshot of its last entry, which is then durable" (fun core ->
+          answer core (entries 3L [ 2L ]) |> ignore
+          let written = core.Extent
+          core.Restore(4L, 2L, members, 2L) |> ignore
+          Expect.equal (core.Log.Start, core.Durable, core.Extent) (4L, 4L, written) "the log")
+      follower "answers an acknowledgement with NotLeading" (fun core ->
+          Expect.equal (answer core (accepted 3L)) [ "NotLeading 0 to 2" ] "reply")
+      follower "stops its campaign when it grants a vote" (fun core ->
+          core.Campaign()
+          Expect.isTrue core.IsLeaderSilent "it doubts its leader"
+          answer core (Message(MessageKind.Vote, 2, 1, 2L, Index = 3L, LogTerm = 1L)) |> ignore
+          Expect.equal core.Role Role.Follower "role")
       follower "takes the term of a snapshot's sender" (fun core ->
           Expect.isTrue (core.Restore(9L, 3L, members, 3L)) "restored"
           Expect.equal (core.Term, sent core) (3L, [ "NewTerm 0 to 2" ]) "term and messages")
@@ -79,6 +102,15 @@ let private leaders =
           answer core (accepted 3L) |> ignore
           Expect.isEmpty (answer core (accepted 2L) @ answer core (refused 3L 1L)) "messages"
           Expect.equal core.Progress[0].Match 3L "match index")
+      leader "ignores replies and pre-votes of a former term, and replies of strangers" (fun core ->
+          for kind, sender, term in [ MessageKind.AppendReply, 2, 1L; MessageKind.PreVote, 2, 1L; MessageKind.AppendReply, 4, 2L ] do
+              let before = core.Progress.ToArray()
+              core.Receive(Message(kind, sender, 1, term, IsGranted = true, Index = 3L)) |> ignore
+              Expect.equal (core.Progress.ToArray()) before "progress")
+      leader "stops counting the entries that a member has lost" (fun core ->
+          answer core (accepted 2L) |> ignore
+          answer core (refused 3L 1L) |> ignore
+          Expect.equal (core.Progress[0].Match, core.Progress[0].IsMember) (1L, true) "progress")
       leader "offers a snapshot again only to a node that waits for one" (fun core ->
           Expect.isFalse (core.OfferSnapshots()) "before"
           Expect.equal (answer core (refused 3L 0L)) [ "Snapshot 1 to 2" ] "first offer"
