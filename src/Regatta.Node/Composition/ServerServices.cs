@@ -161,7 +161,7 @@ internal static class ServerServices
             .AddAll(typeof(SiteInventory), typeof(PromotionCatchUp), typeof(GoHandover), typeof(GoComparison))
             .AddAll(
                 typeof(Readiness), typeof(NodeStatus), typeof(SiteReports), typeof(NodeTables), typeof(TableCopies), typeof(TableRestores),
-                typeof(StagedRestores))
+                typeof(StagedRestores), typeof(HiddenTables))
             .AddAll(typeof(TablePositions), typeof(RevisionSites), typeof(RecentMetrics))
             .AddAll(typeof(HealthCheck), typeof(LatestReports))
             .AddAll(typeof(SiteReporter), typeof(PeerReports), typeof(UpstreamReports), typeof(DownstreamReports))

@@ -18,7 +18,7 @@ namespace Regatta.Node.Startup;
 /// </summary>
 internal sealed partial class TablesStart(
     NodeDirectory directory, IGroupHost groups, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served,
-    SiteLeadership leadership, GossipRounds gossip, TableRestores restores, NodeOptions options, StartProgress progress,
+    SiteLeadership leadership, GossipRounds gossip, HiddenTables hidden, NodeOptions options, StartProgress progress,
     HistoryBreaks breaks, ILogger<TablesStart> logger)
 {
     /// <summary>Starts the catalogue's group. It may not have applied its log yet.</summary>
@@ -86,7 +86,7 @@ internal sealed partial class TablesStart(
         if (served.Snapshot.Faults.Count == 0)
             directory.Admit();
         if (options.TablesEnabled && leadership.Leads)
-            await restores.GiveUpAtStartAsync(cancellationToken);
+            await hidden.GiveUpAtStartAsync(cancellationToken);
     }
 
     /// <summary>As <see cref="ISiteMembership.LastGroup"/> wants it.</summary>

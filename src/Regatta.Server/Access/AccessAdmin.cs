@@ -56,7 +56,7 @@ internal sealed partial class AccessAdmin(
                 if (!policy.Rules.Any(other => IsSame(other, rule)))
                     throw NoRule.ToException();
                 ThrowIfLockedOut(policy.Rules.RemoveAll(other => IsSame(other, rule)), call);
-                return [Delete(AccessRecords.KeyOf(rule))];
+                return [TableCatalogue.Delete(AccessRecords.KeyOf(rule))];
             },
             call);
     }
@@ -123,10 +123,8 @@ internal sealed partial class AccessAdmin(
     {
         string? carried = call.BearerToken is { } token ? AccessRecords.HashOf(token) : null;
         return [.. policy.Tokens.Where(token => token.Key != carried && isOf(token.Value))
-            .Select(static token => Delete(AccessRecords.KeyOfToken(token.Key)))];
+            .Select(static token => TableCatalogue.Delete(AccessRecords.KeyOfToken(token.Key)))];
     }
-
-    public static TxnOp.DeleteRange Delete(byte[] key) => new(KeyRange.Single(key), WantPrevious: false, WantCount: false);
 
     private static bool IsSame(AccessRule one, AccessRule other) =>
         (one.Who, one.Tables, one.Prefix) == (other.Who, other.Tables, other.Prefix);

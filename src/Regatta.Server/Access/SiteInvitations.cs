@@ -1,5 +1,6 @@
 using Regatta.Core;
 using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
 
 namespace Regatta.Server.Access;
 
@@ -17,7 +18,7 @@ internal sealed class SiteInvitations(IEnumerable<(byte[] Key, InvitationRecord 
     public IEnumerable<InvitationRecord> Of(string site) => _bySite[site].Select(static one => one.Record);
 
     /// <summary>The changes that revoke a site's join tokens and the certificates that they have yielded.</summary>
-    public IEnumerable<TxnOp> Revoke(string site) => _bySite[site].Select(static one => AccessAdmin.Delete(one.Key));
+    public IEnumerable<TxnOp> Revoke(string site) => _bySite[site].Select(static one => TableCatalogue.Delete(one.Key));
 
     /// <summary>
     /// Why a site's certificate does not count; null: it does. An invited name belongs to the keys that have redeemed its tokens, and not

@@ -3,7 +3,7 @@ using Regatta.Tables;
 
 namespace Regatta.Server.Backups;
 
-/// <summary>Describes a table that <see cref="TableRestores"/> fills while it is hidden, and then gives its name.</summary>
+/// <summary>Describes a table that <see cref="HiddenTables"/> fills while it is hidden, and then gives its name.</summary>
 /// <param name="First">See <see cref="CatalogueTable.First"/>.</param>
 /// <param name="Import">Null: the table comes from a backup.</param>
 /// <param name="FillAsync">Brings the hidden table to revision <paramref name="First"/>.</param>

@@ -359,7 +359,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     private static Compare Same(byte[] key, long written) =>
         new(KeyRange.Single(key), CompareOperator.Equal, CompareTarget.ModRevision, default, written);
 
-    private static TxnOp.DeleteRange Delete(byte[] key) => new(KeyRange.Single(key), WantPrevious: false, WantCount: false);
+    public static TxnOp.DeleteRange Delete(byte[] key) => new(KeyRange.Single(key), WantPrevious: false, WantCount: false);
 
     private TxnOp.Put Tombstone(CatalogueTable table, long replacedBy = 0) => new(
         CatalogueKeys.Tombstone(table.GroupId),

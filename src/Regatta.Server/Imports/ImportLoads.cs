@@ -19,7 +19,7 @@ namespace Regatta.Server.Imports;
 /// because the revisions must stay those of the other store. Thread-safe.
 /// </summary>
 internal sealed partial class ImportLoads(
-    TableImports imports, TableRestores restores, TableCatalogue catalogue, IGroupHost groups, CallDeadlines deadlines,
+    TableImports imports, HiddenTables hidden, TableCatalogue catalogue, IGroupHost groups, CallDeadlines deadlines,
     ServerOptions options, ILogger<ImportLoads> logger)
 {
     private const int MostSourceLength = 128;
@@ -48,7 +48,7 @@ internal sealed partial class ImportLoads(
             first.Table, first.Revision, new TableImport(first.Source, Finished: 0),
             (restore, group) => FillAsync(restore, group, PagesAsync(first, next, cancellationToken), cancellationToken),
             present => ObjectAsync(present, first.Restarts, cancellationToken));
-        long number = await restores.CreateAsync(table, cancellationToken);
+        long number = await hidden.CreateAsync(table, cancellationToken);
         LogLoaded(first.Table, first.Source, first.Revision);
         return new ImportStatus { Incarnation = number, Revision = first.Revision, Source = first.Source };
     }
@@ -84,7 +84,7 @@ internal sealed partial class ImportLoads(
         TableCommand fill = restore.First == 1
             ? new ReplicatedBatch(incarnation, 0, [epoch == default ? new DummyCommand() : new EpochCommand(epoch, incarnation)])
             : await StageAsync();
-        await TableRestores.ReachAsync(group, restore.First, () => group.ProposeAsync(fill, cancellationToken).AsTask(), cancellationToken);
+        await HiddenTables.ReachAsync(group, restore.First, () => group.ProposeAsync(fill, cancellationToken).AsTask(), cancellationToken);
 
         async Task<InstallCommand> StageAsync()
         {

@@ -50,8 +50,8 @@ internal sealed partial class SiteAdmin
             [
                 AccessRecords.Put(forgotten),
                 .. uninvited,
-                .. revoked.Select(static rule => AccessAdmin.Delete(AccessRecords.KeyOf(rule))),
-                .. isGone[true].Select(static node => AccessAdmin.Delete(CatalogueKeys.SiteNode(node.Site, node.NodeId))),
+                .. revoked.Select(static rule => TableCatalogue.Delete(AccessRecords.KeyOf(rule))),
+                .. isGone[true].Select(static node => TableCatalogue.Delete(CatalogueKeys.SiteNode(node.Site, node.NodeId))),
             ];
         });
 

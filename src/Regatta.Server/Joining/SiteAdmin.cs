@@ -53,7 +53,7 @@ internal sealed partial class SiteAdmin(
             Plan(call, policy, after, sites, change);
             if (after.LimitOf(Caller.OfSiteName(pattern)) is null)
                 change.Plan.Add($"no wider placement limits '{pattern}', so such sites may have all tables");
-            return [AccessAdmin.Delete(AccessRecords.KeyOfPlacement(pattern))];
+            return [TableCatalogue.Delete(AccessRecords.KeyOfPlacement(pattern))];
         });
 
     private static string Names(string[] names) =>

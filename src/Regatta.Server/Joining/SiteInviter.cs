@@ -119,7 +119,7 @@ internal sealed class SiteInviter(
         if (request.Tables.Count > 0)
             yield return AccessRecords.Put(new Placement(request.Site, [.. request.Tables]));
         else if (policy.IsForgotten(request.Site))
-            yield return AccessAdmin.Delete(AccessRecords.KeyOfPlacement(request.Site));
+            yield return TableCatalogue.Delete(AccessRecords.KeyOfPlacement(request.Site));
         // A first rule would lock everybody else out. Without TLS, sites have no identity.
         if (policy.IsOpen || !authority.UsesTls)
             yield break;

@@ -20,7 +20,7 @@ namespace Regatta.Server.Releases;
 /// so it also finishes the work of a node that has crashed, and rebuilds the rings of a restored table.
 /// </summary>
 internal sealed partial class RingTables(
-    StagedTables staged, ServedTables served, Decisions decisions, TableCatalogue catalogue, TableRestores restores, IGroupHost groups,
+    StagedTables staged, ServedTables served, Decisions decisions, TableCatalogue catalogue, HiddenTables copies, IGroupHost groups,
     HistoryBreaks breaks, SiteLeadership leadership, CallDeadlines deadlines, ServerOptions options, TimeProvider time,
     ILogger<RingTables> logger)
 {
@@ -91,7 +91,7 @@ internal sealed partial class RingTables(
         await using ITableFiles copy = await groups.CopyAsync(table.Group.GroupId, table.Group.Reader.Revision, cancellationToken);
         AppliedState copied = copy.Manifest.Applied;
         long first = (table.Group.Reader.Staging with { Slot = slot }).After(copied.Revision);
-        await restores.CreateAsync(
+        await copies.CreateAsync(
             new NewTable(name, first, Import: null, FillAsync, present => Task.FromResult(present is null ? null : Exists())),
             cancellationToken);
         LogCreated(name, copied.Revision);
@@ -100,7 +100,7 @@ internal sealed partial class RingTables(
 
         async Task FillAsync(CatalogueRestore hidden, ITableGroup group)
         {
-            await restores.InstallFilesAsync(group, copy.Manifest, copy.ReadAsync, cancellationToken);
+            await copies.InstallFilesAsync(group, copy.Manifest, copy.ReadAsync, cancellationToken);
             ReleaseCommand command;
             using (StagedView view = new(group.Reader, new Incarnation(catalogue.History, hidden.Number)))
             {
@@ -109,7 +109,7 @@ internal sealed partial class RingTables(
                 command = slot == 0 ? RingCommands.Unstage(view) : RingCommands.Fork(view, slot);
             }
 
-            await TableRestores.ReachAsync(group, first, () => group.ProposeAsync(command, cancellationToken).AsTask(), cancellationToken);
+            await HiddenTables.ReachAsync(group, first, () => group.ProposeAsync(command, cancellationToken).AsTask(), cancellationToken);
         }
     }
 
