@@ -4,9 +4,9 @@ using Regatta.Node.Options;
 using Regatta.Node.Startup;
 using Regatta.Server;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Members;
-using Regatta.Server.Monitoring;
 using Regatta.Server.Options;
+using Regatta.Server.Sites.Members;
+using Regatta.Server.Sites.Reports;
 using Regatta.Tables.Hosting;
 
 namespace Regatta.Node;

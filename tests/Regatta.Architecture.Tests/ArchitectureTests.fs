@@ -56,6 +56,28 @@ let private server =
         Expect.contains stubs "Regatta.Protocol.V1.KV" "the stubs are recognized"
         forbid "Regatta.Server" (fun one -> within "Grpc" one.To || within "Microsoft.AspNetCore" one.To || stubs.Contains one.Used))
 
+/// Lowest first. All areas share the root and the first two folders.
+let private areas = [ "Calls"; "Options"; "Catalogue"; "Access"; "Sites"; "Kv"; "Releases"; "Operations" ]
+
+let private areaOf (name: string) = areas |> List.tryFindIndex (fun area -> within $"Regatta.Server.{area}" name)
+
+let private serverAreas =
+    testCase "an area of Regatta.Server uses only the areas below it" (fun () ->
+        let folders = List.map _.FolderNamespace (named "Regatta.Server").Files |> List.distinct
+        Expect.equal (List.filter (areaOf >> Option.isNone) folders) [ "Regatta.Server" ] "the folders outside the areas"
+        forbid "Regatta.Server" (fun one -> areaOf one.To > areaOf one.From))
+
+let private releases =
+    testCase "below Releases, only the resolution of names and the observation of readers read a release's records" (fun () ->
+        let records = [ for name in [ "StagedTables"; "StagedView"; "ReleaseMessages" ] -> $"Regatta.Server.Catalogue.{name}" ]
+
+        let users =
+            [ for one in ofProject (named "Regatta.Server") do
+                  if List.contains one.Used records && areaOf one.From < areaOf "Regatta.Server.Releases" then
+                      if one.From = "Regatta.Server.Kv.Readers" then one.From else one.User ]
+
+        Expect.equal (set users - set records) (set [ "Regatta.Server.Catalogue.RingAlias"; "Regatta.Server.Kv.Readers" ]) "the users")
+
 let private api =
     testCase "Regatta.Api uses neither Regatta.Storage nor Regatta.Tables" (fun () ->
         forbid "Regatta.Api" (fun one -> within "Regatta.Storage" one.To || within "Regatta.Tables" one.To))
@@ -97,4 +119,4 @@ let private cycleFinder =
         Expect.equal (onCycles (beside @ cycle)) cycle "on the cycle")
 
 let all =
-    testList "architecture" (cycles @ [ cycleFinder; folders; lineLength; server; api; protocols; nativeCalls; systems ])
+    testList "architecture" (cycles @ [ cycleFinder; folders; lineLength; server; serverAreas; releases; api; protocols; nativeCalls; systems ])

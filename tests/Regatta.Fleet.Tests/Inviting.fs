@@ -12,7 +12,7 @@ open Microsoft.Extensions.Logging.Abstractions
 open Regatta.Protocol
 open Regatta.Recovery.Tests
 open Regatta.Security
-open Regatta.Server.Joining
+open Regatta.Server.Sites.Joining
 open Regatta.Testing
 open Regatta.Testing.Nodes
 

@@ -9,7 +9,7 @@ open Expecto
 open Grpc.Core
 open Regatta.Fleet.Tests.Inviting
 open Regatta.Recovery.Tests
-open Regatta.Server.Joining
+open Regatta.Server.Sites.Joining
 open Regatta.Testing
 
 let private twoCommands =

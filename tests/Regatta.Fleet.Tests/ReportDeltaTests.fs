@@ -12,8 +12,9 @@ open Regatta.Protocol.Channels
 open Regatta.Protocol.Replication
 open Regatta.Protocol.V1Ext
 open Regatta.Replication
-open Regatta.Server.Health
+open Regatta.Server.Sites.Reports
 open Regatta.Server.Sites
+open Regatta.Server.Sites.Gossip
 
 type private Kind = HealthFinding.Types.Kind
 

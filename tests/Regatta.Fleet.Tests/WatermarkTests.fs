@@ -5,7 +5,7 @@ open System
 open Expecto
 open Google.Protobuf
 open Regatta.Api.RemoteSites
-open Regatta.Server.Streams
+open Regatta.Server.Sites.Feed
 open Regatta.Testing
 
 /// A table's revision, and the time of its watermark.
@@ -68,7 +68,7 @@ let private stuck =
 
 let private pace =
     testCase "a node probes once a second after 30 idle seconds, and at once after a read or a change" (fun () ->
-        let pace = Regatta.Server.Staleness.ProbePace(TimeSpan.FromMilliseconds 200.)
+        let pace = Regatta.Server.Sites.Staleness.ProbePace(TimeSpan.FromMilliseconds 200.)
         let probesIn seconds revisions = List.sum [ for _ in 1 .. seconds * 5 -> if pace.IsDue(false, revisions) then 1 else 0 ]
         Expect.equal (probesIn 30 0L, probesIn 10 0L) (150, 10) "while nothing happens"
         Expect.isTrue (pace.IsDue(true, 0L)) "after a read"

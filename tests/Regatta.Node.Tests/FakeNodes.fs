@@ -13,8 +13,8 @@ open Regatta.Api.Messages
 open Regatta.Api.Transport
 open Regatta.Api.V1
 open Regatta.Server
-open Regatta.Server.Admin
-open Regatta.Server.Members
+open Regatta.Server.Operations.Admin
+open Regatta.Server.Sites.Members
 open Regatta.Core
 
 /// A call that came without a connection.

@@ -9,7 +9,7 @@ open FsCheck.FSharp
 open Regatta.Server
 open Regatta.Server.Calls
 open Regatta.Server.Catalogue
-open Regatta.Server.Staleness
+open Regatta.Server.Sites.Staleness
 open Regatta.Core
 open Regatta.Protocol.Replication
 open Regatta.Tables

@@ -6,7 +6,7 @@ open Expecto
 open Microsoft.Extensions.Time.Testing
 open Regatta.Core
 open Regatta.Server.Calls
-open Regatta.Server.Monitoring
+open Regatta.Server.Kv
 open Regatta.Testing
 
 let private read (hot: HotKeys) table key =

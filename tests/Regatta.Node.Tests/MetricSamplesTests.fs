@@ -5,8 +5,9 @@ open System
 open Expecto
 open Microsoft.Extensions.Time.Testing
 open Regatta.Protocol.V1Ext
-open Regatta.Server.Health
-open Regatta.Server.Monitoring
+open Regatta.Server.Operations.Health
+open Regatta.Server.Sites.Reports
+open Regatta.Server.Kv
 
 let private started () =
     let time = FakeTimeProvider()

@@ -115,8 +115,8 @@ type RunningNode(node: RegattaNode, host: FaultyHost, loggers: RecordingLoggers)
     member _.Loggers = loggers
     member _.Clients = clients
     member internal _.Served = served
-    member internal _.Iterations = node.Parts.GetRequiredService<Regatta.Server.Reads.LocalReads>().Iterations
-    member internal _.Snapshots = node.Parts.GetRequiredService<Regatta.Server.LeaderSite.TableFeeds>().Snapshots
+    member internal _.Iterations = node.Parts.GetRequiredService<Regatta.Server.Kv.Reads.LocalReads>().Iterations
+    member internal _.Snapshots = node.Parts.GetRequiredService<Regatta.Server.Sites.Feed.TableFeeds>().Snapshots
 
     /// A part of the server that is the node's own but for these arguments.
     member internal _.PartWith<'part>([<ParamArray>] arguments: obj array) = ActivatorUtilities.CreateInstance<'part>(node.Parts, arguments)

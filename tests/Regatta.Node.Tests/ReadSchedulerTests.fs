@@ -6,7 +6,7 @@ open System.Threading
 open System.Threading.Tasks
 open Expecto
 open Regatta.Core
-open Regatta.Server.Reads
+open Regatta.Server.Kv.Reads
 open Regatta.Core.Queries
 open Regatta.Node
 

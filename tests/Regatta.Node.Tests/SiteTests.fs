@@ -8,7 +8,7 @@ open Expecto
 open Grpc.Core
 open Regatta.Server
 open Regatta.Core
-open Regatta.Server.Members
+open Regatta.Server.Sites.Members
 open Regatta.Node.Tests.FakeNodes
 open Regatta.Protocol.V1
 open Regatta.Protocol.V1Ext

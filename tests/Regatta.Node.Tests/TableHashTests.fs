@@ -10,11 +10,10 @@ open System.Threading.Tasks
 open Expecto
 open Grpc.Core
 open Regatta.Server
-open Regatta.Server.Peers
+open Regatta.Server.Operations
 open Regatta.Server.Options
 open Regatta.Node.Options
-open Regatta.Server.Members
-open Regatta.Server.Monitoring
+open Regatta.Server.Sites.Members
 open Regatta.Node.Tests.FakeNodes
 open Regatta.Protocol.V1Ext
 open Regatta.Tables

@@ -10,8 +10,7 @@ open Microsoft.Extensions.Logging
 open Microsoft.Extensions.Time.Testing
 open Regatta.Api.V1
 open Regatta.Api.Transport
-open Regatta.Server.Access
-open Regatta.Server.Watches
+open Regatta.Server.Kv.Watches
 open Regatta.Node.Tests.FakeNodes
 open Regatta.Node.Tests.Followers
 open Regatta.Node.Tests.WatchTests

@@ -6,7 +6,8 @@ open Expecto
 open Regatta.Protocol.Replication
 open Regatta.Protocol.V1
 open Regatta.Protocol.V1Ext
-open Regatta.Server.Health
+open Regatta.Server.Operations.Health
+open Regatta.Server.Sites.Reports
 
 type private Kind = HealthFinding.Types.Kind
 type private Verdict = HealthResponse.Types.Verdict

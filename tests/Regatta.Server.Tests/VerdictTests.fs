@@ -7,7 +7,7 @@ open Expecto
 open Google.Protobuf
 open Regatta.Protocol.Peer
 open Regatta.Protocol.V1Ext
-open Regatta.Server.Releases.Feedback
+open Regatta.Server.Kv.Readers
 open Regatta.Server.Releases.Judging
 
 let private bytes (text: string) = ByteString.CopyFromUtf8 text

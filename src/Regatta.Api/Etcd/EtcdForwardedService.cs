@@ -5,7 +5,7 @@ using Regatta.Protocol.V1Ext;
 using Regatta.Server;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.LeaderSite;
+using Regatta.Server.Sites.LeaderSite;
 
 namespace Regatta.Api.Etcd;
 

@@ -6,9 +6,9 @@ using Regatta.Protocol.Channels;
 using Regatta.Protocol.Etcd;
 using Regatta.Server;
 using Regatta.Server.Calls;
+using Regatta.Server.Kv.Reads;
+using Regatta.Server.Kv.Writes;
 using Regatta.Server.Options;
-using Regatta.Server.Reads;
-using Regatta.Server.Writes;
 
 namespace Regatta.Api.Etcd;
 

@@ -3,7 +3,7 @@ using Regatta.Api.Transport;
 using Regatta.Protocol.Etcd;
 using Regatta.Server;
 using Regatta.Server.Calls;
-using Regatta.Server.Leases;
+using Regatta.Server.Kv.Leases;
 
 namespace Regatta.Api.Etcd;
 

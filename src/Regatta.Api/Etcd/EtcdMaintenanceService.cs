@@ -6,10 +6,10 @@ using Regatta.Core;
 using Regatta.Protocol.Etcd;
 using Regatta.Server;
 using Regatta.Server.Access;
-using Regatta.Server.Admin;
-using Regatta.Server.Backups;
 using Regatta.Server.Calls;
-using Regatta.Server.Members;
+using Regatta.Server.Operations.Admin;
+using Regatta.Server.Operations.Backups;
+using Regatta.Server.Sites.Members;
 
 namespace Regatta.Api.Etcd;
 

@@ -5,7 +5,7 @@ using Regatta.Core;
 using Regatta.Protocol.Etcd;
 using Regatta.Server;
 using Regatta.Server.Calls;
-using Regatta.Server.Leases;
+using Regatta.Server.Kv.Leases;
 
 namespace Regatta.Api.Etcd;
 

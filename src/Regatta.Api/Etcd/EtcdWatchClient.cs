@@ -7,10 +7,10 @@ using Regatta.Core;
 using Regatta.Protocol.Etcd;
 using Regatta.Replication.Watch;
 using Regatta.Server;
-using Regatta.Server.Admin;
 using Regatta.Server.Calls;
-using Regatta.Server.Monitoring;
-using Regatta.Server.Watches;
+using Regatta.Server.Kv;
+using Regatta.Server.Kv.Watches;
+using Regatta.Server.Operations.Admin;
 
 namespace Regatta.Api.Etcd;
 

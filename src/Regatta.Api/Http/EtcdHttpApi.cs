@@ -7,7 +7,8 @@ using Regatta.Api.Messages;
 using Regatta.Api.Transport;
 using Regatta.Server;
 using Regatta.Server.Access;
-using Regatta.Server.Monitoring;
+using Regatta.Server.Kv;
+using Regatta.Server.Sites.Reports;
 
 namespace Regatta.Api.Http;
 

@@ -5,8 +5,8 @@ using Microsoft.Extensions.Logging;
 using Regatta.Api.Messages;
 using Regatta.Api.Transport;
 using Regatta.Server;
-using Regatta.Server.Monitoring;
 using Regatta.Server.Options;
+using Regatta.Server.Sites.Reports;
 
 namespace Regatta.Api.Http;
 

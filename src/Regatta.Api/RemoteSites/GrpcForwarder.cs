@@ -8,7 +8,7 @@ using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server;
 using Regatta.Server.Calls;
-using Regatta.Server.Routing;
+using Regatta.Server.Sites.Routing;
 
 namespace Regatta.Api.RemoteSites;
 

@@ -13,7 +13,7 @@ internal sealed class GrpcInvitations(ServerOptions options, TimeProvider time, 
 {
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(10);
 
-    /// <inheritdoc cref="Server.Joining.Redeem"/>
+    /// <inheritdoc cref="Server.Sites.Joining.Redeem"/>
     public async Task<RedeemResponse> RedeemAsync(
         Uri node, RedeemRequest request, CertificateStore trusted, CancellationToken cancellationToken)
     {

@@ -4,8 +4,8 @@ using Regatta.Protocol.Channels;
 using Regatta.Protocol.Sessions;
 using Regatta.Server;
 using Regatta.Server.Calls;
-using Regatta.Server.Routing;
 using Regatta.Server.Sites;
+using Regatta.Server.Sites.Routing;
 
 namespace Regatta.Api.RemoteSites;
 

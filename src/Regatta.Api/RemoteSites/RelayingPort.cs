@@ -1,7 +1,7 @@
 using Grpc.Core;
 using Regatta.Api.Transport;
 using Regatta.Server;
-using Regatta.Server.Relays;
+using Regatta.Server.Sites.Relays;
 
 namespace Regatta.Api.RemoteSites;
 

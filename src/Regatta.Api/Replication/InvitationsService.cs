@@ -1,7 +1,7 @@
 using Grpc.Core;
 using Regatta.Api.Transport;
 using Regatta.Protocol.Replication;
-using Regatta.Server.Joining;
+using Regatta.Server.Sites.Joining;
 
 namespace Regatta.Api.Replication;
 

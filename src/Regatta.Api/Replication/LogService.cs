@@ -3,8 +3,7 @@ using Regatta.Api.Transport;
 using Regatta.Protocol.Replication;
 using Regatta.Replication.Feed;
 using Regatta.Replication.Pull;
-using Regatta.Server.LeaderSite;
-using Regatta.Server.Streams;
+using Regatta.Server.Sites.Feed;
 
 namespace Regatta.Api.Replication;
 

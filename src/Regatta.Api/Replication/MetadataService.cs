@@ -1,7 +1,7 @@
 using Grpc.Core;
 using Regatta.Api.Transport;
 using Regatta.Protocol.Replication;
-using Regatta.Server.LeaderSite;
+using Regatta.Server.Sites.LeaderSite;
 
 namespace Regatta.Api.Replication;
 

@@ -1,6 +1,6 @@
 using Grpc.Core;
 using Grpc.Health.V1;
-using Regatta.Server.Monitoring;
+using Regatta.Server.Sites.Reports;
 
 namespace Regatta.Api.Transport;
 

@@ -1,4 +1,4 @@
-using Regatta.Server.Reads;
+using Regatta.Server.Kv.Reads;
 
 namespace Regatta.Api.Transport;
 

@@ -3,8 +3,8 @@ using Grpc.Core;
 using Regatta.Api.Transport;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server;
-using Regatta.Server.Access;
-using Regatta.Server.Backups;
+using Regatta.Server.Operations.Backups;
+using Regatta.Server.Sites.LeaderSite;
 
 namespace Regatta.Api.V1;
 

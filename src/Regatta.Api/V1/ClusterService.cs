@@ -3,9 +3,9 @@ using Google.Protobuf.WellKnownTypes;
 using Grpc.Core;
 using Regatta.Api.Transport;
 using Regatta.Protocol.V1;
-using Regatta.Server.Members;
-using Regatta.Server.Monitoring;
+using Regatta.Server.Operations.Health;
 using Regatta.Server.Options;
+using Regatta.Server.Sites.Members;
 
 namespace Regatta.Api.V1;
 

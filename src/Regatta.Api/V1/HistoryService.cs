@@ -3,7 +3,7 @@ using Regatta.Api.Messages;
 using Regatta.Api.Transport;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Calls;
-using Regatta.Server.History;
+using Regatta.Server.Kv.History;
 
 namespace Regatta.Api.V1;
 

@@ -3,7 +3,7 @@ using Regatta.Api.Transport;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server;
 using Regatta.Server.Calls;
-using Regatta.Server.Imports;
+using Regatta.Server.Operations.Imports;
 
 namespace Regatta.Api.V1;
 

@@ -5,10 +5,10 @@ using Regatta.Core;
 using Regatta.Protocol.V1;
 using Regatta.Server;
 using Regatta.Server.Calls;
-using Regatta.Server.Leases;
-using Regatta.Server.Reads;
-using Regatta.Server.Watches;
-using Regatta.Server.Writes;
+using Regatta.Server.Kv.Leases;
+using Regatta.Server.Kv.Reads;
+using Regatta.Server.Kv.Watches;
+using Regatta.Server.Kv.Writes;
 
 namespace Regatta.Api.V1;
 

@@ -4,7 +4,7 @@ using Regatta.Api.Transport;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server;
 using Regatta.Server.Calls;
-using Regatta.Server.Leases;
+using Regatta.Server.Kv.Leases;
 
 namespace Regatta.Api.V1;
 

@@ -4,8 +4,8 @@ using Regatta.Api.Transport;
 using Regatta.Protocol.Maintenance;
 using Regatta.Protocol.Replication;
 using Regatta.Server;
-using Regatta.Server.Backups;
-using Regatta.Server.LeaderSite;
+using Regatta.Server.Operations.Backups;
+using Regatta.Server.Sites.Feed;
 
 namespace Regatta.Api.V1;
 

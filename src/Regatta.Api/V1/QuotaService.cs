@@ -1,7 +1,7 @@
 using Grpc.Core;
 using Regatta.Api.Transport;
 using Regatta.Protocol.V1Ext;
-using Regatta.Server.Quotas;
+using Regatta.Server.Kv.Quotas;
 
 namespace Regatta.Api.V1;
 

@@ -1,8 +1,8 @@
 using Grpc.Core;
 using Regatta.Api.Transport;
 using Regatta.Protocol.V1Ext;
+using Regatta.Server.Kv.Readers;
 using Regatta.Server.Releases;
-using Regatta.Server.Releases.Feedback;
 
 namespace Regatta.Api.V1;
 

@@ -4,11 +4,12 @@ using Regatta.Api.Transport;
 using Regatta.Protocol.V1Ext;
 using Regatta.Replication.Watch;
 using Regatta.Server;
-using Regatta.Server.Admin;
 using Regatta.Server.Calls;
-using Regatta.Server.Health;
-using Regatta.Server.Members;
-using Regatta.Server.Monitoring;
+using Regatta.Server.Operations.Admin;
+using Regatta.Server.Operations.Health;
+using Regatta.Server.Sites.Members;
+using Regatta.Server.Sites.Promotions;
+using Regatta.Server.Sites.Reports;
 
 namespace Regatta.Api.V1;
 

@@ -2,7 +2,7 @@ using System.Globalization;
 using Grpc.Core;
 using Regatta.Api.Transport;
 using Regatta.Protocol.V1;
-using Regatta.Server.Admin;
+using Regatta.Server.Operations.Admin;
 
 namespace Regatta.Api.V1;
 

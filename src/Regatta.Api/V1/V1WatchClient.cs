@@ -7,7 +7,7 @@ using Regatta.Protocol.V1;
 using Regatta.Replication;
 using Regatta.Replication.Watch;
 using Regatta.Server;
-using Regatta.Server.Watches;
+using Regatta.Server.Kv.Watches;
 using WatchEvent = Regatta.Replication.Watch.WatchEvent;
 using WireEvent = Regatta.Protocol.V1.WatchEvent;
 

@@ -2,7 +2,7 @@ using System.CommandLine;
 using Regatta.Backups;
 using Regatta.Cli.Input;
 using Regatta.Cli.Running;
-using Regatta.Server.Recovery;
+using Regatta.Server.Operations.Recovery;
 
 namespace Regatta.Cli.Commands;
 

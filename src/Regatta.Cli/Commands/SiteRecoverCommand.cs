@@ -1,7 +1,7 @@
 using System.CommandLine;
 using Regatta.Cli.Input;
 using Regatta.Cli.Running;
-using Regatta.Server.Recovery;
+using Regatta.Server.Operations.Recovery;
 
 namespace Regatta.Cli.Commands;
 

@@ -9,8 +9,8 @@ using Regatta.Api.V1;
 using Regatta.Node.Options;
 using Regatta.Node.Startup;
 using Regatta.Protocol.Channels;
-using Regatta.Server.Routing;
 using Regatta.Server.Sites;
+using Regatta.Server.Sites.Routing;
 
 namespace Regatta.Node.Composition;
 

@@ -13,13 +13,13 @@ using Regatta.Node.Options;
 using Regatta.Node.Startup;
 using Regatta.Protocol.Replication;
 using Regatta.RaftLog;
-using Regatta.Server.Joining;
-using Regatta.Server.LeaderSite;
-using Regatta.Server.Members;
-using Regatta.Server.Monitoring;
+using Regatta.Server.Kv;
+using Regatta.Server.Kv.Reads;
 using Regatta.Server.Options;
-using Regatta.Server.Reads;
-using Regatta.Server.Relays;
+using Regatta.Server.Sites.Feed;
+using Regatta.Server.Sites.Joining;
+using Regatta.Server.Sites.Members;
+using Regatta.Server.Sites.Relays;
 
 namespace Regatta.Node.Composition;
 

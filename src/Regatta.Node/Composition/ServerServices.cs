@@ -1,38 +1,40 @@
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Logging;
-using Regatta.Core;
 using Regatta.Node.Options;
 using Regatta.Node.Startup;
 using Regatta.Server.Access;
-using Regatta.Server.Admin;
-using Regatta.Server.Backups;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Conditional;
-using Regatta.Server.FollowerSite;
-using Regatta.Server.Health;
-using Regatta.Server.History;
-using Regatta.Server.Imports;
-using Regatta.Server.Joining;
-using Regatta.Server.LeaderSite;
-using Regatta.Server.Leases;
-using Regatta.Server.Members;
-using Regatta.Server.Monitoring;
-using Regatta.Server.Peers;
-using Regatta.Server.Quotas;
-using Regatta.Server.Reads;
-using Regatta.Server.Recovery;
-using Regatta.Server.Relays;
+using Regatta.Server.Kv;
+using Regatta.Server.Kv.Conditional;
+using Regatta.Server.Kv.History;
+using Regatta.Server.Kv.Leases;
+using Regatta.Server.Kv.Quotas;
+using Regatta.Server.Kv.Readers;
+using Regatta.Server.Kv.Reads;
+using Regatta.Server.Kv.Watches;
+using Regatta.Server.Kv.Writes;
+using Regatta.Server.Operations;
+using Regatta.Server.Operations.Admin;
+using Regatta.Server.Operations.Backups;
+using Regatta.Server.Operations.Health;
+using Regatta.Server.Operations.Imports;
 using Regatta.Server.Releases;
-using Regatta.Server.Releases.Feedback;
 using Regatta.Server.Releases.Judging;
 using Regatta.Server.Releases.Webhooks;
-using Regatta.Server.Routing;
 using Regatta.Server.Sites;
-using Regatta.Server.Staleness;
-using Regatta.Server.Streams;
-using Regatta.Server.Watches;
-using Regatta.Server.Writes;
+using Regatta.Server.Sites.Feed;
+using Regatta.Server.Sites.FollowerSite;
+using Regatta.Server.Sites.Gossip;
+using Regatta.Server.Sites.Joining;
+using Regatta.Server.Sites.LeaderSite;
+using Regatta.Server.Sites.Lifecycle;
+using Regatta.Server.Sites.Members;
+using Regatta.Server.Sites.Promotions;
+using Regatta.Server.Sites.Relays;
+using Regatta.Server.Sites.Reports;
+using Regatta.Server.Sites.Routing;
+using Regatta.Server.Sites.Staleness;
 using Regatta.Storage.DataDirectory;
 using Regatta.Tables;
 
@@ -59,8 +61,7 @@ internal static class ServerServices
     private static IServiceCollection AddTables(this IServiceCollection services) => services
         .AddAll(typeof(TablesStart), typeof(GroupLeaders))
         .AddSingleton(static parts => new ServedTables { CatalogueArrival = parts.Get<ArrivalStore>().Of(CatalogueKeys.CatalogueGroup) })
-        .AddSingleton(static parts => parts.Create<TableReconciler>(
-            (Func<long, bool>)parts.Get<SiteLeadership>().HasCreated, (ITableView view) => parts.Get<SitePlacements>().OwnIn(view)))
+        .AddSingleton<TableReconciler>()
         .AddSingleton(static parts =>
         {
             NodeIdentity identity = parts.Get<NodeDirectory>().Identity;
@@ -91,7 +92,7 @@ internal static class ServerServices
         })
         .AddLoop<SiteFollower>(static follower => follower.RunAsync)
         .AddLoop<TableArrivals>(static arrivals => arrivals.RunAsync)
-        .AddSingleton(static parts => parts.Create<GossipRounds>(new Func<Guid, bool>(parts.Get<LatestReports>().IsSilent)))
+        .AddSingleton<GossipRounds>()
         .AddLoop<GossipRounds>(static gossip => gossip.RunAsync)
         .AddLoop<TableEpochs>(static epochs => epochs.RunAsync)
         .AddLoop<WatermarkRounds>(static rounds => rounds.RunAsync);
@@ -101,7 +102,7 @@ internal static class ServerServices
         .AddSingleton(parts => new AccessControl(
             parts.Get<TableCatalogue>(),
             options.Jwt.KeysFile.Length > 0 ? parts.Create<WebTokens>(options.Jwt) : null,
-            () => parts.Get<ServedTables>().HasCatalogue,
+            parts.Get<ServedTables>(),
             parts.Get<ILogger<AccessControl>>()))
         .AddSingleton(parts => new Authorizer(
             parts.Get<AccessControl>(), options.AuditFile.Length > 0 ? parts.Get<AuditLog>() : null, options, parts.Get<TimeProvider>()))
@@ -165,7 +166,7 @@ internal static class ServerServices
             .AddAll(typeof(TablePositions), typeof(RevisionSites), typeof(RecentMetrics))
             .AddAll(typeof(HealthCheck), typeof(LatestReports))
             .AddAll(typeof(SiteReporter), typeof(PeerReports), typeof(UpstreamReports), typeof(DownstreamReports))
-            .AddSingleton(static parts => parts.Create<SiteCheck>(() => parts.Get<ReleaseHealth>().StuckReleases()))
+            .AddSingleton<SiteCheck>()
             .AddSingleton(static parts => parts.Create<NodeCheck>(() => parts.Get<NodeCertificates>().Expiry))
             .AddSingleton(static parts => parts.Create<LocalTerms>(parts.Get<SiteLeadership>().Site))
             .AddSingleton(parts => parts.Create<LeaderPresence>(options.Groups.ElectionTimeout))

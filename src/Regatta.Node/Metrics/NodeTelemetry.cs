@@ -1,5 +1,5 @@
 using Regatta.Api.Transport;
-using Regatta.Server.Monitoring;
+using Regatta.Server.Operations.Health;
 using Regatta.Tables;
 
 namespace Regatta.Node.Metrics;

@@ -1,6 +1,6 @@
 using System.Diagnostics.Metrics;
 using Regatta.Protocol.V1Ext;
-using Regatta.Server.Quotas;
+using Regatta.Server.Kv.Quotas;
 
 namespace Regatta.Node.Metrics;
 

@@ -1,4 +1,5 @@
 using System.Diagnostics.Metrics;
+using Regatta.Server.Catalogue;
 using Regatta.Server.Releases;
 using Regatta.Server.Releases.Steps;
 

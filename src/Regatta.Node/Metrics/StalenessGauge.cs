@@ -1,7 +1,7 @@
 using System.Diagnostics.Metrics;
 using System.Globalization;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Staleness;
+using Regatta.Server.Sites.Staleness;
 
 namespace Regatta.Node.Metrics;
 

@@ -1,5 +1,5 @@
 using Regatta.Security;
-using Regatta.Server.Joining;
+using Regatta.Server.Sites.Joining;
 using Regatta.Storage.DataDirectory;
 
 namespace Regatta.Node.Options;

@@ -11,11 +11,8 @@ namespace Regatta.Server.Access;
 /// follower site that is cut off keeps using the last known rules. Thread-safe.
 /// </summary>
 /// <param name="webTokens">Verifies JWTs of an identity provider; null: JWTs are refused.</param>
-/// <param name="isReceived">
-/// Whether this node has the catalogue yet; a new follower site must replicate it first. Called until it returns true.
-/// </param>
 internal sealed partial class AccessControl(
-    TableCatalogue catalogue, WebTokens? webTokens, Func<bool> isReceived, ILogger<AccessControl> logger)
+    TableCatalogue catalogue, WebTokens? webTokens, ServedTables served, ILogger<AccessControl> logger)
 {
     private readonly Lock _gate = new();
     private volatile bool _isReceived;
@@ -90,7 +87,7 @@ internal sealed partial class AccessControl(
     /// <summary>Reads the rules that have arrived meanwhile, before the first call that they decide about.</summary>
     private bool Receive()
     {
-        if (isReceived() && TryLoad())
+        if (served.HasCatalogue && TryLoad())
             _isReceived = true;
         return _isReceived;
     }

@@ -3,7 +3,6 @@ using Microsoft.Extensions.Logging;
 using Regatta.Protocol.Peer;
 using Regatta.Server.Calls;
 using Regatta.Server.Options;
-using Regatta.Server.Releases.Steps;
 
 namespace Regatta.Server.Catalogue;
 

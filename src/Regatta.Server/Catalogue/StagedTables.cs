@@ -1,6 +1,5 @@
 using System.Runtime.CompilerServices;
 using Regatta.Protocol.Peer;
-using Regatta.Server.Releases.Steps;
 
 namespace Regatta.Server.Catalogue;
 

@@ -65,7 +65,7 @@ public record ServerOptions
 
     public long RaftNodeId { get; init; } = 1;
 
-    /// <summary>Node id to host:port. Empty: this node alone. See <see cref="Members"/> for the result.</summary>
+    /// <summary>Node id to host:port. Empty: this node alone.</summary>
     public ImmutableSortedDictionary<long, string> RaftInitialMembers { get; init; } = ImmutableSortedDictionary<long, string>.Empty;
 
     public bool TablesEnabled { get; init; } = true;

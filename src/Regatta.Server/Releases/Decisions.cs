@@ -6,6 +6,7 @@ using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Releases.Steps;
 using Regatta.Server.Sites;
+using Regatta.Server.Sites.Lifecycle;
 using Regatta.Tables;
 
 namespace Regatta.Server.Releases;

@@ -5,7 +5,7 @@ using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Reads;
+using Regatta.Server.Kv.Reads;
 using Regatta.Server.Releases.Guards;
 using Regatta.Server.Releases.Steps;
 

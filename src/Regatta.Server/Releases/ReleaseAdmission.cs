@@ -2,11 +2,11 @@ using Regatta.Protocol.V1Ext;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Health;
-using Regatta.Server.Members;
 using Regatta.Server.Options;
 using Regatta.Server.Releases.Guards;
 using Regatta.Server.Releases.Webhooks;
+using Regatta.Server.Sites.Members;
+using Regatta.Server.Sites.Reports;
 using Regatta.Tables.Hosting;
 
 namespace Regatta.Server.Releases;

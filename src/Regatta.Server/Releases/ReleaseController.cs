@@ -1,15 +1,14 @@
 using Microsoft.Extensions.Logging;
 using Regatta.Protocol.Peer;
 using Regatta.RaftLog;
-using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Health;
 using Regatta.Server.Options;
 using Regatta.Server.Releases.Judging;
 using Regatta.Server.Releases.Steps;
 using Regatta.Server.Releases.Webhooks;
 using Regatta.Server.Sites;
+using Regatta.Server.Sites.Reports;
 
 namespace Regatta.Server.Releases;
 

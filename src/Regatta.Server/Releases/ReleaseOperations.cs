@@ -4,7 +4,6 @@ using Regatta.Protocol.Channels;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
 using Regatta.RaftLog;
-using Regatta.Server.Backups;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Releases.Guards;

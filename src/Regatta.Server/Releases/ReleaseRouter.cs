@@ -4,7 +4,7 @@ using Regatta.RaftLog;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Routing;
+using Regatta.Server.Sites.Routing;
 
 namespace Regatta.Server.Releases;
 

@@ -7,15 +7,15 @@ using Regatta.Replication;
 using Regatta.Replication.Pull;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Members;
 using Regatta.Server.Options;
+using Regatta.Server.Sites.Members;
 
 namespace Regatta.Server.Sites;
 
 /// <summary>
 /// Gossips with the nodes of other sites about which site leads, by exchanging the latest epoch (the numbered period of one leader site).
 /// So a former leader site that returns learns that it was replaced, and follower sites find the new one. The leader site keeps the
-/// addresses of all nodes in the catalogue (the replicated system table). <see cref="GossipRounds"/> chooses the partners. Thread-safe.
+/// addresses of all nodes in the catalogue (the replicated system table). <c>GossipRounds</c> chooses the partners. Thread-safe.
 /// </summary>
 /// <remarks>
 /// A node signs the epoch that its own catalogue has, if its site may lead. Other nodes pass on the last announcement that they believed.

@@ -9,8 +9,8 @@ open Regatta.Replication.Freshness
 open Regatta.Replication.Pull
 open Regatta.Replication.Relays
 open Regatta.Replication.Tests
-open Regatta.Server.Staleness
-open Regatta.Server.Streams
+open Regatta.Server.Sites.Staleness
+open Regatta.Server.Sites.Feed
 
 [<AutoOpen>]
 module internal Units =

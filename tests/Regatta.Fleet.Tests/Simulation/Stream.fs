@@ -11,7 +11,7 @@ open Regatta.Replication.Feed
 open Regatta.Replication.Freshness
 open Regatta.Replication.Pull
 open Regatta.Replication.Relays
-open Regatta.Server.Streams
+open Regatta.Server.Sites.Feed
 
 /// What one puller has received. An error ends it.
 [<Sealed>]

@@ -12,8 +12,9 @@ open Regatta.Recovery.Tests
 open Regatta.Releases.Tests
 open Regatta.Releases.Tests.Promise.Scenario
 open Regatta.Server.Releases
-open Regatta.Server.Releases.Feedback
+open Regatta.Server.Kv.Readers
 open Regatta.Server.Releases.Judging
+open Regatta.Server.Catalogue
 open Regatta.Server.Releases.Steps
 open Regatta.Testing.Tables
 

@@ -3,6 +3,7 @@ namespace Regatta.Releases.Tests.Simulation
 open Regatta.Core
 open Regatta.Protocol.Peer
 open Regatta.Replication.Tests
+open Regatta.Server.Catalogue
 open Regatta.Server.Releases.Steps
 open Regatta.Testing.Tables
 

@@ -6,6 +6,7 @@ open Regatta.Core
 open Regatta.Protocol.V1Ext
 open Regatta.Replication.Tests
 open Regatta.Server
+open Regatta.Server.Catalogue
 open Regatta.Server.Releases.Steps
 
 /// Takes random steps, each in both the production code and the model. No value is written twice.

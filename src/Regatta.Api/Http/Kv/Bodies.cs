@@ -5,7 +5,7 @@ using System.Text.Json.Serialization;
 using Microsoft.AspNetCore.WebUtilities;
 using Regatta.Core;
 using Regatta.Server.Calls;
-using Regatta.Server.Reads;
+using Regatta.Server.Kv.Reads;
 
 namespace Regatta.Api.Http.Kv;
 

@@ -7,8 +7,8 @@ using Microsoft.AspNetCore.Http;
 using Regatta.Core;
 using Regatta.Replication.Watch;
 using Regatta.Server;
-using Regatta.Server.Reads;
-using Regatta.Server.Watches;
+using Regatta.Server.Kv.Reads;
+using Regatta.Server.Kv.Watches;
 
 namespace Regatta.Api.Http.Kv;
 

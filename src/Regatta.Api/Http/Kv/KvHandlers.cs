@@ -6,13 +6,13 @@ using Regatta.Protocol.Sessions;
 using Regatta.Replication.Watch;
 using Regatta.Server;
 using Regatta.Server.Calls;
-using Regatta.Server.Conditional;
-using Regatta.Server.Leases;
+using Regatta.Server.Kv.Conditional;
+using Regatta.Server.Kv.Leases;
+using Regatta.Server.Kv.Readers;
+using Regatta.Server.Kv.Reads;
+using Regatta.Server.Kv.Watches;
+using Regatta.Server.Kv.Writes;
 using Regatta.Server.Options;
-using Regatta.Server.Reads;
-using Regatta.Server.Releases.Feedback;
-using Regatta.Server.Watches;
-using Regatta.Server.Writes;
 
 namespace Regatta.Api.Http.Kv;
 

@@ -1,7 +1,7 @@
 using Microsoft.AspNetCore.Http;
 using Microsoft.Extensions.Primitives;
 using Microsoft.Net.Http.Headers;
-using Regatta.Server.Conditional;
+using Regatta.Server.Kv.Conditional;
 
 namespace Regatta.Api.Http.Kv;
 

@@ -2,7 +2,7 @@ using System.Buffers.Text;
 using System.Globalization;
 using Regatta.Core;
 using Regatta.Replication.Watch;
-using Regatta.Server.Reads;
+using Regatta.Server.Kv.Reads;
 
 namespace Regatta.Api.Http.Kv;
 

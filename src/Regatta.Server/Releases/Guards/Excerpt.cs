@@ -1,5 +1,5 @@
 using Google.Protobuf;
-using Regatta.Server.Releases.Feedback;
+using Regatta.Server.Kv.Readers;
 
 namespace Regatta.Server.Releases.Guards;
 

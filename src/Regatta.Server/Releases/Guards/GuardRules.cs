@@ -1,6 +1,6 @@
 using Google.Protobuf;
 using Regatta.Protocol.V1Ext;
-using Regatta.Server.Releases.Steps;
+using Regatta.Server.Catalogue;
 using static Regatta.Server.Releases.Guards.Excerpt;
 
 namespace Regatta.Server.Releases.Guards;

@@ -1,6 +1,6 @@
 using Regatta.Protocol.V1Ext;
-using Regatta.Server.Releases.Feedback;
-using Regatta.Server.Releases.Steps;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Kv.Readers;
 using static Regatta.Server.Releases.Guards.Excerpt;
 
 namespace Regatta.Server.Releases.Guards;

@@ -1,5 +1,6 @@
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
+using Regatta.Server.Catalogue;
 using Regatta.Server.Releases.Steps;
 
 namespace Regatta.Server.Releases.Judging;

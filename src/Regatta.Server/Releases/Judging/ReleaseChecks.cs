@@ -2,7 +2,7 @@ using System.Globalization;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
 using Regatta.RaftLog;
-using Regatta.Server.Releases.Feedback;
+using Regatta.Server.Kv.Readers;
 
 namespace Regatta.Server.Releases.Judging;
 

@@ -1,6 +1,6 @@
 using Regatta.Protocol.Peer;
-using Regatta.Server.Access;
-using Regatta.Server.Health;
+using Regatta.Server.Sites;
+using Regatta.Server.Sites.Reports;
 
 namespace Regatta.Server.Releases.Judging;
 

@@ -1,7 +1,7 @@
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
-using Regatta.Server.Health;
-using Regatta.Server.Releases.Steps;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Sites.Reports;
 
 namespace Regatta.Server.Releases.Judging;
 

@@ -3,6 +3,7 @@ using Regatta.Core;
 using Regatta.Core.Queries;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
+using Regatta.Server.Catalogue;
 
 namespace Regatta.Server.Releases.Steps;
 

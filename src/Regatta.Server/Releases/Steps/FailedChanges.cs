@@ -2,6 +2,7 @@ using System.IO.Hashing;
 using Google.Protobuf;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
+using Regatta.Server.Catalogue;
 
 namespace Regatta.Server.Releases.Steps;
 

@@ -1,5 +1,6 @@
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
+using Regatta.Server.Catalogue;
 using State = Regatta.Protocol.V1Ext.Release.Types.State;
 
 namespace Regatta.Server.Releases.Steps;

@@ -1,5 +1,6 @@
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
+using Regatta.Server.Catalogue;
 using EventKind = Regatta.Protocol.V1Ext.ReleaseEvent.Types.Kind;
 
 namespace Regatta.Server.Releases.Steps;

@@ -1,6 +1,7 @@
 using Google.Protobuf;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
+using Regatta.Server.Catalogue;
 
 namespace Regatta.Server.Releases.Steps;
 

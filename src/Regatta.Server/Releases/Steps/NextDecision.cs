@@ -2,6 +2,7 @@ using Google.Protobuf;
 using Regatta.Core;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
+using Regatta.Server.Catalogue;
 using EventKind = Regatta.Protocol.V1Ext.ReleaseEvent.Types.Kind;
 using State = Regatta.Protocol.V1Ext.Release.Types.State;
 

@@ -1,0 +1,98 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.V1Ext;
+
+namespace Regatta.Server.Catalogue;
+
+/// <summary>Queries on the protobuf messages of releases. A value of null stands for a key that does not exist.</summary>
+internal static class ReleaseMessages
+{
+    // Time enough for applications to answer.
+    private const long LongestRollbackBakeMs = 30_000;
+
+    public static ByteString? OldValue(this ValueChange change) => change.HasBefore ? change.Before : null;
+
+    public static ByteString? NewValue(this ValueChange change) => change.HasAfter ? change.After : null;
+
+    public static ByteString? NewValue(this Hotfix hotfix) => hotfix.HasValue ? hotfix.Value : null;
+
+    /// <returns>0 if there are none.</returns>
+    public static long LatestId(this IEnumerable<Hotfix> hotfixes) => hotfixes.Select(static fix => fix.Id).DefaultIfEmpty().Max();
+
+    public static ValueChange Change(ByteString key, ByteString? before, ByteString? after)
+    {
+        ValueChange change = new() { Key = key };
+        if (before is not null)
+            change.Before = before;
+        if (after is not null)
+            change.After = after;
+        return change;
+    }
+
+    public static ChangeCounts Counts(this IReadOnlyList<ValueChange> changes) => new()
+    {
+        Added = changes.Count(static change => !change.HasBefore),
+        Changed = changes.Count(static change => change.HasBefore && change.HasAfter),
+        Deleted = changes.Count(static change => !change.HasAfter),
+    };
+
+    public static IEnumerable<ByteString> InKeyOrder(this IEnumerable<ByteString> keys) =>
+        keys.OrderBy(static key => key.Memory, KeyComparer.Instance);
+
+    /// <returns>Null if the release is unknown, or no longer kept.</returns>
+    public static Release? Find(this Decision decision, long release) => decision.Releases.FirstOrDefault(kept => kept.Id == release);
+
+    /// <summary>Whether the table has had a history break since the decision, or a new leader site during its release.</summary>
+    public static bool NeedsRecovery(this Decision decision, long historyBreak, SiteEpoch epoch) => decision.Phase != ReleasePhase.Removing
+        && (decision.HistoryBreak != historyBreak || (decision.Release != 0 && decision.Epoch != epoch.Number));
+
+    public static bool NeedsRecovery(this Decision decision, ITableReader table) =>
+        decision.NeedsRecovery(table.Break.Revision, table.Epoch);
+
+    /// <summary>The completed releases that are kept, oldest first. The last one is the stable release.</summary>
+    public static IEnumerable<Release> Completed(this Decision decision) =>
+        decision.Releases.Where(static release => release.State == Release.Types.State.Completed);
+
+    /// <summary>The changes of a release that no later hotfix overrides.</summary>
+    public static IEnumerable<ValueChange> Effective(this Decision decision, StagedView table, long release)
+    {
+        HashSet<ByteString> overridden = [.. decision.Hotfixes.Where(fix => fix.Id > release).Select(static fix => fix.Key)];
+        return table.ReadChanges(release).Where(change => !overridden.Contains(change.Key));
+    }
+
+    /// <summary>The keys that releases leave out.</summary>
+    public static HashSet<ByteString> HotfixedKeys(this Decision decision) =>
+        [.. decision.Hotfixes.Where(static fix => !fix.IsLifted).Select(static fix => fix.Key)];
+
+    public static bool IsRollingBack(this Decision decision) => decision.Find(decision.Release) is { RollbackTo: > 0 };
+
+    /// <summary>The position of the ring that is being judged; -1: none.</summary>
+    public static int RingIndex(this Decision decision) => decision.Rings.Select(static ring => ring.Name).ToList().IndexOf(decision.Ring);
+
+    public static bool IsInLastRing(this Decision decision) => decision.Ring == decision.Rings[^1].Name;
+
+    /// <summary>How long the verdict must be a pass before the release leaves its ring.</summary>
+    public static TimeSpan BakeTime(this Decision decision)
+    {
+        if (decision.Phase == ReleasePhase.AwaitingApproval || (decision.IsRollingBack() && decision.IsInLastRing()))
+            return TimeSpan.Zero;
+        long planned = (long)decision.Plan.Rings[decision.RingIndex()].BakeMs;
+        return TimeSpan.FromMilliseconds(decision.IsRollingBack() ? Math.Min(planned, LongestRollbackBakeMs) : planned);
+    }
+
+    public static bool IsOverdue(this Decision decision, DateTimeOffset now) =>
+        decision.DeadlineMs > 0 && now.ToUnixTimeMilliseconds() >= decision.DeadlineMs;
+
+    /// <summary>A copy of what is kept about the release in progress. After a recovery, the decision may have that of another.</summary>
+    public static KeptEvidence CopyKept(this Decision decision) =>
+        decision.Kept?.Release == decision.Release ? decision.Kept.Clone() : new KeptEvidence { Release = decision.Release };
+
+    /// <summary>The ring that a site belongs to.</summary>
+    public static RingPlan RingOf(this ReleasePlan plan, string site) =>
+        plan.Rings.FirstOrDefault(ring => ring.Sites.Any(pattern => Matches(pattern, site))) ?? plan.Rings[^1];
+
+    /// <param name="pattern">A site's name, or a prefix followed by *.</param>
+    public static bool Matches(string pattern, string site) =>
+        pattern.EndsWith('*') ? site.AsSpan().StartsWith(pattern.AsSpan(0, pattern.Length - 1)) : pattern == site;
+}

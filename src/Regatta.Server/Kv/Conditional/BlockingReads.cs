@@ -1,0 +1,70 @@
+using Google.Protobuf;
+using Regatta.Replication.Watch;
+using Regatta.Server.Calls;
+using Regatta.Server.Kv.Reads;
+using Regatta.Server.Kv.Watches;
+
+namespace Regatta.Server.Kv.Conditional;
+
+/// <summary>
+/// Serves reads that wait until their result differs from what the client has. A waiting read is a watch: it counts as one, ends when its
+/// client loses access, and holds no data. Thread-safe.
+/// </summary>
+internal sealed class BlockingReads(ReadPipeline reads, WatchHub watches, TimeProvider time)
+{
+    /// <summary>Returns the first result that is new to the client, or the current one when the wait is over.</summary>
+    /// <param name="isKnown">Whether the client already has a result.</param>
+    /// <param name="wait">The longest wait. It ends early if the table is replaced.</param>
+    public async Task<ReadResult> ReadAsync(
+        Call call, ByteString table, Query.Paged query, Recency recency, Func<ReadResult, bool> isKnown, TimeSpan wait,
+        CancellationToken cancellationToken)
+    {
+        using CancellationTokenSource timeout = new(wait, time);
+        call.IsLongPoll = true;
+        bool mayWait = true;
+        while (true)
+        {
+            ReadResult read = await reads.ExecuteAsync(call, table, query, recency);
+            if (!mayWait || !isKnown(read))
+                return read;
+            if (read.Page!.More)
+                throw ServerError.Invalid("cannot wait for more than one page of keys; raise the limit, or watch them").ToException();
+
+            WatchStart next = new(read.Header.Revision + 1, Skip: 0, Chain: null);
+            WatchCommand.Create watch =
+                new(Id: 1, table, new WatchedKeys(query.Range.Keys, WithPrevious: false), next, WantsProgress: false);
+            using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, timeout.Token);
+            FirstChange client = new(watch, ending);
+            try
+            {
+                await watches.RunAsync(call, client, ending.Token);
+            }
+            catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)
+            {
+                mayWait = client.HasChanged;
+            }
+        }
+    }
+
+    /// <summary>Opens one watch, and ends the stream at its first event or at its end.</summary>
+    private sealed class FirstChange(WatchCommand.Create watch, CancellationTokenSource ending) : IWatchClient
+    {
+        private WatchCommand? _unsent = watch;
+
+        public bool HasChanged { get; private set; }
+
+        public ValueTask<WatchCommand?> ReceiveAsync(CancellationToken cancellationToken) => new(Interlocked.Exchange(ref _unsent, null));
+
+        public async Task SendAsync(WatchMessage message, CancellationToken cancellationToken)
+        {
+            if (message is WatchMessage.Created)
+                return;
+            // After any other end, the next read gives the answer or the error.
+            if (message is WatchMessage.Ended { Error: { General: ErrorKind.ResourceExhausted or ErrorKind.DataLoss } error })
+                throw error.ToException();
+            HasChanged = message is WatchMessage.Changes;
+            await ending.CancelAsync();
+            cancellationToken.ThrowIfCancellationRequested();
+        }
+    }
+}

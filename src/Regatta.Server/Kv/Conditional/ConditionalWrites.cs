@@ -1,0 +1,58 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Protocol.Channels;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Kv.Leases;
+using Regatta.Server.Kv.Reads;
+using Regatta.Server.Kv.Writes;
+
+namespace Regatta.Server.Kv.Conditional;
+
+/// <summary>The state in which a write expects its key.</summary>
+/// <param name="Tags">The key must have one of these <see cref="RecordTag"/>s; null: any.</param>
+internal sealed record KeyCondition(bool Exists, IReadOnlyList<string>? Tags = null);
+
+/// <summary>Puts or deletes one key only if it is in the expected state. Thread-safe.</summary>
+internal sealed class ConditionalWrites(Authorizer access, ReadPipeline reads, WritePipeline writes, LeaseOperations leases)
+{
+    /// <param name="ttl">Seconds until the key of a put expires; 0: never.</param>
+    /// <exception cref="ServerException"><see cref="ErrorKind.ConditionFailed"/>, or any error of a write.</exception>
+    public async ValueTask<WriteResult> ExecuteAsync(Call call, ByteString table, TxnOp operation, KeyCondition condition, long ttl)
+    {
+        // A missing key has mod revision 0.
+        CompareOperator toZero = condition.Exists ? CompareOperator.Greater : CompareOperator.Equal;
+        Compare compare = new(operation.Keys(), toZero, CompareTarget.ModRevision, Value: default, Number: 0);
+        access.Authorize(call, table, Commands.If(compare, operation));
+        if (condition.Tags is { } tags)
+        {
+            long revision = await RevisionOfAsync(call, table, compare.Keys, tags) ?? throw Failed(condition);
+            compare = compare with { Operator = CompareOperator.Equal, Number = revision };
+        }
+
+        WriteResult written = await (ttl > 0
+            ? leases.PutWithTtlAsync(call, table, (TxnOp.Put)operation, ttl, compare)
+            : writes.ExecuteAsync(call, table, Commands.If(compare, operation)));
+        return written.Result is TxnResult { Succeeded: true } ? written : throw Failed(condition);
+    }
+
+    private static ServerException Failed(KeyCondition condition)
+    {
+        string message = condition switch
+        {
+            { Exists: false } => "the key already exists; nothing was written",
+            { Tags: null } => "the key does not exist; nothing was written",
+            _ => "the key was changed or deleted since you read it; nothing was written; read it again and repeat your change",
+        };
+        return new ServerException(ErrorKind.ConditionFailed, message, WriteOutcome.NotApplied);
+    }
+
+    /// <summary>A transaction cannot compare a tag, so this finds the mod revision that it stands for.</summary>
+    /// <returns>Null: the key has none of the tags.</returns>
+    private async Task<long?> RevisionOfAsync(Call call, ByteString table, KeyRange key, IReadOnlyList<string> tags)
+    {
+        Query.Paged query = new(new RangeQuery(key, Limit: 0, KeysOnly: false, CountOnly: false), At: 0);
+        ReadResult read = await reads.ExecuteAsync(call, table, query, new Recency(ReadConsistency.Global));
+        return read.Page!.Records is [var record] && tags.Contains(RecordTag.Of(record)) ? record.Header.ModRevision : null;
+    }
+}

@@ -1,0 +1,154 @@
+using Regatta.Core;
+using Regatta.Core.Queries;
+using Regatta.Server.Kv.Reads;
+using Regatta.Server.Options;
+
+namespace Regatta.Server.Kv.History;
+
+/// <summary>A key that differs between a table's current state and an earlier one, with its record in each.</summary>
+/// <param name="Now">The current record; null: the key does not exist now. Its value is empty unless values were requested.</param>
+/// <param name="Then">The earlier record; null: the key did not exist then.</param>
+internal readonly record struct KeyDifference(ReadOnlyMemory<byte> Key, KeyRecord? Now, KeyRecord? Then)
+{
+    public long Bytes => Key.Length + (Now?.Value.Length ?? 0) + (Then?.Value.Length ?? 0);
+}
+
+/// <summary>The result of comparing a table with an earlier revision or another table: the keys that differ.</summary>
+/// <param name="Now">The table's revision at the time of the comparison.</param>
+/// <param name="Then">The earlier revision; 0: the table was compared with another table.</param>
+/// <param name="Skipped">Number of keys that differ and are not in <c>Keys</c>, because they have a lease or had one then.</param>
+internal sealed record PastDifference(long Now, long Then, IReadOnlyList<KeyDifference> Keys, int Skipped);
+
+/// <summary>What a comparison returns.</summary>
+internal enum Compared
+{
+    /// <summary>The keys without a lease, with their earlier values.</summary>
+    Keys,
+
+    /// <summary>Also their present values.</summary>
+    PresentValues,
+
+    /// <summary>Also the keys that have a lease or had one.</summary>
+    LeasedKeys,
+}
+
+/// <summary>Compares a table with its earlier state, or with another table. Thread-safe.</summary>
+internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions options)
+{
+    /// <summary>Applying a write of all differences blocks the table for about half a second.</summary>
+    private const int MostKeys = 100_000;
+    private const int PageBytes = 1 << 20;
+
+    /// <summary>All changed keys are held in memory, also those that turn out not to differ.</summary>
+    private const int MostKeyBytes = 128 << 20;
+
+    private readonly ServerError _tooMuch = ServerError.Precondition(
+        $"more than {MostKeys} keys have changed, or more than {options.MaxRequestBytes >> 20} MiB (limits.max-request-bytes) differ, "
+            + "which is too much for one revision: restore a backup instead");
+
+    /// <summary>Each holds what it has found.</summary>
+    private SemaphoreSlim Turns { get; } = new(2);
+
+    /// <exception cref="ServerException">The changelog does not reach back so far, or too much has changed.</exception>
+    /// <exception cref="OperationCanceledException">Cancelled.</exception>
+    public Task<PastDifference> WithRevisionAsync(ITableReader table, long revision, Compared compared, CancellationToken token) =>
+        InTurnAsync(
+            async () =>
+            {
+                using ITableView view = table.OpenView();
+                if (revision > view.Revision)
+                    throw ServerError.Invalid($"the table is at revision {view.Revision}, and has no revision {revision} yet")
+                        .ToException();
+                Differences found = new(this, compared);
+                try
+                {
+                    PastRecords past = new(table, revision, view.Revision);
+                    await scheduler.RunAsync(
+                        _ =>
+                        {
+                            bool isDone = !past.Advance(PageBytes);
+                            return past.Count > MostKeys || past.KeyBytes > MostKeyBytes || past.Bytes > 2 * options.MaxRequestBytes
+                                ? throw _tooMuch.ToException()
+                                : isDone;
+                        },
+                        isLarge: true, token);
+                    foreach ((ReadOnlyMemory<byte> key, KeyRecord? then) in past.Records)
+                        found.Add(key, view.TryGet(key.Span, out RecordHeader header, out ReadOnlyMemory<byte> value)
+                            ? new KeyRecord(key, header, value)
+                            : null, then);
+                }
+                catch (RevisionCompactedException) when (table.Break is { Previous: > 0 } jump && jump.Skips(revision))
+                {
+                    throw ServerError.Precondition(
+                        $"a recovery has given up or skipped revision {revision}: revisions jumped to {jump.Revision}, "
+                            + $"and the last one before the jump is {jump.Previous}").ToException();
+                }
+                catch (RevisionCompactedException e)
+                {
+                    throw ServerError.Precondition(
+                        $"the table's content at revision {revision} is not known any more: {e.Message}; "
+                            + "restore a backup under another name, and revert to that table").ToException();
+                }
+
+                return new PastDifference(view.Revision, revision, found.Keys, found.Skipped);
+            },
+            token);
+
+    /// <inheritdoc cref="WithRevisionAsync"/>
+    public Task<PastDifference> WithTableAsync(ITableReader table, ITableReader other, Compared compared, CancellationToken token) =>
+        InTurnAsync(
+            async () =>
+            {
+                using ITableView view = table.OpenView();
+                using ITableView past = other.OpenView();
+                Differences found = new(this, compared);
+                using ViewComparison comparison = new(view, past, (now, then) => found.Add((now ?? then)!.Key, now, then));
+                await scheduler.RunAsync(_ => comparison.Advance(PageBytes), isLarge: true, token);
+                return new PastDifference(view.Revision, 0, found.Keys, found.Skipped);
+            },
+            token);
+
+    /// <summary>What is only shown may be larger by the present values.</summary>
+    private long MostHeld(Compared compared) => compared == Compared.PresentValues ? 8 * options.MaxRequestBytes : options.MaxRequestBytes;
+
+    private async Task<PastDifference> InTurnAsync(Func<Task<PastDifference>> compare, CancellationToken token)
+    {
+        await Turns.WaitAsync(token);
+        try
+        {
+            return await compare();
+        }
+        finally
+        {
+            Turns.Release();
+        }
+    }
+
+    /// <summary>Collects the keys that differ, and fails the comparison when they exceed the limits on count or size.</summary>
+    private sealed class Differences(PastComparison comparison, Compared compared)
+    {
+        private long _bytes;
+
+        public List<KeyDifference> Keys { get; } = [];
+
+        public int Skipped { get; private set; }
+
+        public void Add(ReadOnlyMemory<byte> key, KeyRecord? now, KeyRecord? then)
+        {
+            if (now is null ? then is null : then is not null && now.Value.Span.SequenceEqual(then.Value.Span))
+                return;
+            // Such a key says that its holder is alive. Deleting it breaks a lock that is held; bringing it back makes one that never ends.
+            if (compared != Compared.LeasedKeys && (now is { Header.Lease: not 0 } || then is { Header.Lease: not 0 }))
+            {
+                Skipped++;
+                return;
+            }
+
+            KeyDifference found = new(
+                key, compared == Compared.PresentValues || now is null ? now : new KeyRecord(key, now.Header, default), then);
+            Keys.Add(found);
+            if (Keys.Count > MostKeys || (_bytes += found.Bytes) > comparison.MostHeld(compared))
+                throw comparison._tooMuch.ToException();
+        }
+    }
+}

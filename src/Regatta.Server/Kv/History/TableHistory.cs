@@ -1,0 +1,234 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Core.Changes;
+using Regatta.Core.Queries;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Kv.Quotas;
+using Regatta.Server.Kv.Reads;
+using Regatta.Server.Kv.Writes;
+using Regatta.Server.Sites;
+using Regatta.Server.Sites.Members;
+using Regatta.Tables;
+
+namespace Regatta.Server.Kv.History;
+
+/// <summary>Names the state that a table is compared with or reverted to: a revision, a time, or the content of another table.</summary>
+internal abstract record EarlierState
+{
+    public sealed record AtRevision(long Revision) : EarlierState;
+
+    /// <summary>The table's state at a wall-clock time.</summary>
+    /// <param name="Milliseconds">Unix time in milliseconds.</param>
+    public sealed record AtTime(long Milliseconds) : EarlierState;
+
+    /// <summary>The content of another table, such as one that was restored from a backup.</summary>
+    public sealed record OfTable(string Name) : EarlierState;
+}
+
+/// <summary>Compares a table with an earlier state, reverts it to one, and lists the changes of a key. Thread-safe.</summary>
+internal sealed class TableHistory(
+    Authorizer access, ServedTables tables, ISiteCalls site, SiteLeadership leadership, PastComparison comparison, ReadScheduler scheduler,
+    WriteOrigins origins, ReadOnlyCheck readOnly, QuotaCheck quotas, RingAlias alias, CallDeadlines deadlines, TimeProvider time)
+{
+    private const int PageBytes = 1 << 20;
+
+    private static readonly ServerError NoState = ServerError.Invalid(
+        "the earlier state must be given: a revision, a time or another table");
+    private static readonly ServerError Elsewhere = ServerError.Precondition(
+        "tables are reverted at the leader site, and all sites get the change from there; send this to a node of the leader site");
+
+    /// <summary>The keys that differ, in pages; at least one page.</summary>
+    public async IAsyncEnumerable<(ReplyHeader Header, PastDifference Page)> CompareAsync(Call call, ByteString name, EarlierState? state)
+    {
+        Action reauthorize = access.AuthorizeStream(call, RequiredToRead(name, state));
+        ServedTable table = tables.Get(name);
+        PastDifference found = await FindAsync(await CurrentSourceAsync(call, table), state, Compared.PresentValues, call.Cancellation);
+
+        List<KeyDifference> page = [];
+        long bytes = 0;
+        foreach (KeyDifference one in found.Keys)
+        {
+            page.Add(one);
+            if ((bytes += one.Bytes) < PageBytes)
+                continue;
+            reauthorize();
+            yield return (table.Header(found.Now), found with { Keys = page });
+            (page, bytes) = ([], 0);
+        }
+
+        reauthorize();
+        yield return (table.Header(found.Now), found with { Keys = page });
+    }
+
+    /// <summary>Writes the earlier state as one new revision.</summary>
+    /// <param name="plannedAt">Keys that were changed after this revision stay as they are; null: the present one.</param>
+    /// <returns>The comparison, with the keys that were changed.</returns>
+    public async Task<(ReplyHeader Header, PastDifference Reverted)> RevertAsync(
+        Call call, ByteString name, EarlierState? state, long? plannedAt)
+    {
+        access.Authorize(
+            call, [.. RequiredToRead(name, state), new RequiredAccess(AccessRights.Write, name.ToStringUtf8(), RequiredAccess.AllKeys)]);
+        if (!leadership.Leads)
+            throw Elsewhere.ToException();
+        ServedTable table = leadership.Writable(tables.Get(name));
+        using CallDeadline deadline = deadlines.Start(call);
+        await readOnly.ThrowIfReadOnlyAsync(table, deadline);
+        await table.Group.BarrierAsync(deadline);
+        PastDifference found;
+        try
+        {
+            found = await FindAsync(table, state, Compared.Keys, deadline.Token);
+            if (plannedAt < found.Now)
+                found = await WithoutChangesAfterAsync(plannedAt.Value, found, table, deadline.Token);
+        }
+        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
+        {
+            throw Failures.GivenUp(deadline);
+        }
+
+        KeyDifference[] left = [.. found.Keys];
+        while (left.Length > 0)
+        {
+            TableCommand revert = origins.Sign(Command(left), call);
+            using IDisposable? room = await quotas.AdmitAsync(call, table, revert, deadline);
+            ProposalOutcome outcome = await table.Group.ProposeAsync(revert, deadline.Token);
+            if (outcome.Result is not TxnResult written)
+                throw Failures.Proposal(outcome, deadline);
+            if (written.Succeeded)
+                return (table.Header(written.Revision), found with { Keys = left });
+            // Somebody has written to some of the keys since they were compared: those keep what was written.
+            left = [.. left.Where(one => ModRevision(table.Group.Reader, one.Key) == (one.Now?.Header.ModRevision ?? 0))];
+        }
+
+        return (table.Header(), found with { Keys = [] });
+    }
+
+    /// <summary>The changes of a key in pages, oldest first, each with the time by which it was written; null: not known.</summary>
+    public async IAsyncEnumerable<(KeyChange Change, DateTimeOffset? Time)[]> KeyAsync(Call call, ByteString name, ReadOnlyMemory<byte> key)
+    {
+        Action reauthorize = access.AuthorizeStream(call, new RequiredAccess(AccessRights.Read, name.ToStringUtf8(), KeyRange.Single(key)));
+        ITableReader reader = (await CurrentSourceAsync(call, tables.Get(name))).Group.Reader;
+        KeyHistory history = new(reader, key, from: 1);
+        List<KeyChange> found = [];
+        IReadOnlyList<RevisionTime> times = reader.Times;
+        long oldest = reader.ReadChain(reader.Revision).Oldest;
+        bool isDone = false;
+        bool hasFound = false;
+        while (!isDone)
+        {
+            await scheduler.RunAsync(
+                _ =>
+                {
+                    isDone = !history.Advance(PageBytes, found);
+                    return isDone || found.Count > 0;
+                },
+                isLarge: true, call.Cancellation);
+            // It was written before the changelog begins.
+            if (isDone && !hasFound && found.Count == 0 && reader.Get(key.Span, withValue: true) is { Found: true } present)
+                found.Add(new KeyChange(present.Header.ModRevision, new KeyRecord(key, present.Header, present.Value), null));
+            if (found.Count == 0)
+                continue;
+            hasFound = true;
+            reauthorize();
+            yield return [.. found.Select(change => (change, RevisionTimes.TimeOf(change.Revision, times, oldest)))];
+            found.Clear();
+        }
+    }
+
+    private static long ModRevision(ITableReader table, ReadOnlyMemory<byte> key) =>
+        table.Get(key.Span, withValue: false) is { Found: true } read ? read.Header.ModRevision : 0;
+
+    /// <summary>Fails if one of the keys was written to since they were compared.</summary>
+    private static TxnCommand Command(KeyDifference[] keys) => new(
+        [.. keys.Select(static one => new Compare(
+            KeyRange.Single(one.Key), CompareOperator.Equal, CompareTarget.ModRevision, default, one.Now?.Header.ModRevision ?? 0))],
+        [.. keys.Select(static TxnOp (one) => one.Then is { } then
+            ? new TxnOp.Put(one.Key, then.Value, WantPrevious: false)
+            : new TxnOp.DeleteRange(KeyRange.Single(one.Key), WantPrevious: false, WantCount: false))],
+        []);
+
+    private static RequiredAccess[] RequiredToRead(ByteString table, EarlierState? state) => state is EarlierState.OfTable other
+        ? [RequiredAccess.ReadAll(table.ToStringUtf8()), RequiredAccess.ReadAll(other.Name)]
+        : [RequiredAccess.ReadAll(table.ToStringUtf8())];
+
+    /// <summary>The table, or this site's ring if it is staged, after a read barrier.</summary>
+    private async Task<ServedTable> CurrentSourceAsync(Call call, ServedTable table)
+    {
+        using CallDeadline deadline = deadlines.Start(call);
+        await table.Group.BarrierAsync(deadline);
+        ServedTable source = alias.Serving(table);
+        if (source != table)
+            await source.Group.BarrierAsync(deadline);
+        return source;
+    }
+
+    private async Task<PastDifference> WithoutChangesAfterAsync(
+        long revision, PastDifference found, ServedTable table, CancellationToken token)
+    {
+        // A key that was deleted since has no mod revision.
+        PastDifference since = await comparison.WithRevisionAsync(table.Group.Reader, revision, Compared.LeasedKeys, token);
+        HashSet<ReadOnlyMemory<byte>> changed = new(since.Keys.Select(static one => one.Key), KeyComparer.Instance);
+        return found with { Keys = [.. found.Keys.Where(one => !(one.Now?.Header.ModRevision > revision) && !changed.Contains(one.Key))] };
+    }
+
+    private async Task<PastDifference> FindAsync(ServedTable table, EarlierState? state, Compared compared, CancellationToken token)
+    {
+        switch (state)
+        {
+            case EarlierState.AtRevision at when !table.Group.Reader.Staging.Owns(at.Revision):
+                throw ServerError.OtherRing(at.Revision).ToException();
+            case EarlierState.AtRevision at:
+                return await comparison.WithRevisionAsync(table.Group.Reader, at.Revision, compared, token);
+            case EarlierState.AtTime at:
+                return await comparison.WithRevisionAsync(
+                    table.Group.Reader, await RevisionAtAsync(table, at.Milliseconds, token), compared, token);
+            case EarlierState.OfTable of:
+                ServedTable other = tables.Get(ByteString.CopyFromUtf8(of.Name));
+                BarrierOutcome barrier = await other.Group.ReadBarrierAsync(token);
+                if (!barrier.Succeeded)
+                    throw new ServerError(ErrorKind.Unavailable, $"table '{other.Name}' cannot be read now: {barrier.Reason}")
+                        .ToException();
+                return await comparison.WithTableAsync(table.Group.Reader, other.Group.Reader, compared, token);
+            default:
+                throw NoState.ToException();
+        }
+    }
+
+    private async Task<long> RevisionAtAsync(ServedTable table, long milliseconds, CancellationToken token)
+    {
+        if (milliseconds / 1000 > time.GetUtcNow().ToUnixTimeSeconds() || milliseconds < 0)
+            throw ServerError.Invalid("the time must be between 1970 and now").ToException();
+        DateTimeOffset asked = DateTimeOffset.FromUnixTimeMilliseconds(milliseconds);
+        long[] known = await Task.WhenAll(site.Members.Select(node => site.RevisionAtAsync(node, table, asked, token)));
+        long revision = await RefineAsync(table.Group.Reader, Math.Min(known.Max(), table.Group.Reader.Revision), milliseconds, token);
+        return revision > 0 ? revision : throw ServerError.Precondition(
+            table.Group.Reader.Times is [var first, ..]
+                ? $"the changelog begins at {first.Time.UtcDateTime:yyyy-MM-dd'T'HH:mm:ss'Z'}; restore a backup under another name, "
+                    + "and revert to that table"
+                : "the changelog has no change that is known to be so old: name a revision instead of a time").ToException();
+    }
+
+    /// <summary>Nodes note a revision about once a minute. This goes on from there to the last write whose own time is not later.</summary>
+    private async Task<long> RefineAsync(ITableReader table, long revision, long milliseconds, CancellationToken token)
+    {
+        IChangeReader changes = table.OpenChanges(Math.Max(revision + 1, table.ReadChain(table.Revision).Oldest), ChangeParts.Origin);
+        await scheduler.RunAsync(
+            _ =>
+            {
+                if (changes.Read(PageBytes) is not ChangelogRead.Records { Items: var records })
+                    return true;
+                foreach (StoredChange origin in records.Where(static record => record.Part > 0))
+                {
+                    if (ChangeCodec.ReadOrigin(origin.Record)!.Time > milliseconds)
+                        return true;
+                    revision = origin.Revision;
+                }
+
+                return false;
+            },
+            isLarge: true, token);
+        return revision;
+    }
+}

@@ -1,0 +1,71 @@
+using Google.Protobuf;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Server.Sites;
+using Regatta.Server.Sites.Staleness;
+
+namespace Regatta.Server.Kv;
+
+/// <summary>
+/// Refuses and ends the calls of clients that would rather try another node than wait at one without a leader (<see
+/// cref="Call.RequiresLeader"/>). The leader is that of the table in this site; with <see cref="EtcdOptions.NeedsLeaderSite"/> a follower
+/// site's table must also be fresh. Thread-safe.
+/// </summary>
+/// <param name="electionTimeout">The shortest time after which a node starts an election.</param>
+internal sealed class LeaderPresence(
+    ServedTables tables, RingAlias alias, SiteLeadership leadership, Freshness freshness, ServerOptions options, TimeSpan electionTimeout,
+    TimeProvider time)
+{
+    /// <summary>Streams survive this many election timeouts without a leader, as in etcd.</summary>
+    private const int Timeouts = 3;
+
+    private const string KeepAlive = "Lease.LeaseKeepAlive";
+
+    private static readonly TimeSpan LargestStaleness = TimeSpan.FromSeconds(10);
+
+    /// <summary>True also for a table that this node does not have: the call itself reports that.</summary>
+    public bool HasLeader(ByteString name) => tables.Find(name) is not { } table || (IsLed(table) && IsLed(alias.Serving(table)));
+
+    /// <summary>A follower site admits renewals in any case: it only forwards them.</summary>
+    /// <exception cref="ServerException">The call requires a leader, and there is none.</exception>
+    public void Admit(Call call, ByteString table)
+    {
+        if (call.RequiresLeader && !HasLeader(table) && (leadership.Leads || call.Method != KeepAlive))
+            throw ServerError.NoLeader.ToException();
+    }
+
+    /// <summary>Serves a stream, and cancels it if its client requires a leader and there has been none for some time.</summary>
+    /// <exception cref="ServerException">It was cancelled for that reason.</exception>
+    public async Task WhileLedAsync(Call call, ByteString table, Func<CancellationToken, Task> serve, CancellationToken cancellationToken)
+    {
+        if (!call.RequiresLeader)
+        {
+            await serve(cancellationToken);
+            return;
+        }
+
+        using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        Task serving = serve(ending.Token);
+        Task lost = LostAsync(table, ending.Token);
+        await Task.WhenAny(serving, lost);
+        await ending.CancelAsync();
+        try
+        {
+            await serving;
+        }
+        catch (Exception e) when (lost.IsCompletedSuccessfully && e is OperationCanceledException or ServerException)
+        {
+            throw ServerError.NoLeader.ToException();
+        }
+    }
+
+    private bool IsLed(ServedTable table) => table.Group.LeaderNodeId != 0
+        && (!options.Etcd.NeedsLeaderSite || leadership.Leads || !freshness.IsKnown || freshness.Staleness(table) <= LargestStaleness);
+
+    private async Task LostAsync(ByteString table, CancellationToken cancellationToken)
+    {
+        for (int missed = 0; missed <= Timeouts; missed = HasLeader(table) ? 0 : missed + 1)
+            await Task.Delay(electionTimeout, time, cancellationToken);
+    }
+}

@@ -1,0 +1,247 @@
+using System.Collections.Concurrent;
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Server.Sites;
+using Regatta.Tables;
+
+namespace Regatta.Server.Kv.Leases;
+
+/// <summary>
+/// Tracks the remaining time of leases and revokes those that expire. Only a table's Raft leader at the leader site does that, by its
+/// monotonic clock; after a change of the leader every lease has its full TTL again. So a lease may last longer than its holder was told,
+/// but never shorter. Thread-safe.
+/// </summary>
+internal sealed partial class Lessor(
+    ServedTables tables, SiteLeadership leadership, ServerOptions options, TimeProvider time, ILogger<Lessor> logger)
+{
+    /// <summary>Revocations that are proposed together, and so share a commit.</summary>
+    private const int RevocationsAtOnce = 512;
+
+    /// <summary>Tables that are checked in each interval for a first lease, or for a change of their leader to this node.</summary>
+    private const int TablesPerInterval = 200;
+
+    private static readonly TimeSpan Interval = TimeSpan.FromMilliseconds(200);
+
+    /// <summary>After a longer pause of this process, what holders of leases have sent meanwhile is still to be read.</summary>
+    private static readonly TimeSpan LongestPause = TimeSpan.FromSeconds(1);
+
+    /// <summary>A holder counts from when it has the answer.</summary>
+    private static readonly TimeSpan Slack = TimeSpan.FromSeconds(1);
+
+    private readonly ConcurrentDictionary<long, TableTimes> _tables = new();
+    private int _turn;
+
+    /// <summary>Ends leases until cancelled. A table that waits for a majority does not keep the others waiting.</summary>
+    public async Task RunAsync(CancellationToken cancellationToken)
+    {
+        Dictionary<long, Task> running = [];
+        while (!cancellationToken.IsCancellationRequested)
+        {
+            long before = time.GetTimestamp();
+            await Task.Delay(Interval, time, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            if (time.GetElapsedTime(before) is var slept && slept > LongestPause)
+            {
+                foreach (TableTimes times in _tables.Values)
+                    times.Extend(slept);
+            }
+
+            foreach (long done in running.Where(static pass => pass.Value.IsCompleted).Select(static pass => pass.Key).ToArray())
+                running.Remove(done);
+            foreach (ServedTable table in TablesDue())
+            {
+                if (!running.ContainsKey(table.Group.GroupId) && ExpireAsync(table, cancellationToken) is { IsCompleted: false } pass)
+                    running[table.Group.GroupId] = pass;
+            }
+        }
+
+        await Task.WhenAll(running.Values);
+    }
+
+    /// <summary>How long each of some leases still lasts. Only on the node that leads the table.</summary>
+    /// <param name="renews">Give them their full time again.</param>
+    /// <returns>Zero for a lease that does not exist or cannot be renewed. Null: this node does not lead the table.</returns>
+    public async Task<TimeSpan[]?> LeftAsync(ServedTable table, IEnumerable<long> ids, bool renews, CancellationToken cancellationToken)
+    {
+        long asked = time.GetTimestamp();
+        if (await OfAsync(table, cancellationToken) is not { } times)
+            return null;
+        // Another node may lead by now, and count from an earlier time than this one would promise.
+        if (!(await table.Group.ReadBarrierAsync(cancellationToken)).Succeeded || times.Term != table.Group.Term)
+            return null;
+        times.Follow(table.Group.Reader);
+        return [.. ids.Select(id => times.Left(id, renews ? asked : null))];
+    }
+
+    /// <summary>The tables whose leases this node times, and the others in turns, so that idle tables cost little.</summary>
+    private HashSet<ServedTable> TablesDue()
+    {
+        (KeyValuePair<long, TableTimes>[] timed, TableSnapshot served) = (_tables.ToArray(), tables.Snapshot);
+        _turn = _turn + TablesPerInterval < served.Tables.Count ? _turn + TablesPerInterval : 0;
+        HashSet<ServedTable> due = new(served.Tables.Skip(_turn).Take(TablesPerInterval), ReferenceEqualityComparer.Instance);
+        foreach ((long group, TableTimes times) in timed)
+        {
+            if (served.Find(times.Incarnation) is { } table && table.Group.GroupId == group)
+                due.Add(table);
+            else
+                _tables.TryRemove(group, out _);
+        }
+
+        return due;
+    }
+
+    /// <summary>Revokes the leases of a table whose time is over.</summary>
+    private async Task ExpireAsync(ServedTable table, CancellationToken cancellationToken)
+    {
+        try
+        {
+            if (table.Group.Reader.LeaseChanges == 0 || await OfAsync(table, cancellationToken) is not { } times)
+                return;
+            times.Follow(table.Group.Reader);
+            foreach ((long Id, long Granted)[] ended in times.TakeEnded(Slack).Chunk(RevocationsAtOnce))
+                await Task.WhenAll(ended.Select(lease => RevokeAsync(table, times, lease.Id, lease.Granted, cancellationToken)));
+        }
+        catch (Exception e) when (e is ObjectDisposedException or OperationCanceledException)
+        {
+            // The table was closed, or the node stops.
+        }
+        catch (Exception e)
+        {
+            LogFailed(e, table.Name);
+        }
+    }
+
+    private async Task RevokeAsync(ServedTable table, TableTimes times, long id, long granted, CancellationToken cancellationToken)
+    {
+        // If another node leads by now, it has given the lease its full time, and the command has no effect.
+        RevokeLeaseCommand expiry = new(id, times.Term, granted)
+        {
+            Origin = new CommandOrigin(Author: "", time.GetUtcNow().ToUnixTimeMilliseconds()) { Message = "lease expired" },
+        };
+        ProposalOutcome outcome = await table.Group.ProposeAsync(expiry, cancellationToken);
+        if (outcome.Result is AcceptedResult)
+            LogEnded(table.Name, id);
+        else
+            times.GiveBack(id);
+    }
+
+    /// <summary>The times of this node's term as the table's leader; null: it does not lead it.</summary>
+    private async Task<TableTimes?> OfAsync(ServedTable table, CancellationToken cancellationToken)
+    {
+        ITableGroup group = table.Group;
+        if (group.LeaderNodeId != options.RaftNodeId || !leadership.Accepts(table) || table.IsReadOnly)
+        {
+            _tables.TryRemove(group.GroupId, out _);
+            return null;
+        }
+
+        if (_tables.TryGetValue(group.GroupId, out TableTimes? known) && known.Term == group.Term)
+            return known;
+        // What former leaders have committed must be applied first: it may have ended leases.
+        long term = group.Term;
+        if (!(await group.ReadBarrierAsync(cancellationToken)).Succeeded || term != group.Term)
+            return null;
+        TableTimes fresh = new(table.Incarnation.Number, term, time);
+        return _tables.AddOrUpdate(group.GroupId, fresh, (_, present) => present.Term >= term ? present : fresh);
+    }
+
+    [LoggerMessage(LogLevel.Error, "The leases of table {Table} cannot be ended. The node tries again")]
+    private partial void LogFailed(Exception e, string table);
+
+    [LoggerMessage(LogLevel.Debug, "Lease {Lease:x} of table {Table} has ended")]
+    private partial void LogEnded(string table, long lease);
+
+    /// <summary>The expiry timers of one table's leases, valid for one Raft term of this node as leader. Thread-safe.</summary>
+    private sealed class TableTimes(long incarnation, long term, TimeProvider time)
+    {
+        private readonly Lock _gate = new();
+        private readonly Dictionary<long, LeaseTime> _leases = [];
+        private long _seen;
+
+        public long Incarnation => incarnation;
+
+        public long Term => term;
+
+        /// <summary>Takes over which leases there are. New ones begin now.</summary>
+        public void Follow(ITableReader reader)
+        {
+            lock (_gate)
+            {
+                long changes = reader.LeaseChanges;
+                if (changes == _seen)
+                    return;
+                long now = time.GetTimestamp();
+                Dictionary<long, TableLease> stored = reader.ReadLeases(withKeys: false).ToDictionary(static lease => lease.Id);
+                foreach (TableLease lease in stored.Values)
+                {
+                    // An id may be used again.
+                    if (!_leases.TryGetValue(lease.Id, out LeaseTime known) || known.Granted != lease.Granted)
+                        _leases[lease.Id] = new LeaseTime(lease.Granted, TimeSpan.FromSeconds(lease.Ttl), now, IsEnding: false);
+                }
+
+                foreach (long gone in _leases.Keys.Where(id => !stored.ContainsKey(id)).ToArray())
+                    _leases.Remove(gone);
+                _seen = changes;
+            }
+        }
+
+        /// <param name="renewed">The lease begins again then; null: it goes on.</param>
+        /// <returns>Zero: it has ended, or there is none.</returns>
+        public TimeSpan Left(long id, long? renewed)
+        {
+            lock (_gate)
+            {
+                if (!_leases.TryGetValue(id, out LeaseTime lease) || lease.IsEnding)
+                    return TimeSpan.Zero;
+                // So every holder learns of a history break, and a lease whose revocation was given up ends.
+                if (renewed is not null && lease.Granted == TableLease.BeforeBreak)
+                    return TimeSpan.Zero;
+                if (renewed is { } began && began > lease.Began)
+                    _leases[id] = lease = lease with { Began = began };
+                return lease.Ttl - time.GetElapsedTime(lease.Began) is var left && left > TimeSpan.Zero
+                    ? left
+                    : TimeSpan.FromMilliseconds(1);
+            }
+        }
+
+        /// <summary>Gives all leases this time back.</summary>
+        public void Extend(TimeSpan lost)
+        {
+            lock (_gate)
+            {
+                foreach ((long id, LeaseTime lease) in _leases.ToArray())
+                    _leases[id] = lease with { Began = lease.Began + (long)(lost.TotalSeconds * time.TimestampFrequency) };
+            }
+        }
+
+        /// <summary>Leases whose time is over for so long. They cannot be renewed any more.</summary>
+        public (long Id, long Granted)[] TakeEnded(TimeSpan slack)
+        {
+            lock (_gate)
+            {
+                long[] ended = [.. _leases
+                    .Where(lease => !lease.Value.IsEnding && time.GetElapsedTime(lease.Value.Began) >= lease.Value.Ttl + slack)
+                    .Select(static lease => lease.Key)];
+                foreach (long id in ended)
+                    _leases[id] = _leases[id] with { IsEnding = true };
+                return [.. ended.Select(id => (id, _leases[id].Granted))];
+            }
+        }
+
+        /// <summary>The lease could not be ended.</summary>
+        public void GiveBack(long id)
+        {
+            lock (_gate)
+            {
+                if (_leases.TryGetValue(id, out LeaseTime lease))
+                    _leases[id] = lease with { IsEnding = false };
+            }
+        }
+    }
+
+    /// <summary>The timer of one lease: its TTL, when it was last started, and whether the lease is being revoked.</summary>
+    /// <param name="Granted">The index of the Raft entry that granted the lease; it distinguishes leases that reuse an id.</param>
+    /// <param name="Began">When the TTL last started to run, as a timestamp of the monotonic clock.</param>
+    private readonly record struct LeaseTime(long Granted, TimeSpan Ttl, long Began, bool IsEnding);
+}

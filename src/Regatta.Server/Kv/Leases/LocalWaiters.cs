@@ -1,0 +1,60 @@
+using Google.Protobuf;
+
+namespace Regatta.Server.Kv.Leases;
+
+/// <summary>
+/// The callers that wait at this node in the queues of a <see cref="WaitQueue"/>. One cannot be first before the earlier ones have finished
+/// waiting, so it need not read the queue until then. This only saves reads: it grants nothing. Thread-safe.
+/// </summary>
+internal sealed class LocalWaiters
+{
+    private static readonly Comparer<Waiter> ByArrival =
+        Comparer<Waiter>.Create(static (one, other) => (one.Revision, one.Number).CompareTo((other.Revision, other.Number)));
+
+    private readonly Lock _gate = new();
+    private readonly Dictionary<(ByteString Table, ByteString Name), SortedSet<Waiter>> _queues = [];
+    private long _count;
+
+    /// <summary>Runs <paramref name="wait"/> when no earlier caller of the queue is left at this node.</summary>
+    /// <param name="revision">The create revision of the caller's key.</param>
+    public async Task InTurnAsync(ByteString table, ByteString name, long revision, Func<Task> wait, CancellationToken cancellationToken)
+    {
+        Waiter own;
+        SortedSet<Waiter>? queue;
+        lock (_gate)
+        {
+            if (!_queues.TryGetValue((table, name), out queue))
+                _queues[(table, name)] = queue = new(ByArrival);
+            queue.Add(own = new Waiter(revision, ++_count));
+        }
+
+        try
+        {
+            while (Before(queue, own) is { } before)
+                await before.Done.Task.WaitAsync(cancellationToken);
+            await wait();
+        }
+        finally
+        {
+            lock (_gate)
+            {
+                if (queue.Remove(own) && queue.Count == 0)
+                    _queues.Remove((table, name));
+            }
+
+            own.Done.SetResult();
+        }
+    }
+
+    private Waiter? Before(SortedSet<Waiter> queue, Waiter own)
+    {
+        lock (_gate)
+            return queue.Min == own ? null : queue.GetViewBetween(queue.Min, own with { Number = own.Number - 1 }).Max;
+    }
+
+    /// <param name="Number">Tells callers with the same key apart.</param>
+    private sealed record Waiter(long Revision, long Number)
+    {
+        public TaskCompletionSource Done { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    }
+}

@@ -1,0 +1,187 @@
+using System.Collections.Immutable;
+using System.Globalization;
+using System.Text;
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Replication.Watch;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Kv.Reads;
+using Regatta.Server.Kv.Watches;
+using Regatta.Server.Kv.Writes;
+using Regatta.Server.Options;
+
+namespace Regatta.Server.Kv.Leases;
+
+/// <summary>A caller's position in the queue of a lock or election (<see cref="WaitQueue"/>): its key and lease.</summary>
+/// <param name="CreateRevision">The key's create revision. It grows from holder to holder, so it can serve as a fencing token.</param>
+internal sealed record QueuePlace(ReadOnlyMemory<byte> Key, long CreateRevision, long Lease);
+
+/// <summary>
+/// The queues of waiters that implement locks and elections. Each caller puts a key with its lease under the queue's name; the key with the
+/// lowest create revision is first and holds the lock. etcd's client libraries use the same keys. Works at any site. Thread-safe.
+/// </summary>
+internal sealed class WaitQueue(
+    Authorizer access, WritePipeline writes, ReadPipeline reads, LeaseOperations leases, WatchHub watches, ServedTables tables,
+    ServerOptions options)
+{
+    /// <summary>In seconds, for callers without a lease, as in etcd.</summary>
+    private const long DefaultTtl = 60;
+
+    private readonly Recency _linearizable = new(options.Etcd.Linearizable);
+    private readonly LocalWaiters _here = new();
+
+    /// <summary>Queues the caller, and completes when it is the first.</summary>
+    /// <param name="lease">0: a new one.</param>
+    /// <param name="leavesOnFailure">
+    /// As in etcd, a call that fails or is cancelled deletes its key. That is not safe for callers who repeat the call at another node:
+    /// they may have the lock by then. A key that was the first before the call is never deleted: its owner relies on it.
+    /// </param>
+    /// <exception cref="ServerException">The lease has ended, or a step has failed.</exception>
+    public async Task<(ReplyHeader Header, QueuePlace Place)> WaitAsync(
+        Call call, ByteString table, ByteString name, long lease, ReadOnlyMemory<byte> value, bool leavesOnFailure)
+    {
+        access.Authorize(call, RequiredAccess.Write(table.ToStringUtf8(), KeysOf(name), alsoReads: true));
+        // A token may expire while its owner waits. A step that is refused then would leave a key that blocks the queue.
+        call.CoversSteps = true;
+        if (lease == 0)
+            (_, lease, _) = await leases.GrantAsync(call, table, id: 0, DefaultTtl);
+        byte[] key = [.. name.Span, (byte)'/', .. Encoding.ASCII.GetBytes(lease.ToString("x", CultureInfo.InvariantCulture))];
+        Selection own = new(KeyRange.Single(key));
+        (_, TxnResult entered) = await IfCreatedAtAsync(
+            call, table, key, 0, new TxnOp.Put(key, value, WantPrevious: false) { Lease = lease }, [new TxnOp.Select(own)]);
+        KeyRecord? present = entered.Succeeded ? null : ((TxnOpResult.Range)entered.Responses[0]).Records[0];
+        QueuePlace place = new(key, present?.Header.CreateRevision ?? entered.Revision, lease);
+        bool mayHaveBeenFirst = present is not null;
+        try
+        {
+            if (present is not null && !present.Value.Span.SequenceEqual(value.Span))
+                await ProclaimAsync(call, table, place, value);
+            // A key that was there before is looked at now, to learn whether it may be deleted.
+            await (present is null
+                ? _here.InTurnAsync(table, name, place.CreateRevision, UntilFirstAsync, call.Cancellation)
+                : UntilFirstAsync());
+
+            // While it waited its lease may have ended. After a history break, later holders may have had higher fencing numbers.
+            ReadResult last = await reads.ExecuteAsync(call, table, new Query.Sorted(own), _linearizable);
+            return last.Page!.Records is [var found] && found.Header.CreateRevision == place.CreateRevision
+                && place.CreateRevision > tables.Get(table).Group.Reader.Break.Revision
+                ? (last.Header, place)
+                : throw new ServerException(ErrorKind.LeaseEndedInQueue, ServerError.LeaseNotFound.Message);
+        }
+        catch (Exception) when (leavesOnFailure && !mayHaveBeenFirst)
+        {
+            await GiveUpAsync(call, table, place);
+            throw;
+        }
+
+        // Watches only the predecessor, so a release wakes one waiter. If that was the only one, no other can have come before the caller.
+        async Task UntilFirstAsync()
+        {
+            Selection earlier = ByArrival(name, SelectionOrder.Descending) with { MaxCreateRevision = place.CreateRevision - 1 };
+            while (await reads.ExecuteAsync(call, table, new Query.Sorted(earlier), _linearizable) is { Page.Records: [var before] } read)
+            {
+                mayHaveBeenFirst = false;
+                if (await DeletedAsync(table, before.Key, read.Header.Revision, call.Cancellation) && !read.Page.More)
+                    return;
+            }
+        }
+    }
+
+    /// <summary>The first in a queue; null: it is empty.</summary>
+    public async Task<(ReplyHeader Header, KeyRecord? First)> FirstAsync(Call call, ByteString table, ByteString name)
+    {
+        ReadResult read = await reads.ExecuteAsync(call, table, new Query.Sorted(ByArrival(name, SelectionOrder.Ascending)), _linearizable);
+        return (read.Header, read.Page!.Records.FirstOrDefault());
+    }
+
+    /// <summary>The first in a queue, whenever it or its value changes. Ends only with the call.</summary>
+    public async IAsyncEnumerable<(ReplyHeader Header, KeyRecord First)> ObserveAsync(Call call, ByteString table, ByteString name)
+    {
+        Action reauthorize = access.AuthorizeStream(call, new RequiredAccess(AccessRights.Read, table.ToStringUtf8(), KeysOf(name)));
+        call.CoversSteps = true;
+        KeyRecord? last = null;
+        while (true)
+        {
+            (ReplyHeader header, KeyRecord? first) = await FirstAsync(call, table, name);
+            reauthorize();
+            if (first is not null && !(first.Header == last?.Header && first.Key.Span.SequenceEqual(last.Key.Span)))
+                yield return (header, last = first);
+            await foreach ((ReplyHeader at, WatchEvent change) in
+                watches.ChangesAsync(table, KeysOf(name), header.Revision, call.Cancellation))
+            {
+                if (first is not null && !first.Key.Span.SequenceEqual(change.Key.Span))
+                    continue;
+                if (change.IsDelete)
+                    break;
+                reauthorize();
+                yield return (at, last = first = change.Record);
+            }
+        }
+    }
+
+    /// <summary>Changes the value of the caller's key.</summary>
+    /// <returns>Null: the key was deleted, or belongs to somebody else by now.</returns>
+    public async Task<ReplyHeader?> ProclaimAsync(Call call, ByteString table, QueuePlace place, ReadOnlyMemory<byte> value)
+    {
+        TxnOp.Put put = new(place.Key, value, WantPrevious: false) { Lease = place.Lease };
+        (ReplyHeader header, TxnResult result) = await IfCreatedAtAsync(call, table, place.Key, place.CreateRevision, put, []);
+        return result.Succeeded ? header : null;
+    }
+
+    /// <summary>Leaves the queue, if the caller is still in it.</summary>
+    public async Task<ReplyHeader> LeaveAsync(Call call, ByteString table, QueuePlace place)
+    {
+        TxnOp.DeleteRange delete = new(KeyRange.Single(place.Key), WantPrevious: false, WantCount: true);
+        return (await IfCreatedAtAsync(call, table, place.Key, place.CreateRevision, delete, [])).Header;
+    }
+
+    // The slash, and the byte after it.
+    private static KeyRange KeysOf(ByteString name) =>
+        KeyRange.Interval((byte[])[.. name.Span, (byte)'/'], (byte[])[.. name.Span, (byte)'/' + 1]);
+
+    /// <summary>Selects the first or the last in a queue.</summary>
+    private static Selection ByArrival(ByteString name, SelectionOrder order) =>
+        new(KeysOf(name), Limit: 1) { Target = SelectionTarget.CreateRevision, Order = order };
+
+    private async Task<(ReplyHeader Header, TxnResult Result)> IfCreatedAtAsync(
+        Call call, ByteString table, ReadOnlyMemory<byte> key, long revision, TxnOp then, ImmutableArray<TxnOp> otherwise)
+    {
+        Compare created = new(KeyRange.Single(key), CompareOperator.Equal, CompareTarget.CreateRevision, default, revision);
+        WriteResult written = await writes.ExecuteAsync(call, table, new TxnCommand([created], [then], otherwise) { IsEtcd = true });
+        return (written.Header, (TxnResult)written.Result);
+    }
+
+    /// <summary>Otherwise the caller's key would keep the others waiting for as long as its lease is renewed.</summary>
+    private async Task GiveUpAsync(Call call, ByteString table, QueuePlace place)
+    {
+        call.IsCleaningUp = true;
+        try
+        {
+            await LeaveAsync(call, table, place);
+        }
+        catch (ServerException e) when (e.Error.General is ErrorKind.Unknown or ErrorKind.DeadlineExceeded)
+        {
+            // The key may still be deleted, also after a repeated call has got the lock with it. So no error may invite a repetition.
+            throw new ServerException(ErrorKind.ProposalLost, Failures.FateUnknown);
+        }
+        catch (ServerException)
+        {
+            // The lease will end.
+        }
+    }
+
+    /// <summary>Completes when the key was deleted after a revision.</summary>
+    /// <returns>False: its changes cannot be followed, and it may still be there.</returns>
+    private async Task<bool> DeletedAsync(ByteString table, ReadOnlyMemory<byte> key, long after, CancellationToken cancellationToken)
+    {
+        await foreach ((_, WatchEvent change) in watches.ChangesAsync(table, KeyRange.Single(key), after, cancellationToken))
+        {
+            if (change.IsDelete)
+                return true;
+        }
+
+        return false;
+    }
+}

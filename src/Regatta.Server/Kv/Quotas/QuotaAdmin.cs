@@ -1,0 +1,88 @@
+using Regatta.Core;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Sites;
+using Regatta.Tables;
+using AccessRule = Regatta.Server.Access.AccessRule;
+
+namespace Regatta.Server.Kv.Quotas;
+
+/// <summary>
+/// Sets and lists quotas. A change needs an administrator of all tables, because a quota protects the others from a table's owner.
+/// Thread-safe.
+/// </summary>
+internal sealed class QuotaAdmin(
+    Authorizer access, TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, QuotaCache quotas, TableSizes sizes,
+    CallDeadlines deadlines, TimeProvider time)
+{
+    private const int LongestName = 512;
+
+    private static readonly TimeSpan ScanWait = TimeSpan.FromSeconds(1);
+
+    private static readonly ServerError Negative = ServerError.Invalid("a limit cannot be negative; 0 removes it");
+
+    private static readonly ServerError Elsewhere =
+        ServerError.Precondition("quotas are set at the leader site and apply to all sites; send this to a node of the leader site");
+
+    public async Task<QuotaChanged> SetAsync(Call call, SizeQuota quota)
+    {
+        AdmitChange(call, $"the quota of {quota.Table}: {quota.MaxBytes} bytes");
+        if (quota.MaxBytes < 0)
+            throw Negative.ToException();
+        if (StagedName.IsCompanion(quota.Table))
+            throw ServerError.Invalid($"set the quota on '{StagedName.TableOf(quota.Table)}'; it applies to the draft").ToException();
+        using CallDeadline deadline = deadlines.Start(call);
+        await catalogue.Group.BarrierBeforeWriteAsync(deadline);
+        // The quota of a deleted table remains, and can be removed.
+        if (catalogue.Find(quota.Table) is null && quotas.Current.MaxBytesOf(quota.Table) is null)
+            throw ServerError.TableNotFound.ToException();
+        return await ChangeAsync(QuotaRecords.Change(quota), deadline);
+    }
+
+    public async Task<QuotaChanged> SetAsync(Call call, WriteRate rate)
+    {
+        AdmitChange(call, $"the rate of {rate.Who}: {rate.WritesPerSecond} writes and {rate.BytesPerSecond} bytes per second");
+        if (rate.WritesPerSecond < 0 || rate.BytesPerSecond < 0)
+            throw Negative.ToException();
+        if (rate.Who.Length is 0 or > LongestName || rate.Who.Any(char.IsControl)
+            || rate.Who.StartsWith(AccessRule.GroupPrefix, StringComparison.Ordinal))
+            throw ServerError.Invalid("who must be the name of an identity, or * for each identity that has no rate").ToException();
+        using CallDeadline deadline = deadlines.Start(call);
+        return await ChangeAsync(QuotaRecords.Change(rate), deadline);
+    }
+
+    /// <summary>The quotas of the tables that the caller may read, and its own rate. A reader of all tables gets all rates.</summary>
+    public async Task<QuotaList> ListAsync(Call call)
+    {
+        served.ThrowUnlessListed();
+        using CallDeadline deadline = deadlines.Start(call);
+        await catalogue.Group.BarrierAsync(deadline);
+        await sizes.MeasureAsync().WaitAsync(ScanWait, time, deadline.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        bool seesAll = access.Allows(call, RequiredAccess.ReadAll(AccessRule.AllTables));
+        string caller = access.CallerOf(call).Name;
+        return new QuotaList
+        {
+            Sizes = { sizes.Uses().Where(quota => access.Allows(call, RequiredAccess.ReadAll(quota.Table))) },
+            Rates = { quotas.Current.ToMessage().Rates.Where(rate => seesAll || rate.Who == caller || rate.Who == AccessRule.Everybody) },
+        };
+    }
+
+    private void AdmitChange(Call call, string subject)
+    {
+        access.AuthorizeAccessChange(call, subject);
+        access.CheckTablesToken(call);
+        served.ThrowIfClosed();
+        if (!leadership.Leads)
+            throw Elsewhere.ToException();
+    }
+
+    private async Task<QuotaChanged> ChangeAsync(TableCommand change, CallDeadline deadline)
+    {
+        ProposalOutcome outcome = await catalogue.Group.ProposeAsync(change, deadline.Token);
+        return outcome.Result is PutResult or DeleteRangeResult
+            ? new QuotaChanged { Revision = (ulong)outcome.Result.Revision }
+            : throw Failures.Proposal(outcome, deadline);
+    }
+}

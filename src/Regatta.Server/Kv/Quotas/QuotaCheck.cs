@@ -1,0 +1,75 @@
+using Regatta.Core;
+using Regatta.Protocol.Channels;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+
+namespace Regatta.Server.Kv.Quotas;
+
+/// <summary>
+/// At the leader site: refuses a client's write that exceeds the client's write rate or the table's size quota. Only puts and lease grants
+/// are ever refused. Thread-safe.
+/// </summary>
+/// <remarks>See docs/design/decisions/0058.</remarks>
+internal sealed class QuotaCheck(QuotaCache quotas, TableSizes sizes, WriteRates rates, TableCatalogue catalogue, Authorizer access)
+{
+    private long _sizeRefusals;
+    private long _rateRefusals;
+
+    public long SizeRefusals => Volatile.Read(ref _sizeRefusals);
+
+    public long RateRefusals => Volatile.Read(ref _rateRefusals);
+
+    /// <summary>Costs a few volatile reads while there are no quotas.</summary>
+    /// <returns>The room that is reserved for the write, if any. Dispose it when the proposal has ended.</returns>
+    /// <exception cref="ServerException">The write exceeds a quota.</exception>
+    public ValueTask<IDisposable?> AdmitAsync(Call call, ServedTable table, TableCommand command, CallDeadline deadline)
+    {
+        QuotaSet all = quotas.Current;
+        if (all.IsEmpty)
+            return default;
+        long written = WriteGrowth.Written(command, table.Group.Reader);
+        if (!all.Rates.IsEmpty && (written > 0 || command is GrantLeaseCommand))
+            ThrowIfTooFast(all, access.CallerOf(call).Name, written);
+        if (written == 0 || all.MaxBytesOf(table.Name) is not { } maxBytes)
+            return default;
+        return sizes.Of(table).TryReserve(new WriteGrowth(written, written), maxBytes) is { } room
+            ? new ValueTask<IDisposable?>(room)
+            : AdmitNearLimitAsync(table, command, deadline);
+    }
+
+    /// <summary>Another node may have deleted keys or raised the quota just now, and the first write after that must succeed.</summary>
+    private async ValueTask<IDisposable?> AdmitNearLimitAsync(ServedTable table, TableCommand command, CallDeadline deadline)
+    {
+        await table.Group.BarrierBeforeWriteAsync(deadline);
+        WriteGrowth growth = WriteGrowth.Of(command, table.Group.Reader);
+        if (growth.Added == 0)
+            return null;
+        await catalogue.Group.BarrierBeforeWriteAsync(deadline);
+        if (quotas.Current.MaxBytesOf(table.Name) is not { } maxBytes)
+            return null;
+        if (sizes.Of(table).TryReserve(growth, maxBytes) is { } room)
+            return room;
+        Interlocked.Increment(ref _sizeRefusals);
+        throw new ServerException(
+            ErrorKind.TableFull,
+            $"the write does not fit into the quota of table '{table.Name}' ({maxBytes} bytes); delete keys, or ask an administrator to "
+                + $"raise it with `regatta table set {StagedName.TableOf(table.Name)} --max-bytes SIZE`",
+            WriteOutcome.NotApplied);
+    }
+
+    private void ThrowIfTooFast(QuotaSet all, string who, long bytes)
+    {
+        if (!all.Rates.TryGetValue(who, out RateRecord? rate) && !all.Rates.TryGetValue(AccessRule.Everybody, out rate))
+            return;
+        TimeSpan wait = rates.Take(who, rate, bytes);
+        if (wait == TimeSpan.Zero)
+            return;
+        Interlocked.Increment(ref _rateRefusals);
+        throw new ServerException(
+            ErrorKind.Overloaded,
+            $"{(who.Length > 0 ? $"'{who}' is above its" : "anonymous clients are above their")} write rate; wait "
+                + $"{(long)wait.TotalMilliseconds} ms, or ask an administrator to raise it with `regatta access rate set`",
+            WriteOutcome.NotApplied);
+    }
+}

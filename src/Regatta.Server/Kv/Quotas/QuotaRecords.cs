@@ -1,0 +1,72 @@
+using System.Collections.Immutable;
+using System.Text;
+using System.Text.Json;
+using System.Text.Json.Serialization;
+using System.Text.Json.Serialization.Metadata;
+using Regatta.Core;
+using Regatta.Protocol.V1Ext;
+
+namespace Regatta.Server.Kv.Quotas;
+
+/// <summary>The size quota of a table, at the catalogue's key <c>quota/size/TABLE</c>.</summary>
+internal sealed record SizeRecord(long MaxBytes);
+
+/// <summary>The write rate of an identity, at the catalogue's key <c>quota/rate/WHO</c>. 0 means no limit.</summary>
+internal sealed record RateRecord(long WritesPerSecond, long BytesPerSecond);
+
+/// <summary>All quotas at one revision of the catalogue. Immutable.</summary>
+internal sealed record QuotaSet(ImmutableSortedDictionary<string, SizeRecord> Sizes, ImmutableSortedDictionary<string, RateRecord> Rates)
+{
+    public bool IsEmpty { get; } = Sizes.IsEmpty && Rates.IsEmpty;
+
+    /// <summary>A draft has the quota of its staged table. Null: there is none.</summary>
+    public long? MaxBytesOf(string table) => Sizes.GetValueOrDefault(StagedName.TableOf(table))?.MaxBytes;
+
+    public QuotaList ToMessage() => new()
+    {
+        Sizes = { Sizes.Select(static one => new SizeQuota { Table = one.Key, MaxBytes = one.Value.MaxBytes }) },
+        Rates =
+        {
+            Rates.Select(static one =>
+                new WriteRate { Who = one.Key, WritesPerSecond = one.Value.WritesPerSecond, BytesPerSecond = one.Value.BytesPerSecond }),
+        },
+    };
+}
+
+/// <summary>Reads and writes the quotas in the catalogue. They are JSON, like its other records.</summary>
+[JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase)]
+[JsonSerializable(typeof(SizeRecord))]
+[JsonSerializable(typeof(RateRecord))]
+internal sealed partial class QuotaRecords : JsonSerializerContext
+{
+    private const string Sizes = "quota/size/";
+    private const string Rates = "quota/rate/";
+
+    public static QuotaSet Read(ITableView view) => new(Read(view, Sizes, Default.SizeRecord), Read(view, Rates, Default.RateRecord));
+
+    /// <summary>The write that sets or removes the quota.</summary>
+    public static TableCommand Change(SizeQuota quota) =>
+        Change(Sizes + quota.Table, quota.MaxBytes == 0 ? null : new SizeRecord(quota.MaxBytes));
+
+    /// <summary>The write that sets or removes the rate.</summary>
+    public static TableCommand Change(WriteRate rate) => Change(
+        Rates + rate.Who,
+        rate is { WritesPerSecond: 0, BytesPerSecond: 0 } ? null : new RateRecord(rate.WritesPerSecond, rate.BytesPerSecond));
+
+    private static TableCommand Change(string name, object? record)
+    {
+        byte[] key = Encoding.UTF8.GetBytes(name);
+        return record is null
+            ? new DeleteRangeCommand(KeyRange.Single(key), WantPrevious: false, WantCount: false)
+            : new PutCommand(key, JsonSerializer.SerializeToUtf8Bytes(record, record.GetType(), Default), WantPrevious: false);
+    }
+
+    private static ImmutableSortedDictionary<string, T> Read<T>(ITableView view, string prefix, JsonTypeInfo<T> type)
+    {
+        var records = ImmutableSortedDictionary.CreateBuilder<string, T>(StringComparer.Ordinal);
+        using ITableCursor cursor = view.Scan(KeyRange.WithPrefix(Encoding.UTF8.GetBytes(prefix)));
+        while (cursor.MoveNext())
+            records.Add(Encoding.UTF8.GetString(cursor.Key[prefix.Length..]), JsonSerializer.Deserialize(cursor.Value, type)!);
+        return records.ToImmutable();
+    }
+}

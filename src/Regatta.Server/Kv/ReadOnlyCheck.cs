@@ -1,0 +1,41 @@
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Sites.Lifecycle;
+
+namespace Regatta.Server.Kv;
+
+/// <summary>Refuses the writes and lease calls of clients while their table is staged or being imported. Thread-safe.</summary>
+internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler reconciler)
+{
+    /// <summary>Costs two volatile reads unless the table is read-only.</summary>
+    /// <exception cref="ServerException">The table is read-only.</exception>
+    public ValueTask ThrowIfReadOnlyAsync(ServedTable table, CallDeadline deadline) =>
+        table.IsReadOnly ? ConfirmAsync(table, deadline)
+        : table.Group.Reader.Staging.IsStaged ? ConfirmStagedAsync(table, deadline)
+        : ValueTask.CompletedTask;
+
+    private static async ValueTask ConfirmStagedAsync(ServedTable table, CallDeadline deadline)
+    {
+        await table.Group.BarrierBeforeWriteAsync(deadline);
+        if (table.Group.Reader.Staging.IsStaged && StagedName.TableOf(table.Name) is var name)
+        {
+            throw ServerError.Precondition(
+                $"table '{name}' uses staged releases; write to '{StagedName.DraftOf(name)}', then run `regatta release start {name}`")
+                .ToException();
+        }
+    }
+
+    /// <summary>Another node may have finished the import just now, and the first write after that must succeed.</summary>
+    private async ValueTask ConfirmAsync(ServedTable table, CallDeadline deadline)
+    {
+        await catalogue.Group.BarrierBeforeWriteAsync(deadline);
+        await reconciler.WaitAsync(catalogue.Group.Reader.Revision, deadline.Token)
+            .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        if (table.IsReadOnly)
+        {
+            throw ServerError.Precondition(
+                $"table '{table.Name}' is being imported, and accepts no writes and no calls for leases until `regatta import finish`")
+                .ToException();
+        }
+    }
+}

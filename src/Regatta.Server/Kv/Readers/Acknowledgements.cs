@@ -1,0 +1,85 @@
+using Google.Protobuf;
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+
+namespace Regatta.Server.Kv.Readers;
+
+/// <summary>Serves the call with which applications accept or reject what they have read. It is never forwarded. Thread-safe.</summary>
+internal sealed class Acknowledgements(
+    Authorizer access, ServedTables served, StagedTables staged, RingAlias alias, ReaderFeedback feedback, CallDeadlines deadlines,
+    ServerOptions options)
+{
+    // A report is made every two seconds, and waits up to a second at each relay.
+    private static readonly TimeSpan RejectionDeadline = TimeSpan.FromSeconds(15);
+
+    /// <exception cref="ServerException">The request is incomplete or not allowed, or its deadline has passed.</exception>
+    public async Task<AcknowledgeResponse> AddAsync(Call call, AcknowledgeRequest request)
+    {
+        access.Authorize(call, RequiredAccess.Any(AccessRights.Read, request.Table));
+        if (Objection(request) is { } objection)
+            throw ServerError.Invalid(objection).ToException();
+        ServedTable table = served.Get(ByteString.CopyFromUtf8(request.Table));
+        ServedTable ring = alias.Serving(table);
+        if (ring == table || !ring.Group.Reader.Staging.Owns(request.Revision))
+            return new AcknowledgeResponse();
+
+        // The application may have read the revision at another node.
+        using CallDeadline deadline = request.Rejected ? deadlines.Start(call, RejectionDeadline) : deadlines.Start(call);
+        await WaitAsync(
+            ring, request.Revision, deadline, $"this node does not have revision {request.Revision}; check the number, or try again");
+        if (ring.Group.Reader.Break.Skips(request.Revision))
+            return new AcknowledgeResponse();
+
+        // Even a rejection that is refused must keep the release from passing.
+        RequiredAccess right = RequiredAccess.Any(AccessRights.Reject, request.Table);
+        Answer answer = Answer.Of(request, call.Peer, access.Allows(call, right));
+        AcknowledgeResponse response = feedback.Add(table.Name, request.Revision, answer);
+        if (!request.Rejected)
+            return response;
+        access.Authorize(call, right);
+        if (response.Release != 0 && !await IsStoredAsync(table, response.Release, answer.Application, deadline))
+            response.Release = 0;
+        return response;
+    }
+
+    private static async Task WaitAsync(ServedTable table, long revision, CallDeadline deadline, string failure)
+    {
+        try
+        {
+            await table.Group.WaitForRevisionAsync(revision, deadline.Token);
+        }
+        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
+        {
+            throw deadline.Expired(failure);
+        }
+    }
+
+    /// <summary>Waits until the site's report has brought a rejection into the decision, or the release has ended.</summary>
+    /// <returns>False: the release was completed first.</returns>
+    private async Task<bool> IsStoredAsync(ServedTable table, long release, string application, CallDeadline deadline)
+    {
+        for (long revision = release; ; revision++)
+        {
+            await WaitAsync(table, revision, deadline, "the leader site has not stored the rejection yet; send it again");
+            revision = table.Group.Reader.Revision;
+            Decision? decision = staged.DecisionOf(table);
+            if (decision?.Release != release)
+                return decision?.Aborted.Contains(release) == true;
+            if (decision.CopyKept().Rejections.Any(one => one.Site == options.ClusterName && one.Rejection.Application == application))
+                return true;
+        }
+    }
+
+    private static string? Objection(AcknowledgeRequest request) => request switch
+    {
+        { Revision: <= 0 } => "revision must be set; send the revision of the read or the watch event",
+        { Application: "" } => "application must be set; use a name that identifies the instance, such as shop@host-3",
+        { Rejected: true, Reason: "" } => "a rejection needs a reason",
+        { Rejected: false, Reason: not "" } => "only a rejection has a reason; set rejected, or leave the reason out",
+        _ => null,
+    };
+}

@@ -1,0 +1,110 @@
+using Regatta.Protocol.V1Ext;
+
+namespace Regatta.Server.Kv.Readers;
+
+/// <summary>An application's answer about the content that it has read.</summary>
+/// <param name="Rejection">Why it cannot use the content; null: it can.</param>
+/// <param name="Connection">The address that the answer came from.</param>
+internal sealed record Answer(string Application, string? Rejection, string Connection, bool MayReject)
+{
+    private const int MostCharacters = 200;
+
+    public static string NameOf(string application) => application.Length == 0 ? "" : ShortText.Of(application, MostCharacters);
+
+    public static Answer Of(AcknowledgeRequest request, string connection, bool mayReject) =>
+        new(NameOf(request.Application), request.Rejected ? ShortText.Of(request.Reason, MostCharacters) : null, connection, mayReject);
+}
+
+/// <summary>What a reader has said about a release.</summary>
+internal enum AnswerState
+{
+    /// <summary>It has accepted the release, or never gives answers.</summary>
+    NoObjection,
+
+    Awaited,
+    Rejected,
+
+    /// <summary>It has answered, but may not reject.</summary>
+    Unauthorized,
+}
+
+/// <summary>The answers of applications about one table's release at one node. A rejection is final. Not thread-safe.</summary>
+internal sealed class ApplicationTally
+{
+    /// <summary>Nodes, reports and rings keep no more than this, so a plan must tolerate fewer.</summary>
+    public const int MostRejections = 50;
+
+    private const int MostApplications = 10_000;
+
+    // Separate, so that no flood of other answers can crowd out a rejection.
+    private readonly Dictionary<string, Answer> _rejections = [];
+    private readonly Dictionary<string, Answer> _others = [];
+
+    // These outlast a release: who was well with the content before it, and who has accepted anything on which connection.
+    private readonly Dictionary<string, bool> _well = [];
+    private readonly Dictionary<string, string> _names = [];
+
+    public void BeginRelease()
+    {
+        foreach (Answer answer in _others.Values.Concat(_rejections.Values))
+            AddEarlier(answer);
+        _rejections.Clear();
+        _others.Clear();
+    }
+
+    /// <summary>Takes an answer about other content than a release in progress.</summary>
+    public void AddEarlier(Answer answer)
+    {
+        // Nobody says when an application ends. Those that still run are learned again from their next answers.
+        if (Math.Max(_well.Count, _names.Count) >= MostApplications)
+        {
+            _well.Clear();
+            _names.Clear();
+        }
+
+        _well[answer.Application] = answer.Rejection is null;
+        if (answer.Rejection is null)
+            _names[answer.Connection] = answer.Application;
+    }
+
+    /// <summary>Whether the application has rejected the content before the release.</summary>
+    public bool WasFailing(string application) => !_well.GetValueOrDefault(application, true);
+
+    /// <summary>Takes an answer about the release in progress.</summary>
+    /// <returns>False: it does not count, because the application was not known to be well before this rollback.</returns>
+    public bool Add(Answer answer, bool isRollback)
+    {
+        if (isRollback && answer.Rejection is not null && !_well.GetValueOrDefault(answer.Application))
+            return false;
+        if (answer is { Rejection: not null, MayReject: true })
+        {
+            if (_rejections.Count < MostRejections && _rejections.TryAdd(answer.Application, answer))
+                _others.Remove(answer.Application);
+        }
+        else if (_others.Count < MostApplications && !_rejections.ContainsKey(answer.Application))
+        {
+            _others[answer.Application] = answer;
+        }
+
+        return true;
+    }
+
+    public AnswerState StateOf(ReaderId reader)
+    {
+        string? name = reader.Application.Length > 0 ? reader.Application : _names.GetValueOrDefault(reader.Address);
+        return name is null ? AnswerState.NoObjection
+            : _rejections.ContainsKey(name) ? AnswerState.Rejected
+            : !_others.TryGetValue(name, out Answer? answer) ? AnswerState.Awaited
+            : answer.MayReject ? AnswerState.NoObjection
+            : AnswerState.Unauthorized;
+    }
+
+    public void Describe(TableFeedback feedback)
+    {
+        feedback.Accepted = (uint)_others.Values.Count(static one => one.Rejection is null);
+        feedback.Rejections.AddRange(_rejections.Values.Select(RejectionOf));
+        feedback.Denied = _others.Values.Where(static one => one.Rejection is not null).Select(RejectionOf).FirstOrDefault();
+
+        static Rejection RejectionOf(Answer answer) => new() { Application = answer.Application, Reason = answer.Rejection };
+    }
+}

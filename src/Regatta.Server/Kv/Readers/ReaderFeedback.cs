@@ -1,0 +1,185 @@
+using System.Collections.Concurrent;
+using Regatta.Core;
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Storage;
+
+namespace Regatta.Server.Kv.Readers;
+
+/// <summary>Records, in memory, how this node's readers react to the releases that it serves. Thread-safe, with a lock per table.</summary>
+/// <remarks>
+/// Every method first checks whether another release has arrived, so a watcher that crashes at once still counts as connected before it.
+/// Watchers of ordinary tables are tracked too, because a table can be staged while they watch it.
+/// </remarks>
+internal sealed class ReaderFeedback(ServedTables served, StagedTables staged, RingAlias alias, ServerOptions options, TimeProvider time)
+{
+    // Per connection and second, while no release is in progress. Noting all reads costs a busy client about a fifth of its rate.
+    private const int MostIdleReads = 200;
+
+    private readonly ConcurrentDictionary<string, Entry> _tables = new(StringComparer.Ordinal);
+
+    private TimeSpan Now => time.GetElapsedTime(0);
+
+    /// <param name="table">The name that the client used.</param>
+    /// <param name="hasContent">False: the client gets only later changes.</param>
+    /// <returns>Null if the watch does not count. Otherwise, pass it to <see cref="WatchClosed"/>.</returns>
+    public ReaderId? WatchOpened(Call call, string table, KeyRange keys, bool hasContent)
+    {
+        if (call.IsObserver)
+            return null;
+        ReaderId reader = IdOf(call, keys);
+        using (Enter(table, out TableReaders readers))
+        {
+            if (call.IsLongPoll)
+                return readers.Tally.OpenLongPoll(reader, Now, call.Disconnected);
+            readers.Tally.Open(reader, hasContent, Now);
+            return reader;
+        }
+    }
+
+    /// <param name="byServer">The server has ended the watch.</param>
+    public void WatchClosed(Call call, string table, ReaderId reader, bool byServer)
+    {
+        WatchEnding ending =
+            byServer ? WatchEnding.ByServer : call.Cancellation.IsCancellationRequested ? WatchEnding.Abandoned : WatchEnding.Done;
+        using (Enter(table, out TableReaders readers))
+            readers.Tally.Close(reader, ending, Now);
+    }
+
+    /// <summary>Notes a read of a staged table.</summary>
+    public void Read(Call call, string table, Query query, in ReadResult result)
+    {
+        // Without the lock: if this misses the arrival of a release, the next second's reads notice it.
+        bool isSurplus = call.StagedReads.Add(Now) > MostIdleReads && _tables.GetValueOrDefault(table)?.Readers.Tally.IsCounting != true;
+        if (isSurplus || call.IsObserver || call.IsLongPoll || call.IsFromSite)
+            return;
+        long revision = query.Revision > 0 ? query.Revision : result.Header.Revision;
+        foreach (KeyRange keys in ValuesRead(query, result))
+        {
+            ReaderId reader = IdOf(call, keys);
+            using (Enter(table, out TableReaders readers))
+                readers.Tally.Read(reader, readers.ShowsRelease(revision), Now, call.Disconnected);
+        }
+    }
+
+    /// <inheritdoc cref="TableReaders.Add"/>
+    public AcknowledgeResponse Add(string table, long revision, Answer answer)
+    {
+        if (answer.Rejection is not null)
+            LoadChanges(table);
+        using (Enter(table, out TableReaders readers))
+            return readers.Add(revision, answer);
+    }
+
+    /// <summary>One entry for each staged table.</summary>
+    public List<TableFeedback> Report()
+    {
+        List<TableFeedback> report = [];
+        foreach (string table in staged.All.Select(static table => table.Name).Union(_tables.Keys))
+        {
+            LoadChanges(table);
+            using (Enter(table, out TableReaders readers))
+            {
+                if (readers.Report(Now) is { } feedback)
+                    report.Add(feedback);
+                else if (readers.Tally.IsEmpty)
+                    _tables.TryRemove(table, out _);
+            }
+        }
+
+        return report;
+    }
+
+    private static ReaderId IdOf(Call call, KeyRange keys) => new(call.Peer, Answer.NameOf(call.Application), KeySpan.Of(keys));
+
+    /// <summary>Counting or listing keys does not expose a client to their values.</summary>
+    private static KeyRange[] ValuesRead(Query query, in ReadResult result) => query switch
+    {
+        Query.Paged { Range: { KeysOnly: false, CountOnly: false } range } => [UpToLimit(range.Keys, range.Limit, result.Page)],
+        Query.Sorted { Selection: { KeysOnly: false, CountOnly: false } range } => [UpToLimit(range.Keys, range.Limit, result.Page)],
+        Query.Transaction { Command: var txn } => [.. (result.Txn!.Succeeded ? txn.Success : txn.Failure)
+            .Where(static one => one is TxnOp.Range { KeysOnly: false, CountOnly: false }
+                or TxnOp.Select { Selection: { KeysOnly: false, CountOnly: false } })
+            .Select(static one => one.Keys())],
+        _ => [],
+    };
+
+    private static KeyRange UpToLimit(KeyRange keys, long limit, RangePage? page) =>
+        limit > 0 && page is { More: true, Records: [.., var last] }
+            ? KeyRange.Interval(keys.Start, (byte[])[.. last.Key.Span, 0])
+            : keys;
+
+    private static bool IsUnreadable(Exception e) => e is ObjectDisposedException or StorageException or ServerException;
+
+    /// <summary>Takes a table's lock, and brings its readers up to date.</summary>
+    private Lock.Scope Enter(string table, out TableReaders readers)
+    {
+        while (true)
+        {
+            Entry entry = _tables.GetOrAdd(table, static (_, site) => new Entry(new TableReaders(site)), options.ClusterName);
+            lock (entry.Gate)
+            {
+                if (_tables.GetValueOrDefault(table) != entry)
+                    continue;
+                Update(table, entry);
+                readers = entry.Readers;
+                return entry.Gate.EnterScope();
+            }
+        }
+    }
+
+    private void Update(string name, Entry entry)
+    {
+        try
+        {
+            ServedTable? table = served.Snapshot.Find(name);
+            Decision? decision = table is { HasArrived: true, Group.Reader.Staging.IsStaged: true } ? staged.DecisionOf(table) : null;
+            ServedTable? ring = decision is null ? null : alias.Resolve(table)?.Ring;
+            (long?, long?, long?) version = (decision?.Mark, ring?.Group.GroupId, ring?.Group.Reader.Revision);
+            if (entry.Version != version)
+                entry.Readers.Serve(decision, ring?.Name ?? name, ring is null ? null : StagedTables.StateOf(ring), Now);
+            entry.Version = version;
+        }
+        catch (Exception e) when (IsUnreadable(e))
+        {
+            // The table is being replaced, or cannot be read. Its readers still have what they had.
+        }
+    }
+
+    /// <summary>A release can be large, so it is read without the lock that clients need.</summary>
+    private void LoadChanges(string name)
+    {
+        long? release;
+        using (Enter(name, out TableReaders readers))
+            release = readers.NeedsChanges;
+        if (release is null || served.Snapshot.Find(name) is not { } table)
+            return;
+        try
+        {
+            using StagedView view = StagedTables.Open(table);
+            IReadOnlyList<ValueChange> changes = view.ReadChanges(release.Value);
+            using (Enter(name, out TableReaders readers))
+            {
+                if (readers.NeedsChanges == release && view.ReadDecision()?.Find(release.Value) is not null)
+                    readers.SetChanges(changes);
+            }
+        }
+        catch (Exception e) when (IsUnreadable(e))
+        {
+            // The feedback is partial until a later report has read them.
+        }
+    }
+
+    private sealed class Entry(TableReaders readers)
+    {
+        public Lock Gate { get; } = new();
+
+        public TableReaders Readers => readers;
+
+        /// <summary>What <see cref="Readers"/> was last told.</summary>
+        public (long? Mark, long? Group, long? Revision) Version { get; set; }
+    }
+}

@@ -1,0 +1,17 @@
+using System.Text;
+
+namespace Regatta.Server.Kv.Readers;
+
+/// <summary>Makes text from applications and checks safe for logs and terminals.</summary>
+internal static class ShortText
+{
+    private const int MostNames = 5;
+
+    /// <summary>Such as "a, b, c, d, e and 4 more".</summary>
+    public static string List(IReadOnlyList<string> names) =>
+        string.Join(", ", names.Take(MostNames)) + (names.Count - MostNames is > 0 and int more ? $" and {more} more" : "");
+
+    /// <summary>One line of at most this many characters.</summary>
+    public static string Of(string text, int most) =>
+        string.Concat(text.EnumerateRunes().Take(most).Select(static rune => Rune.IsControl(rune) ? new Rune(' ') : rune));
+}

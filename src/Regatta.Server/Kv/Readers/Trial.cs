@@ -1,0 +1,29 @@
+using Google.Protobuf;
+using Regatta.Protocol.V1Ext;
+
+namespace Regatta.Server.Kv.Readers;
+
+/// <summary>The terms on which a node counts the readers of one release. Immutable.</summary>
+/// <param name="changed">The release's keys, in order.</param>
+/// <param name="ring">The ring of the node's site.</param>
+internal sealed class Trial(ByteString[] changed, ReleasePlan plan, RingPlan ring)
+{
+    // Even without a bake time, a reader must have had the time to crash.
+    private const ulong ShortestBakeMs = 2_000;
+    private const ulong ShortestGraceMs = 4_000;
+    private const ulong LongestGraceMs = 60_000;
+
+    // Bounds the size of reports. A prime, so that similar ranges get different groups.
+    private const int MostGroups = 1021;
+
+    /// <summary>How long a reader must live with the release.</summary>
+    public TimeSpan Bake { get; } = TimeSpan.FromMilliseconds((long)Math.Max(ring.BakeMs, ShortestBakeMs));
+
+    /// <summary>How long a watcher may be away: a quarter of the longest bake time. A new one has stayed after half of that.</summary>
+    public TimeSpan Grace { get; } =
+        TimeSpan.FromMilliseconds((long)Math.Clamp(plan.Rings.Max(static one => one.BakeMs) / 4, ShortestGraceMs, LongestGraceMs));
+
+    /// <summary>A number that is the same for all ranges with the same changed keys; null: the range has none.</summary>
+    public uint? GroupOf(KeySpan keys) =>
+        keys.Find(changed) is var (first, end) && first < end ? (uint)((first * 31) + end) % MostGroups : null;
+}

@@ -1,0 +1,70 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Replication.Watch;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Server.Sites.Routing;
+
+namespace Regatta.Server.Kv.Reads;
+
+/// <summary>A point in the history of one incarnation of a table, from which a watch can continue at any node of any site.</summary>
+internal sealed record ResumePoint(Incarnation Incarnation, WatchStart Start);
+
+/// <summary>Where a listing continues.</summary>
+/// <param name="Origin">The point right after the first page's revision.</param>
+internal sealed record ListCursor(ResumePoint Origin, ReadOnlyMemory<byte> LastKey);
+
+/// <summary>
+/// Lists a prefix in pages that are separate calls. The node keeps no state between them, so a page may be newer than the first one, but
+/// never older. A watch from the listing's origin therefore misses no change. Thread-safe.
+/// </summary>
+internal sealed class Listings(ServedTables tables, Sessions sessions, RingAlias alias, ServerOptions options)
+{
+    private static readonly ServerError OtherHistory =
+        new(ErrorKind.Compacted, "the table was recovered, restored or recreated; start again at the first page");
+
+    /// <summary>What the next page reads.</summary>
+    /// <param name="cursor">Null: the first page.</param>
+    public (KeyRange Keys, Recency Recency) Next(ByteString table, ReadOnlyMemory<byte> prefix, Recency recency, ListCursor? cursor)
+    {
+        KeyRange keys = KeyRange.WithPrefix(prefix);
+        if (cursor is null)
+            return (keys, recency);
+        if (!keys.Contains(cursor.LastKey.Span))
+            throw ServerError.Invalid("the cursor belongs to another prefix; send the same prefix with every page").ToException();
+        if ((tables.FindReplaced(table) ?? tables.Find(table)) is { } here && HasLeft(alias.Serving(here), cursor.Origin))
+            throw OtherHistory.ToException();
+        if (alias.Resolve(tables.Find(table))?.IsForeign(cursor.Origin.Start.Revision - 1) == true)
+            throw new ServerException(ErrorKind.Compacted, "the cursor is from another ring; start again at the first page");
+        // A key of the maximum length cannot be extended, not even as the start of a range.
+        ReadOnlyMemory<byte> successor = cursor.LastKey.Length == options.LimitsOf(table.ToStringUtf8()).KeyBytes
+            ? KeyRange.WithPrefix(cursor.LastKey).End
+            : (byte[])[.. cursor.LastKey.Span, 0];
+        return (keys.StartingAt(successor), recency with { MinRevision = Math.Max(recency.MinRevision, cursor.Origin.Start.Revision - 1) });
+    }
+
+    /// <summary>The origin of the listing that a page belongs to.</summary>
+    /// <exception cref="ServerException">The earlier pages are from another incarnation of the table.</exception>
+    public ResumePoint OriginOf(ByteString table, in ReplyHeader page, ListCursor? cursor)
+    {
+        Incarnation incarnation = sessions.IncarnationOf(table, page) ?? throw ServerError.TableNotFound.ToException();
+        ResumePoint origin = cursor?.Origin ?? new(incarnation, new WatchStart(page.Revision + 1, Skip: 0, Chain: null));
+        return origin.Incarnation == incarnation ? origin : throw OtherHistory.ToException();
+    }
+
+    /// <summary>Whether a watch at this node can still start at the origin of an earlier listing. False if in doubt.</summary>
+    public bool CanResume(ByteString table, ResumePoint origin)
+    {
+        if (tables.Find(table) is not { } here || here.Incarnation != origin.Incarnation)
+            return false;
+        ITableReader source = alias.Serving(here).Group.Reader;
+        long listed = origin.Start.Revision - 1;
+        return listed >= Math.Max(source.Break.Revision, source.Compacted) && source.Staging.Owns(listed)
+            && Math.Max(listed, 1) >= source.ReadChain(source.Revision).Oldest;
+    }
+
+    /// <summary>The table's history does not continue from the point, so waiting for its revision would be in vain.</summary>
+    private static bool HasLeft(ServedTable table, ResumePoint point) =>
+        table.Incarnation.History != point.Incarnation.History || point.Start.Revision < table.Group.Reader.Break.Revision;
+}

@@ -1,0 +1,228 @@
+using System.Collections.Immutable;
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Core.Admission;
+using Regatta.Core.Queries;
+using Regatta.RaftLog;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Server.Sites;
+using Regatta.Server.Sites.FollowerSite;
+using Regatta.Server.Sites.Staleness;
+
+namespace Regatta.Server.Kv.Reads;
+
+/// <summary>
+/// Answers reads from this node's replica of a table, after waiting until it is as recent as the read requires. Thread-safe.
+/// </summary>
+internal sealed class LocalReads(
+    ServedTables tables, SiteLeadership leadership, Freshness freshness, ReadScheduler scheduler, SortedReads sorted, TxnCost cost,
+    TableArrivals arrivals, CallDeadlines deadlines, ServerOptions options, TimeProvider time)
+{
+    private static readonly ServerError NotKept = new(
+        ErrorKind.Compacted,
+        "this revision of the table cannot be read, or not any more: only tables with a port for etcd's clients (etcd.listen) "
+        + "keep earlier revisions, and only as long as their changelog");
+
+    private readonly int _pageBytes = (int)options.PageBytes;
+
+    /// <summary>The views of iterations. A slow client costs one page and its view.</summary>
+    public ViewLimit Iterations { get; } = new((int)options.MaxIterations, "IterateRange");
+
+    /// <summary>A local read of one key, by far the most frequent call, needs no view, no timer and no other thread.</summary>
+    public ValueTask<ReadResult> ReadAsync(Call call, ByteString name, Query query, Recency recency)
+    {
+        ServedTable table = tables.GetOpen(name);
+        if (recency.ReplacedGroup != 0 || !table.HasArrived)
+            return FindAndReadAsync(call, name, query, recency);
+        if (!IsPoint(query) || !Freshness.NeedsNoWait(recency, table) || (!query.IsBasic() && table.Group.Reader.Revision == 0))
+            return WaitAndReadAsync(call, table, query, recency);
+        ThrowOnLimits(query, table.Limits);
+        long timestamp = table.Freshness.Timestamp;
+        ReadResult result = ReadPoint(table, query);
+        return new ValueTask<ReadResult>(result with { Origin = new ReadOrigin(freshness.StalenessSince(timestamp, table)) });
+    }
+
+    /// <summary>Reads when this node's state is recent enough.</summary>
+    /// <param name="running">The call's deadline, if it has begun already.</param>
+    public async ValueTask<ReadResult> WaitAndReadAsync(
+        Call call, ServedTable table, Query query, Recency recency, CallDeadline? running = null)
+    {
+        ThrowOnLimits(query, table.Limits);
+        using CallDeadline? started = running is null ? deadlines.Start(call) : null;
+        CallDeadline deadline = running ?? started!;
+        if (!query.IsBasic())
+            await leadership.TakeFirstRevisionAsync(table, deadline);
+        (ReadResult result, TimeSpan? staleness) = await freshness.ReadAsync(
+            recency, table, deadline, () => AnswerAsync(table, query, deadline));
+        return result with { Origin = new ReadOrigin(staleness) };
+    }
+
+    /// <summary>Reads all pages from one view.</summary>
+    public async Task<ReadOrigin> IterateAsync(
+        Call call, ByteString name, Query.Paged query, Recency recency, Func<ReadResult, CancellationToken, Task> send)
+    {
+        ServedTable table = await FindAsync(call, name, recency);
+        ThrowOnLimits(query, table.Limits);
+        long arrived = time.GetTimestamp();
+        while (true)
+        {
+            long timestamp;
+            using (CallDeadline deadline = deadlines.Start(call))
+                timestamp = await freshness.WaitAsync(recency, table, deadline);
+            using IDisposable slot = Iterations.Take();
+            using ITableView view = OpenView(table.Group.Reader, query.Revision);
+            if (!Freshness.IsWithin(recency, arrived, timestamp, freshness.StalenessSince(timestamp, table)))
+                continue;
+            await SendPagesAsync(call, table, view, query.Range, send);
+            return new ReadOrigin(freshness.StalenessSince(timestamp, table));
+        }
+    }
+
+    private async ValueTask<ReadResult> FindAndReadAsync(Call call, ByteString name, Query query, Recency recency) =>
+        await WaitAndReadAsync(call, await FindAsync(call, name, recency), query, recency);
+
+    /// <summary>A read waits for a table that has not arrived if it asks for a revision, or if the table was just opened.</summary>
+    private async ValueTask<ServedTable> FindAsync(Call call, ByteString name, Recency recency)
+    {
+        ServedTable table = tables.GetOpen(name);
+        if (recency.ReplacedGroup != 0)
+        {
+            return table.Replaced is { } last && last.Group.GroupId == recency.ReplacedGroup
+                ? last
+                : throw ServerError.TableClosed.ToException();
+        }
+
+        if (table.HasArrived)
+            return table;
+        TimeSpan grace = arrivals.GraceLeft(table);
+        if (recency.MinRevision > 0 || grace > TimeSpan.Zero)
+        {
+            using CallDeadline deadline = deadlines.Start(call);
+            using TimeLimit limit = new(recency.MinRevision > 0 ? Timeout.InfiniteTimeSpan : grace, time, deadline.Token);
+            await table.WaitForArrivalAsync(time, limit.Token);
+        }
+
+        // The session was checked against this table, not against a later one of that name.
+        return tables.Get(name) == table ? table : throw ServerError.TableClosed.ToException();
+    }
+
+    private static bool IsPoint(Query query) =>
+        query is Query.Paged { Range.Keys.IsSingle: true, At: 0 } or Query.Sorted { Selection: { Keys.IsSingle: true, Revision: <= 0 } };
+
+    private static ReadResult ReadPoint(ServedTable table, Query query)
+    {
+        Selection point = query is Query.Paged { Range: var range }
+            ? new Selection(range.Keys, KeysOnly: range.KeysOnly, CountOnly: range.CountOnly)
+            {
+                MinModRevision = range.MinModRevision,
+                MaxModRevision = range.MaxModRevision,
+                MinCreateRevision = range.MinCreateRevision,
+                MaxCreateRevision = range.MaxCreateRevision,
+            }
+            : ((Query.Sorted)query).Selection;
+        bool withValue = !point.KeysOnly && !point.CountOnly;
+        PointRead read = table.Group.Reader.Get(point.Keys.Start.Span, withValue);
+        bool matches = read.Found && point.Matches(read.Header);
+        ImmutableArray<KeyRecord> records =
+            matches && !point.CountOnly ? [new KeyRecord(point.Keys.Start, read.Header, withValue ? read.Value : default)] : [];
+        // A sorted read also counts the keys that its filters drop.
+        bool counts = matches || (read.Found && query is Query.Sorted);
+        return new ReadResult(table.Header(read.Revision), new RangePage(records, More: false, counts ? 1 : 0));
+    }
+
+    /// <param name="revision">0: the newest. This node must have applied it.</param>
+    private static ITableView OpenView(ITableReader table, long revision) =>
+        revision == 0 ? table.OpenView() : (revision < table.Compacted ? null : table.OpenPast(revision)) ?? throw NotKept.ToException();
+
+    private static void ThrowOnLimits(Query query, Limits limits)
+    {
+        if (query is Query.Transaction txn)
+            Validation.ThrowOnLimits(txn.Command, limits);
+        else
+            Validation.ThrowOnLimits(query is Query.Paged paged ? paged.Range.Keys : ((Query.Sorted)query).Selection.Keys, limits);
+    }
+
+    private ValueTask<ReadResult> AnswerAsync(ServedTable table, Query query, CallDeadline deadline) => query switch
+    {
+        _ when IsPoint(query) => new ValueTask<ReadResult>(ReadPoint(table, query)),
+        Query.Paged paged => ReadPageAsync(table, paged, deadline),
+        Query.Transaction txn => ReadTxnAsync(table, txn.Command, deadline),
+        _ => sorted.ReadAsync(table, ((Query.Sorted)query).Selection, deadline),
+    };
+
+    private async ValueTask<ReadResult> ReadPageAsync(ServedTable table, Query.Paged query, CallDeadline deadline)
+    {
+        using ITableView view = OpenView(table.Group.Reader, query.Revision);
+        try
+        {
+            RangePage page = await scheduler.ReadAsync(
+                () => new RangeReader(view, query.Range, _pageBytes), isLarge: false, deadline.Token);
+            return new ReadResult(table.Header(view.Revision), page);
+        }
+        catch (RevisionCompactedException)
+        {
+            throw NotKept.ToException();
+        }
+        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
+        {
+            throw deadline.Expired(SortedReads.TooSlow);
+        }
+    }
+
+    private async ValueTask<ReadResult> ReadTxnAsync(ServedTable table, TxnCommand txn, CallDeadline deadline)
+    {
+        ITableReader reader = table.Group.Reader;
+        // Under etcd's rules a transaction is evaluated in one piece.
+        if (txn.IsEtcd)
+            await cost.ThrowIfTooLargeAsync(reader, txn, deadline);
+        using ITableView view = reader.OpenView();
+        try
+        {
+            CommandResult evaluated = txn.IsEtcd
+                ? TableQueries.EvaluateEtcd(view, txn, reader.Compacted)
+                : await scheduler.ReadAsync(() => new TxnReader(view, txn, _pageBytes), TxnCost.HasManyParts(txn), deadline.Token);
+            return evaluated is TxnResult result
+                ? new ReadResult(table.Header(result.Revision), Page: null, await sorted.CompleteAsync(table, txn, result, deadline))
+                : throw Failures.Of(((TxnRefusedResult)evaluated).Reason).ToException();
+        }
+        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
+        {
+            throw deadline.Expired(
+                "the transaction's compares and ranges could not be read completely in time; use smaller ranges or set a later deadline");
+        }
+    }
+
+    private async Task SendPagesAsync(
+        Call call, ServedTable table, ITableView view, RangeQuery range, Func<ReadResult, CancellationToken, Task> send)
+    {
+        try
+        {
+            using RangeReader reader = new(view, range, _pageBytes);
+            using TimeLimit stalled = new(Timeout.InfiniteTimeSpan, time, call.Cancellation, view.Ending);
+            while (!reader.Finished)
+            {
+                await scheduler.RunAsync(reader.Advance, isLarge: false, call.Cancellation);
+                RangePage page = reader.Take();
+                stalled.Restart(options.ApiStallTimeout);
+                await send(new ReadResult(table.Header(view.Revision), page), stalled.Token);
+                stalled.Restart(Timeout.InfiniteTimeSpan);
+            }
+        }
+        catch (RevisionCompactedException)
+        {
+            throw NotKept.ToException();
+        }
+        catch (OperationCanceledException) when (view.Ending.IsCancellationRequested)
+        {
+            throw ServerError.TableClosed.ToException();
+        }
+        catch (OperationCanceledException)
+        {
+            // A stalled client does not receive this message: it would have to follow the page that the client does not read.
+            throw new ServerException(
+                ErrorKind.Cancelled, "the call was cancelled or its deadline passed; the pages received before are complete");
+        }
+    }
+}

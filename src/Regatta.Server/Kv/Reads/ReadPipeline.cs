@@ -1,0 +1,233 @@
+using Google.Protobuf;
+using Regatta.RaftLog;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Kv.Readers;
+using Regatta.Server.Sites;
+using Regatta.Server.Sites.Routing;
+using Regatta.Server.Sites.Staleness;
+
+namespace Regatta.Server.Kv.Reads;
+
+/// <summary>
+/// The entry point for every read, from any API and at any site: authorize, validate, wait for what the session has seen, route, then read
+/// here or at the leader site. Thread-safe.
+/// </summary>
+internal sealed class ReadPipeline(
+    Authorizer access, HotKeys hotKeys, Sessions sessions, Router router, LocalReads local, IForwarder leaderSite, ServedTables tables,
+    SiteLeadership leadership, Freshness freshness, CatchUp catchUp, Traffic traffic, RingReads rings, CallDeadlines deadlines,
+    ReaderFeedback feedback, TimeProvider time)
+{
+    // Changes that are on their way arrive sooner than an answer of the leader site; waiting longer is not worth it.
+    private static readonly TimeSpan ForwardAfter = TimeSpan.FromMilliseconds(100);
+
+    /// <summary>Answers a query; of a paged one, the first page. A local read of one key completes on the caller's thread.</summary>
+    /// <exception cref="ServerException">It was refused, or could not be answered before the deadline.</exception>
+    public async ValueTask<ReadResult> ExecuteAsync(Call call, ByteString table, Query query, Recency recency)
+    {
+        access.Authorize(call, table, query);
+        Count(table, query);
+        CallDeadline? retries = null;
+        try
+        {
+            while (true)
+            {
+                (RingChoice? choice, Recency needed) = await ChooseAsync(call, table, query, recency);
+                Task confirmed = Task.CompletedTask;
+                try
+                {
+                    ByteString source = choice?.Ring is null ? table : choice.RingName;
+                    needed = await PrepareAsync(call, table, choice, query, needed);
+                    confirmed = rings.ConfirmAsync(call, choice, query, needed);
+                    ReadResult result = needed.Consistency == ReadConsistency.Global || call.IsFromSite
+                        ? await RouteAsync(call, source, query, needed)
+                        : await local.ReadAsync(call, source, query, needed);
+                    await confirmed;
+                    rings.Verify(call, table, choice, query, needed, result.Header);
+                    return Finish(call, table, choice, query, needed, result);
+                }
+                catch (Exception e) when (rings.ShouldRepeat(call, table, choice, e))
+                {
+                    await rings.PauseAsync(retries ??= deadlines.Start(call));
+                }
+                finally
+                {
+                    await confirmed.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                }
+            }
+        }
+        finally
+        {
+            retries?.Dispose();
+        }
+    }
+
+    /// <summary>Sends all pages of a range, which show one revision. The next page is read when the one before was sent.</summary>
+    /// <param name="send">Sends a page. The call's session has seen the revision before the first one.</param>
+    public async Task<ReadOrigin> IterateAsync(
+        Call call, ByteString table, Query.Paged query, Recency recency, Func<ReadResult, CancellationToken, Task> send)
+    {
+        Action reauthorize = access.AuthorizeStream(call, RequiredAccess.Of(table.ToStringUtf8(), query));
+        Count(table, query);
+        using CallDeadline retries = deadlines.Start(call);
+        bool hasSent = false;
+        while (true)
+        {
+            (RingChoice? choice, Recency needed) = await ChooseAsync(call, table, query, recency);
+            try
+            {
+                ByteString source = choice?.Ring is null ? table : choice.RingName;
+                needed = await PrepareAsync(call, table, choice, query, needed);
+                await rings.ConfirmAsync(call, choice, query, needed);
+                return RingReads.Present(choice, await (router.Forwards(call) && needed.Consistency == ReadConsistency.Global
+                    ? leaderSite.IterateAsync(router.Prepare(call, source, comparesHistory: false), query, needed.MinRevision, SendAsync)
+                    : local.IterateAsync(call, source, query, needed, SendAsync)));
+            }
+            catch (Exception e) when (!hasSent && rings.ShouldRepeat(call, table, choice, e))
+            {
+                await rings.PauseAsync(retries);
+            }
+
+            Task SendAsync(ReadResult page, CancellationToken cancellationToken)
+            {
+                reauthorize();
+                if (!hasSent)
+                    rings.Verify(call, table, choice, query, needed, page.Header);
+                hasSent = true;
+                return send(Finish(call, table, choice, query, needed, page), cancellationToken);
+            }
+        }
+    }
+
+    private void Count(ByteString table, Query query)
+    {
+        traffic.CountRead();
+        hotKeys.Count(table, query);
+    }
+
+    private ReadResult Finish(Call call, ByteString table, RingChoice? choice, Query query, in Recency recency, ReadResult result)
+    {
+        // The table may have been erased while the read waited.
+        if (result.Header.Revision == 0)
+        {
+            bool isErased = (choice?.Source ?? tables.Find(table))?.Group.Reader.IsErased == true;
+            if ((tables.Snapshot.Exclusion(table.Span) ?? (isErased ? ServerError.TableClosed : null)) is { } error)
+                throw error.ToException();
+        }
+
+        if (choice is not null)
+            result = RingReads.Present(choice, result);
+        sessions.ThrowIfGivenUp(call, table, recency.MinRevision);
+        sessions.Note(call, table, result.Header);
+        if (choice is not null)
+            feedback.Read(call, choice.Table.Name, query, result);
+        return result;
+    }
+
+    /// <returns>The ring if the table is staged, and what the read requires, given its session.</returns>
+    private async ValueTask<(RingChoice?, Recency)> ChooseAsync(Call call, ByteString table, Query query, Recency recency)
+    {
+        ServedTable? found = tables.Find(table);
+        if (found?.Replaced is not null && tables.FindReplaced(table) is { } replaced && rings.Choose(call, replaced) is var former
+            && IsRecentEnough(former?.Ring ?? replaced, query, recency) && !call.IsFromSite && sessions.Allows(call, table, replaced))
+        {
+            if (query is Query.Paged range)
+                Validation.ThrowOnForm(table, range.Range);
+            return (former, former?.Ring is null ? recency with { ReplacedGroup = replaced.Group.GroupId } : recency);
+        }
+
+        long least = Math.Max(recency.MinRevision, await sessions.BeginAsync(call, table));
+        if (query is Query.Paged paged)
+        {
+            Validation.ThrowOnForm(table, paged.Range);
+            least = Math.Max(least, paged.Revision);
+        }
+
+        // The session may have waited for a newer table of that name.
+        return (rings.Choose(call, call.Session is null ? found : tables.Find(table)), recency with { MinRevision = least });
+    }
+
+    /// <returns>What the read requires, given this site's role. Only a global read is forwarded.</returns>
+    private async ValueTask<Recency> PrepareAsync(Call call, ByteString table, RingChoice? choice, Query query, Recency recency)
+    {
+        if (choice is not null)
+        {
+            RingReads.Admit(call, choice, query, recency);
+            // The ring would never reach a revision of another ring.
+            sessions.ThrowIfGivenUp(call, table, recency.MinRevision);
+            table = choice.Ring is null ? table : choice.RingName;
+        }
+
+        if (recency.ReplacedGroup != 0)
+            return recency;
+        // An earlier revision is the same at every site, so the leader site need not be asked.
+        if (query.Revision > 0 && query is Query.Paged)
+            return leadership.Leads ? recency : recency with { Consistency = ReadConsistency.Local };
+        if (query.Revision > 0 && recency.Consistency == ReadConsistency.Global
+            && query.Revision <= tables.Find(table)?.Group.Reader.Revision)
+            return recency with { Consistency = ReadConsistency.Site };
+
+        bool lags = recency.Consistency != ReadConsistency.Global && !leadership.Leads && call.AllowsForwarding
+            && !await CatchesUpAsync(table, recency, call.Cancellation);
+        return lags ? recency with { Consistency = ReadConsistency.Global } : recency;
+    }
+
+    /// <summary>A replaced table gets no more changes, so only a read that needs none can use it.</summary>
+    private static bool IsRecentEnough(ServedTable replaced, Query query, Recency recency) =>
+        Freshness.NeedsNoWait(recency with { MinRevision = Math.Max(recency.MinRevision, query.Revision) }, replaced);
+
+    private ValueTask<ReadResult> RouteAsync(Call call, ByteString table, Query query, Recency recency) => router.RunAsync(
+        call,
+        table,
+        deadline => local.WaitAndReadAsync(call, tables.Get(table), query, recency, deadline),
+        deadline => ForwardAsync(call, table, query, recency, deadline));
+
+    /// <summary>
+    /// Clients under etcd's rules have no session that would notice a leader site with another history, or make their next local read wait
+    /// for what they have seen. So the histories are compared, and the answer waits until this node has its revision, as that of a write.
+    /// </summary>
+    private async Task<ReadResult> ForwardAsync(Call call, ByteString table, Query query, Recency recency, CallDeadline deadline)
+    {
+        ForwardedCall forwarded =
+            router.Prepare(call, table, comparesHistory: !query.IsBasic()).CheckCompares((query as Query.Transaction)?.Command);
+        ReadResult result = await leaderSite.ReadAsync(forwarded, query, recency.MinRevision, deadline);
+        try
+        {
+            if (call.HasEtcdRules && !forwarded.IsToGoRegatta)
+                await catchUp.WaitAsync(table, result.Header, deadline.Token);
+            return result;
+        }
+        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
+        {
+            throw deadline.NotArrived($"the leader site has revision {result.Header.Revision} of the table, and this node does not");
+        }
+    }
+
+    /// <summary>
+    /// Waits briefly for the revision. It does not wait for a bound on staleness: that takes as long as a forwarded read.
+    /// </summary>
+    private async ValueTask<bool> CatchesUpAsync(ByteString name, Recency recency, CancellationToken cancellationToken)
+    {
+        // If the table is unknown or damaged here, the read itself reports that.
+        if (tables.Find(name) is not { } table)
+            return true;
+        if (!table.HasArrived)
+            return false;
+        if (recency.MaxStalenessMs > 0 && !freshness.IsMet(recency.MaxStalenessMs, table))
+            return false;
+        if (recency.MinRevision <= table.Group.Reader.Revision)
+            return true;
+
+        using TimeLimit limit = new(ForwardAfter, time, cancellationToken);
+        try
+        {
+            await table.Group.WaitForRevisionAsync(recency.MinRevision, limit.Token);
+            return true;
+        }
+        catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)
+        {
+            return false;
+        }
+    }
+}

@@ -1,0 +1,94 @@
+using System.Collections.Immutable;
+using Regatta.Core;
+using Regatta.Core.Queries;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+
+namespace Regatta.Server.Kv.Reads;
+
+/// <summary>
+/// Runs range reads with etcd's sorting and filters (<see cref="Selection"/>), alone or in a transaction, at the newest revision or an
+/// earlier one. Thread-safe.
+/// </summary>
+internal sealed class SortedReads(ReadScheduler scheduler)
+{
+    public const string TooSlow = "the range could not be read completely in time; read a smaller range or set a later deadline";
+
+    /// <summary>Answers are not cut, so a larger one is refused.</summary>
+    private const long MostAnswerBytes = 1 << 30;
+
+    private static readonly ServerError AnswerTooLarge =
+        new(ErrorKind.ResourceExhausted,
+            $"the answer has more than {MostAnswerBytes >> 20} MiB: set a limit, and read the rest from the last key on");
+
+    /// <exception cref="ServerException">The revision cannot be read, or the answer is too large or late.</exception>
+    public async ValueTask<ReadResult> ReadAsync(ServedTable table, Selection selection, CallDeadline deadline)
+    {
+        ITableReader reader = table.Group.Reader;
+        using ITableView view = selection.Revision > 0 ? OpenPast(reader, selection.Revision) : reader.OpenView();
+        long revision = selection.Revision > 0 ? reader.Revision : view.Revision;
+        try
+        {
+            RangePage page = await scheduler.ReadAsync(
+                () => new SelectionReader(view, selection, MostAnswerBytes), isLarge: false, deadline.Token);
+            return new ReadResult(table.Header(revision), page);
+        }
+        catch (RevisionCompactedException)
+        {
+            throw Failures.Of(TxnRefusal.Compacted).ToException();
+        }
+        catch (AnswerTooLargeException)
+        {
+            throw AnswerTooLarge.ToException();
+        }
+        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
+        {
+            throw deadline.Expired(TooSlow);
+        }
+    }
+
+    /// <summary>Refuses a transaction with reads that this node could not answer afterwards.</summary>
+    public static void ThrowIfLost(TxnCommand txn, ITableReader table)
+    {
+        foreach (long revision in PastRevisions(txn).Where(revision => revision >= table.Compacted && revision <= table.Revision))
+            OpenPast(table, revision).Dispose();
+    }
+
+    /// <summary>Answers a transaction's reads at earlier revisions, which it has left out: these answers do not change any more.</summary>
+    public async ValueTask<TxnResult> CompleteAsync(ServedTable table, TxnCommand txn, TxnResult result, CallDeadline deadline) =>
+        PastRevisions(txn).Any()
+            ? result with { Responses = await CompleteAsync(txn, result.Succeeded, result.Responses, table, deadline) }
+            : result;
+
+    private async Task<ImmutableArray<TxnOpResult>> CompleteAsync(
+        TxnCommand txn, bool succeeded, ImmutableArray<TxnOpResult> responses, ServedTable table, CallDeadline deadline)
+    {
+        ImmutableArray<TxnOp> operations = succeeded ? txn.Success : txn.Failure;
+        var complete = responses.ToArray();
+        for (int i = 0; i < complete.Length; i++)
+        {
+            if (operations[i] is TxnOp.Txn inner && complete[i] is TxnOpResult.Txn answer)
+                complete[i] =
+                    answer with { Responses = await CompleteAsync(inner.Command, answer.Succeeded, answer.Responses, table, deadline) };
+            else if (operations[i] is TxnOp.Select { Selection.Revision: > 0 } read
+                && await ReadAsync(table, read.Selection, deadline) is { Page: { } page })
+                complete[i] = new TxnOpResult.Range(page.Records, page.More, page.Count);
+        }
+
+        return [.. complete];
+    }
+
+    private static IEnumerable<long> PastRevisions(TxnCommand txn) => !txn.IsEtcd ? []
+        : txn.Operations.OfType<TxnOp.Select>().Select(static read => read.Selection.Revision).Where(static revision => revision > 0);
+
+    private static ITableView OpenPast(ITableReader table, long revision)
+    {
+        if (!table.Staging.Owns(revision))
+            throw ServerError.OtherRing(revision).ToException();
+        if (revision > table.Revision)
+            throw Failures.Of(TxnRefusal.FutureRevision).ToException();
+        return revision < table.Compacted
+            ? throw Failures.Of(TxnRefusal.Compacted).ToException()
+            : table.OpenPast(revision) ?? throw Failures.Of(TxnRefusal.Compacted).ToException();
+    }
+}

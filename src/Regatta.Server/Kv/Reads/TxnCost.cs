@@ -1,0 +1,43 @@
+using Regatta.Core;
+using Regatta.Core.Admission;
+using Regatta.Server.Calls;
+using Regatta.Server.Options;
+
+namespace Regatta.Server.Kv.Reads;
+
+/// <summary>
+/// Refuses a transaction that would read too much data, before it enters the Raft log: applying it would block its table on every node.
+/// </summary>
+internal sealed class TxnCost(ReadScheduler scheduler, ServerOptions options)
+{
+    private const int ManyParts = 500;
+
+    private static readonly ServerError TooLarge = new(
+        ErrorKind.TooLarge,
+        "the transaction's compares and ranges read more than a transaction that writes may read: about 100,000 small records, or 64 MiB; "
+        + "nothing was written: use smaller ranges, or read them first and compare the revisions of the keys that matter");
+
+    private readonly Limits _limits = options.Limits;
+
+    /// <summary>Whether the request itself is expensive to process.</summary>
+    public static bool HasManyParts(TxnCommand txn) => txn.Compares.Length + txn.Success.Length + txn.Failure.Length > ManyParts;
+
+    public async ValueTask ThrowIfTooLargeAsync(ITableReader table, TxnCommand txn, CallDeadline deadline)
+    {
+        if (!TxnLoad.IsToBeMeasured(txn, _limits))
+            return;
+        using ITableView view = table.OpenView();
+        using TxnLoad load = new(view, txn, txn.IsEtcd ? PageSize.Default : (int)options.PageBytes);
+        try
+        {
+            await scheduler.RunAsync(load.Advance, HasManyParts(txn), deadline.Token);
+        }
+        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
+        {
+            throw Failures.GivenUp(deadline);
+        }
+
+        if (load.IsTooLarge)
+            throw TooLarge.ToException();
+    }
+}

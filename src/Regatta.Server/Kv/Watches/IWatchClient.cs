@@ -1,0 +1,84 @@
+using System.Collections.Immutable;
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Replication.Watch;
+using Regatta.Server.Calls;
+
+namespace Regatta.Server.Kv.Watches;
+
+/// <summary>
+/// The connection to the client of a <see cref="WatchStream"/>, independent of the protocol; each API implements it. One task receives, and
+/// one sends.
+/// </summary>
+internal interface IWatchClient
+{
+    /// <returns>Null: the client sends no more requests. Its watches go on, and the stream ends with the last one.</returns>
+    ValueTask<WatchCommand?> ReceiveAsync(CancellationToken cancellationToken);
+
+    Task SendAsync(WatchMessage message, CancellationToken cancellationToken);
+}
+
+/// <summary>A request of a client about one watch of its stream. Immutable.</summary>
+internal abstract record WatchCommand(long Id)
+{
+    /// <summary>Opens a watch on keys of a table.</summary>
+    /// <param name="Start">Where the watch starts; revision 0 means the table's next revision.</param>
+    /// <param name="WantsProgress">The watch reports its progress every few seconds.</param>
+    /// <param name="Known">The table's incarnation (its id, which changes when it is recreated) that the client expects; null: any.</param>
+    public sealed record Create(
+        long Id, ByteString Table, WatchedKeys Keys, WatchStart Start, bool WantsProgress, Incarnation? Known = null)
+        : WatchCommand(Id)
+    {
+        /// <summary>False: the client filters out puts, so it does not receive a release.</summary>
+        public bool WantsValues { get; init; } = true;
+    }
+
+    /// <summary>
+    /// Stands for a malformed request to create a watch. The stream answers it with the error, in request order, and stays open.
+    /// </summary>
+    public sealed record Refuse(long Id, ServerError Error) : WatchCommand(Id);
+
+    /// <summary>Closes a watch.</summary>
+    public sealed record Cancel(long Id) : WatchCommand(Id);
+
+    /// <summary>Asks up to which revision the watch has sent everything.</summary>
+    public sealed record Progress(long Id) : WatchCommand(Id);
+
+    /// <summary>
+    /// Asks for a <see cref="WatchMessage.StreamProgress"/>. There is none unless the stream has watches, all of one table, and the table
+    /// has reached the start of each.
+    /// </summary>
+    public sealed record StreamProgress() : WatchCommand(0);
+}
+
+/// <summary>A message from the server to a client about one watch. Immutable.</summary>
+internal abstract record WatchMessage(long Id)
+{
+    /// <summary>Confirms that the watch is open; its first message. The watch begins after the header's revision.</summary>
+    /// <param name="Incarnation">The table's id, which changes when the table is deleted and created again.</param>
+    /// <param name="Chain">
+    /// The hash over all of the table's changes up to the header's revision, with which a resumed watch detects a diverged history; null:
+    /// unknown, or the client is not allowed to see it.
+    /// </param>
+    public sealed record Created(long Id, ReplyHeader Header, Incarnation Incarnation, ChainHash? Chain) : WatchMessage(Id);
+
+    /// <summary>A batch of events, which brings the watch up to the header's revision. Without events it only reports progress.</summary>
+    /// <param name="More">Further events of the header's revision follow.</param>
+    /// <param name="Chain">
+    /// The hash over all of the table's changes up to the last revision that was sent completely; null: unknown, or the client is not
+    /// allowed to see it.
+    /// </param>
+    public sealed record Changes(long Id, ReplyHeader Header, ImmutableArray<WatchEvent> Events, bool More, ChainHash? Chain)
+        : WatchMessage(Id)
+    {
+        /// <inheritdoc cref="WatchItem.Events.Encodings"/>
+        public EventEncodings? Encodings { get; init; }
+    }
+
+    /// <summary>All watches of the stream have sent their events up to the header's revision, and none has sent a later one.</summary>
+    public sealed record StreamProgress(ReplyHeader Header) : WatchMessage(0);
+
+    /// <summary>Reports why the watch has ended; its last message, and the only one of a watch that was refused.</summary>
+    /// <param name="Oldest">After <see cref="ErrorKind.Compacted"/>: the oldest revision that a watch can start at.</param>
+    public sealed record Ended(long Id, ServerError Error, long Oldest = 0) : WatchMessage(Id);
+}

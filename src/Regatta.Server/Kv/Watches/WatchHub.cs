@@ -1,0 +1,221 @@
+using System.Collections.Concurrent;
+using System.Runtime.CompilerServices;
+using System.Threading.Channels;
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Core.Changes;
+using Regatta.Replication.Watch;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Kv.Readers;
+using Regatta.Server.Options;
+using Regatta.Storage;
+
+namespace Regatta.Server.Kv.Watches;
+
+/// <summary>
+/// Serves the watches of this node, from any API and at any site: opens and authorizes them, and limits their number. A watch's events come
+/// from its table's <c>TableWatches</c> (in <c>Regatta.Replication</c>); the hub keeps one per watched table. Thread-safe.
+/// </summary>
+internal sealed class WatchHub(
+    ServedTables tables, RingAlias alias, ReaderFeedback feedback, Authorizer access, ServerOptions options, TimeProvider time)
+    : IAsyncDisposable
+{
+    private const string ReadAgain = "read the table, then watch from the revision after that read";
+
+    private readonly ConcurrentDictionary<long, TableWatches> _tables = new();
+    private readonly WatchLimit _limit = new(options.MaxWatches);
+
+    /// <summary>Serves a client's stream until it is cancelled, a request cannot be received, or no message can follow.</summary>
+    public async Task RunAsync(Call call, IWatchClient client, CancellationToken cancellationToken)
+    {
+        tables.ThrowIfClosed();
+        using WatchStream stream = new(this, call, client, access.Changed, tables.PlacementChanged, alias.Changed, time);
+        await stream.RunAsync(options.ApiProgressInterval, cancellationToken);
+    }
+
+    /// <summary>A table's newest revision, and the one before which its clients have compacted it.</summary>
+    public (ReplyHeader Newest, long Compacted) Position(ByteString name)
+    {
+        ServedTable table = tables.FindReplaced(name) ?? tables.Get(name);
+        ITableReader source = alias.Serving(table).Group.Reader;
+        long compacted = source.Compacted;
+        // After a retraction the watch itself decides: one that was up to date continues.
+        return (alias.Newest(table), source.Retracted > 0 ? 0 : compacted);
+    }
+
+    /// <summary>Opens a watch, which the caller starts and closes.</summary>
+    /// <exception cref="ServerException">It is refused.</exception>
+    public OpenWatch Open(Call call, WatchCommand.Create request, Action<OpenWatch> isReady)
+    {
+        Validation.ThrowOnForm(request.Table, new RangeQuery(request.Keys.Range, 0, KeysOnly: false, CountOnly: false));
+        Validation.ThrowOnLimits(request.Keys.Range, options.LimitsOf(request.Table.ToStringUtf8()));
+        access.Authorize(call, Required(request));
+        ServedTable table = ReplacedFor(request) ?? tables.Get(request.Table);
+        RingChoice? choice = alias.Resolve(table);
+        ServedTable source = choice?.Ring ?? table;
+        if (source.Group.Withheld is { } reason)
+            throw ServerError.Unavailable($"table '{source.Name}' is not served by this node: {reason}").ToException();
+        // A watch from before a history break ends as compacted, whichever table it has watched.
+        bool isBeforeBreak = request.Start.Revision > 0 && request.Start.Revision < source.Group.Reader.Break.Revision;
+        if (request.Known is { } known && known != table.Incarnation && !isBeforeBreak)
+            throw OtherIncarnation(known, table.Incarnation).ToException();
+
+        long newest = source.Group.Reader.Revision;
+        long first = request.Start.Revision > 0 ? request.Start.Revision : (choice?.Shown(newest) ?? newest) + 1;
+        WatchStart start = request.Start with { Revision = first, Chain = request.Start.Chain ?? ChainAt(source, first - 1) };
+        OpenWatch watch =
+            new(request, table, source, start, alias, WatchesOf, isReady) { HasHashes = MayHash(call, table), Connection = call.Peer };
+        _limit.Take(watch.Connection, request.Keys.Range);
+        // A client that names its start has the table's content up to there, or is about to get it.
+        if (request.WantsValues)
+            watch.Reader = feedback.WatchOpened(call, table.Name, request.Keys.Range, hasContent: request.Start.Revision > 0);
+        return watch;
+    }
+
+    /// <param name="byServer">False: the client has cancelled the watch, or is gone.</param>
+    public void Close(Call call, OpenWatch watch, bool byServer)
+    {
+        watch.Close();
+        _limit.Release(watch.Connection, watch.Request.Keys.Range);
+        if (watch.Reader is { } reader)
+            feedback.WatchClosed(call, watch.Table.Name, reader, byServer);
+    }
+
+    /// <summary>
+    /// The changes of some keys after a revision, for the server's own use: they are neither authorized nor counted. The sequence ends if
+    /// the table cannot provide the next change; the caller then reads the keys again.
+    /// </summary>
+    /// <exception cref="ServerException">The table is not served, or cannot be read.</exception>
+    public async IAsyncEnumerable<(ReplyHeader Header, WatchEvent Change)> ChangesAsync(
+        ByteString name, KeyRange keys, long after, [EnumeratorCancellation] CancellationToken cancellationToken)
+    {
+        ServedTable table = tables.Get(name);
+        Channel<Watch> ready = Channel.CreateUnbounded<Watch>();
+        Watch watch = WatchesOf(table).Watch(
+            new WatchedKeys(keys, WithPrevious: false), new WatchStart(after + 1, Skip: 0, Chain: null), one => ready.Writer.TryWrite(one));
+        try
+        {
+            watch.Start();
+            WatchItem? item;
+            while ((item = (await ready.Reader.ReadAsync(cancellationToken)).Next()) is not WatchItem.Ended)
+            {
+                foreach (WatchEvent change in (item as WatchItem.Events)?.Items ?? [])
+                    yield return (table.Header(change.Revision), change);
+            }
+
+            if (item is WatchItem.Ended { End: WatchEnd.Failed failed })
+                throw new ServerException(ErrorKind.DataLoss, failed.Cause.Message);
+        }
+        finally
+        {
+            watch.Close();
+        }
+    }
+
+    /// <summary>Applies the present access rules to an open watch.</summary>
+    public void Reauthorize(Call call, OpenWatch watch)
+    {
+        watch.HasHashes = MayHash(call, watch.Table);
+        watch.Forbidden = access.Refusal(call, [Required(watch.Request)]) ?? tables.Snapshot.Exclusion(watch.Request.Table.Span);
+    }
+
+    /// <summary>The last message of a watch that its table has ended.</summary>
+    public WatchMessage.Ended Ended(OpenWatch watch, WatchEnd end) => end switch
+    {
+        _ when tables.Snapshot.Exclusion(watch.Request.Table.Span) is { } exclusion => new(watch.Id, exclusion),
+        _ when LatestBreak(watch.Table) is var jump && watch.Start.Revision < jump => new(
+            watch.Id,
+            new ServerError(
+                ErrorKind.Compacted, $"the table was recovered, restored or recreated, and continues at revision {jump}; {ReadAgain}"),
+            Math.Max(jump, (end as WatchEnd.Compacted)?.Oldest ?? 0)),
+        _ when (end is WatchEnd.OtherRing || (watch.Source != watch.Table && watch.IsLeaving))
+            && tables.Snapshot.Find(watch.Table.Name) is { } table => new(
+                watch.Id,
+                new ServerError(ErrorKind.Compacted, $"the watch comes from another ring than this site serves now; {ReadAgain}"),
+                Math.Max(1, alias.Newest(table).Revision)),
+        WatchEnd.Compacted { Oldest: var oldest } =>
+            new(watch.Id, new ServerError(ErrorKind.Compacted, $"the changes up to revision {oldest - 1} were compacted; {ReadAgain}"),
+                watch.Source.Group.Reader.Staging.CanWatchFrom(oldest) ? oldest : watch.Newest.Revision),
+        WatchEnd.OtherHistory =>
+            new(watch.Id, ServerError.Precondition(
+                $"the table was replaced by one with a different history before start_revision; {ReadAgain}")),
+        WatchEnd.Failed failed => new(watch.Id, new ServerError(ErrorKind.DataLoss, failed.Cause.Message)),
+        _ when tables.Snapshot.Find(watch.Table.Name)?.Incarnation == watch.Table.Incarnation =>
+            new(watch.Id, ServerError.Unavailable(
+                "the table was replaced by a snapshot on this node; start the watch again at the same revision")),
+        _ => new(watch.Id, ServerError.TableNotFound),
+    };
+
+    public async ValueTask DisposeAsync()
+    {
+        foreach (TableWatches watches in _tables.Values)
+            await watches.DisposeAsync();
+    }
+
+    private static RequiredAccess Required(WatchCommand.Create watch) =>
+        new(AccessRights.Read, watch.Table.ToStringUtf8(), watch.Keys.Range);
+
+    private static ServerError OtherIncarnation(Incarnation known, Incarnation here) =>
+        known.History == here.History && known.Number > here.Number
+            ? ServerError.Unavailable(
+                $"the table was created again as {known}, and this node does not know it yet; start the watch again at the same revision")
+            : ServerError.Precondition(
+                $"the watched table had the incarnation {known}, but here it is {here}: it was created again, "
+                + $"or belongs to another leader site; {ReadAgain}");
+
+    /// <summary>Null: it is not available.</summary>
+    private static ChainHash? ChainAt(ServedTable table, long revision)
+    {
+        try
+        {
+            ITableReader reader = table.Group.Reader;
+            long newest = reader.Revision;
+            if (revision == 0 || revision < reader.Break.Revision || revision > newest)
+                return null;
+            if (revision == newest)
+                return reader.ReadChain(revision) is { Found: true } read ? read.Chain : null;
+            // For a revision that a release has skipped, the changelog returns the next record.
+            return reader.OpenChanges(revision, ChangeParts.Effects).Read(1) is ChangelogRead.Records { Items: [var record, ..] }
+                && record.Revision == revision
+                ? ChangeCodec.ReadChain(record.Record)
+                : null;
+        }
+        catch (Exception e) when (e is ObjectDisposedException or ArgumentOutOfRangeException or StorageException or InvalidDataException)
+        {
+            // The table was just replaced by a snapshot, or cannot be read; the watch will report that.
+            return null;
+        }
+    }
+
+    // A client that has seen the replacement starts at a later revision, or names its incarnation.
+    private ServedTable? ReplacedFor(WatchCommand.Create request) =>
+        tables.FindReplaced(request.Table) is { } replaced && request.Start.Revision <= alias.Serving(replaced).Group.Reader.Revision + 1
+            && (request.Known ?? replaced.Incarnation) == replaced.Incarnation
+            ? replaced
+            : null;
+
+    private long LatestBreak(ServedTable watched)
+    {
+        if (tables.Snapshot.Find(watched.Name) is not { } table)
+            return 0;
+        // A draft or ring continues the history that it was copied from.
+        bool continues = table.Incarnation == watched.Incarnation && StagedName.IsCompanion(table.Name);
+        return Math.Max(continues ? 0 : table.First, alias.Serving(table).Group.Reader.Break.Revision);
+    }
+
+    private bool MayHash(Call call, ServedTable table) => access.Allows(call, RequiredAccess.ReadAll(table.Name));
+
+    private TableWatches WatchesOf(ServedTable table)
+    {
+        // Forgets deleted tables. Their watches have already ended.
+        if (_tables.Count > tables.Snapshot.Tables.Count)
+        {
+            foreach (long deleted in _tables.Keys.Except(tables.Snapshot.Tables.Select(static served => served.Group.GroupId)))
+                _tables.TryRemove(deleted, out _);
+        }
+
+        return _tables.GetOrAdd(table.Group.GroupId, static (_, own) => new TableWatches(own.Group, own.time), (table.Group, time));
+    }
+}

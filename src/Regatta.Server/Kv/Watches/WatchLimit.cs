@@ -1,0 +1,50 @@
+using Regatta.Core;
+
+namespace Regatta.Server.Kv.Watches;
+
+/// <summary>
+/// Limits the open watches of a node, and keeps one connection from taking them all: a connection gets at most nine tenths of what the
+/// others have left. A watch with long keys counts as several, because it keeps them in memory. Thread-safe.
+/// </summary>
+internal sealed class WatchLimit(long most)
+{
+    private const int OwnPerFree = 9;
+
+    /// <summary>The size of a watch's queue.</summary>
+    private const int KeyBytesPerWatch = 16 << 10;
+
+    private readonly Lock _gate = new();
+    private readonly Dictionary<string, long> _byConnection = new(StringComparer.Ordinal);
+    private long _open;
+
+    /// <param name="connection">The client's address and port.</param>
+    /// <exception cref="ServerException">The node or the connection has too many watches.</exception>
+    public void Take(string connection, KeyRange keys)
+    {
+        lock (_gate)
+        {
+            long own = _byConnection.GetValueOrDefault(connection);
+            if (own >= (most - _open) * OwnPerFree)
+            {
+                throw new ServerException(ErrorKind.ResourceExhausted, _open >= most
+                    ? $"{most} watches are open on this node, which is the limit; cancel some, or use another node"
+                    : $"this connection has {own} of the node's {most} watches, and the rest is kept for other clients; "
+                        + "cancel some, use another node, or raise limits.max-watches");
+            }
+
+            (_byConnection[connection], _open) = (own + Weight(keys), _open + Weight(keys));
+        }
+    }
+
+    public void Release(string connection, KeyRange keys)
+    {
+        lock (_gate)
+        {
+            _open -= Weight(keys);
+            if ((_byConnection[connection] -= Weight(keys)) == 0)
+                _byConnection.Remove(connection);
+        }
+    }
+
+    private static int Weight(KeyRange keys) => 1 + ((keys.Start.Length + keys.End.Length) / KeyBytesPerWatch);
+}

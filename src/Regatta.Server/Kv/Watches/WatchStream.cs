@@ -1,0 +1,368 @@
+using System.Threading.Channels;
+using Regatta.Replication.Watch;
+using Regatta.Server.Calls;
+
+namespace Regatta.Server.Kv.Watches;
+
+/// <summary>
+/// Serves one client's stream, which can carry many watches. One loop reads the client's requests, another one sends one message at a time
+/// from any watch that has changes. Changes that the client has not received yet stay in the table's changelog and are not buffered.
+/// </summary>
+internal sealed class WatchStream(
+    WatchHub hub, Call call, IWatchClient client, Signal rulesChanged, Signal placementChanged, Signal ringsChanged, TimeProvider time)
+    : IDisposable
+{
+    // Limits the unsent answers; when it is reached, no further requests are read.
+    private const int MostAnswers = 16;
+
+    // Upper bound of what a protocol adds to the keys and values of an event.
+    private const int EventOverhead = 112;
+
+    private readonly IReplyMemory _memory = call.Memory;
+    private readonly Lock _gate = new();
+    private readonly Dictionary<long, OpenWatch> _open = [];
+    private readonly SemaphoreSlim _answers = new(MostAnswers);
+
+    // Bounded in practice: each watch is in it once, plus once per change of the rings, and the number of answers is limited.
+    private readonly Channel<Work> _work = Channel.CreateUnbounded<Work>(new UnboundedChannelOptions { SingleReader = true });
+
+    /// <summary>The stream's progress that is being established, and who waits for it; null: none.</summary>
+    private (ProgressBarrier Barrier, TaskCompletionSource Answered)? _progress;
+
+    public async Task RunAsync(TimeSpan progressInterval, CancellationToken cancellationToken)
+    {
+        using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        using ITimer progress = time.CreateTimer(_ => AskForProgress(), null, progressInterval, progressInterval);
+        Task reading = ReadAsync(ending.Token);
+        Task revoking = OnEachChangeAsync(rulesChanged, Reauthorize, ending.Token);
+        Task excluding = OnEachChangeAsync(placementChanged, Reauthorize, ending.Token);
+        Task moving = OnEachChangeAsync(ringsChanged, static watch => watch.Wake(), ending.Token);
+        try
+        {
+            await WriteAsync(reading, ending.Token);
+        }
+        finally
+        {
+            await ending.CancelAsync();
+            await reading.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await Task.WhenAll(revoking, excluding, moving).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            CloseAll(byServer: cancellationToken.IsCancellationRequested && !call.Cancellation.IsCancellationRequested);
+        }
+    }
+
+    /// <summary>Call this after <see cref="RunAsync"/> has ended.</summary>
+    public void Dispose() => _answers.Dispose();
+
+    private async Task ReadAsync(CancellationToken cancellationToken)
+    {
+        while (await client.ReceiveAsync(cancellationToken) is { } request)
+        {
+            switch (request)
+            {
+                case WatchCommand.Create create:
+                    await CreateAsync(create, cancellationToken);
+                    break;
+                case WatchCommand.Refuse refused:
+                    await AnswerAsync(new WatchMessage.Ended(request.Id, refused.Error), cancellationToken);
+                    break;
+                case WatchCommand.Cancel when Close(request.Id, byServer: false):
+                    ServerError cancelled = new(ErrorKind.Cancelled, "the client has cancelled the watch");
+                    await AnswerAsync(new WatchMessage.Ended(request.Id, cancelled), cancellationToken);
+                    break;
+                case WatchCommand.Progress when TryAskForProgress(request.Id):
+                    break;
+                case WatchCommand.StreamProgress:
+                    // No watch is created meanwhile: the answer would not be true of it.
+                    TaskCompletionSource answered = new(TaskCreationOptions.RunContinuationsAsynchronously);
+                    _work.Writer.TryWrite(new Work(null, null, answered));
+                    await answered.Task.WaitAsync(cancellationToken);
+                    break;
+                default:
+                    ServerError unknown = ServerError.NotFound($"no watch {request.Id} is open on this stream");
+                    await AnswerAsync(new WatchMessage.Ended(request.Id, unknown), cancellationToken);
+                    break;
+            }
+        }
+
+        _work.Writer.TryWrite(new Work(null, null, EndsRequests: true));
+    }
+
+    /// <summary>Visits all watches whenever the signal is raised.</summary>
+    private async Task OnEachChangeAsync(Signal signal, Action<OpenWatch> visit, CancellationToken cancellationToken)
+    {
+        while (true)
+        {
+            Task changed = signal.Next;
+            OpenWatch[] begun;
+            lock (_gate)
+                begun = [.. _open.Values.Where(static watch => watch.HasBegun)];
+            foreach (OpenWatch watch in begun)
+                visit(watch);
+            await changed.WaitAsync(cancellationToken);
+        }
+    }
+
+    /// <summary>Applies the present rules. From now on the writer sends nothing of a forbidden watch but its end.</summary>
+    private void Reauthorize(OpenWatch watch)
+    {
+        hub.Reauthorize(call, watch);
+        if (watch.Forbidden is not null)
+            _work.Writer.TryWrite(new Work(watch, null));
+    }
+
+    private async Task CreateAsync(WatchCommand.Create request, CancellationToken cancellationToken)
+    {
+        OpenWatch watch;
+        try
+        {
+            watch = Find(request.Id) is null
+                ? hub.Open(call, request, ready => _work.Writer.TryWrite(new Work(ready, null)))
+                : throw new ServerException(
+                    ErrorKind.AlreadyExists,
+                    $"watch {request.Id} already exists on this stream; use another id, or cancel that watch first");
+        }
+        catch (ServerException e)
+        {
+            await AnswerAsync(new WatchMessage.Ended(request.Id, e.Error), cancellationToken);
+            return;
+        }
+
+        lock (_gate)
+            _open.Add(watch.Id, watch);
+        ReplyHeader before = watch.Table.Header(watch.Start.Revision - 1);
+        await AnswerAsync(
+            new WatchMessage.Created(watch.Id, before, watch.Table.Incarnation, watch.HasHashes ? watch.Start.Chain : null),
+            cancellationToken);
+        // Later changes of the rules or the ring are noticed by OnEachChangeAsync.
+        watch.HasBegun = true;
+        Reauthorize(watch);
+        watch.Watch.Start();
+    }
+
+    private async Task AnswerAsync(WatchMessage answer, CancellationToken cancellationToken)
+    {
+        await _answers.WaitAsync(cancellationToken);
+        _work.Writer.TryWrite(new Work(null, answer));
+    }
+
+    /// <summary>Sends messages until cancelled, until reading requests fails, or until no message can follow.</summary>
+    private async Task WriteAsync(Task reading, CancellationToken cancellationToken)
+    {
+        _ = reading.ContinueWith(
+            task => _work.Writer.TryComplete(task.Exception?.InnerException), CancellationToken.None,
+            TaskContinuationOptions.NotOnRanToCompletion, TaskScheduler.Default);
+        bool hasAllRequests = false;
+        await foreach (Work work in _work.Reader.ReadAllAsync(cancellationToken))
+        {
+            if (work.Answer is { } answer)
+            {
+                await client.SendAsync(answer, cancellationToken);
+                _answers.Release();
+            }
+            else if (work.Watch is { Forbidden: { } forbidden } refused)
+            {
+                if (Close(refused.Id, byServer: true, refused))
+                    await client.SendAsync(new WatchMessage.Ended(refused.Id, forbidden), cancellationToken);
+            }
+            else if (work.Watch is { } watch && IsOpen(watch))
+            {
+                await WriteNextAsync(watch, cancellationToken);
+            }
+            else if (work.Progress is { } answered)
+            {
+                BeginProgress(answered);
+            }
+
+            if (_progress is not null)
+                await ContinueProgressAsync(work.Watch, cancellationToken);
+            // Some clients, such as Patroni 3, ignore the message that ends a watch. They only notice the end of the stream.
+            hasAllRequests |= work.EndsRequests;
+            if (hasAllRequests && !HasWatches())
+                return;
+        }
+
+        // The loop only ends if reading requests has failed: throw its error.
+        await reading;
+    }
+
+    private void BeginProgress(TaskCompletionSource answered)
+    {
+        OpenWatch[] watches;
+        lock (_gate)
+            watches = [.. _open.Values];
+        // The watches must be in the same ring first. Each one that is leaving gets a turn before the next attempt.
+        if (watches.Where(static watch => watch.IsLeaving).ToList() is [_, ..] leaving)
+        {
+            leaving.ForEach(static watch => watch.Wake());
+            _work.Writer.TryWrite(new Work(null, null, answered));
+            return;
+        }
+
+        if (ProgressBarrier.Begin(watches) is { } barrier)
+            _progress = (barrier, answered);
+        else
+            answered.SetResult();
+    }
+
+    /// <param name="last">The watch that has just had its turn.</param>
+    private async Task ContinueProgressAsync(OpenWatch? last, CancellationToken cancellationToken)
+    {
+        (ProgressBarrier barrier, TaskCompletionSource answered) = _progress!.Value;
+        if (last is not null && !IsOpen(last))
+            barrier.Arrive(last);
+        if (!barrier.IsReached)
+            return;
+        await client.SendAsync(new WatchMessage.StreamProgress(barrier.Header), cancellationToken);
+        _progress = null;
+        barrier.Release();
+        answered.SetResult();
+    }
+
+    private async ValueTask WriteNextAsync(OpenWatch watch, CancellationToken cancellationToken)
+    {
+        // Changes that were fed from memory are small.
+        if (!watch.Watch.IsFed)
+            await _memory.TakeToReadAsync(cancellationToken);
+        WatchMessage? message;
+        while (TakeNext(watch, out message) is > 0 and var lacking)
+            await _memory.TakeReplyAsync(lacking, cancellationToken);
+        try
+        {
+            if (message is not null)
+                await client.SendAsync(message, cancellationToken);
+            else
+                // The watch may have read much of the changelog without a match, and will continue: yield the thread to others.
+                await Task.Yield();
+        }
+        finally
+        {
+            _memory.TrimReply(0);
+        }
+    }
+
+    /// <summary>Reads the next message of a watch and reserves memory for it until the client has received it.</summary>
+    /// <returns>0; or the size of a message that did not fit in the memory limit: it was dropped and will be read again.</returns>
+    private long TakeNext(OpenWatch watch, out WatchMessage? message)
+    {
+        ProgressBarrier? barrier = _progress?.Barrier;
+        WatchItem? item = watch.Next(barrier?.Header.Revision);
+        if (item is WatchItem.Progress reached && reached.Revision >= barrier?.Header.Revision)
+        {
+            barrier.Arrive(watch);
+            item = null;
+        }
+
+        message = item is null ? null : Message(watch, item);
+        long bytes = item is WatchItem.Events large ? LargeSize(large) : 0;
+        _memory.TrimReply(bytes);
+        if (item is not WatchItem.Events events || bytes == 0 || _memory.TryTakeReply(bytes))
+            return 0;
+        message = null;
+        lock (_gate)
+        {
+            // The client may have cancelled the watch meanwhile.
+            if (!IsOpen(watch))
+                return 0;
+            watch.Repeat(events);
+        }
+
+        return bytes;
+    }
+
+    private WatchMessage Message(OpenWatch watch, WatchItem item)
+    {
+        switch (item)
+        {
+            case WatchItem.Events events:
+                watch.LastSent = events.Items[^1].Revision;
+                return Changes(watch, events);
+            case WatchItem.Progress progress:
+                return new WatchMessage.Changes(
+                    watch.Id, watch.Table.Header(progress.Revision), [], More: false, watch.HasHashes ? progress.Chain : null);
+            case WatchItem.Ended { End: var end }:
+                // The client may have cancelled the watch meanwhile and created another one with the same id.
+                Close(watch.Id, byServer: true, watch);
+                return hub.Ended(watch, end);
+            default:
+                throw new InvalidOperationException($"{item.GetType().Name} is no message");
+        }
+    }
+
+    private static WatchMessage.Changes Changes(OpenWatch watch, WatchItem.Events events) =>
+        new(watch.Id, watch.Table.Header(events.Revision), events.Items, More: !events.IsComplete, watch.HasHashes ? events.Chain : null)
+        {
+            Encodings = events.Encodings,
+        };
+
+    /// <summary>The memory that a message needs; 0: it is small.</summary>
+    private static long LargeSize(WatchItem.Events events)
+    {
+        long bytes = 0;
+        foreach (ref readonly WatchEvent change in events.Items.AsSpan())
+            bytes += EventOverhead + change.Key.Length + change.Value.Length
+                + (change.Previous is { } old ? old.Key.Length + old.Value.Length : 0);
+        return bytes > IReplyMemory.Small ? bytes : 0;
+    }
+
+    private OpenWatch? Find(long id)
+    {
+        lock (_gate)
+            return _open.GetValueOrDefault(id);
+    }
+
+    private bool HasWatches()
+    {
+        lock (_gate)
+            return _open.Count > 0;
+    }
+
+    private bool IsOpen(OpenWatch watch) => Find(watch.Id) == watch;
+
+    /// <param name="only">Close the watch only if it is this one; null: any watch with the id.</param>
+    private bool Close(long id, bool byServer, OpenWatch? only = null)
+    {
+        OpenWatch? watch;
+        lock (_gate)
+        {
+            if (!_open.TryGetValue(id, out watch) || (only ?? watch) != watch)
+                return false;
+            _open.Remove(id);
+        }
+
+        hub.Close(call, watch, byServer);
+        return true;
+    }
+
+    private void CloseAll(bool byServer)
+    {
+        long[] ids;
+        lock (_gate)
+            ids = [.. _open.Keys];
+        foreach (long id in ids)
+            Close(id, byServer);
+    }
+
+    private void AskForProgress()
+    {
+        lock (_gate)
+        {
+            foreach (OpenWatch watch in _open.Values.Where(static watch => watch.HasBegun && watch.Request.WantsProgress))
+                watch.AskForProgress();
+        }
+    }
+
+    private bool TryAskForProgress(long id)
+    {
+        lock (_gate)
+        {
+            OpenWatch? watch = Find(id);
+            watch?.AskForProgress();
+            return watch is not null;
+        }
+    }
+
+    /// <summary>An item in the queue of the sending loop: a watch with changes, an answer, or a request for progress.</summary>
+    /// <param name="EndsRequests">The client sends no more requests, and all answers precede this item.</param>
+    private readonly record struct Work(
+        OpenWatch? Watch, WatchMessage? Answer, TaskCompletionSource? Progress = null, bool EndsRequests = false);
+}

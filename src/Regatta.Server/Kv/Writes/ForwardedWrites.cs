@@ -1,0 +1,65 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Protocol.Channels;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Sites.Routing;
+
+namespace Regatta.Server.Kv.Writes;
+
+/// <summary>
+/// At a follower site: forwards a write to the leader site, and answers when this node has applied it, so that the client reads its own
+/// writes here. Writes are not queued: without the leader site a write fails at once. If the outcome of a write is unknown, the error says
+/// so, and the write is not repeated. Thread-safe.
+/// </summary>
+internal sealed class ForwardedWrites(
+    Router router, IForwarder leaderSite, Sessions sessions, ServedTables tables, GoWrites go, CatchUp catchUp, TimeProvider time)
+{
+    // A compaction takes no revision, so nothing signals its arrival.
+    private static readonly TimeSpan CompactionPoll = TimeSpan.FromMilliseconds(10);
+
+    public async Task<WriteResult> ForwardAsync(Call call, ByteString table, TableCommand command, CallDeadline deadline)
+    {
+        ForwardedCall forwarded = router.Prepare(call, table);
+        if (forwarded.IsToGoRegatta)
+            return await go.ForwardAsync(forwarded, command, deadline);
+
+        WriteResult written = await leaderSite.WriteAsync(forwarded, command, deadline);
+        try
+        {
+            if (command is CompactCommand compact)
+                await CompactedAsync(table, compact.Revision, deadline.Token);
+            else if (command is not GrantLeaseCommand)
+                await AppliedAsync(table, written.Header, deadline);
+            return written;
+        }
+        catch (ServerException)
+        {
+            sessions.Note(call, table, written.Header);
+            throw;
+        }
+    }
+
+    /// <summary>Waits until this node has applied the write.</summary>
+    private async Task AppliedAsync(ByteString name, ReplyHeader header, CallDeadline deadline)
+    {
+        string applied = $"the write was applied at the leader site at revision {header.Revision}";
+        try
+        {
+            await catchUp.WaitAsync(name, header, deadline.Token);
+        }
+        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
+        {
+            throw deadline.Expired($"{applied}, but has not arrived at this node yet", WriteOutcome.Applied);
+        }
+    }
+
+    /// <summary>
+    /// Waits until this node refuses reads before the revision, too, or until the deadline: the compaction is done in any case.
+    /// </summary>
+    private async Task CompactedAsync(ByteString name, long revision, CancellationToken deadline)
+    {
+        while (tables.Find(name)?.Group.Reader.Compacted < revision && !deadline.IsCancellationRequested)
+            await Task.Delay(CompactionPoll, time, deadline).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+    }
+}

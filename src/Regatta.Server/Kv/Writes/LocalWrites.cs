@@ -1,0 +1,73 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Protocol.Channels;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Kv.Quotas;
+using Regatta.Server.Kv.Reads;
+using Regatta.Server.Options;
+using Regatta.Server.Sites;
+using Regatta.Server.Sites.Routing;
+using Regatta.Tables;
+
+namespace Regatta.Server.Kv.Writes;
+
+/// <summary>At the leader site: checks a write against the limits, and proposes it to the table's Raft group. Thread-safe.</summary>
+internal sealed class LocalWrites(
+    ServedTables tables, SiteLeadership leadership, TxnCost cost, SortedReads sorted, WriteOrigins origins,
+    Sessions sessions, LeaseAccess leases, ReadOnlyCheck readOnly, QuotaCheck quotas, ServerOptions options)
+{
+    /// <param name="seen">The revision that the call's session has seen; 0: none.</param>
+    public async ValueTask<WriteResult> ProposeAsync(Call call, ByteString name, TableCommand command, long seen, CallDeadline deadline)
+    {
+        ServedTable table = leadership.Writable(tables.Get(name));
+        await readOnly.ThrowIfReadOnlyAsync(table, deadline);
+        if (command is GrantLeaseCommand && StagedName.IsDraft(table.Name))
+            throw ServerError.Precondition("a draft cannot have leases; keep locks and expiring keys in another table").ToException();
+        // The write may have waited for a forced promotion.
+        sessions.ThrowIfGivenUp(call, name, seen);
+        ITableReader reader = table.Group.Reader;
+        Validation.ThrowOnLimits(command, table.Limits);
+        if (command is TxnCommand or RevokeLeaseCommand)
+            await leases.AuthorizeAsync(call, table, command, deadline);
+        if (call.HasEtcdRules || !command.IsBasic())
+            await leadership.TakeFirstRevisionAsync(table, deadline);
+        if (command is TxnCommand txn)
+        {
+            await cost.ThrowIfTooLargeAsync(reader, txn, deadline);
+            SortedReads.ThrowIfLost(txn, reader);
+        }
+
+        // Once the write is applied its reply must be sent, so the memory for that is reserved now.
+        long replyBytes = PreviousRecords.Measure(reader, command, (int)options.PageBytes, deadline);
+        if (replyBytes > IReplyMemory.Small && !call.Memory.TryTakeReply(replyBytes))
+            await call.Memory.TakeReplyAsync(replyBytes, call.Cancellation);
+
+        using IDisposable? room = await quotas.AdmitAsync(call, table, command, deadline);
+        ProposalOutcome outcome = await table.Group.ProposeAsync(origins.Sign(command, call), deadline.Token);
+        CommandResult result = outcome.Result switch
+        {
+            TxnResult answer => await CompleteAsync(table, (TxnCommand)command, answer, deadline),
+            PutResult or DeleteRangeResult or AcceptedResult => outcome.Result,
+            _ => throw Failures.Proposal(outcome, deadline),
+        };
+        return new WriteResult(table.Header(result.Revision), result);
+    }
+
+    /// <summary>The transaction was applied: no error may say that nothing has happened.</summary>
+    private async ValueTask<TxnResult> CompleteAsync(ServedTable table, TxnCommand txn, TxnResult answer, CallDeadline deadline)
+    {
+        try
+        {
+            return await sorted.CompleteAsync(table, txn, answer, deadline);
+        }
+        catch (Exception e) when (e is ServerException or ObjectDisposedException)
+        {
+            throw new ServerException(
+                ErrorKind.Unknown,
+                $"the transaction was applied at revision {answer.Revision}, but what it reads at earlier revisions is gone: {e.Message}",
+                WriteOutcome.Applied);
+        }
+    }
+}

@@ -1,0 +1,89 @@
+using System.Collections.Immutable;
+using Regatta.Core;
+using Regatta.Server.Calls;
+
+namespace Regatta.Server.Kv.Writes;
+
+/// <summary>
+/// Measures the size of the previous key-value pairs that a write will return (etcd's <c>prev_kv</c>), so that a write whose reply would be
+/// too large is refused before it is proposed. Concurrent writes may still make the reply larger than measured.
+/// </summary>
+internal static class PreviousRecords
+{
+    // The size of a record as PageSize counts it: an upper bound of its tags, lengths, revisions and version on the wire.
+    private const int RecordBytes = 48;
+
+    /// <returns>Bytes; 0 for a command with etcd's rules, whose replies have no limit.</returns>
+    /// <exception cref="ServerException">They are too large for a reply, or the deadline passed.</exception>
+    public static long Measure(ITableReader reader, TableCommand command, int pageBytes, CallDeadline deadline) => command switch
+    {
+        PutCommand { WantPrevious: true } put => Size(put.Key.Length, reader.Get(put.Key.Span, withValue: true).Value.Length),
+        DeleteRangeCommand { WantPrevious: true } delete =>
+            Measure(reader, [new TxnOp.DeleteRange(delete.Range, true, true)], [], pageBytes, deadline),
+        TxnCommand { IsEtcd: false } txn => Measure(reader, txn.Success, txn.Failure, pageBytes, deadline),
+        _ => 0,
+    };
+
+    private static long Measure(
+        ITableReader reader, ImmutableArray<TxnOp> success, ImmutableArray<TxnOp> failure, int pageBytes, CallDeadline deadline)
+    {
+        if (!success.Any(Returns) && !failure.Any(Returns))
+            return 0;
+        using ITableView view = reader.OpenView();
+        return Math.Max(Measure(view, success, pageBytes, deadline), Measure(view, failure, pageBytes, deadline));
+    }
+
+    private static bool Returns(TxnOp operation) =>
+        operation is TxnOp.Put { WantPrevious: true } or TxnOp.DeleteRange { WantPrevious: true } or TxnOp.Range { CountOnly: false };
+
+    private static long Measure(ITableView view, ImmutableArray<TxnOp> branch, int pageBytes, CallDeadline deadline)
+    {
+        long left = pageBytes;
+        long read = 0;
+        foreach (TxnOp operation in branch)
+        {
+            if (operation is TxnOp.Put { WantPrevious: true } put)
+                Take(view, KeyRange.Single(put.Key), ref left, pageBytes, deadline);
+            else if (operation is TxnOp.DeleteRange { WantPrevious: true } delete)
+                Take(view, delete.Keys, ref left, pageBytes, deadline);
+            else if (operation is TxnOp.Range { CountOnly: false } range)
+                read += MostOf(view, range.Keys, pageBytes);
+        }
+
+        return pageBytes - left + Math.Min(read, pageBytes);
+    }
+
+    /// <summary>The maximum size of a reply, for a write of several keys.</summary>
+    private static long MostOf(ITableView view, KeyRange keys, int pageBytes)
+    {
+        if (!keys.IsSingle)
+            return pageBytes;
+        return view.TryGet(keys.Start.Span, out _, out ReadOnlyMemory<byte> value) ? Size(keys.Start.Length, value.Length) : 0;
+    }
+
+    private static void Take(ITableView view, KeyRange keys, ref long left, int pageBytes, CallDeadline deadline)
+    {
+        if (keys.IsSingle)
+        {
+            // A single record always fits, but a transaction may return many.
+            if (view.TryGet(keys.Start.Span, out _, out ReadOnlyMemory<byte> value) && (left -= Size(keys.Start.Length, value.Length)) < 0)
+                throw TooLarge(pageBytes);
+            return;
+        }
+        using ITableCursor cursor = view.Scan(keys);
+        while (cursor.MoveNext())
+        {
+            if ((left -= Size(cursor.Key.Length, cursor.Value.Length)) < 0)
+                throw TooLarge(pageBytes);
+            if (deadline.Token.IsCancellationRequested)
+                throw Failures.GivenUp(deadline);
+        }
+    }
+
+    private static long Size(int keyBytes, int valueBytes) => (long)keyBytes + valueBytes + RecordBytes;
+
+    private static ServerException TooLarge(int pageBytes) => new(
+        ErrorKind.TooLarge,
+        $"prev_kv would return more than {pageBytes} bytes, the limit of a reply; nothing was written: "
+            + "name fewer keys or leave prev_kv out");
+}

@@ -1,0 +1,24 @@
+using System.Diagnostics;
+using Regatta.Core;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Options;
+
+namespace Regatta.Server.Kv.Writes;
+
+/// <summary>
+/// Stamps a write with the time and the caller's name and message, for the table's history, and with its trace context. Thread-safe.
+/// </summary>
+internal sealed class WriteOrigins(Authorizer access, ServerOptions options, TimeProvider time)
+{
+    // A client's header alone must not make log entries larger.
+    private bool MayTrace => options.TelemetryEndpoint is not null;
+
+    public TableCommand Sign(TableCommand command, Call call)
+    {
+        string author = access.CallerOf(call).Name;
+        ActivityContext? trace =
+            Activity.Current is { Recorded: true, IdFormat: ActivityIdFormat.W3C } span && MayTrace ? span.Context : null;
+        return command with { Origin = new(author, time.GetUtcNow().ToUnixTimeMilliseconds()) { Message = call.Message, Trace = trace } };
+    }
+}

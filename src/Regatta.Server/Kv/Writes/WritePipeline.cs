@@ -1,0 +1,34 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Sites.Routing;
+
+namespace Regatta.Server.Kv.Writes;
+
+/// <summary>
+/// The entry point for every write of a client, from any API and at any site: authorize, validate, route, then propose here
+/// (<see cref="LocalWrites"/>) or forward to the leader site (<see cref="ForwardedWrites"/>). Thread-safe.
+/// </summary>
+internal sealed class WritePipeline(
+    Authorizer access, HotKeys hotKeys, Traffic traffic, Sessions sessions, Router router, LocalWrites local, ForwardedWrites forwarded)
+{
+    /// <summary>Completes when the write is durable at the leader site and applied on this node.</summary>
+    /// <exception cref="ServerException">It failed; <see cref="ServerException.Outcome"/> says whether it was applied.</exception>
+    public async ValueTask<WriteResult> ExecuteAsync(Call call, ByteString table, TableCommand command)
+    {
+        access.Authorize(call, table, command);
+        hotKeys.Count(table, command);
+        long started = traffic.StartWrite();
+        long seen = await sessions.BeginAsync(call, table);
+        Validation.ThrowOnForm(table, command);
+        WriteResult written = await router.RunAsync(
+            call,
+            table,
+            here: deadline => local.ProposeAsync(call, table, command, seen, deadline),
+            there: deadline => forwarded.ForwardAsync(call, table, command, deadline));
+        sessions.Note(call, table, written.Header);
+        traffic.CountWrite(started);
+        return written;
+    }
+}

@@ -1,0 +1,107 @@
+using Regatta.Protocol.V1Ext;
+using Regatta.Raft.Core;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Server.Sites;
+using Regatta.Tables.Site;
+
+namespace Regatta.Server.Operations.Admin;
+
+/// <summary>Serves the operators' calls that add, remove and list the nodes of this site.</summary>
+/// <param name="exposedPort">
+/// Checks this node's security options against a proposed list of nodes (HOST:PORT by node id). Returns why they would be unsafe, or null.
+/// </param>
+internal sealed class NodeChanges(
+    Authorizer access, ServedTables tables, ISiteMembership membership, SiteLeadership leadership, CallDeadlines deadlines,
+    ServerOptions options, Func<IEnumerable<KeyValuePair<long, string>>, string?> exposedPort)
+{
+    private const string FateUnknown = "the change may still be made; `regatta node list` shows it, and it can be repeated";
+
+    /// <exception cref="ServerException">
+    /// It was refused, and nothing was changed. After <see cref="ErrorKind.DeadlineExceeded"/> the change may still be made.
+    /// </exception>
+    public async Task ChangeAsync(Call call, ChangeNodeRequest request)
+    {
+        access.Authorize(call, RequiredAccess.SiteAdmin);
+        access.CheckTablesToken(call);
+        tables.ThrowIfClosed();
+        // A new node would not know that the site has lost the right to write.
+        if (leadership.Role == SiteRole.Recovered)
+            throw ServerError.Precondition("this site was recovered, and is not promoted yet; /readyz says why").ToException();
+        using CallDeadline deadline = deadlines.Start(call);
+        if (request.NodeId is 0 or > NodeSet.MaxNodeId)
+            throw ServerError.Invalid($"node_id must be from 1 to {NodeSet.MaxNodeId}").ToException();
+        if (request.Address.Length > 0 && Problem(new SiteMember((long)request.NodeId, request.Address)) is { } problem)
+            throw ServerError.Invalid(problem).ToException();
+        if (request.Address.Length > 0 && membership.Nodes.FirstOrDefault(node => node.Id == (long)request.NodeId) is { } known
+            && known is { IsConnected: true } && known.Address != request.Address)
+        {
+            throw ServerError.Precondition(
+                $"node {known.Id} is running at {known.Address}. To move it, stop it first; to add a node, use an id that is free")
+                .ToException();
+        }
+
+        // A site of one node opens its port for others now.
+        IEnumerable<KeyValuePair<long, string>> all = membership.Nodes.Select(static node => KeyValuePair.Create(node.Id, node.Address))
+            .Append(KeyValuePair.Create((long)request.NodeId, request.Address));
+        if (exposedPort(all) is { } exposed)
+            throw ServerError.Precondition($"this node must be restarted with other options first: {exposed}").ToException();
+        try
+        {
+            int id = (int)request.NodeId;
+            string? obstacle = request.Address.Length > 0
+                ? await membership.AddAsync(id, request.Address, deadline.Token)
+                : await membership.RemoveAsync(id, deadline.Token);
+            if (obstacle is not null)
+                throw ServerError.Precondition(obstacle).ToException();
+            // This node stops when it has left, so the caller could not ask it for the outcome later.
+            if (request.Address.Length == 0 && id == options.RaftNodeId)
+                await membership.Dismissed.WaitAsync(deadline.Token);
+        }
+        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
+        {
+            throw deadline.Expired(FateUnknown);
+        }
+        catch (TimeoutException e)
+        {
+            throw new ServerException(ErrorKind.DeadlineExceeded, $"{e.Message.TrimEnd('.')}: {FateUnknown}");
+        }
+    }
+
+    public IEnumerable<SiteNode> List() => membership.Nodes.Select(static node => new SiteNode
+    {
+        NodeId = (ulong)node.Id,
+        Address = node.Address,
+        State = node.State switch
+        {
+            MemberState.Joining => SiteNode.Types.State.Joining,
+            MemberState.Leaving => SiteNode.Types.State.Leaving,
+            _ => SiteNode.Types.State.Member,
+        },
+        Votes = (uint)node.Votes,
+        Tables = (uint)node.Groups,
+        IsConnected = node.IsConnected,
+    });
+
+    private string? Problem(SiteMember added)
+    {
+        if (added.AddressProblem() is { } unusable)
+            return unusable;
+        if (membership.Nodes.FirstOrDefault(
+            node => node.Id != added.NodeId && string.Equals(node.Address, added.Address, StringComparison.OrdinalIgnoreCase)) is { } same)
+            return $"node {same.Id} has the address {same.Address} already";
+        SiteMember? hidden = membership.Nodes.Select(static node => new SiteMember(node.Id, node.Address))
+            .FirstOrDefault(node => node.NodeId != added.NodeId && IsHiddenFrom(node, added));
+        return hidden is null ? null
+            : $"node {hidden.NodeId} has the address {hidden.Address}, to which node {added.NodeId} at {added.Address} could not connect: "
+                + $"restart it with raft.initial-members={hidden.NodeId}=HOST:PORT, and with raft.address, where it listens";
+    }
+
+    /// <summary>Another machine cannot connect there.</summary>
+    private static bool IsHiddenFrom(SiteMember node, SiteMember other) =>
+        node.AddressProblem() is not null || (IsLoopback(node.Address) && !IsLoopback(other.Address));
+
+    private static bool IsLoopback(string address) => HostPort.TrySplit(address, out string? host, out _) && HostPort.IsLoopback(host);
+}

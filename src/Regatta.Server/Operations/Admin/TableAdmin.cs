@@ -1,0 +1,149 @@
+using System.Collections.Immutable;
+using Regatta.Core;
+using Regatta.Protocol.Channels;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Sites;
+using Regatta.Server.Sites.Lifecycle;
+using Regatta.Server.Sites.Members;
+using Regatta.Tables;
+
+namespace Regatta.Server.Operations.Admin;
+
+/// <summary>
+/// Creates, deletes and lists tables. A change is made at the leader site, and completes when this node has opened or removed the table.
+/// Its errors match those of Go Regatta, for compatibility. Thread-safe.
+/// </summary>
+internal sealed class TableAdmin(
+    Authorizer access, TableCatalogue catalogue, TableReconciler reconciler, TableAdmission admission, ServedTables served,
+    SiteLeadership leadership, CallDeadlines deadlines)
+{
+    /// <returns>The id of the table's Raft group.</returns>
+    public async Task<long> CreateAsync(Call call, string name)
+    {
+        AdmitChange(call, "Create", name);
+        if (TableName.Problem(name) is { } problem)
+            throw ServerError.Invalid(problem).ToException();
+        using CallDeadline deadline = deadlines.Start(call);
+        // If it exists, that is the error to report, not that there are too many.
+        return CatalogueKeys.GroupOf(served.Snapshot.Find(name) is null
+            ? await admission.RunAsync(() => CreateAsync(name, deadline), deadline.Token)
+            : await CreateAsync(name, deadline));
+    }
+
+    public async Task DeleteAsync(Call call, string name)
+    {
+        AdmitChange(call, "Delete", name);
+        using CallDeadline deadline = deadlines.Start(call);
+        await ReconciledAsync(await DeleteAsync(name, deadline), deadline, $"table '{name}' is deleted; its data is still being removed");
+    }
+
+    /// <summary>Sorted by name.</summary>
+    public async Task<ImmutableArray<CatalogueTable>> ListAsync(Call call)
+    {
+        access.CheckTablesToken(call);
+        served.ThrowUnlessListed();
+        using CallDeadline deadline = deadlines.Start(call);
+        await catalogue.Group.BarrierAsync(deadline);
+        return catalogue.Read().Tables;
+    }
+
+    private void AdmitChange(Call call, string method, string name)
+    {
+        // First: without the right a caller must not even learn that this is a follower site.
+        access.Authorize(call, RequiredAccess.Admin(name));
+        access.CheckTablesToken(call);
+        served.ThrowIfClosed();
+        if (!leadership.Leads)
+            throw new ServerException(
+                ErrorKind.Unimplemented, $"method {method} not implemented for follower; ask a node of the leader site");
+        if (name.Length == 0)
+            throw ServerError.Invalid("name must be set").ToException();
+    }
+
+    /// <returns>The number of the table's incarnation.</returns>
+    private async Task<long> CreateAsync(string name, CallDeadline deadline)
+    {
+        long epoch = catalogue.Epoch.Number;
+        ProposalOutcome outcome = await catalogue.CreateAsync(name, epoch, deadline.Token);
+        if (outcome.Result is not TxnResult created)
+            throw Failures.Proposal(outcome, deadline);
+        if (!created.Succeeded)
+            throw ServerError.Invalid("table already exists").ToException();
+        long number = CatalogueKeys.NumberOf(epoch, created.Revision);
+        await ReadyAsync(name, number, deadline);
+        return number;
+    }
+
+    private async Task ReadyAsync(string name, long number, CallDeadline deadline)
+    {
+        string fate = $"table '{name}' is created, but does not accept writes yet";
+        await ReconciledAsync(CatalogueKeys.RevisionOf(number), deadline, fate);
+        TableSnapshot tables = served.Snapshot;
+        // The table was created, but another client has already deleted it.
+        if (tables.Find(name) is { } table && table.Incarnation.Number == number)
+            await AcceptsAsync(table, deadline, fate);
+        else if (tables.Faults.TryGetValue(name, out ServerError? fault))
+            throw Done($"the table is created, but {fault.Message}", fault.Kind == ErrorKind.Unavailable ? ErrorKind.Unknown : fault.Kind);
+    }
+
+    private static async Task AcceptsAsync(ServedTable table, CallDeadline deadline, string fate)
+    {
+        await table.Group.WaitForRevisionAsync(table.First, deadline.Token).AsTask().ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        BarrierOutcome outcome = await table.Group.ReadBarrierAsync(deadline.Token);
+        if (outcome.Succeeded)
+            return;
+        // Do not use UNAVAILABLE or the group's message, which may say that the call had no effect.
+        throw deadline.Token.IsCancellationRequested ? deadline.Expired(fate, WriteOutcome.Applied) : Done(fate);
+    }
+
+    private async Task ReconciledAsync(long revision, CallDeadline deadline, string fate)
+    {
+        try
+        {
+            await reconciler.WaitAsync(revision, deadline.Token);
+        }
+        catch (ObjectDisposedException)
+        {
+            throw Done("this node is stopping: " + fate);
+        }
+        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
+        {
+            throw deadline.Expired(fate, WriteOutcome.Applied);
+        }
+    }
+
+    private static ServerException Done(string fate, ErrorKind kind = ErrorKind.Unknown) => new(kind, fate, WriteOutcome.Applied);
+
+    private async Task ThrowIfStagedAsync(string name, CallDeadline deadline)
+    {
+        // A damaged draft or ring can be deleted. It is then copied again.
+        if (served.Snapshot.Faults.ContainsKey(name)
+            || served.Snapshot.Find(StagedName.TableOf(name)) is not { Group.Reader.Staging.IsStaged: true } table)
+            return;
+        await table.Group.BarrierBeforeWriteAsync(deadline);
+        if (table.Group.Reader.Staging.IsStaged)
+        {
+            throw ServerError.Precondition($"table '{table.Name}' uses staged releases; run `regatta release remove {table.Name}` first")
+                .ToException();
+        }
+    }
+
+    private async Task<long> DeleteAsync(string name, CallDeadline deadline)
+    {
+        while (true)
+        {
+            await catalogue.Group.BarrierBeforeWriteAsync(deadline);
+            CatalogueTable table = catalogue.Find(name) ?? throw ServerError.Invalid("table not found").ToException();
+            await ThrowIfStagedAsync(name, deadline);
+            ProposalOutcome outcome = await catalogue.DeleteAsync(
+                table, served.Snapshot.Find(name)?.Group.Reader.Revision ?? 0, deadline.Token);
+            if (outcome.Result is not TxnResult deleted)
+                throw Failures.Proposal(outcome, deadline);
+            // Otherwise the table was deleted, and perhaps created again, between the read and the transaction: repeat.
+            if (deleted.Succeeded)
+                return deleted.Revision;
+        }
+    }
+}

@@ -1,0 +1,108 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Backups;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Server.Sites.Members;
+
+namespace Regatta.Server.Operations.Backups;
+
+/// <summary>
+/// Backs up all tables at the configured interval. Nodes that share a backup storage need no coordination: each reads the time of the last
+/// backup from it, and their start times are staggered. The node that made the last backup is first, because it has the least to upload;
+/// the others follow in the order of their ids. A node that is up to date goes by the age of the data instead, so the backups of a site
+/// that is cut off do not delay it.
+/// </summary>
+internal sealed partial class BackupSchedule(
+    ServerOptions server, NodeTables tables, TableCatalogue catalogue, SiteRpc site, TimeProvider time, ILogger<BackupSchedule> logger)
+{
+    private static readonly TimeSpan LongestPause = TimeSpan.FromDays(1);
+    private static readonly TimeSpan RetryPause = TimeSpan.FromMinutes(1);
+    private static readonly TimeSpan CloseTime = TimeSpan.FromSeconds(1);
+
+    private readonly BackupOptions _options = server.Backup;
+    private readonly DateTimeOffset _start = time.GetUtcNow();
+    private long _newest = time.GetUtcNow().UtcTicks;
+    private DateTimeOffset _lastOwn = DateTimeOffset.MinValue;
+
+    /// <summary>Age of the data of the newest complete backup; time since this node's start if there is none. Thread-safe.</summary>
+    public TimeSpan Age => time.GetUtcNow() - new DateTimeOffset(Volatile.Read(ref _newest), TimeSpan.Zero);
+
+    /// <summary>Whether <see cref="Age"/> is that of a backup. Thread-safe.</summary>
+    public bool HasBackup { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
+
+    /// <summary>Why the last attempt failed; null if it did not. Thread-safe.</summary>
+    public string? Failure { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
+
+    /// <summary>Runs until it is cancelled. A storage that cannot be opened fails at once.</summary>
+    public Task RunAsync(CancellationToken cancellationToken) =>
+        RunAsync(BackupStorage.Open(_options.Storage, _options.EncryptionKeyFile, time), cancellationToken);
+
+    private async Task RunAsync(IBackupStorage storage, CancellationToken cancellationToken)
+    {
+        using (storage)
+        {
+            BackupSet backups = new(storage, time);
+            Task running = Task.Run(
+                () => WorkLoop.RunAsync(token => PassAsync(backups, token), [], time, logger, cancellationToken), CancellationToken.None);
+            await running.WaitAsync(cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            if (running.IsFaulted)
+                await running;
+            // A network file system may hang.
+            await running.WaitAsync(CloseTime, time, CancellationToken.None).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+    }
+
+    /// <summary>Makes a backup if it is time for one.</summary>
+    /// <returns>When to look again.</returns>
+    private async Task<TimeSpan> PassAsync(BackupSet backups, CancellationToken token)
+    {
+        try
+        {
+            TimeSpan left = await LeftAsync(backups, token);
+            if (left > TimeSpan.Zero)
+            {
+                Failure = null;
+                return left < LongestPause ? left : LongestPause;
+            }
+
+            CreatedBackup created = await backups.CreateAsync(tables, [], new Progress<BackupProgress>(), token);
+            _lastOwn = created.Backup.Manifest.Created;
+            LogCreated(created.Backup.Id, _options.Storage, created.Sent);
+            if (_options.Keep > 0)
+                await backups.DeleteAsync((int)_options.Keep, onlyOfNodes: true, token);
+            Failure = null;
+            return TimeSpan.Zero;
+        }
+        catch (Exception e) when (!token.IsCancellationRequested)
+        {
+            Failure = e.Message;
+            LogFailed(_options.Storage, e.Message);
+            return RetryPause;
+        }
+    }
+
+    private async Task<TimeSpan> LeftAsync(BackupSet backups, CancellationToken token)
+    {
+        int rank = site.Nodes.IndexOf(server.RaftNodeId);
+        TimeSpan turn = _options.Interval / 4;
+        StoredBackup? last = await backups.LastOfNodesAsync(catalogue.History, token);
+        // The backups of a deposed leader site do not count.
+        if (last is null || await backups.NewestOfNodesAsync((ulong)catalogue.Group.Reader.Epoch.Number, token) is not { } newest)
+            return (_lastOwn > _start ? _lastOwn + _options.Interval : _start + rank * turn) - time.GetUtcNow();
+        Volatile.Write(ref _newest, newest.Manifest.AsOf.UtcTicks);
+        HasBackup = true;
+        // A stale node would otherwise repeat its backup without a pause.
+        bool isFresh = tables.IsFresherThan(_options.Interval);
+        BackupManifest counted = (isFresh ? newest : last).Manifest;
+        DateTimeOffset since = counted.Node == tables.Node
+            ? counted.Created
+            : (isFresh ? counted.AsOf : counted.Created) + (rank + 1) * turn;
+        return (since > _lastOwn ? since : _lastOwn) + _options.Interval - time.GetUtcNow();
+    }
+
+    [LoggerMessage(LogLevel.Information, "Backup {Backup} was made in {Storage}; {Bytes} bytes were new")]
+    private partial void LogCreated(string backup, string storage, long bytes);
+
+    [LoggerMessage(LogLevel.Warning, "Scheduled backup in {Storage} failed: {Reason}")]
+    private partial void LogFailed(string storage, string reason);
+}

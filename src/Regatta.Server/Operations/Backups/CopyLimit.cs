@@ -1,0 +1,40 @@
+namespace Regatta.Server.Operations.Backups;
+
+/// <summary>
+/// Limits the copies of tables that clients keep open, in all and for each client: one that reads slowly must not keep others from making
+/// backups. Scheduled backups do not count. Thread-safe.
+/// </summary>
+internal sealed class CopyLimit
+{
+    private const int MostOfClient = 4;
+    private const int Most = 16;
+
+    private readonly Lock _gate = new();
+    private readonly List<string> _clients = [];
+
+    /// <summary>Runs <paramref name="copy"/> within the limits.</summary>
+    /// <exception cref="ServerException">A limit is reached.</exception>
+    public async Task RunAsync(string client, Func<Task> copy)
+    {
+        lock (_gate)
+        {
+            if (_clients.Count(other => other == client) >= MostOfClient)
+                throw new ServerException(
+                    ErrorKind.ResourceExhausted, $"you have {MostOfClient} copies of tables open on this node, which is the limit");
+            if (_clients.Count >= Most)
+                throw new ServerException(
+                    ErrorKind.ResourceExhausted, $"{Most} copies of tables are open on this node, which is the limit; try again later");
+            _clients.Add(client);
+        }
+
+        try
+        {
+            await copy();
+        }
+        finally
+        {
+            lock (_gate)
+                _clients.Remove(client);
+        }
+    }
+}

@@ -1,0 +1,65 @@
+using System.Buffers.Binary;
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Protocol.V1Ext;
+using Regatta.Replication;
+using Regatta.Server.Catalogue;
+using Regatta.Tables.Snapshots;
+
+namespace Regatta.Server.Operations.Backups;
+
+/// <summary>
+/// Converts the manifest of a table's snapshot (its revision and list of files) to the Backup service's message and back.
+/// </summary>
+internal static class CopyMessages
+{
+    private const int HashBytes = 16;
+    private const ulong MostBytes = 1UL << 40;
+
+    /// <param name="epoch">Number of a site epoch that the table had reached. Manifests do not record it.</param>
+    public static TableFiles Write(SnapshotManifest manifest, long epoch)
+    {
+        AppliedState state = manifest.Applied;
+        TableFiles message = new()
+        {
+            HistoryId = CommandMessages.Id(state.Incarnation.History),
+            Incarnation = (ulong)state.Incarnation.Number,
+            Revision = (ulong)state.Revision,
+            ChainHash = WireBytes.Hash(state.Chain.Value),
+            LogIndex = (ulong)state.Index,
+            LogTerm = (ulong)state.Term,
+            Epoch = (ulong)Math.Max(epoch, CatalogueKeys.EpochOf(state.Incarnation.Number)),
+            FormatVersion = FormatVersion.Current,
+        };
+        message.Files.AddRange(manifest.Files.Select(
+            static file => new TableFile { Name = file.Name, Bytes = (ulong)file.Bytes, Hash = WireBytes.Hash(file.Hash) }));
+        return message;
+    }
+
+    /// <exception cref="InvalidDataException">A field has a value that no copy has.</exception>
+    public static SnapshotManifest Read(TableFiles message)
+    {
+        if (FormatVersion.Mismatch("the backup", message.FormatVersion) is { } mismatch)
+            throw new InvalidDataException($"{mismatch}: {FormatVersion.HowToMove}");
+        Guid history = message.HistoryId.Length == HashBytes
+            ? new Guid(message.HistoryId.Span, bigEndian: true)
+            : throw new InvalidDataException("the copy's history_id must have 16 bytes");
+        AppliedState state = new(
+            Natural(message.LogIndex), Natural(message.LogTerm), Natural(message.Revision),
+            new Incarnation(history, Natural(message.Incarnation)), new ChainHash(Hash(message.ChainHash)));
+        return new SnapshotManifest(Guid.Empty, state, state.Term, [.. message.Files.Select(
+            static file => new SnapshotFile(file.Name, Size(file.Bytes), Hash(file.Hash)))]);
+    }
+
+    private static UInt128 Hash(ByteString bytes) =>
+        bytes.Length == HashBytes
+            ? BinaryPrimitives.ReadUInt128BigEndian(bytes.Span)
+            : throw new InvalidDataException("a hash of the copy must have 16 bytes");
+
+    // So that the sum of all files is a number, too.
+    private static long Size(ulong bytes) =>
+        bytes <= MostBytes ? (long)bytes : throw new InvalidDataException($"the copy has a file of {bytes} bytes, which is too large");
+
+    private static long Natural(ulong value) =>
+        value <= long.MaxValue ? (long)value : throw new InvalidDataException($"the copy has the number {value}, which is too large");
+}

@@ -1,0 +1,112 @@
+using System.Text;
+using Regatta.Backups;
+using Regatta.Core;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Access;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Kv.Quotas;
+using Regatta.Server.Options;
+using Regatta.Server.Sites.Staleness;
+using Regatta.Tables;
+using Regatta.Tables.Hosting;
+using Regatta.Tables.Snapshots;
+
+namespace Regatta.Server.Operations.Backups;
+
+/// <summary>Gives the backup code access to this node's tables: lists them and takes their snapshots.</summary>
+internal sealed class NodeTables(
+    ServerOptions options, ServedTables served, TableCatalogue catalogue, IGroupHost groups, Freshness freshness) : ITableSource
+{
+    public string? Node => options.EffectiveNodeName;
+
+    /// <summary>Whether no table is known to be staler than this.</summary>
+    public bool IsFresherThan(TimeSpan bound) =>
+        !freshness.IsKnown || served.Snapshot.Tables.All(table => freshness.StalenessAtBarrier(table) < bound);
+
+    public async Task<CatalogueCopy> CopyCatalogueAsync(CancellationToken cancellationToken)
+    {
+        BarrierOutcome barrier = await catalogue.Group.ReadBarrierAsync(cancellationToken);
+        return barrier.Succeeded ? ReadCatalogue() : throw new TryAgainException($"the catalogue cannot be read: {barrier.Reason}");
+    }
+
+    /// <summary>Call it after a read barrier. Lists also tables that cannot be read here: then another node must make the backup.</summary>
+    public CatalogueCopy ReadCatalogue()
+    {
+        served.ThrowUnlessListed();
+        // Before the content: a copy must not claim an epoch that it lacks.
+        long epoch = catalogue.Group.Reader.Epoch.Number;
+        CatalogueState state = catalogue.Read();
+        using ITableView view = catalogue.Group.Reader.OpenView();
+        return CopyOf(state, epoch, view);
+    }
+
+    /// <param name="view">The catalogue at the revision of <paramref name="state"/>, or a later one.</param>
+    public static CatalogueCopy CopyOf(CatalogueState state, long epoch, ITableView view) => new()
+    {
+        Epoch = (ulong)epoch,
+        Revision = (ulong)state.Revision,
+        // Rings are rebuilt from their staged table.
+        Tables = { state.Tables.Select(static table => table.Name).Where(static name => !StagedName.IsRing(name)) },
+        Access = AccessRecords.Copy(AccessRecords.Read(view)),
+        Quotas = QuotaRecords.Read(view) is { IsEmpty: false } quotas ? quotas.ToMessage() : null,
+    };
+
+    /// <summary>Copies a table, and records its staleness. Call it after a read barrier.</summary>
+    public async Task<(ITableFiles Copy, TableFiles Files)> OpenAsync(ServedTable table, CancellationToken cancellationToken)
+    {
+        // Before the revision is read: the copy has at least what the bound promises.
+        TimeSpan? staleness = freshness.StalenessAtBarrier(table);
+        long epoch = table.Group.Reader.Epoch.Number;
+        long revision = table.Group.Reader.Revision;
+        if (table.Group.Reader.IsErased)
+            throw new IOException($"table '{table.Name}' was taken from this site");
+        ITableFiles copy = await groups.CopyAsync(table.Group.GroupId, revision, cancellationToken);
+        TableFiles files = CopyMessages.Write(copy.Manifest, epoch);
+        if (freshness.IsKnown)
+            files.StalenessMs = staleness is { } known ? (ulong)Freshness.Milliseconds(known) : BackedUpTable.UnknownStaleness;
+        return (copy, files);
+    }
+
+    public async Task<ICopiedTable?> CopyAsync(string table, CancellationToken cancellationToken)
+    {
+        // Null would mean that it was deleted, and the backup would count as complete.
+        if (served.Snapshot.Placement?.Exclusion(table) is { } exclusion)
+            throw new BackupException(exclusion.Message);
+        if (served.Snapshot.Faults.TryGetValue(table, out ServerError? fault))
+            throw new IOException(fault.Message);
+        if (!served.Snapshot.TryGet(Encoding.UTF8.GetBytes(table), out ServedTable? found))
+            return null;
+        if (!found.HasArrived)
+            throw new TryAgainException(found.NotArrived);
+        ITableGroup group = found.Group;
+        // A node that is cut off must not pass old tables off as new.
+        BarrierOutcome barrier = await group.ReadBarrierAsync(cancellationToken);
+        if (!barrier.Succeeded || group.Withheld is not null)
+            throw new TryAgainException($"table '{table}' cannot be read by this node: {barrier.Reason ?? group.Withheld}");
+        (ITableFiles copy, TableFiles files) = await RetriedAsync(() => OpenAsync(found, cancellationToken));
+        return new Copy(copy, files);
+    }
+
+    private static async Task<T> RetriedAsync<T>(Func<Task<T>> read)
+    {
+        try
+        {
+            return await read();
+        }
+        catch (Exception e) when (e is IOException or TimeoutException)
+        {
+            throw new TryAgainException(e.Message, e);
+        }
+    }
+
+    /// <summary>Adapts a snapshot of a local table to the interface from which backups read files.</summary>
+    private sealed class Copy(ITableFiles copy, TableFiles files) : ICopiedTable
+    {
+        public TableFiles Files => files;
+
+        public Task<ReadOnlyMemory<byte>> ReadAsync(FilePart part, CancellationToken cancellationToken) =>
+            RetriedAsync(() => copy.ReadAsync((int)part.File, (long)part.Offset, (int)part.Count, cancellationToken));
+
+        public ValueTask DisposeAsync() => copy.DisposeAsync();
+    }
+}

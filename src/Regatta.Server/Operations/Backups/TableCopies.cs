@@ -1,0 +1,119 @@
+using System.Security.Cryptography;
+using Google.Protobuf;
+using Regatta.Backups;
+using Regatta.Protocol.V1Ext;
+using Regatta.RaftLog;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Tables.Snapshots;
+
+namespace Regatta.Server.Operations.Backups;
+
+/// <summary>Serves snapshots of tables to clients that make backups, file by file or as a tar archive. Thread-safe.</summary>
+internal sealed class TableCopies(
+    Authorizer access, ServedTables tables, NodeTables source, TableCatalogue catalogue, CallDeadlines deadlines, ServerOptions options,
+    TimeProvider time)
+{
+    private readonly CopyLimit _limit = new();
+
+    /// <summary>
+    /// The tables and access rules. The right to read all tables is enough: a backup job should not be an administrator, and the hash of a
+    /// token grants nothing.
+    /// </summary>
+    public async Task<CatalogueCopy> CopyCatalogueAsync(Call call)
+    {
+        access.Authorize(call, RequiredAccess.ReadAll(Access.AccessRule.AllTables));
+        access.CheckTablesToken(call);
+        using (CallDeadline deadline = deadlines.Start(call))
+            await catalogue.Group.BarrierAsync(deadline);
+        return source.ReadCatalogue();
+    }
+
+    /// <summary>Copies the files of a table with every write that was acknowledged before.</summary>
+    /// <param name="parts">What the client asks for after it has the list of files. The copy is deleted when this ends.</param>
+    /// <param name="send">Gets the list of files, and then the bytes of each part.</param>
+    /// <exception cref="IOException">The node cannot make a copy now.</exception>
+    public async Task CopyAsync(
+        Call call, string name, IAsyncEnumerable<FilePart> parts, Func<CopyResponse, CancellationToken, Task> send, CancellationToken token)
+    {
+        access.Authorize(call, RequiredAccess.ReadAll(name));
+        ServedTable table = tables.Get(ByteString.CopyFromUtf8(name));
+        await _limit.RunAsync(ClientOf(call), async () =>
+        {
+            using (CallDeadline deadline = deadlines.Start(call))
+                await table.Group.BarrierAsync(deadline);
+            (ITableFiles copy, TableFiles files) = await source.OpenAsync(table, token);
+            await using (copy)
+            {
+                await SendAsync(new CopyResponse { Files = files });
+                await foreach (FilePart part in parts.WithCancellation(token))
+                {
+                    ReadOnlyMemory<byte> data = await copy.ReadAsync(
+                        (int)Math.Min(part.File, int.MaxValue), (long)Math.Min(part.Offset, long.MaxValue),
+                        (int)Math.Min(part.Count, int.MaxValue), token);
+                    await SendAsync(new CopyResponse { Data = UnsafeByteOperations.UnsafeWrap(data) });
+                }
+            }
+        });
+
+        async Task SendAsync(CopyResponse reply)
+        {
+            using TimeLimit stalled = new(options.ApiStallTimeout, time, token);
+            await send(reply, stalled.Token);
+        }
+    }
+
+    /// <summary>Sends a backup of a table as a tar archive, followed by its SHA-256 hash.</summary>
+    /// <param name="send">Gets each part and the number of bytes after it. The memory is valid until it has completed.</param>
+    public async Task ArchiveAsync(Call call, ByteString name, Func<ReplyHeader, ReadOnlyMemory<byte>, long, CancellationToken, Task> send)
+    {
+        Action reauthorize = access.AuthorizeStream(call, RequiredAccess.ReadAll(name.ToStringUtf8()));
+        await _limit.RunAsync(ClientOf(call), () => SendArchiveAsync(call, name, reauthorize, send));
+    }
+
+    /// <summary>Its name, or else its address without the port: one client can open many connections.</summary>
+    private string ClientOf(Call call) =>
+        access.CallerOf(call) is { Name: { Length: > 0 } name } ? name : call.Peer[..(call.Peer.LastIndexOf(':') + 1)];
+
+    private async Task SendArchiveAsync(
+        Call call, ByteString name, Action reauthorize, Func<ReplyHeader, ReadOnlyMemory<byte>, long, CancellationToken, Task> send)
+    {
+        try
+        {
+            await using BackupArchive archive = await BackupArchive.OpenAsync(
+                source, name.ToStringUtf8(), time.GetUtcNow(), call.Cancellation)
+                ?? throw ServerError.NotFound("the table was deleted meanwhile").ToException();
+            using IncrementalHash hash = IncrementalHash.CreateHash(HashAlgorithmName.SHA256);
+            long remaining = archive.Bytes + SHA256.HashSizeInBytes;
+            using PartStream parts = new(async part =>
+            {
+                hash.AppendData(part.Span);
+                await SendAsync(part);
+            });
+            await archive.WriteAsync(parts, call.Cancellation);
+            await SendAsync(hash.GetHashAndReset());
+
+            async Task SendAsync(ReadOnlyMemory<byte> part)
+            {
+                reauthorize();
+                using TimeLimit stalled = new(options.ApiStallTimeout, time, call.Cancellation);
+                await send(tables.Get(name).Header((long)archive.Revision), part, remaining -= part.Length, stalled.Token);
+            }
+        }
+        catch (Exception e) when (e is TryAgainException or BackupException)
+        {
+            throw ServerError.Unavailable(e.Message).ToException();
+        }
+    }
+
+    /// <summary>A write-only stream that passes each written buffer to a callback.</summary>
+    private sealed class PartStream(Func<ReadOnlyMemory<byte>, Task> send) : AsyncStream
+    {
+        public override bool CanWrite => true;
+
+        public override async ValueTask WriteAsync(ReadOnlyMemory<byte> buffer, CancellationToken cancellationToken = default) =>
+            await send(buffer);
+    }
+}

@@ -1,0 +1,145 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.V1Ext;
+using Regatta.Replication.Feed;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Server.Releases;
+using Regatta.Server.Releases.Steps;
+using Regatta.Server.Sites;
+using Regatta.Server.Sites.Lifecycle;
+using Regatta.Storage.DataDirectory;
+using Regatta.Tables;
+using Regatta.Tables.Hosting;
+using Regatta.Tables.Snapshots;
+
+namespace Regatta.Server.Operations.Backups;
+
+/// <summary>Restores tables from backups, at the leader site, through <see cref="HiddenTables"/>. Thread-safe.</summary>
+internal sealed partial class TableRestores(
+    HiddenTables hidden, TableCatalogue catalogue, IGroupHost groups, Authorizer access, SiteLeadership leadership, ServedTables served,
+    HistoryBreaks breaks, NodeDirectory directory, ServerOptions options, StagedRestores staged, ILogger<TableRestores> logger)
+{
+    private static readonly ServerError Elsewhere = ServerError.Precondition(
+        "tables are restored at the leader site and reach all sites from there: send this to one of its nodes that has tables.enabled");
+
+    private static readonly ServerError Exists =
+        new(ErrorKind.AlreadyExists,
+            "a table of that name exists, and nothing was changed: restore under another name, or ask for its replacement");
+
+    /// <summary>Completes when the table can be used on this node.</summary>
+    /// <param name="read">Reads a part of a file: its position in the list, the offset and the number of bytes.</param>
+    /// <returns>The number of the table's incarnation; 0 for a dry run.</returns>
+    /// <exception cref="ServerException">
+    /// It was refused, and nothing was changed. With UNKNOWN its outcome is unknown, or it was done.
+    /// </exception>
+    /// <exception cref="InvalidDataException">The copy is damaged; nothing was changed.</exception>
+    /// <exception cref="IOException">The site cannot store it now; nothing was changed.</exception>
+    public async Task<long> RestoreAsync(
+        Call call, RestoreTable table, Func<int, long, int, CancellationToken, Task<ReadOnlyMemory<byte>>> read,
+        CancellationToken cancellationToken)
+    {
+        call.AuditDetail = table.DryRun ? "dry run" : null;
+        Admit(call, table.Name);
+        SnapshotManifest manifest = CopyMessages.Read(table.Files ?? throw ServerError.Invalid("the copy has no files").ToException());
+        return await InstallAsync(table, manifest, read, cancellationToken);
+    }
+
+    /// <summary>
+    /// Restores a backup in the format of Go Regatta, and replaces an existing table, as Go Regatta does.
+    /// Errors as <see cref="RestoreAsync"/>.
+    /// </summary>
+    public async Task RestoreGoBackupAsync(
+        Call call, string name, IAsyncEnumerable<ReadOnlyMemory<byte>> chunks, CancellationToken cancellationToken)
+    {
+        Admit(call, name);
+        using ReceivedSnapshot backup =
+            await ReceivedSnapshot.ReceiveAsync(chunks, directory.ScratchPath, () => groups.DiskShortage, cancellationToken);
+        // The backup has no revisions. Its keys get one that no table of this name has used.
+        long revision = breaks.Above(KnownRevision(name), bump: 0);
+        await using ITableFiles files = await groups.BuildAsync(
+            catalogue.Incarnation, revision, epoch: default, backup.Pages(revision, cancellationToken).ToAsyncEnumerable(),
+            cancellationToken);
+        await InstallAsync(new RestoreTable { Name = name, Replace = true }, files.Manifest, files.ReadAsync, cancellationToken);
+    }
+
+    private void Admit(Call call, string name)
+    {
+        access.Authorize(call, RequiredAccess.Admin(name));
+        access.CheckTablesToken(call);
+        if (StagedName.IsRing(name))
+        {
+            throw ServerError.Invalid("a ring cannot be restored; restore its staged table, or choose another name with --as")
+                .ToException();
+        }
+
+        if (StagedName.Problem(name) is { } problem)
+            throw ServerError.Invalid(problem).ToException();
+        if (!options.TablesEnabled || !leadership.Leads)
+            throw Elsewhere.ToException();
+    }
+
+    private async Task<long> InstallAsync(
+        RestoreTable table, SnapshotManifest manifest, Func<int, long, int, CancellationToken, Task<ReadOnlyMemory<byte>>> read,
+        CancellationToken cancellationToken)
+    {
+        (string name, bool replaces) = (table.Name, table.Replace);
+        breaks.ThrowIfClockIsWrong(table.BumpRevision);
+        long number = await hidden.CreateAsync(PlanAsync, takesOver: null, cancellationToken);
+        if (!table.DryRun)
+            LogRestored(name, CatalogueKeys.GroupOf(number), manifest.Applied.Revision);
+        return number;
+
+        async Task<NewTable?> PlanAsync()
+        {
+            if (!replaces && catalogue.Find(name) is not null)
+                throw Exists.ToException();
+            if (table.DryRun && await staged.FindDecisionAsync(catalogue.Find(name), cancellationToken) is null)
+                return null;
+            long first = breaks.Above(Math.Max(manifest.Applied.Revision, KnownRevision(name)), table.BumpRevision);
+            Decision? backup = null;
+            return new NewTable(
+                name, first, Import: null,
+                async (restore, group) =>
+                {
+                    await hidden.InstallFilesAsync(group, manifest, read, cancellationToken);
+                    using (StagedView view = new(group.Reader, manifest.Applied.Incarnation))
+                        backup = view.ReadDecision();
+                    if (!table.DryRun)
+                        await BreakHistoryAsync(restore, group, cancellationToken);
+                },
+                async present => present is not null && !replaces
+                    ? Exists
+                    : await staged.ObjectAsync(present, backup, cancellationToken)
+                        ?? (KnownRevision(name) >= first ? HiddenTables.IsNewer : null),
+                table.DryRun);
+        }
+    }
+
+    /// <summary>The highest revision that this node knows of any table of that name.</summary>
+    private long KnownRevision(string name) => Math.Max(
+        Math.Max(catalogue.FormerRevision(name) ?? 0, catalogue.Find(name)?.First ?? 0),
+        served.Snapshot.Find(name)?.Group.Reader.Revision ?? 0);
+
+    private async Task BreakHistoryAsync(CatalogueRestore restore, ITableGroup group, CancellationToken cancellationToken)
+    {
+        Incarnation incarnation = new(catalogue.History, restore.Number);
+        if (group.Reader.Staging.IsRing)
+        {
+            using StagedView ring = new(group.Reader, incarnation);
+            ReleaseCommand unstage = RingCommands.Unstage(ring);
+            await HiddenTables.ReachAsync(
+                group, unstage.Revision, () => group.ProposeAsync(unstage, cancellationToken).AsTask(), cancellationToken);
+        }
+
+        BreakCommand jump = new(restore.First, default, incarnation) { After = group.Reader.Break.Revision };
+        await HiddenTables.ReachAsync(
+            group, restore.First, () => breaks.ProposeAsync(restore.Name, group, jump, cancellationToken), cancellationToken);
+    }
+
+    [LoggerMessage(LogLevel.Information, "Table {Table} (group {GroupId}) was restored from a copy at revision {Revision}")]
+    private partial void LogRestored(string table, long groupId, long revision);
+}

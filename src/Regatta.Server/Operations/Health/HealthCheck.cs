@@ -1,0 +1,64 @@
+using Regatta.Protocol.V1;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Sites.Reports;
+using static Regatta.Protocol.V1Ext.HealthFinding.Types;
+
+namespace Regatta.Server.Operations.Health;
+
+/// <summary>Answers <c>regatta status</c>. Any caller may ask; what it has no right to see counts as unchecked. Thread-safe.</summary>
+internal sealed class HealthCheck(
+    Authorizer access, SiteCheck check, SiteReports reports, LatestReports latest, NodeStatus status, ServedTables served)
+{
+    /// <param name="sites">Patterns for the other sites that count. Empty: all.</param>
+    public async Task<HealthResponse> RunAsync(Call call, IList<string> sites)
+    {
+        served.ThrowIfClosed();
+        bool seesAll = access.Allows(call, RequiredAccess.ReadAll(Access.AccessRule.AllTables));
+        TimeSpan began = latest.Now;
+        Task<CheckedSite> checking = check.RunAsync(withDetails: seesAll, call.Cancellation);
+        await Task.WhenAll(checking, reports.FetchAsync(call.Cancellation));
+        CheckedSite site = await checking;
+
+        SiteReport own = LatestReports.WithAge(site.Report, latest.Now - began);
+        IEnumerable<HealthFinding> revocations = seesAll
+            ? Findings.Of(Kind.Access, status.PendingRevocations())
+            : [Findings.Of(Kind.NotPermitted, "checking for pending revocations needs the right to read all tables")];
+        own.Findings.Clear();
+        own.Findings.AddRange(Findings.Ranked(site.Report.Findings.Concat(revocations)));
+
+        SitesResponse known = reports.Local();
+        if (!own.Leads)
+            own.Upstream = known.Sites[0].Upstream;
+        SitePatterns.ThrowUnlessEachMatches(sites, [.. known.Sites.Select(static one => one.Name)]);
+        HealthResponse health = Diagnosis.Of(own, [.. known.Sites.Skip(1)], sites, known.IsPartial, latest.Now);
+        health.Nodes.AddRange(site.Nodes);
+        health.CheckedNodes.AddRange(site.CheckedNodes.Select(static node => (ulong)node));
+        health.Tables.AddRange(Tables(call, site.Following).OrderBy(static table => table.Name, StringComparer.Ordinal));
+        return health;
+    }
+
+    private IEnumerable<TableHealth> Tables(Call call, FollowingResponse replication)
+    {
+        TableSnapshot tables = served.Snapshot;
+        ILookup<string, Following> following = replication.Tables.ToLookup(static table => table.Name, static table => table.Following);
+        foreach (ServedTable table in tables.Tables)
+        {
+            TableHealth health = new()
+            {
+                Name = table.Name,
+                Leader = (ulong)table.Group.LeaderNodeId,
+                Fault = table.Group.Fault ?? table.Group.Withheld ?? "",
+                Following = following[table.Name].FirstOrDefault(),
+            };
+            if (access.Allows(call, RequiredAccess.ReadAll(table.Name)) && table.TryStatus() is { } group)
+                (health.Revision, health.DbBytes) = ((ulong)group.Applied.Revision, (ulong)group.StoreBytes);
+            yield return health;
+        }
+
+        foreach ((string name, ServerError fault) in tables.Faults)
+            yield return new TableHealth { Name = name, Fault = fault.Message };
+    }
+}

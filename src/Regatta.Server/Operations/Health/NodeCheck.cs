@@ -1,0 +1,73 @@
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Kv.Readers;
+using Regatta.Server.Operations.Backups;
+using Regatta.Server.Options;
+using Regatta.Server.Sites;
+using Regatta.Server.Sites.Members;
+using Regatta.Server.Sites.Reports;
+using Regatta.Server.Sites.Staleness;
+using Regatta.Tables.Hosting;
+using static Regatta.Protocol.V1Ext.HealthFinding.Types;
+
+namespace Regatta.Server.Operations.Health;
+
+/// <summary>Checks the health of this node, without asking any other. Thread-safe.</summary>
+/// <param name="backups">Null: the node schedules none.</param>
+internal sealed class NodeCheck(
+    Func<IEnumerable<(string File, DateTimeOffset NotAfter)>> certificates, Readiness readiness, ServedTables served, Freshness freshness,
+    IGroupHost groups, EpochGossip gossip, NodeAddresses addresses, TablePositions positions, ServerOptions options, TimeProvider time,
+    ReaderFeedback feedback, BackupSchedule? backups = null)
+{
+    // The same as in the alert RegattaCertificateExpires.
+    private static readonly TimeSpan CertificateNotice = TimeSpan.FromDays(7);
+
+    public NodeHealth Run()
+    {
+        NodeHealth health = new() { Endpoint = addresses.Advertised, Findings = { Findings.Ranked(Problems()) } };
+        health.WantedTables.AddRange(positions.Wanted());
+        health.Feedback.AddRange(feedback.Report());
+        TimeSpan?[] staleness = [.. served.Snapshot.Tables.Select(freshness.Staleness)];
+        if (!staleness.Contains(null))
+            health.StalenessMs = (ulong)Freshness.Milliseconds(staleness.Max() ?? TimeSpan.Zero);
+        if (certificates().Min(static one => (DateTimeOffset?)one.NotAfter) is { } expiry)
+            health.CertificateExpiryMs = expiry.ToUnixTimeMilliseconds();
+        if (backups is not null)
+            health.IsBackupOverdue = backups.Age > 2 * options.Backup.Interval;
+        if (backups is { HasBackup: true })
+            health.BackupAgeMs = (ulong)Freshness.Milliseconds(backups.Age);
+        return health;
+    }
+
+    private List<HealthFinding> Problems()
+    {
+        string[] unreachable = [.. groups.Site.Unreachable];
+        List<HealthFinding> found =
+        [
+            .. Findings.Of(Kind.NodeUnreachable, unreachable),
+            .. Findings.Of(Kind.NotReady, readiness.Reasons().Concat(readiness.MissingTables()).Except(unreachable)),
+            .. Findings.Of(Kind.Lagging, readiness.Cycles().Except(readiness.Reasons())),
+            .. Findings.Of(Kind.Access, gossip.Warnings()),
+            .. ExpiringCertificates(),
+            .. DiscardedWrites(),
+        ];
+        if (backups?.Failure is { } failure)
+            found.Add(Findings.Of(Kind.Backup, "the last scheduled backup failed", failure));
+        return found;
+    }
+
+    private IEnumerable<HealthFinding> ExpiringCertificates()
+    {
+        DateTimeOffset now = time.GetUtcNow();
+        return certificates().Where(one => one.NotAfter - now < CertificateNotice).Select(one =>
+            Findings.Of(Kind.Certificate, $"a certificate {(one.NotAfter < now ? "expired" : "expires")} at {one.NotAfter:u}", one.File));
+    }
+
+    private IEnumerable<HealthFinding> DiscardedWrites() => groups.Replaced.Where(static one => one.History.HasLostRevisions).Select(
+        static one => Findings.Of(
+            one.History.Epoch > 0 ? Kind.SurplusWrites : Kind.LostWrites,
+            $"table '{one.History.Table}': revisions {one.History.FirstRevision} to {one.History.LastRevision} were "
+                + (one.History.Epoch > 0 ? "given up when another site was promoted" : "lost when older data directories were restored"),
+            $"kept in {one.Directory}"));
+}

@@ -1,0 +1,123 @@
+using System.Globalization;
+using System.Reflection;
+using System.Runtime.InteropServices;
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.V1;
+using Regatta.Replication;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Kv;
+using Regatta.Server.Options;
+using Regatta.Server.Sites;
+using Regatta.Server.Sites.FollowerSite;
+using Regatta.Server.Sites.Members;
+using Regatta.Server.Sites.Reports;
+using Regatta.Storage.DataDirectory;
+using Regatta.Storage.Files;
+using Regatta.Tables;
+using Regatta.Tables.Hosting;
+using Regatta.Tables.State;
+using HotKeysRequest = Regatta.Protocol.V1Ext.HotKeysRequest;
+using HotKeysResponse = Regatta.Protocol.V1Ext.HotKeysResponse;
+
+namespace Regatta.Server.Operations.Health;
+
+/// <summary>Serves the operators' status calls about this node and its tables. Thread-safe.</summary>
+internal sealed class NodeStatus(
+    Authorizer access, NodeDirectory directory, IGroupHost groups, ServedTables served, SiteLeadership leadership, SiteFollowing following,
+    Readiness readiness, HotKeys hot, EpochGossip gossip, AccessControl control, SiteRpc rpc, ServerOptions options, TimeProvider time)
+{
+    /// <summary>
+    /// A part of the store id, enough to tell disks apart. The whole id is part of the key that authenticates members, which clients must
+    /// not get.
+    /// </summary>
+    private const int StoreDigits = 8;
+
+    private static readonly TimeSpan PeerTimeout = TimeSpan.FromSeconds(1);
+
+    private readonly DateTimeOffset _started = time.GetUtcNow();
+
+    public static string Version { get; } =
+        typeof(NodeStatus).Assembly.GetCustomAttribute<AssemblyInformationalVersionAttribute>()?.InformationalVersion ?? "unknown";
+
+    /// <summary>The keys with the most calls at all nodes of the site that answer quickly.</summary>
+    public async Task<HotKeysResponse> HotKeysAsync(Call call)
+    {
+        access.Authorize(call, RequiredAccess.ReadAll(AccessRule.AllTables));
+        var others = await rpc.AskOthersAsync(new NodeRequest { HotKeys = new HotKeysRequest() }, PeerTimeout, call.Cancellation);
+        return HotKeys.Sum([hot.Latest(), .. others.Select(static other => other.Answer.HotKeys).OfType<HotKeysResponse>()]);
+    }
+
+    public StatusResponse Describe(Call call)
+    {
+        // The status has the hashes of all content, with which values could be guessed.
+        access.Authorize(call, RequiredAccess.ReadAll(AccessRule.AllTables));
+        StatusResponse reply = new() { Id = Id, Version = Version, Info = Info() };
+        TableSnapshot tables = served.Snapshot;
+        foreach (ServedTable table in tables.Tables)
+        {
+            if (table.TryStatus() is not { } status)
+            {
+                reply.Errors.Add($"table '{table.Name}' is being closed");
+                continue;
+            }
+            reply.Tables.Add(table.Name, Describe(table, status));
+            if (status.Fault is { } fault)
+                reply.Errors.Add($"table '{table.Name}': {fault}");
+        }
+        reply.Errors.AddRange(tables.Faults.Values.Select(static fault => fault.Message));
+        reply.Errors.AddRange(readiness.Warnings());
+        reply.Errors.AddRange(gossip.Warnings());
+        reply.Errors.AddRange(PendingRevocations());
+        reply.Errors.AddRange(
+            groups.Replaced.Where(static one => one.History.HasLostRevisions).Select(static one => Lost(one.Directory, one.History)));
+        return reply;
+    }
+
+    /// <summary>A warning for each token or rule that should no longer be valid. Not for callers with few rights.</summary>
+    public IEnumerable<string> PendingRevocations() => control.Policy.PendingRevocations.Select(static what =>
+        $"{what} was revoked at a former leader site, and is still valid, because no administrator would remain or because the site "
+        + "that knows it lacks the right 'promote': revoke it again, or grant it again");
+
+    private static string GivenUp(string directory, ReplacedHistory history) => string.Create(
+        CultureInfo.InvariantCulture,
+        $"table '{history.Table}': revisions {history.FirstRevision} to {history.LastRevision} were given up at {history.At:u}, "
+            + $"because another site leads and does not have them; `regatta site surplus` shows them; "
+            + $"delete {directory} when you no longer need them, to clear this message");
+
+    private static string Lost(string directory, ReplacedHistory history) =>
+        history.Epoch > 0 ? GivenUp(directory, history) : string.Create(
+            CultureInfo.InvariantCulture,
+            $"table '{history.Table}': revisions {history.FirstRevision} to {history.LastRevision} were lost at {history.At:u}, "
+                + $"because older copies of data directories were restored; this node's former state is kept in {directory}: "
+                + $"delete that directory when you no longer need it, to clear this message");
+
+    private string Id => options.RaftNodeId.ToString(CultureInfo.InvariantCulture);
+
+    private TableStatus Describe(ServedTable table, GroupStatus status) => new()
+    {
+        LogSize = status.LogBytes,
+        DbSize = status.StoreBytes,
+        Leader = status.LeaderNodeId.ToString(CultureInfo.InvariantCulture),
+        RaftIndex = (ulong)status.CommitIndex,
+        RaftTerm = (ulong)status.Term,
+        RaftAppliedIndex = (ulong)status.Applied.Index,
+        Revision = (ulong)status.Applied.Revision,
+        HistoryId = CommandMessages.Id(table.Incarnation.History),
+        Incarnation = (ulong)table.Incarnation.Number,
+        OldestRevision = (ulong)(status.OldestRevision == 0 ? status.Applied.Revision + 1 : status.OldestRevision),
+        GroupId = (ulong)status.GroupId,
+        ChainHash = WireBytes.Hash(status.Applied.Chain.Value),
+        LastLogIndex = (ulong)status.LastIndex,
+        FirstLogIndex = (ulong)status.FirstIndex,
+        DurableIndex = (ulong)status.FlushedIndex,
+        Following = following.Describe(table),
+    };
+
+    private string Info() => string.Create(
+        CultureInfo.InvariantCulture,
+        $"{(leadership.Leads ? "leader" : "follower")} site, history {directory.Identity.History:N}, "
+        + $"store {directory.Identity.Store.ToString("N")[..StoreDigits]}, data in {directory.Root} "
+        + $"({FreeSpace.BytesAvailable(directory.Root)} bytes free), started {_started:O}, {RuntimeInformation.FrameworkDescription}");
+}

@@ -1,0 +1,25 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Kv;
+using Regatta.Server.Sites.Reports;
+
+namespace Regatta.Server.Operations.Health;
+
+/// <summary>Samples a few metrics of this node, so that the web console can draw the last hour without Prometheus. Thread-safe.</summary>
+internal sealed class RecentMetrics(Traffic traffic, SiteReports reports, TimeProvider time, ILogger<RecentMetrics> logger)
+{
+    private readonly MetricSamples _samples = new(traffic, time);
+
+    /// <summary>Takes samples until it is cancelled.</summary>
+    public Task RunAsync(CancellationToken cancellationToken) =>
+        WorkLoop.RunAsync(SampleAsync, MetricSamples.Interval, time, logger, cancellationToken);
+
+    /// <summary>Open to all callers, like /metrics.</summary>
+    public RecentMetricsResponse Read() => new() { Samples = { _samples.All } };
+
+    private Task SampleAsync(CancellationToken cancellationToken)
+    {
+        _samples.Add(reports.Local().Sites);
+        return Task.CompletedTask;
+    }
+}

@@ -1,0 +1,133 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Protocol.V1Ext;
+using Regatta.Replication;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Server.Sites;
+using Regatta.Server.Sites.Reports;
+using Presence = Regatta.Protocol.V1Ext.RevisionAtSite.Types.Presence;
+
+namespace Regatta.Server.Operations.Health;
+
+/// <summary>
+/// Answers "which sites have this revision?" from the sites' reports. A site has revision R if it reports a position P &gt;= R whose chain
+/// hash equals this node's at P. The number alone proves nothing: after a recovery, a site may have reached it by other writes.
+/// Thread-safe.
+/// </summary>
+internal sealed class RevisionSites(
+    Authorizer access, ServedTables served, SiteReports reports, TablePositions positions, SiteLeadership leadership, RingAlias alias,
+    StagedTables staged, AccessControl control, EpochGossip gossip, ServerOptions options, TimeProvider time)
+{
+    private const uint LongestWaitMs = 60_000;
+
+    private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(250);
+
+    /// <summary>Answers when the sites have the revision, or when the request's time is up.</summary>
+    /// <exception cref="ServerException">The revision is not part of the table's history here, or a pattern matches no site.</exception>
+    public async Task<RevisionSitesResponse> FindAsync(Call call, RevisionSitesRequest request)
+    {
+        Action reauthorize = access.AuthorizeStream(call, RequiredAccess.Any(AccessRights.Read, request.Table.ToStringUtf8()));
+        long began = time.GetTimestamp();
+        ulong revision = request.Revision == 0 ? (ulong)alias.Newest(served.Get(request.Table)).Revision : request.Revision;
+        while (true)
+        {
+            RevisionSitesResponse reply = await LookAsync(request, revision, call.Cancellation);
+            reauthorize();
+            if (reply.IsConfirmed || time.GetElapsedTime(began).TotalMilliseconds >= Math.Min(request.WaitMs, LongestWaitMs))
+                return reply;
+            await Task.Delay(PollInterval, time, call.Cancellation);
+        }
+    }
+
+    /// <summary>Why a revision cannot be looked up; null: it is part of the table's history.</summary>
+    public static string? Objection(ITableReader table, ulong requested)
+    {
+        if (!table.Staging.Owns((long)requested))
+            return $"revision {requested} is not a revision of this site's ring; ask at the site where you read it";
+        if (requested > (ulong)table.Revision)
+            return $"this node has the table only up to revision {table.Revision}; check the number, or ask at the leader site";
+        long revision = (long)requested;
+        // A skipped revision has the chain hash of its break, and so has the revision after it.
+        bool isKept = !table.Break.MaySkip(revision) || (!table.Break.Skips(revision)
+            && table.ReadChain(revision) is { Found: true } at && table.ReadChain(revision + 1) is { Found: true } next
+            && at.Chain != next.Chain);
+        return isKept ? null : $"revision {revision} may have been given up in a recovery; ask about {table.Break.Revision} or a later one";
+    }
+
+    /// <summary>Decides whether another site has a revision that this node has.</summary>
+    public static RevisionAtSite Judge(SiteReport site, string table, long incarnation, ITableReader ours, ulong revision)
+    {
+        (Presence presence, string reason) = site.Positions.FirstOrDefault(position => position.Table == table) switch
+        {
+            _ when Diagnosis.IsSilent(site) => (Presence.Unknown, "no recent report from the site"),
+            null => (Presence.Unknown, "waiting for the site to report on this table"),
+            { Incarnation: 0 } => (Presence.Absent, "the site does not have the table"),
+            var theirs when theirs.Incarnation != (ulong)incarnation => (Presence.Unknown, "the site has a different table of this name"),
+            var theirs when theirs.Revision < revision => (Presence.Absent, $"last reported revision {theirs.Revision}"),
+            var theirs => CompareHistories(theirs, ours),
+        };
+        return new RevisionAtSite { Id = site.Id, Name = site.Name, Presence = presence, Reason = reason };
+    }
+
+    private async Task<RevisionSitesResponse> LookAsync(RevisionSitesRequest request, ulong revision, CancellationToken cancellationToken)
+    {
+        ServedTable named = served.Get(request.Table);
+        // Up to the copy, a ring has the history of its staged table.
+        ServedTable table = alias.Serving(named) is var ring && revision > (ulong)ring.Group.Reader.Staging.Fork ? ring : named;
+        ReleasePlan? plan = table == named ? null : staged.DecisionOf(named)?.Plan;
+        positions.Want(table.Name);
+        await reports.FetchAsync(cancellationToken);
+        ITableReader reader = table.Group.Reader;
+        if (Objection(reader, revision) is { } objection)
+            throw new ServerException(ErrorKind.OutOfRange, objection);
+
+        SitesResponse known = reports.LocalWithPositions();
+        ILookup<ByteString, SiteNodeRecord> nodes = gossip.Known().ToLookup(static node => CommandMessages.Id(node.Site));
+        RevisionAtSite[] all =
+        [
+            new() { Id = CommandMessages.Id(leadership.Site), Name = options.ClusterName, Presence = Presence.Present },
+            .. known.Sites.Skip(1).Select(site => Excluded(site, nodes[site.Id], table.Name) ?? InOtherRing(site, plan)
+                ?? Judge(site, table.Name, table.Incarnation.Number, reader, revision)),
+        ];
+        RevisionSitesResponse reply = SitePatterns.Select(all, request.Sites, named.Name, known.IsPartial);
+        reply.Revision = revision;
+        return reply;
+    }
+
+    /// <summary>By the catalogue, so that a silent site that may not have the table holds up no wait.</summary>
+    private RevisionAtSite? Excluded(SiteReport site, IEnumerable<SiteNodeRecord> nodes, string table)
+    {
+        IEnumerable<Caller> identities = nodes.Where(static node => node.Who is not null)
+            .Select(SitePlacements.IdentityOf).DefaultIfEmpty(Caller.OfSiteName(site.Name));
+        bool hasIt = site.Leads || site.Positions.Any(position => position.Table == table && position.Incarnation != 0);
+        return hasIt || identities.Any(identity => control.Policy.MayHave(identity, table))
+            ? null
+            : new RevisionAtSite { Id = site.Id, Name = site.Name, Presence = Presence.Excluded, Reason = "it may not have the table" };
+    }
+
+    /// <summary>Every site stores all rings, but its readers see only one.</summary>
+    private RevisionAtSite? InOtherRing(SiteReport site, ReleasePlan? plan) =>
+        plan?.RingOf(site.Name).Name is { } ring && ring != plan.RingOf(options.ClusterName).Name
+            ? new RevisionAtSite
+            {
+                Id = site.Id,
+                Name = site.Name,
+                Presence = Presence.Unknown,
+                Reason = $"the site is in ring '{ring}', which has its own revisions; see `regatta release status`",
+            }
+            : null;
+
+    private static (Presence, string) CompareHistories(TablePosition theirs, ITableReader ours)
+    {
+        if (theirs.Revision > (ulong)ours.Revision)
+            return (Presence.Unknown, "the site is ahead of this node; ask there");
+        if (ours.ReadChain((long)theirs.Revision) is not { Found: true } read)
+            return (Presence.Unknown, "the site is too far behind to compare histories");
+        return theirs.Revision == 0 || WireBytes.Hash(read.Chain.Value) == theirs.ChainHash
+            ? (Presence.Present, "")
+            : (Presence.Unknown, "the site's history differs from this node's");
+    }
+}

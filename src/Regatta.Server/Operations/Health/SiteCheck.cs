@@ -1,0 +1,131 @@
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.V1Ext;
+using Regatta.Replication;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Kv.Quotas;
+using Regatta.Server.Kv.Readers;
+using Regatta.Server.Operations.Admin;
+using Regatta.Server.Options;
+using Regatta.Server.Releases;
+using Regatta.Server.Sites;
+using Regatta.Server.Sites.FollowerSite;
+using Regatta.Server.Sites.Members;
+using Regatta.Server.Sites.Reports;
+using static Regatta.Protocol.V1Ext.HealthFinding.Types;
+
+namespace Regatta.Server.Operations.Health;
+
+/// <summary>The result of a <see cref="SiteCheck"/>.</summary>
+/// <param name="Report">As of the start of the check.</param>
+/// <param name="CheckedNodes">Ids of the nodes that answered.</param>
+/// <param name="WantedTables">See <see cref="TablePositions.Wanted"/>; of all these nodes.</param>
+/// <param name="Feedback">Not for clients: the reason of a rejection may quote a value.</param>
+internal sealed record CheckedSite(
+    SiteReport Report, SiteNode[] Nodes, long[] CheckedNodes, FollowingResponse Following, string[] WantedTables, TableFeedback[] Feedback);
+
+/// <summary>Checks the health of this site by asking all its nodes. Waits at most a second, and needs no majority. Thread-safe.</summary>
+internal sealed class SiteCheck(
+    NodeCheck self, NodeChanges members, SiteFollowing following, SiteLeadership leadership, TableCatalogue catalogue, ServedTables served,
+    Readiness readiness, SiteRpc rpc, TableSizes sizes, ServerOptions options, ReleaseHealth releases)
+{
+    private static readonly TimeSpan PeerTimeout = TimeSpan.FromSeconds(1);
+
+    /// <param name="withDetails">False: the report is fit for other sites, and for callers without rights.</param>
+    public async Task<CheckedSite> RunAsync(bool withDetails, CancellationToken cancellationToken)
+    {
+        Task<FollowingResponse> replication = following.AllAsync(cancellationToken);
+        Task<Dictionary<long, NodeHealth>> asking = AskNodesAsync(cancellationToken);
+        await Task.WhenAll(replication, asking);
+        (FollowingResponse tables, Dictionary<long, NodeHealth> answers) = (await replication, await asking);
+        SiteNode[] nodes = [.. members.List()];
+
+        SiteReport report = Summarize(answers);
+        List<HealthFinding> found = [.. OfSite(nodes, answers), .. OfNodes(answers), .. Findings.Of(Kind.DiskLow, readiness.LowDisks())];
+        found.AddRange(releases.StuckReleases());
+        found.AddRange(QuotaFindings.Of(sizes));
+        // The report has other fields for unreachable nodes and for replication.
+        report.Problems.AddRange(Findings.Ranked(found)
+            .Where(static one => one.Kind is < Kind.Unchecked and not Kind.NodeUnreachable).Select(static one => one.Message));
+        if (tables.IsFollower)
+        {
+            ReplicationCheck lag = new(tables.Tables, options.ReplicationProbeInterval);
+            lag.Describe(report);
+            found.AddRange(lag.Judge(report));
+        }
+
+        report.Findings.AddRange(Findings.Ranked(found).Select(one => withDetails ? one : new HealthFinding(one) { Detail = "" }));
+        return new CheckedSite(
+            report, nodes, [.. answers.Keys], tables, [.. answers.Values.SelectMany(static node => node.WantedTables)],
+            [.. FeedbackSums.OfSite(answers.Values.SelectMany(static node => node.Feedback), Unanswered(nodes, answers).Any())]);
+    }
+
+    private static IEnumerable<SiteNode> Unanswered(SiteNode[] nodes, Dictionary<long, NodeHealth> answers) =>
+        nodes.Where(node => node.IsConnected && !answers.ContainsKey((long)node.NodeId));
+
+    private async Task<Dictionary<long, NodeHealth>> AskNodesAsync(CancellationToken cancellationToken)
+    {
+        var others = await rpc.AskOthersAsync(new NodeRequest { Health = new HealthRequest() }, PeerTimeout, cancellationToken);
+        return others.Where(static one => one.Answer.Health is not null).Select(static one => (one.Node, one.Answer.Health))
+            .Prepend((options.RaftNodeId, self.Run())).ToDictionary();
+    }
+
+    private SiteReport Summarize(Dictionary<long, NodeHealth> answers)
+    {
+        NodeHealth[] all = [.. answers.Values];
+        SiteReport report = new()
+        {
+            Id = CommandMessages.Id(leadership.Site),
+            Name = options.ClusterName,
+            Endpoint = answers[options.RaftNodeId].Endpoint,
+            Leads = leadership.Leads,
+            AgeMs = 0,
+            Nodes = (uint)rpc.Nodes.Length,
+            NodesConnected = (uint)(rpc.Nodes.Length - readiness.UnreachableNodes),
+            Tables = (uint)served.Snapshot.Tables.Count,
+            SchedulesBackups = all.Any(static node => node.HasIsBackupOverdue),
+        };
+        // Clients read at any node, so the stalest one counts.
+        if (!report.Leads && report.Tables > 0 && all.All(static node => node.HasStalenessMs))
+            report.StalenessMs = all.Max(static node => node.StalenessMs);
+        if (all.Min(static node => node.HasBackupAgeMs ? node.BackupAgeMs : (ulong?)null) is { } age)
+            report.BackupAgeMs = age;
+        if (all.Min(static node => node.HasCertificateExpiryMs ? node.CertificateExpiryMs : (long?)null) is { } expiry)
+            report.CertificateExpiryMs = expiry;
+        return report;
+    }
+
+    private IEnumerable<HealthFinding> OfSite(SiteNode[] nodes, Dictionary<long, NodeHealth> answers)
+    {
+        SiteNode[] voters = [.. nodes.Where(static node => node.Votes > 0)];
+        int connected = voters.Count(static node => node.IsConnected);
+        if (voters.Length > 0 && connected <= voters.Length / 2)
+            yield return Findings.Of(
+                Kind.NoMajority, $"no majority: node {options.RaftNodeId} reaches {connected} of {voters.Length} nodes, itself included");
+        else if (catalogue.Group.LeaderNodeId == 0)
+            yield return Findings.Of(Kind.NotReady, "the catalogue of tables has no leader");
+
+        foreach (SiteNode node in Unanswered(nodes, answers))
+            yield return Findings.Of(Kind.Unchecked, $"node {node.NodeId} did not answer: it is busy or starting");
+
+        // Nodes take turns, and learn of each other's backups only at their own turn.
+        NodeHealth[] scheduling = [.. answers.Values.Where(static node => node.HasIsBackupOverdue)];
+        if (scheduling.Length > 0 && scheduling.All(static node => node.IsBackupOverdue))
+            yield return Findings.Of(Kind.Backup, "no backup has data from the last two backup intervals");
+    }
+
+    /// <summary>Lists a problem that several nodes have only once.</summary>
+    private IEnumerable<HealthFinding> OfNodes(Dictionary<long, NodeHealth> answers) => answers
+        .SelectMany(static node => node.Value.Findings, static (node, finding) => (Node: node.Key, Finding: finding))
+        .GroupBy(static one => one.Finding.Message)
+        .Select(same =>
+        {
+            (long first, HealthFinding finding) = same.First();
+            long[] ids = [.. same.Select(static one => one.Node).Distinct().Order()];
+            string who = $"{(ids.Length == 1 ? "node" : "nodes")} {string.Join(", ", ids)}";
+            return new HealthFinding(finding)
+            {
+                Message = finding.Kind == Kind.NodeUnreachable ? $"{same.Key} (seen by {who})" : $"{who}: {same.Key}",
+                Endpoint = first == options.RaftNodeId ? "" : answers[first].Endpoint,
+            };
+        });
+}

@@ -1,0 +1,92 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Protocol.V1Ext;
+using Regatta.Replication;
+using Regatta.Replication.Pull;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Server.Sites;
+using Regatta.Server.Sites.Gossip;
+using Regatta.Server.Sites.Members;
+using Regatta.Server.Sites.Reports;
+
+namespace Regatta.Server.Operations.Health;
+
+/// <summary>
+/// Moves reports up the tree of sites. In each site one node makes the site's report: the Raft leader of the catalogue (the list of
+/// tables). Every node passes on the reports that downstream sites have sent to it, merged into one call a second.
+/// </summary>
+internal sealed class SiteReporter(
+    ServerOptions options, SiteLeadership leadership, TableCatalogue catalogue, SiteCheck check, LatestReports latest,
+    TablePositions positions, GossipRounds gossip, IRemoteSites remote, NodeAddresses addresses, TimeProvider time,
+    ILogger<SiteReporter> logger)
+{
+    private static readonly TimeSpan ReportInterval = TimeSpan.FromSeconds(2);
+    private static readonly TimeSpan RelayInterval = TimeSpan.FromSeconds(1);
+
+    // While a client waits for sites to reach a revision.
+    private static readonly TimeSpan WantedInterval = TimeSpan.FromMilliseconds(250);
+    private static readonly TimeSpan ShortestDelay = TimeSpan.FromMilliseconds(10);
+
+    private readonly ReportSender _sender = new(latest, remote.SendReportsAsync, time);
+    private SiteReport _last = new();
+    private TimeSpan _due;
+
+    // News is reported ahead of time, but at most once per RelayInterval.
+    private TimeSpan _newsDue;
+
+    private bool MakesReports => catalogue.Group.LeaderNodeId == options.RaftNodeId;
+
+    /// <summary>Runs until it is cancelled. Call it once.</summary>
+    public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(PassAsync, [positions.Asked], time, logger, stopping);
+
+    private async Task<TimeSpan> PassAsync(CancellationToken stopping)
+    {
+        // A report names the port for clients, which the system may not have chosen yet.
+        if (addresses.Api.Port == 0)
+            return WantedInterval;
+        if (MakesReports && (latest.Now + ShortestDelay >= _due || HasNews()))
+            await MakeReportAsync(stopping);
+        if (!leadership.Leads && !catalogue.FollowsGoRegatta && !(await TrySendAsync(stopping) && HearsLeaderSite()))
+            gossip.Hurry();
+
+        TimeSpan interval = positions.AreWanted ? WantedInterval : RelayInterval;
+        return !MakesReports ? interval
+            : HasNews() ? ShortestDelay
+            : TimeSpan.FromTicks(Math.Clamp((_due - latest.Now).Ticks, ShortestDelay.Ticks, interval.Ticks));
+    }
+
+    private bool HasNews() => latest.Now >= _newsDue
+        && ((!_last.Leads && _last.Upstream != _sender.Upstream) || !positions.Describe().SequenceEqual(_last.Positions));
+
+    private bool HearsLeaderSite() =>
+        latest.PathFrom(CommandMessages.Id(leadership.Site)) is [.., { Report.Leads: true } top] && latest.IsRecent(top);
+
+    private async Task MakeReportAsync(CancellationToken stopping)
+    {
+        TimeSpan began = latest.Now;
+        if (began + ShortestDelay < _due)
+            _newsDue = began + RelayInterval;
+        _due = began + ReportInterval;
+        CheckedSite site = await check.RunAsync(withDetails: false, stopping);
+        _last = site.Report;
+        _last.WantedTables.AddRange(site.WantedTables.Distinct().Take(TablePositions.MostTables).Order(StringComparer.Ordinal));
+        _last.Positions.AddRange(positions.Describe());
+        _last.Feedback.AddRange(site.Feedback);
+        _sender.AddOwn(_last, began);
+    }
+
+    /// <returns>False: the upstream does not answer, or knows another epoch.</returns>
+    private async Task<bool> TrySendAsync(CancellationToken stopping)
+    {
+        try
+        {
+            return !remote.UpstreamAddresses.IsEmpty
+                && (await _sender.SendAsync(stopping) is not { } receipt || CommandMessages.Read(receipt.Epoch) == leadership.Latest);
+        }
+        catch (Exception e) when (e is LeaderSiteException or OperationCanceledException or InvalidDataException or ObjectDisposedException)
+        {
+            stopping.ThrowIfCancellationRequested();
+            return false;
+        }
+    }
+}

@@ -1,0 +1,124 @@
+using System.Runtime.CompilerServices;
+using Google.Protobuf;
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Core.Admission;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Operations.Backups;
+using Regatta.Server.Options;
+using Regatta.Server.Sites.Lifecycle;
+using Regatta.Tables;
+using Regatta.Tables.Hosting;
+using Regatta.Tables.Snapshots;
+
+namespace Regatta.Server.Operations.Imports;
+
+/// <summary>
+/// Begins an import: creates the table with the other store's state at one revision. It works like a restore, but makes no history break,
+/// because the revisions must stay those of the other store. Thread-safe.
+/// </summary>
+internal sealed partial class ImportLoads(
+    TableImports imports, HiddenTables hidden, TableCatalogue catalogue, IGroupHost groups, CallDeadlines deadlines,
+    ServerOptions options, ILogger<ImportLoads> logger)
+{
+    private const int MostSourceLength = 128;
+
+    /// <param name="next">Receives the request after one that has <c>more</c>.</param>
+    /// <exception cref="ServerException">As <see cref="TableRestores.RestoreAsync"/>.</exception>
+    /// <exception cref="IOException">The site cannot store the table now; nothing was changed.</exception>
+    public async Task<ImportStatus> LoadAsync(
+        Call call, ImportLoadRequest first, Func<CancellationToken, Task<ImportLoadRequest>> next, CancellationToken cancellationToken)
+    {
+        imports.Admit(call, first.Table, isAudited: true);
+        if (first.Source.Length is 0 or > MostSourceLength)
+            throw ServerError.Invalid($"source must have 1 to {MostSourceLength} characters").ToException();
+        if (first.Revision is < 1 or > HistoryBreak.HighestRequested)
+            throw ServerError.Invalid($"revision must be from 1 to {HistoryBreak.HighestRequested}").ToException();
+        if (first.Revision > catalogue.BreakAbove(0) + RevisionClock.Skew)
+        {
+            throw ServerError.Precondition(
+                $"revision {first.Revision} is ahead of the clock to which revisions jump at a recovery, so some could be used twice: "
+                    + "check this node's clock, or copy the keys without their revisions").ToException();
+        }
+
+        if (first is { Revision: 1 } and ({ More: true } or { Keys.Count: > 0 }))
+            throw ServerError.Invalid("a state at revision 1 has no keys").ToException();
+        NewTable table = new(
+            first.Table, first.Revision, new TableImport(first.Source, Finished: 0),
+            (restore, group) => FillAsync(restore, group, PagesAsync(first, next, cancellationToken), cancellationToken),
+            present => ObjectAsync(present, first.Restarts, cancellationToken));
+        long number = await hidden.CreateAsync(table, cancellationToken);
+        LogLoaded(first.Table, first.Source, first.Revision);
+        return new ImportStatus { Incarnation = number, Revision = first.Revision, Source = first.Source };
+    }
+
+    /// <summary>An import never replaces what clients have written.</summary>
+    private async Task<ServerError?> ObjectAsync(CatalogueTable? present, long restarts, CancellationToken cancellationToken)
+    {
+        if (present is null || (present.IsImporting && present.Number == restarts))
+            return null;
+        if (present.IsImporting)
+            return new ServerError(ErrorKind.AlreadyExists, $"table '{present.Name}' is being imported already");
+        using CallDeadline deadline = deadlines.StartUnlimited(cancellationToken);
+        ITableReader reader = (await imports.OpenAsync(present, deadline)).Group.Reader;
+        if (reader.Staging.IsStaged)
+            return ServerError.Precondition($"table '{present.Name}' uses staged releases; import under another name");
+        using ITableView view = reader.OpenView();
+        using ITableCursor keys = view.Scan(KeyRange.From(default));
+        return keys.MoveNext()
+            ? new ServerError(
+                ErrorKind.AlreadyExists,
+                $"table '{present.Name}' has keys, and nothing was changed: import under another name, or run `regatta table delete` first")
+            : null;
+    }
+
+    /// <summary>The state is in the site's present epoch already: an epoch that began later would take a revision.</summary>
+    private async Task FillAsync(
+        CatalogueRestore restore, ITableGroup group, IAsyncEnumerable<IReadOnlyList<LoadedRecord>> pages,
+        CancellationToken cancellationToken)
+    {
+        SiteEpoch epoch = catalogue.Epoch;
+        Incarnation incarnation = new(catalogue.History, restore.Number);
+        // A store that was never compacted is imported with its whole history, so a watch can start at revision 1.
+        TableCommand fill = restore.First == 1
+            ? new ReplicatedBatch(incarnation, 0, [epoch == default ? new DummyCommand() : new EpochCommand(epoch, incarnation)])
+            : await StageAsync();
+        await HiddenTables.ReachAsync(group, restore.First, () => group.ProposeAsync(fill, cancellationToken).AsTask(), cancellationToken);
+
+        async Task<InstallCommand> StageAsync()
+        {
+            await using ITableFiles files = await groups.BuildAsync(incarnation, restore.First, epoch, pages, cancellationToken);
+            return await groups.StageAsync(
+                group.GroupId, new OfferedFiles(files.Manifest, files.ReadAsync).AnswerAsync, restore.First, copied: null,
+                cancellationToken);
+        }
+    }
+
+    private async IAsyncEnumerable<IReadOnlyList<LoadedRecord>> PagesAsync(
+        ImportLoadRequest first, Func<CancellationToken, Task<ImportLoadRequest>> next,
+        [EnumeratorCancellation] CancellationToken cancellationToken)
+    {
+        Limits limits = options.LimitsOf(first.Table);
+        ByteString last = ByteString.Empty;
+        for (ImportLoadRequest page = first; ; page = await next(cancellationToken))
+        {
+            List<LoadedRecord> records = new(page.Keys.Count);
+            foreach (ImportedKey key in page.Keys)
+            {
+                records.Add(ImportedKeys.Record(key, first.Revision, limits));
+                if (key.Kv.Key.Span.SequenceCompareTo(last.Span) <= 0)
+                    throw ServerError.Invalid("the keys must be in ascending order").ToException();
+                last = key.Kv.Key;
+            }
+
+            yield return records;
+            if (!page.More)
+                yield break;
+        }
+    }
+
+    [LoggerMessage(LogLevel.Information, "Import of table {Table} from {Source} begun at revision {Revision}; clients cannot write yet")]
+    private partial void LogLoaded(string table, string source, long revision);
+}

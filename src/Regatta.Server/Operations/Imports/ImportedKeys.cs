@@ -1,0 +1,65 @@
+using System.Collections.Immutable;
+using Regatta.Core;
+using Regatta.Core.Admission;
+using Regatta.Protocol.Mvcc;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Kv.Leases;
+
+namespace Regatta.Server.Operations.Imports;
+
+/// <summary>Validates the keys that an import sends, and converts them to records and commands. Pure.</summary>
+internal static class ImportedKeys
+{
+    /// <summary>A key of the state at a revision.</summary>
+    /// <exception cref="ServerException">No such state can have it, or it exceeds a limit.</exception>
+    public static LoadedRecord Record(ImportedKey key, long revision, Limits limits)
+    {
+        KeyValue kv = Checked(key, limits);
+        if (kv.Version < 1 || kv.CreateRevision < 2 || kv.CreateRevision > kv.ModRevision || kv.ModRevision > revision)
+            throw Invalid($"a key has version {kv.Version} and revisions {kv.CreateRevision} and {kv.ModRevision} at revision {revision}");
+        RecordHeader header = new(kv.CreateRevision, kv.ModRevision, kv.Version) { Lease = kv.Lease };
+        return new LoadedRecord(new KeyRecord(kv.Key.Memory, header, kv.Value.Memory), key.LeaseTtlSeconds);
+    }
+
+    /// <summary>One command for each revision, as a follower site gets them. The table derives versions and create revisions.</summary>
+    /// <exception cref="ServerException">There are no changes, their revisions have a gap, or one exceeds a limit.</exception>
+    public static ReplicatedBatch Batch(Incarnation incarnation, IReadOnlyList<ImportedKey> changes, Limits limits)
+    {
+        if (changes.Count == 0 || Checked(changes[0], limits).ModRevision is not (> 1 and < HistoryBreak.HighestRequested and var first))
+            throw Invalid("there must be changes, and their revisions must be above 1");
+        List<ImmutableArray<TxnOp>.Builder> revisions = [];
+        foreach (ImportedKey change in changes)
+        {
+            KeyValue kv = Checked(change, limits);
+            if (kv.ModRevision == first + revisions.Count)
+                revisions.Add(ImmutableArray.CreateBuilder<TxnOp>(1));
+            else if (kv.ModRevision != first + revisions.Count - 1)
+                throw Invalid($"revision {kv.ModRevision} follows revision {first + revisions.Count - 1}");
+            revisions[^1].Add(kv.Version == 0
+                ? new TxnOp.DeleteRange(KeyRange.Single(kv.Key.Memory), WantPrevious: false, WantCount: false)
+                : new TxnOp.Put(kv.Key.Memory, kv.Value.Memory, WantPrevious: false)
+                { Lease = kv.Lease, LeaseTtl = change.LeaseTtlSeconds });
+        }
+
+        return new ReplicatedBatch(incarnation, first - 1, [.. revisions.Select(static one => new TxnCommand([], one.ToImmutable(), []))]);
+    }
+
+    /// <summary>Whether a lease can have this time to live.</summary>
+    public static bool IsTtl(long seconds) => seconds is > 0 and <= LeaseOperations.LongestTtl;
+
+    private static KeyValue Checked(ImportedKey key, Limits limits) => key.Kv switch
+    {
+        null or { Key.IsEmpty: true } => throw Invalid("a key is empty"),
+        { Lease: var lease } when (lease == 0 ? key.LeaseTtlSeconds != 0 : !IsTtl(key.LeaseTtlSeconds)) =>
+            throw Invalid($"lease {lease:x} has a time to live of {key.LeaseTtlSeconds} seconds"),
+        { Key.Length: var bytes } when bytes > limits.KeyBytes => throw TooLarge(
+            $"a key has {bytes} bytes, the limit is {limits.KeyBytes}: give the table a port in etcd.listen, or raise etcd.max-key-bytes"),
+        { Value.Length: var bytes } when bytes > limits.ValueBytes =>
+            throw TooLarge($"a value has {bytes} bytes, the limit is {limits.ValueBytes}: raise limits.max-value-bytes"),
+        var kv => kv,
+    };
+
+    private static ServerException Invalid(string reason) => ServerError.Invalid(reason).ToException();
+
+    private static ServerException TooLarge(string reason) => new(ErrorKind.TooLarge, reason);
+}

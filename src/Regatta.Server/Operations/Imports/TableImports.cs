@@ -1,0 +1,174 @@
+using Google.Protobuf;
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Server.Sites;
+using Regatta.Server.Sites.Lifecycle;
+using Regatta.Tables;
+using Regatta.Tables.Hosting;
+
+namespace Regatta.Server.Operations.Imports;
+
+/// <summary>
+/// Continues and finishes the imports that <see cref="ImportLoads"/> has begun, at the leader site. The table's revision is the only record
+/// of progress, so any node can take the next call, and every call can be repeated. Thread-safe.
+/// </summary>
+/// <remarks>See docs/design/decisions/0040.</remarks>
+internal sealed partial class TableImports(
+    Authorizer access, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, SiteLeadership leadership,
+    IGroupHost groups, CallDeadlines deadlines, ServerOptions options, TimeProvider time, ILogger<TableImports> logger)
+{
+    /// <summary>A revision reaches follower sites in one message, of which they accept 64 MiB by default.</summary>
+    private const int MostBatchBytes = 32 << 20;
+
+    private const int MostLeases = 1000;
+
+    private static readonly ServerError Elsewhere = ServerError.Precondition(
+        "tables are imported at the leader site and reach all sites from there: send this to one of its nodes that has tables.enabled");
+
+    /// <param name="isAudited">False: only a refusal is recorded. A line for each revision would displace all other lines.</param>
+    /// <exception cref="ServerException">The caller may not import this table, or not here.</exception>
+    public void Admit(Call call, string name, bool isAudited)
+    {
+        if (isAudited)
+            access.Authorize(call, RequiredAccess.Admin(name));
+        else if (access.Refusal(call, [RequiredAccess.Admin(name)]) is { } refusal)
+            throw refusal.ToException();
+        access.CheckTablesToken(call);
+        served.ThrowIfClosed();
+        if (TableName.Problem(name) is { } problem)
+            throw ServerError.Invalid(problem).ToException();
+        if (!options.TablesEnabled || !leadership.Leads)
+            throw Elsewhere.ToException();
+    }
+
+    public async Task<ImportStatus> StatusAsync(Call call, string name)
+    {
+        Admit(call, name, isAudited: false);
+        using CallDeadline deadline = deadlines.Start(call);
+        return (await FindAsync(name, deadline))?.Status ?? new ImportStatus();
+    }
+
+    /// <param name="next">Receives the request after one that has <c>more</c>.</param>
+    public async Task<ImportStatus> ApplyAsync(
+        Call call, ImportApplyRequest first, Func<CancellationToken, Task<ImportApplyRequest>> next, CancellationToken cancellationToken)
+    {
+        Admit(call, first.Table, isAudited: false);
+        List<ImportedKey> changes = [.. first.Changes];
+        long bytes = first.CalculateSize();
+        for (ImportApplyRequest part = first; part.More && bytes <= MostBatchBytes; bytes += part.CalculateSize())
+            changes.AddRange((part = await next(cancellationToken)).Changes);
+        if (bytes > MostBatchBytes)
+            throw new ServerException(ErrorKind.OutOfRange, $"the changes of one step have more than {MostBatchBytes >> 20} MiB");
+
+        using CallDeadline deadline = deadlines.Start(call);
+        (_, ServedTable table, ImportStatus status) = await FindAsync(first.Table, first.Incarnation, deadline);
+        ReplicatedBatch batch = ImportedKeys.Batch(table.Incarnation, changes, table.Limits);
+        // The status says that revision Before is the other store's, and the batch is applied to no other one.
+        if (status.FinishedRevision > 0 || status.Revision != batch.Before)
+            return status;
+        // Such batches may use the reserve of a disk, because a follower site cannot refuse them.
+        if (groups.DiskShortage is { } shortage)
+            throw new ServerException(ErrorKind.DiskFull, $"the import cannot continue until there is room: {shortage}");
+        ProposalOutcome outcome = await table.Group.ProposeAsync(batch, deadline.Token);
+        if (outcome.Result is not ReplicatedResult result)
+            throw Failures.Proposal(outcome, deadline);
+        status.Revision = result.Revision;
+        return result.IsApplied ? status : (await FindAsync(first.Table, first.Incarnation, deadline)).Status;
+    }
+
+    public async Task<ImportStatus> FinishAsync(Call call, ImportFinishRequest request)
+    {
+        Admit(call, request.Table, isAudited: true);
+        if (request.Leases.Count > MostLeases || request.Leases.Any(static lease => lease.Id == 0 || !ImportedKeys.IsTtl(lease.TtlSeconds)))
+            throw ServerError.Invalid($"there may be {MostLeases} leases, each with an id and ttl_seconds").ToException();
+        using CallDeadline deadline = deadlines.Start(call);
+        (CatalogueTable entry, ServedTable table, ImportStatus status) = await FindAsync(request.Table, request.Incarnation, deadline);
+        if (status.FinishedRevision > 0)
+            return status;
+        if (status.Revision != request.Revision)
+            throw Changed($"is at revision {status.Revision}, not {request.Revision}");
+        await GrantAsync(table, request.Leases, deadline);
+        if (request.More)
+            return status;
+        ProposalOutcome outcome = await catalogue.FinishImportAsync(entry, request.Revision, deadline.Token);
+        if (outcome.Result is not TxnResult finished)
+            throw Failures.Proposal(outcome, deadline);
+        if (!finished.Succeeded)
+            throw Changed("was finished or replaced meanwhile");
+        LogFinished(table.Name, request.Revision);
+        status.FinishedRevision = request.Revision;
+        return status;
+
+        ServerException Changed(string how) => new(ErrorKind.Aborted, $"table '{table.Name}' {how}: stop other imports of it");
+    }
+
+    /// <summary>Completes when this node serves a table of the catalogue, and has applied all that was committed to it.</summary>
+    public async Task<ServedTable> OpenAsync(CatalogueTable entry, CallDeadline deadline)
+    {
+        await reconciler.WaitAsync(entry.Written, deadline.Token);
+        ServedTable table = served.GetOpen(ByteString.CopyFromUtf8(entry.Name));
+        if (table.Incarnation.Number != entry.Number)
+            throw ServerError.TableClosed.ToException();
+        await table.WaitForArrivalAsync(time, deadline.Token);
+        await table.Group.BarrierBeforeWriteAsync(deadline);
+        return table;
+    }
+
+    /// <summary>Grants the leases that the table lacks, and verifies the others.</summary>
+    private static async Task GrantAsync(ServedTable table, IReadOnlyList<LeaseInfo> leases, CallDeadline deadline)
+    {
+        Dictionary<long, long> known =
+            table.Group.Reader.ReadLeases(withKeys: false).ToDictionary(static lease => lease.Id, static lease => lease.Ttl);
+        if (leases.FirstOrDefault(lease => known.GetValueOrDefault(lease.Id, lease.TtlSeconds) != lease.TtlSeconds) is { } other)
+        {
+            throw ServerError.Precondition(
+                $"lease {other.Id:x} lasts {known[other.Id]} seconds here, not {other.TtlSeconds}: restart the import").ToException();
+        }
+
+        foreach (ProposalOutcome outcome in await Task.WhenAll(leases.Where(lease => !known.ContainsKey(lease.Id)).Select(
+            lease => table.Group.ProposeAsync(new GrantLeaseCommand(lease.Id, lease.TtlSeconds), deadline.Token).AsTask())))
+        {
+            // A grant of an earlier call, whose outcome was unknown, may have come first.
+            if (outcome.Result is not (AcceptedResult or TxnRefusedResult { Reason: TxnRefusal.LeaseExists }))
+                throw Failures.Proposal(outcome, deadline);
+        }
+    }
+
+    /// <exception cref="ServerException">The table is not that import, or the import cannot continue.</exception>
+    private async Task<Found> FindAsync(string name, long incarnation, CallDeadline deadline) => await FindAsync(name, deadline) switch
+    {
+        { Status.Obstacle: { Length: > 0 } obstacle } => throw ServerError.Precondition(obstacle).ToException(),
+        { Entry.Import: not null } found when found.Entry.Number == incarnation => found,
+        _ => throw ServerError.Precondition($"table '{name}' was deleted or replaced during its import").ToException(),
+    };
+
+    /// <returns>Null: there is no such table.</returns>
+    private async Task<Found?> FindAsync(string name, CallDeadline deadline)
+    {
+        await catalogue.Group.BarrierBeforeWriteAsync(deadline);
+        if (catalogue.Find(name) is not { } entry)
+            return null;
+        ServedTable table = await OpenAsync(entry, deadline);
+        ITableReader reader = table.Group.Reader;
+        // The revision first: if the import is unfinished and undisturbed afterwards, the revision has come from the other store.
+        ImportStatus status = new() { Incarnation = entry.Number, Revision = reader.Revision, Source = entry.Import?.Source ?? "" };
+        await catalogue.Group.BarrierBeforeWriteAsync(deadline);
+        if (catalogue.Find(name) != entry)
+            throw ServerError.Unavailable($"table '{name}' has changed while the call ran; try again").ToException();
+        status.FinishedRevision = entry.Import?.Finished ?? 0;
+        if (entry.IsImporting && (reader.Break != default || !leadership.IsNew(table)))
+            status.Obstacle = $"a change of the leader site or a recovery has taken a revision of table '{name}': restart the import";
+        return new Found(entry, table, status);
+    }
+
+    [LoggerMessage(LogLevel.Information, "Import of table {Table} finished at revision {Revision}; clients can write")]
+    private partial void LogFinished(string table, long revision);
+
+    /// <summary>A table as the catalogue lists it and as this node serves it, with the status of its import.</summary>
+    private sealed record Found(CatalogueTable Entry, ServedTable Table, ImportStatus Status);
+}

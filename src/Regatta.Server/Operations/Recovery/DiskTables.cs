@@ -1,0 +1,50 @@
+using Regatta.Backups;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Operations.Backups;
+using Regatta.Tables.Snapshots;
+
+namespace Regatta.Server.Operations.Recovery;
+
+/// <summary>The tables in a stopped node's data directory as the source of a backup. Their staleness is unknown.</summary>
+/// <param name="checkpoint">Copies a table's files to a directory that outlives the backup.</param>
+internal sealed class DiskTables(
+    DiskContents disk, CatalogueCopy catalogue, Func<string, CancellationToken, (string Directory, SnapshotManifest Manifest)> checkpoint)
+    : ITableSource
+{
+    public string? Node => null;
+
+    public Task<CatalogueCopy> CopyCatalogueAsync(CancellationToken cancellationToken) =>
+        disk.Tables.FirstOrDefault(static table => table.HasDiverged) is { } diverged
+            ? throw new IOException(
+                $"table '{diverged.Name}' has diverged from the other nodes on this disk: use another disk, or name tables with --tables")
+            : Task.FromResult(catalogue);
+
+    public Task<ICopiedTable?> CopyAsync(string table, CancellationToken cancellationToken)
+    {
+        if (disk.Tables.FirstOrDefault(known => known.Name == table) is not { } found)
+            return Task.FromResult<ICopiedTable?>(null);
+        if (found.Problem is { } problem)
+            throw new IOException($"table '{table}' is missing on this disk: {problem.TrimEnd('.')}. Name the others with --tables");
+        (string directory, SnapshotManifest manifest) = checkpoint(table, cancellationToken);
+        TableFiles files = CopyMessages.Write(manifest, found.Epoch);
+        files.StalenessMs = BackedUpTable.UnknownStaleness;
+        return Task.FromResult<ICopiedTable?>(new Copy(directory, files));
+    }
+
+    /// <summary>The files of one table's checkpoint.</summary>
+    private sealed class Copy(string directory, TableFiles files) : ICopiedTable
+    {
+        public TableFiles Files => files;
+
+        public async Task<ReadOnlyMemory<byte>> ReadAsync(FilePart part, CancellationToken cancellationToken)
+        {
+            await using FileStream file = File.OpenRead(Path.Combine(directory, files.Files[(int)part.File].Name));
+            file.Position = (long)part.Offset;
+            byte[] bytes = new byte[part.Count];
+            await file.ReadExactlyAsync(bytes, cancellationToken);
+            return bytes;
+        }
+
+        public ValueTask DisposeAsync() => ValueTask.CompletedTask;
+    }
+}

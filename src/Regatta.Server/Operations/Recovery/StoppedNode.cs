@@ -1,0 +1,185 @@
+using System.Collections.Immutable;
+using Regatta.Backups;
+using Regatta.Core;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Operations.Backups;
+using Regatta.Storage;
+using Regatta.Storage.DataDirectory;
+using Regatta.Tables;
+using Regatta.Tables.Hosting;
+using SiteEpoch = Regatta.Core.SiteEpoch;
+
+namespace Regatta.Server.Operations.Recovery;
+
+/// <summary>
+/// The data directory of a stopped node, for <c>regatta site recover</c> and for a backup. Opening it locks it, and applies the logs in a
+/// clone: only <see cref="RecoverAsync"/> changes the directory's data. Not thread-safe.
+/// </summary>
+/// <remarks>See docs/design/decisions/0038.</remarks>
+public sealed class StoppedNode : IDisposable
+{
+    private readonly NodeDirectory _directory;
+    private readonly TimeProvider _time;
+
+    /// <summary>Groups of which the disk has no state that can be opened.</summary>
+    private readonly HashSet<long> _lost = [];
+    private NodeDirectory? _clone;
+    private OfflineGroups? _cloned;
+    private CatalogueState _catalogue = null!;
+    private ArrivalStore _arrivals = null!;
+    private SiteEpoch _epoch;
+
+    private StoppedNode(NodeDirectory directory, TimeProvider time) => (_directory, _time) = (directory, time);
+
+    public DiskContents Contents { get; private set; } = null!;
+
+    private NodeIdentity Identity => _directory.Identity;
+
+    private GroupSpec CatalogueSpec => TableCatalogue.Spec(Identity.History);
+
+    /// <exception cref="StorageException">It is no data directory, its node runs, or its catalogue is damaged.</exception>
+    /// <exception cref="InvalidDataException">Its log is damaged.</exception>
+    /// <exception cref="IOException">It cannot be read or written.</exception>
+    public static async Task<StoppedNode> OpenAsync(string path, TimeProvider time, CancellationToken cancellationToken)
+    {
+        StoppedNode node = new(NodeDirectory.OpenStopped(path), time);
+        try
+        {
+            await node.InspectAsync(cancellationToken);
+            return node;
+        }
+        catch
+        {
+            node.Dispose();
+            throw;
+        }
+    }
+
+    /// <summary>
+    /// Makes the directory a site of one node, with a new site id. If its site was the leader site, the node promotes it by force when it
+    /// starts. After an interruption no node starts from the directory until this is repeated.
+    /// </summary>
+    /// <exception cref="StorageException">A table cannot be read or written.</exception>
+    /// <exception cref="InvalidDataException">An entry of the log cannot be applied.</exception>
+    /// <exception cref="IOException">The directory cannot be written.</exception>
+    public async Task RecoverAsync(CancellationToken cancellationToken)
+    {
+        DeleteClone();
+        _directory.BeginDetach();
+        using (OfflineGroups groups = new(_directory, _time))
+        {
+            await groups.DetachAsync(CatalogueSpec);
+            foreach (GroupSpec group in Groups())
+            {
+                cancellationToken.ThrowIfCancellationRequested();
+                if (!_lost.Contains(group.GroupId))
+                    await groups.DetachAsync(group);
+                else if (!_catalogue.Dropped.Contains(group.GroupId))
+                    await groups.QuarantineAsync(group.GroupId);
+            }
+        }
+
+        _directory.CompleteDetach(succeeds: Contents.Leads ? _epoch : Identity.Succeeds);
+    }
+
+    /// <summary>The tables and access rules, for a backup. They can be read until this is disposed, but not after a recovery.</summary>
+    /// <exception cref="StorageRefusedException">The node lacks a part of the catalogue.</exception>
+    public ITableSource OpenTables()
+    {
+        OfflineGroups groups = _cloned ?? throw new ObjectDisposedException(nameof(StoppedNode));
+        if (_catalogue.Revision < _arrivals.Of(CatalogueKeys.CatalogueGroup).Revision)
+            throw new StorageRefusedException($"the list of tables had not arrived at the node of {_directory.Root}: use another node");
+        CatalogueCopy catalogue = groups.Read(CatalogueSpec, store =>
+        {
+            using ITableView view = store.OpenView();
+            return NodeTables.CopyOf(_catalogue, _epoch.Number, view);
+        });
+        return new DiskTables(Contents, catalogue, (name, token) =>
+            groups.Checkpoint(SpecOf(_catalogue.Tables.First(table => table.Name == name).GroupId, name), token));
+    }
+
+    public void Dispose()
+    {
+        try
+        {
+            DeleteClone();
+        }
+        finally
+        {
+            _directory.Dispose();
+        }
+    }
+
+    private async Task InspectAsync(CancellationToken cancellationToken)
+    {
+        _arrivals = new ArrivalStore(_directory);
+        _clone = _directory.Clone();
+        _cloned = new OfflineGroups(_clone, _time);
+        _epoch = (await _cloned.DetachAsync(CatalogueSpec))?.Epoch ?? throw new StorageRefusedException(
+            $"{_directory.Root} has no tables: its node had not joined its site yet. Use the data directory of another node.");
+        (_catalogue, ImmutableArray<SiteNodeRecord> sites) = _cloned.Read(CatalogueSpec, static store =>
+        {
+            using ITableView view = store.OpenView();
+            return (CatalogueState.Read(view), TableCatalogue.SiteNodes(view));
+        });
+        Dictionary<long, DiskTable> found = [];
+        foreach (GroupSpec group in Groups())
+        {
+            cancellationToken.ThrowIfCancellationRequested();
+            found[group.GroupId] = await InspectAsync(_cloned, group);
+        }
+
+        Contents = new DiskContents(
+            Identity.NodeId,
+            Leads: Identity.Succeeds == _epoch || (_epoch.Number == 0 ? Identity.LeadsFirstEpoch : _epoch.Site == Identity.Site),
+            [.. _catalogue.Tables.Select(table => Checked(table, found[table.GroupId]))],
+            [.. sites.Where(node => node.Site != Identity.Site).Select(static node => node.Address)]);
+    }
+
+    private async Task<DiskTable> InspectAsync(OfflineGroups groups, GroupSpec group)
+    {
+        string problem = "this node has never received it";
+        try
+        {
+            if (await groups.DetachAsync(group) is { } state)
+            {
+                bool isErased = groups.Read(group, static store => ((ITableReader)store).IsErased);
+                return new DiskTable(group.Name, state.Revision, isErased ? "it was taken from this site" : null)
+                {
+                    HasDiverged = groups.HasDiverged(group.GroupId),
+                    Epoch = groups.Read(group, static store => store.Epoch.Number),
+                };
+            }
+        }
+        catch (Exception e) when (e is StorageException or InvalidDataException)
+        {
+            problem = e.Message.Replace(_clone!.Root, _directory.Root, StringComparison.Ordinal);
+        }
+
+        _lost.Add(group.GroupId);
+        return new DiskTable(group.Name, 0, problem);
+    }
+
+    /// <summary>A part of a table that is being fetched or restored must not pass for all of it.</summary>
+    private DiskTable Checked(CatalogueTable table, DiskTable found) =>
+        found.Problem is null && found.Revision < Math.Max(table.First, _arrivals.Of(table.GroupId).Revision)
+            ? found with { Problem = "it had not arrived at this node yet, or its site may not have it" }
+            : found;
+
+    /// <summary>All groups that a node may open. It may serve a deleted table until the one that replaces it has arrived.</summary>
+    private IEnumerable<GroupSpec> Groups() => _catalogue.Groups.Select(table => SpecOf(table.GroupId, table.Name))
+        .Concat(_catalogue.Dropped.Select(groupId => SpecOf(groupId, "deleted")));
+
+    private GroupSpec SpecOf(long groupId, string name) =>
+        new(groupId, name, new Incarnation(Identity.History, CatalogueKeys.NumberIn(groupId)));
+
+    private void DeleteClone()
+    {
+        _cloned?.Dispose();
+        _clone?.Dispose();
+        if (_clone is not null)
+            Directory.Delete(_clone.Root, recursive: true);
+        (_cloned, _clone) = (null, null);
+    }
+}

@@ -1,0 +1,104 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Core.Codecs;
+using Regatta.Protocol.Replication;
+using Regatta.Replication;
+using Regatta.Replication.Feed;
+using Regatta.Replication.Pull;
+using Regatta.Server.Calls;
+using Regatta.Tables;
+
+namespace Regatta.Server.Sites.Feed;
+
+/// <summary>Reads the requests of <c>Log.Replicate</c> and <c>Log.Follow</c>, and writes their responses.</summary>
+internal static class FeedMessages
+{
+    private static readonly ServerError IndexMustBePositive = ServerError.Invalid(
+        "invalid leaderIndex: leaderIndex must be greater than 0");
+    private static readonly ServerError IndexTooLarge = ServerError.Invalid(
+        $"invalid leaderIndex: leaderIndex must be at most {long.MaxValue}");
+    private static readonly ServerError HistoryLength = ServerError.Invalid("invalid history_id: must be empty or 16 bytes");
+    private static readonly ServerError IncarnationTooLarge = ServerError.Invalid($"invalid incarnation: must be at most {long.MaxValue}");
+    private static readonly ServerError ChainLength = ServerError.Invalid($"invalid chain_hash: must be empty or {ChainHash.Bytes} bytes");
+
+    /// <exception cref="ServerException">The request is invalid.</exception>
+    public static FeedPosition Position(ReplicateRequest request)
+    {
+        Validation.ThrowIfEmpty(request.Table);
+        ServerError? error = request switch
+        {
+            { LeaderIndex: 0 } => IndexMustBePositive,
+            { LeaderIndex: > long.MaxValue } => IndexTooLarge,
+            { HistoryId.Length: not (0 or 16) } => HistoryLength,
+            { Incarnation: > long.MaxValue } => IncarnationTooLarge,
+            { ChainHash.Length: not (0 or ChainHash.Bytes) } => ChainLength,
+            _ => null,
+        };
+        if (error is not null)
+            throw error.ToException();
+        Incarnation? incarnation = request.HistoryId.IsEmpty
+            ? null
+            : new Incarnation(CommandMessages.Id(request.HistoryId), (long)request.Incarnation);
+        return new FeedPosition((long)request.LeaderIndex, incarnation, WireBytes.ChainOf(request.ChainHash))
+        {
+            FollowedEpoch = Epoch(request.FollowedEpoch),
+            TableEpoch = request.TableEpoch is null ? null : Epoch(request.TableEpoch),
+        };
+    }
+
+    /// <exception cref="ServerException">It is invalid.</exception>
+    public static SiteEpoch Epoch(Protocol.Mvcc.SiteEpoch? epoch) => epoch is null or { Site.Length: 16, By.Length: 16 }
+        ? CommandMessages.Read(epoch)
+        : throw ServerError.Invalid("invalid epoch: its ids must be 16 bytes").ToException();
+
+    /// <summary>The message for an item, without its commands.</summary>
+    /// <param name="hasHistory">False: the follower runs Go Regatta.</param>
+    public static ReplicateResponse State(PulledItem pulled, bool hasHistory)
+    {
+        ReplicateResponse message = new()
+        {
+            LeaderIndex = (ulong)pulled.LeaderSiteRevision,
+            BehindBytes = (ulong)pulled.Item.BytesBehind,
+            Compacted = (ulong)pulled.Compacted,
+            Staged = pulled.IsStaged,
+            ErrorResponse = pulled.Item switch
+            {
+                FeedItem.UseSnapshot => new ReplicateErrResponse { Error = ReplicateError.UseSnapshot },
+                FeedItem.LeaderBehind => new ReplicateErrResponse { Error = ReplicateError.LeaderBehind },
+                FeedItem.Diverged => new ReplicateErrResponse { Error = ReplicateError.Diverged },
+                _ => null,
+            },
+        };
+        if (hasHistory && pulled.Incarnation is { } incarnation)
+        {
+            message.HistoryId = CommandMessages.Id(incarnation.History);
+            message.Incarnation = (ulong)incarnation.Number;
+        }
+
+        return message;
+    }
+
+    public static ReplicateCommandsResponse Commands(ByteString table, Incarnation incarnation, FeedItem.Commands commands, bool hasHistory)
+    {
+        ReplicateCommandsResponse message = new();
+        message.Commands.AddRange(commands.Items.Select(command => new ReplicateCommand
+        {
+            LeaderIndex = (ulong)command.Revision,
+            Command = CommandMessages.Of(table, command),
+            Trace = Trace(incarnation, command.Revision),
+            Origin = command.Command.Origin is { } origin && hasHistory
+                ? new WriteOrigin { Author = origin.Author, TimeMs = origin.Time, Message = origin.Message }
+                : null,
+        }));
+        return message;
+    }
+
+    private static ByteString Trace(Incarnation incarnation, long revision)
+    {
+        if (TracedWrites.Find(incarnation, revision) is not { } trace)
+            return ByteString.Empty;
+        byte[] bytes = new byte[TraceBytes.Length];
+        TraceBytes.Write(trace, bytes);
+        return UnsafeByteOperations.UnsafeWrap(bytes);
+    }
+}

@@ -1,0 +1,144 @@
+using System.Collections.Concurrent;
+using System.Threading.Channels;
+using Regatta.Protocol.Replication;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+
+namespace Regatta.Server.Sites.Feed;
+
+/// <summary>
+/// The state of one follower node's stream: its subscriptions, and which of them may have something to send. It queues no messages: what
+/// the follower has not received stays in the changelog. One task receives, and one sends.
+/// </summary>
+internal sealed class FollowerStream(Call call, Authorizer access, AccessControl rules, TableFeeds gate, SharedFeeds feeds) : IDisposable
+{
+    private const int MostSubscriptions = 1 << 16;
+
+    /// <summary>Beyond one per table: for the catalogue, and for subscriptions that are about to end.</summary>
+    private const int SpareSubscriptions = 64;
+
+    /// <summary>A message takes updates of further tables while it is smaller than this.</summary>
+    private const int FullBytes = 64 << 10;
+
+    private readonly Action _reauthorize = access.AuthorizeStream(call);
+    private readonly ConcurrentDictionary<ulong, Subscription> _subscriptions = new(concurrencyLevel: 1, capacity: 0);
+    private readonly Channel<bool> _work = Channel.CreateBounded<bool>(1);
+    private readonly SentWatermarks _sent = new();
+
+    /// <summary>Served round-robin. Guarded by itself.</summary>
+    private readonly LinkedList<Subscription> _due = [];
+
+    private ReceivedProbe? _probe;
+    private (AccessPolicy? Policy, long Generation) _checked;
+    private volatile uint _maxMessageBytes = uint.MaxValue;
+
+    public bool HasDueTables => _due.Count > 0;
+
+    /// <summary>Applies a request, except for its probe.</summary>
+    public void Take(FollowRequest request)
+    {
+        if (request.MaxMessageBytes > 0)
+            _maxMessageBytes = request.MaxMessageBytes;
+        foreach (Subscribe wanted in request.Subscribe)
+        {
+            Subscription added = new(wanted.Id, wanted.Credit, MarkDue);
+            if (_subscriptions.Count >= MostSubscriptions || !_subscriptions.TryAdd(wanted.Id, added))
+                throw ServerError.Invalid($"a stream may have {MostSubscriptions} subscriptions, each with its own id").ToException();
+            // The stream goes on, because an honest follower may know more tables than this node.
+            if (_subscriptions.Count > gate.TableCount + SpareSubscriptions)
+                added.Fail(ServerError.Unavailable("the stream has more subscriptions than this node has tables"));
+            else
+                added.Open(call, wanted.From ?? new ReplicateRequest(), gate, feeds);
+        }
+
+        foreach (Credit credit in request.Credits)
+            _subscriptions.GetValueOrDefault(credit.Id)?.AddCredit(credit.Bytes);
+        foreach (ulong id in request.Unsubscribe)
+            Remove(id);
+    }
+
+    /// <summary>Replaces a probe that has not been answered yet.</summary>
+    public void Answer(ReceivedProbe probe)
+    {
+        Volatile.Write(ref _probe, probe);
+        _work.Writer.TryWrite(true);
+    }
+
+    public ValueTask<bool> WaitForWorkAsync(CancellationToken ending) =>
+        HasDueTables ? ValueTask.FromResult(true) : _work.Reader.ReadAsync(ending);
+
+    /// <returns>Null: no probe waits.</returns>
+    /// <exception cref="ServerException">The site may no longer follow.</exception>
+    public Watermarks? NextWatermarks()
+    {
+        _reauthorize();
+        if (Interlocked.Exchange(ref _probe, null) is not { } probe)
+            return null;
+        AccessPolicy policy = rules.Policy;
+        if (ReferenceEquals(policy, _checked.Policy) && probe.Round.Generation == _checked.Generation)
+            return _sent.Changes(probe);
+
+        // Idle subscriptions, too, must end if their tables may no longer be sent.
+        _checked = (policy, probe.Round.Generation);
+        foreach ((_, Subscription subscription) in _subscriptions)
+            MarkDue(subscription);
+        return _sent.Reselect(probe, access.TablesOf(call));
+    }
+
+    /// <summary>Adds at most one update of each table that is due, until the message is full.</summary>
+    public void AddUpdates(FollowResponse message)
+    {
+        int bytes = message.CalculateSize();
+        for (int left = _due.Count; left > 0 && bytes < FullBytes && TakeDue() is { } subscription; left--)
+        {
+            if (subscription.Next(mostBytes: _maxMessageBytes - (2L * FullBytes)) is not { } update)
+                continue;
+            message.Updates.Add(update);
+            bytes += update.CalculateSize();
+            if (update.State is not { ErrorResponse: null })
+                Remove(update.Id);
+        }
+    }
+
+    public void Dispose()
+    {
+        foreach ((ulong id, _) in _subscriptions)
+            Remove(id);
+    }
+
+    private void MarkDue(Subscription subscription)
+    {
+        lock (_due)
+        {
+            if (subscription.Place is not null || subscription.IsClosed)
+                return;
+            subscription.Place = _due.AddLast(subscription);
+        }
+
+        _work.Writer.TryWrite(true);
+    }
+
+    private Subscription? TakeDue()
+    {
+        lock (_due)
+        {
+            if (_due.First?.Value is not { } first)
+                return null;
+            _due.RemoveFirst();
+            first.Place = null;
+            return first;
+        }
+    }
+
+    private void Remove(ulong id)
+    {
+        if (!_subscriptions.TryRemove(id, out Subscription? removed))
+            return;
+        removed.Close();
+        lock (_due)
+        {
+            if (removed.Place is { } place)
+                _due.Remove(place);
+        }
+    }
+}

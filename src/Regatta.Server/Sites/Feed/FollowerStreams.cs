@@ -1,0 +1,73 @@
+using Regatta.Protocol.Replication;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Sites.Staleness;
+
+namespace Regatta.Server.Sites.Feed;
+
+/// <summary>Serves <c>Log.Follow</c>: one stream for each follower node. See docs/design/decisions/0053. Thread-safe.</summary>
+internal sealed class FollowerStreams(
+    Authorizer access, AccessControl rules, TableFeeds gate, SharedFeeds feeds, WatermarkRounds rounds, Freshness freshness,
+    TimeProvider time) : IDisposable
+{
+    /// <summary>Streams take turns to read changelogs, so that hundreds that catch up leave threads for writes.</summary>
+    private readonly SemaphoreSlim _turns = new(Math.Max(2, Environment.ProcessorCount / 2));
+
+    /// <summary>Serves a stream until its requests end.</summary>
+    public async Task ServeAsync(
+        Call call, IAsyncEnumerable<FollowRequest> requests, Func<FollowResponse, CancellationToken, Task> send,
+        CancellationToken cancellationToken)
+    {
+        using FollowerStream stream = new(call, access, rules, gate, feeds);
+        using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        Task[] directions = [ReceiveAsync(stream, requests, ending.Token), SendAsync(stream, send, ending.Token)];
+        Task first = await Task.WhenAny(directions);
+        await ending.CancelAsync();
+        await Task.WhenAll(directions).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await first;
+    }
+
+    public void Dispose() => _turns.Dispose();
+
+    private async Task ReceiveAsync(FollowerStream stream, IAsyncEnumerable<FollowRequest> requests, CancellationToken ending)
+    {
+        bool isFirstProbe = true;
+        await foreach (FollowRequest request in requests.WithCancellation(ending))
+        {
+            long received = time.GetTimestamp();
+            freshness.NoteDemand();
+            stream.Take(request);
+            if (request.Probe == 0)
+                continue;
+            // A new node takes the revisions of its first watermarks as the point at which its tables have arrived.
+            stream.Answer(new ReceivedProbe(request.Probe, rounds.Microseconds(received) + 1, await rounds.CurrentAsync(isFirstProbe)));
+            isFirstProbe = false;
+        }
+    }
+
+    private async Task SendAsync(FollowerStream stream, Func<FollowResponse, CancellationToken, Task> send, CancellationToken ending)
+    {
+        while (true)
+        {
+            await stream.WaitForWorkAsync(ending);
+            FollowResponse message = new() { Watermarks = stream.NextWatermarks() };
+            if (stream.HasDueTables)
+            {
+                await _turns.WaitAsync(ending);
+                try
+                {
+                    stream.AddUpdates(message);
+                }
+                finally
+                {
+                    _turns.Release();
+                }
+            }
+
+            if (message is not { Watermarks: null, Updates.Count: 0 })
+                await send(message, ending);
+            if (stream.HasDueTables)
+                await Task.Yield();
+        }
+    }
+}

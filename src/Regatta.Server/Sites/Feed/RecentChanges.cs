@@ -1,0 +1,51 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Replication.Feed;
+
+namespace Regatta.Server.Sites.Feed;
+
+/// <summary>One read of a changelog, ready to be sent to any follower at the same position.</summary>
+/// <param name="Item">Without its commands.</param>
+/// <param name="Next">With <paramref name="Chain"/>, the position after it.</param>
+internal sealed record EncodedChanges(FeedItem Item, ByteString Commands, long Next, ChainHash? Chain);
+
+/// <summary>
+/// The latest encoded changes of all tables, by the position at which they begin. Followers that got the same batch ask for the same next
+/// one, so only the first of them reads it. Thread-safe.
+/// </summary>
+internal sealed class RecentChanges
+{
+    private const int MostBytes = 8 << 20;
+
+    /// <summary>Counted for each entry besides its changes. It also bounds their number.</summary>
+    private const int EntryBytes = 2 << 10;
+
+    private readonly Dictionary<FeedPosition, EncodedChanges> _byPosition = [];
+    private readonly Queue<(FeedPosition Position, int Bytes)> _byAge = [];
+    private long _bytes;
+
+    public EncodedChanges? Find(FeedPosition position)
+    {
+        lock (_byAge)
+            return _byPosition.GetValueOrDefault(Key(position));
+    }
+
+    public void Add(FeedPosition position, EncodedChanges changes)
+    {
+        lock (_byAge)
+        {
+            int bytes = changes.Commands.Length + EntryBytes;
+            _bytes += bytes;
+            while (_bytes > MostBytes && _byAge.TryDequeue(out (FeedPosition Position, int Bytes) oldest))
+            {
+                _byPosition.Remove(oldest.Position);
+                _bytes -= oldest.Bytes;
+            }
+
+            _byPosition[Key(position)] = changes;
+            _byAge.Enqueue((Key(position), bytes));
+        }
+    }
+
+    private static FeedPosition Key(FeedPosition position) => new(position.Next, position.Incarnation, position.Chain);
+}

@@ -1,0 +1,183 @@
+using Google.Protobuf;
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.RaftLog;
+using Regatta.Replication.Feed;
+using Regatta.Server.Catalogue;
+using Regatta.Tables;
+
+namespace Regatta.Server.Sites.Feed;
+
+/// <summary>
+/// What all subscriptions of one table share: read barriers, the wait for the next revision, and encoded changes. Its two tasks end when
+/// they have nobody to serve, or with the table's group. Thread-safe.
+/// </summary>
+internal sealed partial class SharedFeed(ServedTable table, RecentChanges recent, int batchBytes, TimeProvider time, ILogger logger)
+{
+    private static readonly TimeSpan BarrierTimeout = TimeSpan.FromSeconds(5);
+
+    private readonly ChangeFeed _changes = new(table.Group, table.Incarnation, batchBytes, time);
+    private readonly ByteString _name = ByteString.CopyFromUtf8(table.Name);
+    private readonly Lock _gate = new();
+    private readonly Lock _reading = new();
+    private readonly HashSet<Subscription> _subscriptions = [];
+    private readonly HashSet<Subscription> _joining = [];
+    private Task? _barriers;
+    private long _compacted;
+    private Waiter? _waiter;
+
+    public ServedTable Table => table;
+
+    public void Join(Subscription subscription)
+    {
+        lock (_gate)
+        {
+            Notice();
+            _subscriptions.Add(subscription);
+            _joining.Add(subscription);
+            _barriers ??= Task.Run(PassBarriersAsync);
+            if (_waiter is null)
+            {
+                Waiter waiter = _waiter = new Waiter { Revision = table.Group.Reader.Revision };
+                _ = Task.Run(() => WaitAsync(waiter));
+            }
+        }
+    }
+
+    public void Leave(Subscription subscription)
+    {
+        lock (_gate)
+        {
+            _subscriptions.Remove(subscription);
+            _joining.Remove(subscription);
+        }
+    }
+
+    /// <summary>Looks for what no new revision announces: a compaction, or a snapshot with a lower revision.</summary>
+    public void Notice()
+    {
+        lock (_gate)
+        {
+            ITableReader reader = table.Group.Reader;
+            if (reader.Revision < _waiter?.Revision)
+                FailAll();
+            if (reader.Compacted is var compacted && compacted != _compacted)
+                WakeAll();
+            _compacted = compacted;
+        }
+    }
+
+    /// <param name="isFirst">The position has not been compared with this table yet.</param>
+    public EncodedChanges Read(FeedPosition position, bool isFirst)
+    {
+        if (isFirst && _changes.Refusal(position) is { } refusal)
+            return new EncodedChanges(refusal, ByteString.Empty, position.Next, position.Chain);
+        lock (_reading)
+        {
+            if (recent.Find(position) is { } known && IsInHistory(known))
+                return known;
+            FeedPosition after = position;
+            FeedItem item = _changes.TryRead(ref after) ?? throw ServerError.TableClosed.ToException();
+            if (item is not FeedItem.Commands commands)
+                return new EncodedChanges(item, ByteString.Empty, after.Next, after.Chain);
+            ByteString encoded = FeedMessages.Commands(_name, table.Incarnation, commands, hasHistory: true).ToByteString();
+            EncodedChanges read = new(commands with { Items = [] }, encoded, after.Next, after.Chain);
+            if (_subscriptions.Count > 1)
+                recent.Add(position, read);
+            return read;
+        }
+    }
+
+    /// <summary>The error that ends one subscription; null: the exception is a bug.</summary>
+    public ServerError? ErrorOf(Exception e)
+    {
+        if (ServerError.OfStorage(e) is not { } unreadable)
+            return e is ObjectDisposedException ? ServerError.TableClosed : (e as ServerException)?.Error;
+        LogUnreadable(e, table.Name);
+        return unreadable;
+    }
+
+    // A snapshot of another history may have replaced the table since the changes were read.
+    private bool IsInHistory(EncodedChanges known) => known.Next - 1 <= table.Group.Reader.Revision
+        && table.Group.Reader.ReadChain(known.Next - 1) is { Found: true } here && here.Chain == known.Chain;
+
+    /// <summary>A follower may have a later state than this node. All that join during one barrier share the next one.</summary>
+    private async Task PassBarriersAsync()
+    {
+        while (TakeJoining() is { Length: > 0 } joined)
+        {
+            ServerError? failure = await BarrierAsync();
+            Array.ForEach(joined, failure is null ? static one => one.Start() : one => one.Fail(failure));
+        }
+    }
+
+    private async Task<ServerError?> BarrierAsync()
+    {
+        using TimeLimit limit = new(BarrierTimeout, time);
+        try
+        {
+            BarrierOutcome outcome = await table.Group.ReadBarrierAsync(limit.Token);
+            return outcome.Succeeded ? null : limit.Token.IsCancellationRequested || outcome.Reason is null
+                ? ServerError.NoLeader
+                : ServerError.Unavailable(outcome.Reason);
+        }
+        catch (Exception e)
+        {
+            return ServerError.Unavailable(e.Message);
+        }
+    }
+
+    private Subscription[] TakeJoining()
+    {
+        lock (_gate)
+        {
+            Subscription[] joined = [.. _joining];
+            _joining.Clear();
+            if (joined.Length == 0)
+                _barriers = null;
+            return joined;
+        }
+    }
+
+    private async Task WaitAsync(Waiter waiter)
+    {
+        while (true)
+        {
+            Task next = NextRevisionAsync();
+            await next.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            lock (_gate)
+            {
+                if (_waiter == waiter && (!next.IsCompletedSuccessfully || _subscriptions.Count == 0))
+                    FailAll();
+                if (_waiter != waiter)
+                    return;
+                waiter.Revision = table.Group.Reader.Revision;
+                WakeAll();
+            }
+        }
+
+        async Task NextRevisionAsync() => await table.Group.WaitForRevisionAsync(waiter.Revision + 1, CancellationToken.None);
+    }
+
+    private void WakeAll()
+    {
+        foreach (Subscription subscription in _subscriptions)
+            subscription.Wake();
+    }
+
+    private void FailAll()
+    {
+        _waiter = null;
+        foreach (Subscription subscription in _subscriptions)
+            subscription.Fail(ServerError.TableClosed);
+    }
+
+    [LoggerMessage(LogLevel.Error, "Changelog of table {Table} cannot be read for a follower site. Check the disk")]
+    private partial void LogUnreadable(Exception e, string table);
+
+    /// <summary>Identifies the task that waits for the revision after <see cref="Revision"/>.</summary>
+    private sealed class Waiter
+    {
+        public long Revision { get; set; }
+    }
+}

@@ -1,0 +1,116 @@
+using Regatta.Protocol.Replication;
+using Regatta.Replication.Feed;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+
+namespace Regatta.Server.Sites.Feed;
+
+/// <summary>One table on one stream: a position and a credit. It has neither a task nor a timer.</summary>
+/// <param name="markDue">Makes the stream's sender call <see cref="Next"/>.</param>
+internal sealed class Subscription(ulong id, long credit, Action<Subscription> markDue)
+{
+    private const long NotTold = -1;
+
+    private long _credit = credit;
+    private long _toldCompacted = NotTold;
+    private FeedPosition _position;
+    private Action<FeedItem>? _check;
+    private volatile SharedFeed? _feed;
+    private volatile ServerError? _failure;
+    private volatile bool _hasPassedBarrier;
+
+    /// <summary>Its place in the stream's queue; null: it is not due.</summary>
+    public LinkedListNode<Subscription>? Place { get; set; }
+
+    public bool IsClosed { get; private set; }
+
+    public static FollowFailure Failure(ServerError error) => new() { Code = (uint)error.General, Message = error.Message };
+
+    public void Open(Call call, ReplicateRequest from, TableFeeds gate, SharedFeeds feeds)
+    {
+        try
+        {
+            _position = FeedMessages.Position(from);
+            if (_position.Incarnation is null)
+                throw ServerError.Invalid("history_id must be set").ToException();
+            (ServedTable table, _check) = gate.Admit(call, from.Table, _position);
+            _feed = feeds.Of(table);
+            _feed.Join(this);
+        }
+        catch (ServerException e)
+        {
+            Fail(e.Error);
+        }
+    }
+
+    /// <summary>A read barrier that began after <see cref="Open"/> has succeeded.</summary>
+    public void Start()
+    {
+        _hasPassedBarrier = true;
+        Wake();
+    }
+
+    public void Wake() => markDue(this);
+
+    public void Fail(ServerError error)
+    {
+        _failure = error;
+        Wake();
+    }
+
+    public void AddCredit(uint bytes)
+    {
+        Interlocked.Add(ref _credit, bytes);
+        Wake();
+    }
+
+    public void Close()
+    {
+        IsClosed = true;
+        _feed?.Leave(this);
+    }
+
+    /// <summary>The next update; null: there is none, or no credit. Only the stream's sender calls it.</summary>
+    /// <param name="mostBytes">A larger revision ends the subscription.</param>
+    public TableUpdate? Next(long mostBytes)
+    {
+        try
+        {
+            if (_failure is null)
+                return _hasPassedBarrier && Volatile.Read(ref _credit) > 0 ? Read(_feed!, mostBytes) : null;
+        }
+        catch (Exception e) when (_feed!.ErrorOf(e) is { } error)
+        {
+            _failure = error;
+        }
+
+        return new TableUpdate { Id = id, Failure = Failure(_failure!) };
+    }
+
+    private TableUpdate? Read(SharedFeed feed, long mostBytes)
+    {
+        EncodedChanges read = feed.Read(_position, isFirst: _toldCompacted == NotTold);
+        _check!(read.Item);
+        if (read.Item is FeedItem.End && feed.Table.Group.Reader.Compacted == _toldCompacted)
+            return null;
+        if (read.Commands.Length > mostBytes)
+        {
+            throw new ServerException(
+                ErrorKind.ResourceExhausted,
+                $"revision {_position.Next} has {read.Commands.Length} bytes; raise replication.max-recv-message-size-bytes at this site");
+        }
+
+        TableUpdate update = new()
+        {
+            Id = id,
+            State = FeedMessages.State(TableFeeds.WithState(read.Item, feed.Table), hasHistory: true),
+            Commands = read.Commands,
+        };
+        _position = _position with { Next = read.Next, Chain = read.Chain };
+        _toldCompacted = (long)update.State.Compacted;
+        Interlocked.Add(ref _credit, -update.CalculateSize());
+        if (read.Next <= (long)update.State.LeaderIndex)
+            Wake();
+        return update;
+    }
+}

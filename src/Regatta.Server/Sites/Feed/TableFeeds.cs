@@ -1,0 +1,196 @@
+using System.Runtime.CompilerServices;
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.RaftLog;
+using Regatta.Replication.Feed;
+using Regatta.Replication.Pull;
+using Regatta.Replication.Relays;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Server.Sites.Relays;
+using Regatta.Tables.Hosting;
+
+namespace Regatta.Server.Sites.Feed;
+
+/// <summary>
+/// Sends the changes and snapshots of tables to follower sites. Any node of the leader site or of a relay does it. The only state per
+/// follower is the position of its stream and one message. Thread-safe.
+/// </summary>
+internal sealed class TableFeeds(
+    Authorizer access, ServedTables tables, RelayGate gate, SiteLeadership leadership, IGroupHost groups, CallDeadlines deadlines,
+    ServerOptions options, TimeProvider time)
+{
+    /// <summary>The value that Go Regatta uses.</summary>
+    private const int ChunkBytes = 1 << 20;
+
+    // The catalogue is replicated like a table, under a name that no table can have.
+    private static readonly ByteString CatalogueName = ByteString.CopyFromUtf8(LeaderSiteTables.Catalogue);
+
+    public ServedTable Catalogue => gate.Catalogue;
+
+    public int TableCount => tables.Snapshot.Tables.Count;
+
+    /// <summary>The views of snapshots and backups. A slow follower costs one chunk and its view.</summary>
+    public ViewLimit Snapshots { get; } = new((int)options.ReplicationMaxSnapshots, "Snapshot.Stream");
+
+    /// <summary>A table's changes from a position on.</summary>
+    /// <param name="follows">The stream waits for further changes instead of ending.</param>
+    /// <param name="isForPromotion">The caller catches up before its forced promotion.</param>
+    public async IAsyncEnumerable<PulledItem> ChangesAsync(
+        Call call, ByteString name, FeedPosition position, bool follows, bool isForPromotion,
+        [EnumeratorCancellation] CancellationToken cancellationToken)
+    {
+        (ServedTable table, Action<FeedItem> check) = isForPromotion ? AdmitForPromotion(call, name) : Admit(call, name, position);
+        if (!isForPromotion)
+            await BarrierAsync(call, table);
+        ChangeFeed feed = new(table.Group, table.Incarnation, (int)options.ReplicationMessageBytes, time);
+        await foreach (FeedItem item in feed.ReadAsync(position, follows, cancellationToken))
+        {
+            check(item);
+            yield return WithState(item, table);
+        }
+    }
+
+    /// <summary>Call it after reading the item, so that no release is sent without a retraction that this node had by then.</summary>
+    public static PulledItem WithState(FeedItem item, ServedTable table) => new(item, table.Group.Reader.Revision, table.Incarnation)
+    {
+        Compacted = table.Group.Reader.Compacted,
+        IsStaged = table.Group.Reader.Staging.IsStaged,
+    };
+
+    /// <summary>Finds a table that this node may send to the caller.</summary>
+    /// <returns>With a check to call before each message, which throws if that is no longer so.</returns>
+    public (ServedTable Table, Action<FeedItem> Check) Admit(Call call, ByteString name, FeedPosition position)
+    {
+        Action reauthorize = access.AuthorizeStream(call, Needed(name));
+        ServedTable table = Find(name, position.FollowedEpoch);
+        // Before the feed reads: a later epoch would make a relay that merely lagged report surplus.
+        SiteEpoch? relayed = leadership.Leads ? null : table.Group.Reader.Epoch;
+        return (table, Check);
+
+        void Check(FeedItem item)
+        {
+            reauthorize();
+            if (Find(name, position.FollowedEpoch) != table)
+                throw ServerError.TableClosed.ToException();
+            if (relayed is { } epoch && (RelayRules.IsBehind(item, position, epoch) || gate.IsUnconfirmed(table, item, position)))
+                throw gate.Explain(RelayRefusal.Behind, table.Name).ToException();
+        }
+    }
+
+    /// <summary>Why this node may send neither changes nor watermarks of a table; null: it may.</summary>
+    /// <param name="followed">The latest epoch that the caller knows.</param>
+    public ServerError? Refusal(ServedTable table, SiteEpoch followed) =>
+        table != Catalogue && table.Group.Withheld is not null ? ServerError.TableClosed
+        : gate.Refusal(table, followed) is { } refusal ? gate.Explain(refusal, table.Name)
+        : null;
+
+    /// <summary>Sends a table's whole content from one view, in the format of Go Regatta.</summary>
+    public async Task SnapshotAsync(
+        Call call, ByteString name, Func<ReadOnlyMemory<byte>, CancellationToken, Task> send, CancellationToken cancellationToken)
+    {
+        Action reauthorize = access.AuthorizeStream(call, Needed(name));
+        ServedTable table = Find(name, followed: default);
+        await BarrierAsync(call, table);
+        await SendAsync(table, isBackup: false, reauthorize, send, cancellationToken);
+    }
+
+    /// <summary>Sends a client a backup of a table in the format of Go Regatta, at any site.</summary>
+    public async Task BackupAsync(
+        Call call, ByteString name, Func<ReadOnlyMemory<byte>, CancellationToken, Task> send, CancellationToken cancellationToken)
+    {
+        Action reauthorize = access.AuthorizeStream(call, RequiredAccess.ReadAll(name.ToStringUtf8()));
+        access.CheckTablesToken(call);
+        ServedTable table = tables.Get(name);
+        using (CallDeadline deadline = deadlines.Start(call))
+            await table.Group.BarrierAsync(deadline);
+        await SendAsync(table, isBackup: true, reauthorize, send, cancellationToken);
+    }
+
+    /// <summary>Every site gets the catalogue. A table needs a placement that covers it.</summary>
+    private static RequiredAccess[] Needed(ByteString name) => name == CatalogueName ? [] : [RequiredAccess.Replicate(name.ToStringUtf8())];
+
+    private async Task SendAsync(
+        ServedTable table, bool isBackup, Action reauthorize, Func<ReadOnlyMemory<byte>, CancellationToken, Task> send,
+        CancellationToken cancellationToken)
+    {
+        using IDisposable slot = Snapshots.Take();
+        using ITableView view = table.Group.Reader.OpenView();
+        if (table.Group.Reader.IsErased)
+            throw ServerError.TableClosed.ToException();
+        using TimeLimit ending = new(Timeout.InfiniteTimeSpan, time, cancellationToken, view.Ending);
+        try
+        {
+            using SnapshotWriter writer = new(ByteString.CopyFromUtf8(table.Name), view, isBackup);
+            while (writer.TryRead(ChunkBytes, out ReadOnlyMemory<byte> chunk, ending.Token))
+            {
+                reauthorize();
+                ending.Restart(options.ApiStallTimeout);
+                // The backup command of Go Regatta refuses messages above 4 MiB, and one record may be larger.
+                for (; chunk.Length > 2 * ChunkBytes; chunk = chunk[ChunkBytes..])
+                    await send(chunk[..ChunkBytes], ending.Token);
+                await send(chunk, ending.Token);
+                ending.Restart(Timeout.InfiniteTimeSpan);
+            }
+        }
+        catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)
+        {
+            throw view.Ending.IsCancellationRequested
+                ? ServerError.TableClosed.ToException()
+                : new ServerException(ErrorKind.Cancelled, "the caller read nothing for too long; the snapshot is incomplete");
+        }
+    }
+
+    /// <summary>Answers one request of a follower site that fetches a table's files.</summary>
+    /// <param name="fetch">Identifies the transfer in all its requests.</param>
+    public async Task<ReadOnlyMemory<byte>> FilesAsync(
+        Call call, ByteString name, Incarnation asked, Guid fetch, byte method, ReadOnlyMemory<byte> request, bool isForPromotion,
+        SiteEpoch followed, CancellationToken cancellationToken)
+    {
+        access.Authorize(call, Needed(name));
+        ServedTable table = isForPromotion ? FindForPromotion(name) : Find(name, followed);
+        if (asked != table.Incarnation)
+            throw ServerError.Precondition($"the table's incarnation here is {table.Incarnation}, not {asked}").ToException();
+        try
+        {
+            return await groups.ServeFilesAsync(fetch, table.Group.GroupId, method, request, cancellationToken);
+        }
+        catch (InvalidDataException e)
+        {
+            throw ServerError.Invalid(e.Message).ToException();
+        }
+        catch (IOException e) when (!cancellationToken.IsCancellationRequested)
+        {
+            // For example, no checkpoint can be created. Another node may have more disk space.
+            throw ServerError.Unavailable($"this node cannot send the table's files: {e.Message}").ToException();
+        }
+    }
+
+    /// <summary>The follower may have a later state than a node that lags, and must not get an older one.</summary>
+    private async Task BarrierAsync(Call call, ServedTable table)
+    {
+        using CallDeadline deadline = deadlines.Start(call);
+        await table.Group.BarrierAsync(deadline);
+    }
+
+    private (ServedTable Table, Action<FeedItem> Check) AdmitForPromotion(Call call, ByteString name)
+    {
+        Action reauthorize = access.AuthorizeStream(call, Needed(name));
+        return (FindForPromotion(name), _ => reauthorize());
+    }
+
+    // Any site answers, also without a majority: what a node has applied was committed at the leader site.
+    private ServedTable FindForPromotion(ByteString name) =>
+        name == CatalogueName && tables.Closed is null ? Catalogue : tables.GetOpen(name);
+
+    private ServedTable Find(ByteString name, SiteEpoch followed)
+    {
+        // Only the leader site knows that a table does not exist.
+        if (!leadership.Leads && name != CatalogueName && name.Length <= TableName.MaxLength && tables.Find(name) is null)
+            throw gate.Explain(RelayRefusal.NotArrived, name.ToStringUtf8()).ToException();
+        ServedTable table = name == CatalogueName && tables.Closed is null ? Catalogue : tables.Get(name);
+        return Refusal(table, followed) is { } refusal ? throw refusal.ToException() : table;
+    }
+}

@@ -1,0 +1,97 @@
+using Regatta.Core;
+using Regatta.Replication;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Sites.Staleness;
+
+namespace Regatta.Server.Sites.Feed;
+
+/// <summary>
+/// Visits all tables once for the probes of all streams. It only passes watermarks on: at a relay they are those of the leader site, with
+/// the times that they had when they arrived. Thread-safe.
+/// </summary>
+internal sealed class WatermarkRounds(
+    ServedTables tables, TableCatalogue catalogue, TableFeeds gate, SharedFeeds feeds, SiteLeadership leadership,
+    WatermarkCollector collector, FreshnessProbes probes, TimeProvider time)
+{
+    /// <summary>Above the default <c>replication.probe-interval</c>, so that a probe seldom has to make a round.</summary>
+    private static readonly TimeSpan Lifetime = TimeSpan.FromMilliseconds(300);
+
+    /// <summary>Rounds are made ahead for this long after a probe.</summary>
+    private static readonly TimeSpan WantedFor = TimeSpan.FromSeconds(2);
+
+    private readonly long _origin = time.GetTimestamp();
+    private readonly Lock _gate = new();
+    private readonly List<KnownWatermark> _known = [];
+    private WatermarkRound _round = new(CommandMessages.Id(catalogue.History));
+    private Visit[] _tables = [];
+    private (TableSnapshot? Tables, SiteEpoch Epoch) _seen;
+    private long _made;
+    private long? _asked;
+
+    /// <summary>
+    /// Renews this node's watermarks until it is cancelled, and makes a round right after each renewal. The tables are in the processor's
+    /// cache then, which makes the round cheaper.
+    /// </summary>
+    public Task RunAsync(CancellationToken cancellationToken) => probes.RunAsync(MakeIfWanted, cancellationToken);
+
+    /// <summary>A timestamp as the time of a message, rounded down.</summary>
+    public long Microseconds(long timestamp) =>
+        (long)Math.Floor((timestamp - _origin) * ((double)TimeSpan.MicrosecondsPerSecond / time.TimestampFrequency));
+
+    /// <param name="mustBeNew">Collects the watermarks now.</param>
+    /// <exception cref="ServerException">The node does not serve.</exception>
+    public async ValueTask<WatermarkRound> CurrentAsync(bool mustBeNew)
+    {
+        tables.ThrowIfClosed();
+        if (leadership.Leads && (mustBeNew || collector.IsOlderThan(Lifetime)))
+        {
+            await collector.RefreshAsync();
+            mustBeNew = true;
+        }
+
+        lock (_gate)
+        {
+            _asked = time.GetTimestamp();
+            if (mustBeNew || time.GetElapsedTime(_made) >= Lifetime)
+                (_made, _round) = (time.GetTimestamp(), Next());
+            return _round;
+        }
+    }
+
+    private void MakeIfWanted()
+    {
+        lock (_gate)
+        {
+            if (_asked is { } asked && time.GetElapsedTime(asked) < WantedFor)
+                (_made, _round) = (time.GetTimestamp(), Next());
+        }
+    }
+
+    private WatermarkRound Next()
+    {
+        (TableSnapshot Tables, SiteEpoch Epoch) now = (tables.Snapshot, leadership.Latest);
+        bool haveChanged = now != _seen;
+        if (haveChanged)
+            (_seen, _tables) = (now, [.. now.Tables.Tables.Append(gate.Catalogue).Select(static table => new Visit(table, false, -1, -1))]);
+        _known.Clear();
+        foreach (ref Visit last in _tables.AsSpan())
+        {
+            (ServedTable table, ITableReader reader) = (last.Table, last.Table.Group.Reader);
+            Visit visit = new(table, IsServed: gate.Refusal(table, now.Epoch) is null, reader.Revision, reader.Compacted);
+            if (visit != last)
+            {
+                haveChanged |= visit.IsServed != last.IsServed;
+                feeds.Of(table).Notice();
+                last = visit;
+            }
+
+            if (visit.IsServed && table.Freshness.Latest is var (revision, chain, timestamp))
+                _known.Add(new KnownWatermark(table.Name, table.Incarnation.Number, revision, chain, Microseconds(timestamp)));
+        }
+
+        return _round.Next(_known, haveChanged) with { Refusal = gate.Refusal(gate.Catalogue, now.Epoch), Epoch = now.Epoch };
+    }
+
+    /// <summary>What a round saw of a table.</summary>
+    private readonly record struct Visit(ServedTable Table, bool IsServed, long Revision, long Compacted);
+}

@@ -1,0 +1,199 @@
+using System.Collections.Immutable;
+using System.Text.Json;
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Replication.Pull;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Tables;
+
+namespace Regatta.Server.Sites.FollowerSite;
+
+/// <summary>
+/// At a follower site whose leader site runs Go Regatta: polls that site's list of tables, which cannot be replicated, and creates,
+/// replaces and removes tables here. It runs on the Raft leader of this site's catalogue (its own list of tables).
+/// </summary>
+/// <remarks>
+/// Go Regatta has no tombstones, and a node that lags or starts may leave out a table that exists. So a table is removed only when two
+/// lists in a row lack it, and its data is quarantined instead of deleted.
+/// </remarks>
+internal sealed partial class GoCatalogue(
+    TableCatalogue catalogue, IRemoteSites leader, GroupLeaders leaders, ServerOptions options, TimeProvider time,
+    ILogger<GoCatalogue> logger)
+{
+    private static readonly TimeSpan AskAgain = TimeSpan.FromSeconds(1);
+
+    private volatile PullStatus? _status;
+    private ImmutableHashSet<string> _leftOut = [];
+
+    /// <summary>The tables of this site that the last list lacked.</summary>
+    private CatalogueTable[] _unlisted = [];
+
+    /// <summary>Null: another node does it, or there was no answer yet.</summary>
+    public PullStatus? Status => Leads ? _status : null;
+
+    private bool Leads => catalogue.Group.LeaderNodeId == options.RaftNodeId;
+
+    /// <summary>Runs until cancelled. Two nodes may run it at the same time: each change has a condition.</summary>
+    public Task RunAsync(CancellationToken cancellationToken) => WorkLoop.RunAsync(
+        async token =>
+        {
+            for (Task elected = leaders.Changed.Next; catalogue.FollowsGoRegatta; elected = leaders.Changed.Next)
+            {
+                if (Leads)
+                    return await AskAsync(token);
+                await elected.WaitAsync(token);
+            }
+
+            return Timeout.InfiniteTimeSpan;
+        },
+        [], time, logger, cancellationToken);
+
+    /// <returns>Delay before the next listing.</returns>
+    private async Task<TimeSpan> AskAsync(CancellationToken cancellationToken)
+    {
+        try
+        {
+            LeaderSiteTables tables = await leader.TablesAsync(cancellationToken);
+            if (tables.History == catalogue.History)
+            {
+                catalogue.NoteRegattaLeaderSite();
+                return Timeout.InfiniteTimeSpan;
+            }
+
+            if (tables.History is { } history)
+            {
+                Become(PullState.Fenced,
+                    "fenced: this site has followed a leader site that runs Go Regatta, "
+                        + $"but the one at this address does not (its history is {history:N})");
+                return AskAgain;
+            }
+
+            if (await MatchAsync(tables.Names, cancellationToken) is { } trouble)
+            {
+                Become(PullState.CatchingUp, trouble);
+                return AskAgain;
+            }
+
+            Become(PullState.Following, "");
+            return options.ReplicationReconcileInterval;
+        }
+        catch (LeaderSiteException e)
+        {
+            Become(e.Failure == LeaderSiteFailure.Unreachable ? PullState.LeaderUnreachable : PullState.Refused, e.Message);
+        }
+        catch (ObjectDisposedException)
+        {
+            // The catalogue's store is being replaced by a snapshot, or the node stops.
+        }
+        catch (OperationCanceledException) when (cancellationToken.IsCancellationRequested)
+        {
+            // The node stops.
+        }
+        catch (Exception e)
+        {
+            // Expected errors are handled before.
+            LogFailed(e);
+            Become(PullState.Refused, "the leader site's list of tables could not be read: " + e.Message);
+        }
+
+        return AskAgain;
+    }
+
+    /// <returns>Why this site does not have the listed tables yet; null: it has.</returns>
+    private async Task<string?> MatchAsync(IReadOnlyList<string> names, CancellationToken cancellationToken)
+    {
+        LeaveOut(names);
+        BarrierOutcome barrier = await catalogue.Group.ReadBarrierAsync(cancellationToken);
+        if (!barrier.Succeeded)
+            return barrier.Reason ?? "the catalogue has no leader";
+        string? trouble = null;
+        // A table that fails does not keep the others from being followed.
+        foreach (string name in names.Where(name => !_leftOut.Contains(name)))
+            trouble = await FollowAsync(name, cancellationToken) ?? trouble;
+        CatalogueTable[] before = _unlisted;
+        _unlisted = [.. catalogue.Read().Tables.ExceptBy(names, static table => table.Name)];
+        foreach (CatalogueTable table in _unlisted.Intersect(before))
+        {
+            if (await ChangeAsync(seen => catalogue.ForgetShardAsync(seen, table, cancellationToken)) is { } reason)
+                return $"table '{table.Name}' could not be removed: {reason}";
+            LogRemoved(table.Name);
+        }
+
+        return trouble;
+    }
+
+    /// <returns>Why this site does not have the leader site's present table of that name; null: it has.</returns>
+    private async Task<string?> FollowAsync(string name, CancellationToken cancellationToken)
+    {
+        try
+        {
+            long shard = await leader.GoNode.ShardAsync(name, cancellationToken);
+            // A lower shard is that of a node that lags. The table's puller reports it.
+            if (catalogue.Find(name) is var present && present?.GoShard >= shard)
+                return null;
+            if (await ChangeAsync(seen => catalogue.FollowShardAsync(seen, name, shard, cancellationToken)) is { } reason)
+                return $"table '{name}' of the leader site could not be created: {reason}";
+            if (present is not null)
+                LogReplaced(name);
+            return null;
+        }
+        catch (LeaderSiteException e)
+        {
+            return e.Failure == LeaderSiteFailure.NoTable ? null : $"table '{name}' of the leader site cannot be read: {e.Message}";
+        }
+    }
+
+    /// <summary>Makes a change, unless this site is promoted before it.</summary>
+    /// <param name="propose">Gets the catalogue's revision, at which alone the change is applied.</param>
+    /// <returns>Why it was not made; null: it was.</returns>
+    private async Task<string?> ChangeAsync(Func<long, ValueTask<ProposalOutcome>> propose)
+    {
+        long seen = catalogue.Group.Reader.Revision;
+        if (!catalogue.FollowsGoRegatta)
+            return "this site was promoted";
+        ProposalOutcome outcome = await propose(seen);
+        return outcome.Result is ReplicatedResult { IsApplied: true } ? null : outcome.Reason ?? "the catalogue has changed meanwhile";
+    }
+
+    private void LeaveOut(IReadOnlyList<string> names)
+    {
+        ImmutableHashSet<string> before = _leftOut;
+        _leftOut = [.. names.Where(static name => TableName.Problem(name) is not null)];
+        foreach (string name in _leftOut.Except(before))
+            LogLeftOut(Shown(name), TableName.Problem(name)!);
+    }
+
+    // The name comes from outside: it may be long and contain any characters.
+    private static string Shown(string name) =>
+        JsonEncodedText.Encode(name.AsSpan(0, Math.Min(name.Length, TableName.MaxLength))).ToString();
+
+    private void Become(PullState state, string reason)
+    {
+        PullStatus? before = _status;
+        _status = new PullStatus(state, reason, 0);
+        if (reason.Length > 0 && before?.Reason != reason)
+            LogWaits(state, reason);
+        else if (reason.Length == 0 && before is { Reason.Length: > 0 })
+            LogFollows();
+    }
+
+    [LoggerMessage(
+        LogLevel.Warning, "Table \"{Name}\" of the leader site is not replicated, because its name is not allowed here: {Problem}")]
+    private partial void LogLeftOut(string name, string problem);
+
+    [LoggerMessage(LogLevel.Warning, "Replication of the leader site's list of tables is interrupted ({State}): {Reason}")]
+    private partial void LogWaits(PullState state, string reason);
+
+    [LoggerMessage(LogLevel.Warning, "Table {Table} was created again or restored at the leader site, and is fetched again")]
+    private partial void LogReplaced(string table);
+
+    [LoggerMessage(LogLevel.Warning, "Table {Table} was removed, because the leader site no longer lists it")]
+    private partial void LogRemoved(string table);
+
+    [LoggerMessage(LogLevel.Information, "Replication of the leader site's list of tables resumed")]
+    private partial void LogFollows();
+
+    [LoggerMessage(LogLevel.Error, "Reading the leader site's list of tables failed. The node tries again")]
+    private partial void LogFailed(Exception e);
+}

@@ -1,0 +1,107 @@
+using Google.Protobuf;
+using Microsoft.Extensions.Logging;
+using Regatta.Protocol.Peer;
+using Regatta.RaftLog;
+using Regatta.Replication.Pull;
+using Regatta.Server.Sites.Members;
+
+namespace Regatta.Server.Sites.FollowerSite;
+
+/// <summary>
+/// At a follower site: moves a table's Raft leadership from a node that has been unable to reach the leader site for a while to one that
+/// can. Replication then resumes, because the Raft leader is the node that pulls the table's changes.
+/// </summary>
+/// <param name="targets">Returns the tables that are replicated from the leader site.</param>
+/// <param name="status">
+/// Given a Raft group id, returns the status of this node's pulling of that table; null: this node does not pull it.
+/// </param>
+internal sealed partial class PullHandover(
+    SiteRpc rpc, Func<IEnumerable<PullTarget>> targets, Func<long, PullStatus?> status, TimeProvider time, ILogger<PullHandover> logger)
+{
+    private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
+
+    // Longer than a puller needs to detect a failed node of the leader site and to switch to another one.
+    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(3);
+    private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(3);
+    private static readonly TimeSpan MoveTimeout = TimeSpan.FromSeconds(5);
+
+    private Dictionary<long, long> _unreachableSince = [];
+
+    /// <summary>Runs until it is cancelled.</summary>
+    public Task RunAsync(CancellationToken cancellationToken) => WorkLoop.RunAsync(LookAsync, Interval, time, logger, cancellationToken);
+
+    private async Task LookAsync(CancellationToken cancellationToken)
+    {
+        List<PullTarget> due = Due();
+        if (due.Count == 0)
+            return;
+        // Checking one table is enough: the connection to the leader site is what matters.
+        long[] reaching = await WhoReachesAsync(due[0].Name, cancellationToken);
+        for (int i = 0; i < due.Count && reaching.Length > 0; i++)
+        {
+            // Time has passed since the check. A puller that has its connection back must keep its group: a pending "adopt" command would
+            // be lost.
+            if (IsCutOff(due[i]))
+                await MoveAsync(due[i], reaching[i % reaching.Length], cancellationToken);
+        }
+    }
+
+    private bool IsCutOff(PullTarget target) => status(target.Group.GroupId)?.State == PullState.LeaderUnreachable;
+
+    /// <summary>Groups whose pullers have had no connection for long enough. After a try they wait as long again.</summary>
+    private List<PullTarget> Due()
+    {
+        List<PullTarget> due = [];
+        Dictionary<long, long> waiting = [];
+        foreach (PullTarget target in targets())
+        {
+            long group = target.Group.GroupId;
+            if (!IsCutOff(target))
+                continue;
+            long since = _unreachableSince.GetValueOrDefault(group, time.GetTimestamp());
+            if (time.GetElapsedTime(since) >= Patience)
+                due.Add(target);
+            else
+                waiting.Add(group, since);
+        }
+
+        _unreachableSince = waiting;
+        return due;
+    }
+
+    private async Task<long[]> WhoReachesAsync(string table, CancellationToken cancellationToken)
+    {
+        NodeRequest request = new() { Reach = new ReachRequest { Table = ByteString.CopyFromUtf8(table) } };
+        var answers = await rpc.AskOthersAsync(request, AskTimeout, cancellationToken);
+        return [.. answers.Where(static other => other.Answer.Reach?.Reaches == true).Select(static other => other.Node)];
+    }
+
+    private async Task MoveAsync(PullTarget target, long node, CancellationToken cancellationToken)
+    {
+        using TimeLimit limit = new(MoveTimeout, time, cancellationToken);
+        try
+        {
+            string? obstacle = await target.Group.MoveLeaderAsync(node, limit.Token);
+            if (obstacle is null)
+                LogMoved(target.Name, target.Group.GroupId, node);
+            else
+                LogNotMoved(target.Name, target.Group.GroupId, node, obstacle);
+        }
+        catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)
+        {
+            LogNotMoved(target.Name, target.Group.GroupId, node, "it did not become the leader in time");
+        }
+        catch (ObjectDisposedException)
+        {
+            // The table is being deleted.
+        }
+    }
+
+    [LoggerMessage(LogLevel.Warning,
+        "Leadership of table {Table} (group {GroupId}) moved to node {Node}, because this node cannot reach the leader site")]
+    private partial void LogMoved(string table, long groupId, long node);
+
+    [LoggerMessage(LogLevel.Warning,
+        "Leadership of table {Table} (group {GroupId}) could not be moved to node {Node}, which reaches the leader site: {Reason}")]
+    private partial void LogNotMoved(string table, long groupId, long node, string reason);
+}

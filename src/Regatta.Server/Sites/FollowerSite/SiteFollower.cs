@@ -1,0 +1,185 @@
+using System.Collections.Immutable;
+using System.Runtime.CompilerServices;
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.RaftLog;
+using Regatta.Replication.Feed;
+using Regatta.Replication.Pull;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Server.Sites.Lifecycle;
+using Regatta.Server.Sites.Members;
+using Regatta.Tables.Hosting;
+
+namespace Regatta.Server.Sites.FollowerSite;
+
+/// <summary>
+/// Runs this node's replication from its upstream: the pullers that fetch each table's changes. Idle while this site is the leader site.
+/// Thread-safe.
+/// </summary>
+internal sealed class SiteFollower
+{
+    // A node that does not answer quickly is no better than this one.
+    private static readonly TimeSpan ReachTimeout = TimeSpan.FromSeconds(2);
+
+    // How often to look for changed addresses of the leader site's nodes, if nothing signals a change.
+    private static readonly TimeSpan AddressInterval = TimeSpan.FromSeconds(1);
+
+    /// <summary>Raised when <see cref="Targets"/> or their leaders may have changed.</summary>
+    private readonly Signal _targetsChanged = new();
+    private readonly TableCatalogue _catalogue;
+    private readonly TableReconciler _reconciler;
+    private readonly ServedTables _served;
+    private readonly SiteLeadership _leadership;
+    private readonly UpstreamRoutes _routes;
+    private readonly IRemoteSites _sites;
+    private readonly SitePuller _puller;
+    private readonly SitePuller _goPuller;
+    private readonly PullHandover _handover;
+    private readonly GoCatalogue _goCatalogue;
+    private readonly GoLeaderSite _go;
+    private readonly TimeProvider _time;
+    private readonly ILogger _logger;
+
+    /// <summary>The epoch for which this node has an upstream; null: it has none.</summary>
+    private volatile StrongBox<SiteEpoch?> _followed = new();
+
+    private ImmutableArray<Uri> _upstream;
+
+    public SiteFollower(
+        TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, SiteLeadership leadership, UpstreamRoutes routes,
+        IRemoteSites sites, RevokingSnapshots snapshots, SiteRpc rpc, ServerOptions options, TimeProvider time,
+        IGroupHost groups, GoLeaderSite go, GoCatalogue goCatalogue, ILoggerFactory loggers)
+    {
+        groups.LeaderChanged += _ => _targetsChanged.Raise();
+        (_catalogue, _reconciler, _served, _leadership, _routes) = (catalogue, reconciler, served, leadership, routes);
+        (_sites, _time, _go, _goCatalogue) = (sites, time, go, goCatalogue);
+        _logger = loggers.CreateLogger<SiteFollower>();
+        PullOptions pulling = new() { PollInterval = options.ReplicationPollInterval };
+        ILogger<SitePuller> logger = loggers.CreateLogger<SitePuller>();
+        _puller = new SitePuller(
+            () => catalogue.FollowsGoRegatta ? [] : Targets(), options.RaftNodeId, comparesHistory: true, sites, pulling, Random.Shared,
+            time, logger, snapshots);
+        // Go Regatta has no catalogue to pull: GoCatalogue lists its tables.
+        _goPuller = new SitePuller(
+            () => catalogue.FollowsGoRegatta ? Targets().Where(static target => target.Name != LeaderSiteTables.Catalogue) : [],
+            options.RaftNodeId, comparesHistory: false, go, pulling, Random.Shared, time, logger, go);
+        _handover = new PullHandover(rpc, Targets, Status, time, loggers.CreateLogger<PullHandover>());
+    }
+
+    /// <summary>The node knows where to pull from.</summary>
+    public bool HasUpstream => _followed.Value is not null;
+
+    /// <summary>What the node waits for before it serves its tables; null: nothing.</summary>
+    public string? Waiting
+    {
+        get
+        {
+            if (_leadership.Current is { Role: SiteRole.Recovered } state)
+                return "this site was recovered, and is being promoted" + (state.TakeoverObstacle is { } why ? ": " + why : "");
+            if (_leadership.Leads)
+                return _served.Snapshot.Tables.All(_leadership.HasBegun) ? null : "waiting for the last writes of the former leader site";
+            return _reconciler.IsCurrent ? null : "opening new tables";
+        }
+    }
+
+    /// <summary>Runs until it is cancelled. Call it after the catalogue has applied its log, and before calls are served.</summary>
+    public Task RunAsync(CancellationToken cancellationToken) => WorkLoop.RunAllAsync(
+        [
+            token => WorkLoop.RunAsync(
+                RefreshAsync, [_leadership.Changed, _leadership.UpstreamChanged, _served.Published], _time, _logger, token),
+            token => _puller.RunAsync(() => _targetsChanged.Next, token),
+            token => _goPuller.RunAsync(() => _targetsChanged.Next, token),
+            _handover.RunAsync,
+            _goCatalogue.RunAsync,
+        ],
+        cancellationToken);
+
+    /// <summary>Status of this node's puller of a table; null: another node pulls it.</summary>
+    public PullStatus? Status(long groupId) => !_catalogue.FollowsGoRegatta ? _puller.Status(groupId)
+        : groupId == CatalogueKeys.CatalogueGroup ? _goCatalogue.Status
+        : _goPuller.Status(groupId);
+
+    /// <summary>As <see cref="TablePuller.Adopt"/>.</summary>
+    public ServerError? Adopt(long groupId)
+    {
+        if (_catalogue.FollowsGoRegatta)
+            return new ServerError(ErrorKind.FailedPrecondition, "the leader site runs Go Regatta, which has no history ids");
+        if (_puller.Find(groupId) is not { } puller)
+            return new ServerError(ErrorKind.Unavailable, "the table's leader is changing; try again");
+        return puller.Adopt() is { } obstacle ? new ServerError(ErrorKind.FailedPrecondition, obstacle) : null;
+    }
+
+    /// <summary>Whether this node could continue to pull a table from the leader site.</summary>
+    public async Task<bool> ReachesAsync(string table, CancellationToken cancellationToken)
+    {
+        if (Targets().FirstOrDefault(target => target.Name == table) is not { } target)
+            return false;
+        using TimeLimit limit = new(ReachTimeout, _time, cancellationToken);
+        for (int tries = 0; tries < _sites.UpstreamAddresses.Length; tries++)
+        {
+            try
+            {
+                return await AnswersAsync(target, limit.Token);
+            }
+            catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.Unreachable)
+            {
+                // The next node of the leader site is asked.
+            }
+            catch (Exception e) when (e is LeaderSiteException or InvalidDataException or OperationCanceledException)
+            {
+                return false;
+            }
+        }
+
+        return false;
+    }
+
+    /// <summary>
+    /// What this site pulls: everything, or while it becomes the leader site the tables that lack writes of the former one.
+    /// </summary>
+    private IEnumerable<PullTarget> Targets()
+    {
+        SiteEpoch epoch = _leadership.Latest;
+        if (epoch != _followed.Value)
+            return [];
+        IEnumerable<PullTarget> tables = _served.Snapshot.Tables
+            .Where(table => !_leadership.Leads || !(_leadership.HasBegun(table) || _leadership.IsNew(table)))
+            .Select(table => new PullTarget(table.Name, table.Incarnation, table.Group) { Epoch = epoch });
+        return _leadership.Leads
+            ? tables
+            : tables.Prepend(new PullTarget(LeaderSiteTables.Catalogue, _catalogue.Incarnation, _catalogue.Group) { Epoch = epoch });
+    }
+
+    private Task<TimeSpan> RefreshAsync(NextChange next, CancellationToken cancellationToken)
+    {
+        // While this site takes over, a table leaves the targets when it reaches the new epoch.
+        bool pulls = !_leadership.Leads;
+        foreach (ServedTable table in pulls ? [] : _served.Snapshot.Tables)
+            pulls |= !_leadership.HasBegun(table, next);
+        _followed = new StrongBox<SiteEpoch?>(_routes.Connect());
+        if (_upstream != _sites.UpstreamAddresses)
+        {
+            _upstream = _sites.UpstreamAddresses;
+            _puller.RetryNow();
+        }
+
+        _targetsChanged.Raise();
+        return Task.FromResult(pulls ? AddressInterval : Timeout.InfiniteTimeSpan);
+    }
+
+    private async Task<bool> AnswersAsync(PullTarget target, CancellationToken cancellationToken)
+    {
+        if (_catalogue.FollowsGoRegatta && target.Name == LeaderSiteTables.Catalogue)
+        {
+            await _sites.TablesAsync(cancellationToken);
+            return true;
+        }
+
+        FeedPosition next = new(target.Group.Reader.Revision + 1, target.Incarnation, null) { FollowedEpoch = target.Epoch };
+        await foreach (PulledItem item in (_catalogue.FollowsGoRegatta ? _go : (ILeaderSite)_sites).PullAsync(
+            target.Name, next, cancellationToken))
+            return item.Item is not FeedItem.Diverged;
+        return true;
+    }
+}

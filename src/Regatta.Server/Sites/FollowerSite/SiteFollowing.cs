@@ -1,0 +1,146 @@
+using Google.Protobuf;
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.V1;
+using Regatta.Protocol.V1Ext;
+using Regatta.Replication.Pull;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Server.Sites.Members;
+using Regatta.Server.Sites.Staleness;
+using Regatta.Tables;
+
+namespace Regatta.Server.Sites.FollowerSite;
+
+/// <summary>
+/// At a follower site: reports each table's replication status, as seen by the node that pulls its changes. Also routes <c>regatta table
+/// adopt</c> (replace a diverged table with the leader site's) to that node.
+/// </summary>
+internal sealed class SiteFollowing(
+    SiteFollower follower, SiteLeadership leadership, ServerOptions options, TableCatalogue catalogue, ServedTables served,
+    Freshness freshness, SiteRpc rpc, IRemoteSites sites, GroupLeaders leaders, TimeProvider time)
+{
+    private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan AskAgain = TimeSpan.FromMilliseconds(20);
+
+    /// <summary>As this node sees a table; null: this is the leader site.</summary>
+    public Following? Describe(ServedTable table) =>
+        leadership.Leads ? null : Describe(table.Group, follower.Status(table.Group.GroupId), freshness.Staleness(table));
+
+    /// <summary>As this node sees all tables.</summary>
+    public FollowingResponse Local()
+    {
+        FollowingResponse reply = new() { IsFollower = !leadership.Leads };
+        if (!reply.IsFollower)
+            return reply;
+        reply.LeaderAddresses.AddRange(sites.LeaderAddresses.Select(static address => address.GetLeftPart(UriPartial.Authority)));
+        // The catalogue's staleness is not measured: clients do not read it.
+        Following followed = Describe(catalogue.Group, follower.Status(CatalogueKeys.CatalogueGroup), staleness: null);
+        reply.Tables.Add(Row(LeaderSiteTables.Catalogue, catalogue.Group, followed));
+        reply.Tables.AddRange(served.Snapshot.Tables.Select(table =>
+            Row(table.Name, table.Group, Describe(table.Group, follower.Status(table.Group.GroupId), freshness.Staleness(table)))));
+        return reply;
+    }
+
+    /// <summary>As the site's nodes see them.</summary>
+    public async Task<FollowingResponse> AllAsync(CancellationToken deadline)
+    {
+        long began = time.GetTimestamp();
+        FollowingResponse reply = Local();
+        if (!reply.IsFollower)
+            return reply;
+        var others = await rpc.AskOthersAsync(new NodeRequest { Following = new FollowingRequest() }, AskTimeout, deadline);
+        ILookup<string, FollowedTable> pulled = others.SelectMany(static other => other.Answer.Following?.Tables ?? [])
+            .Where(static table => table.Following.State != Following.Types.State.Elsewhere).ToLookup(static table => table.Name);
+        // The values have aged while this node waited for the slowest answer.
+        ulong waited = (ulong)Freshness.Milliseconds(time.GetElapsedTime(began));
+        foreach (FollowedTable table in reply.Tables)
+        {
+            if (table.Following.State == Following.Types.State.Elsewhere && pulled[table.Name].FirstOrDefault() is { } puller)
+                (table.Revision, table.Following) = (puller.Revision, puller.Following);
+            if (table.Following.HasStalenessMs)
+                table.Following.StalenessMs += waited;
+        }
+
+        return reply;
+    }
+
+    /// <summary>Makes the node that pulls a table adopt the leader site's state, see <see cref="TablePuller.Adopt"/>.</summary>
+    /// <remarks>Waits while the table's leader changes.</remarks>
+    /// <returns>Null: it was started. Otherwise the reason.</returns>
+    public async Task<ServerError?> AdoptAsync(ServedTable table, CancellationToken deadline)
+    {
+        while (true)
+        {
+            NextChange next = new();
+            next.Of(leaders.Changed, leadership.Changed);
+            bool hasLeader = table.Group.LeaderNodeId != 0;
+            ServerError? refused = await TryAdoptAsync(table, deadline);
+            if (refused is not { General: ErrorKind.Unavailable })
+                return refused;
+            await next.WaitAsync(hasLeader ? AskAgain : Timeout.InfiniteTimeSpan, time, deadline);
+            if (deadline.IsCancellationRequested)
+                return refused;
+        }
+    }
+
+    /// <summary>As <see cref="AdoptAsync"/>, if this node pulls the table.</summary>
+    public ServerError? AdoptHere(ServedTable table) => leadership.Leads
+        ? new ServerError(ErrorKind.FailedPrecondition, "this is the leader site: there is nothing to adopt; ask a node of a follower site")
+        : follower.Adopt(table.Group.GroupId);
+
+    /// <returns>As <see cref="AdoptAsync"/>; <see cref="ErrorKind.Unavailable"/>: nobody can do it now.</returns>
+    private async Task<ServerError?> TryAdoptAsync(ServedTable table, CancellationToken deadline)
+    {
+        long puller = table.Group.LeaderNodeId;
+        if (leadership.Leads || puller == options.RaftNodeId)
+            return AdoptHere(table);
+        if (puller == 0)
+            return new ServerError(ErrorKind.Unavailable, "the table has no leader, so no node replicates it");
+        try
+        {
+            NodeRequest question = new() { Adopt = new AdoptRequest { Table = ByteString.CopyFromUtf8(table.Name) } };
+            return SiteRpc.ErrorOf(await rpc.AskAsync(puller, question, deadline));
+        }
+        catch (IOException e)
+        {
+            return new ServerError(ErrorKind.Unavailable, $"node {puller}, which replicates the table, did not answer: {e.Message}");
+        }
+    }
+
+    private static FollowedTable Row(string name, ITableGroup group, Following following) =>
+        new() { Name = name, Revision = (ulong)group.Reader.Revision, Following = following };
+
+    private Following Describe(ITableGroup group, PullStatus? status, TimeSpan? staleness)
+    {
+        Following following = status is null
+            ? new Following
+            {
+                State = Following.Types.State.Elsewhere,
+                NodeId = group.LeaderNodeId == options.RaftNodeId ? 0 : (ulong)group.LeaderNodeId,
+            }
+            : new Following
+            {
+                State = StateOf(status.State),
+                Reason = status.Reason.Length > 0 && leadership.Upstream.Relay is { } relay
+                    ? $"{status.Reason} (through the relay '{relay.Name}')"
+                    : status.Reason,
+                LeaderRevision = (ulong)status.LeaderSiteRevision,
+                BehindBytes = (ulong)status.BehindBytes,
+                NodeId = (ulong)options.RaftNodeId,
+            };
+        if (staleness is { } known)
+            following.StalenessMs = (ulong)Freshness.Milliseconds(known);
+        return following;
+    }
+
+    private static Following.Types.State StateOf(PullState state) => state switch
+    {
+        PullState.Following => Following.Types.State.Following,
+        PullState.CatchingUp => Following.Types.State.CatchingUp,
+        PullState.Snapshot => Following.Types.State.Snapshot,
+        PullState.LeaderBehind => Following.Types.State.LeaderBehind,
+        PullState.Fenced => Following.Types.State.Fenced,
+        PullState.LeaderUnreachable => Following.Types.State.LeaderUnreachable,
+        _ => Following.Types.State.Refused,
+    };
+}

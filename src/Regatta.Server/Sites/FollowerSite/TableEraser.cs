@@ -1,0 +1,66 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Server.Sites.Lifecycle;
+
+namespace Regatta.Server.Sites.FollowerSite;
+
+/// <summary>
+/// Deletes the data of the tables that were taken from this site. Each node handles the tables of which it is the Raft leader. Idempotent.
+/// </summary>
+internal sealed partial class TableEraser(
+    ServedTables served,
+    TableCatalogue catalogue,
+    TableReconciler reconciler,
+    SiteLeadership leadership,
+    GroupLeaders leaders,
+    ServerOptions options,
+    TimeProvider time,
+    ILogger<TableEraser> logger)
+{
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
+
+    private readonly HashSet<long> _kept = [];
+
+    /// <summary>Runs until it is cancelled.</summary>
+    public Task RunAsync(CancellationToken stopping) =>
+        WorkLoop.RunAsync(EraseAllAsync, [served.Published, leaders.Changed], time, logger, stopping);
+
+    private async Task<TimeSpan> EraseAllAsync(NextChange next, CancellationToken stopping)
+    {
+        ServedTable[] led = [.. served.Snapshot.Excluded.Where(table => table.Group.LeaderNodeId == options.RaftNodeId)];
+        foreach (ServedTable table in led.Where(HasData))
+        {
+            if (leadership.IsCurrent(table))
+                await EraseAsync(table, stopping);
+            else if (_kept.Add(table.Group.GroupId))
+                LogKept(table.Name);
+        }
+
+        // A change may have been on its way when the table was taken.
+        foreach (ServedTable table in led)
+            next.Of(table.Group);
+        return led.Any(HasData) ? RetryDelay : Timeout.InfiniteTimeSpan;
+
+        static bool HasData(ServedTable table) => table.Group.Reader.Revision > 0;
+    }
+
+    private async Task EraseAsync(ServedTable table, CancellationToken stopping)
+    {
+        // The other nodes may already know that the site has got the table back, or that another site leads.
+        if (!(await catalogue.Group.ReadBarrierAsync(stopping)).Succeeded
+            || !reconciler.IsCurrent || !served.Snapshot.Excluded.Contains(table) || !leadership.IsCurrent(table))
+            return;
+        if ((await table.Group.ProposeAsync(InstallCommand.Erasure(table.Incarnation), stopping)).Result is not null)
+            LogErased(table.Name);
+    }
+
+    [LoggerMessage(LogLevel.Warning, "Table {Table} erased: this site may no longer have it")]
+    private partial void LogErased(string table);
+
+    [LoggerMessage(LogLevel.Warning,
+        "Table {Table} is no longer served, but stays on disk: it may have writes that the new leader site lacks. To erase it, give it "
+        + "back to this site until it has caught up")]
+    private partial void LogKept(string table);
+}

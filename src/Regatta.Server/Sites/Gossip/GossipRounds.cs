@@ -1,0 +1,96 @@
+using System.Collections.Immutable;
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Server.Sites.Reports;
+
+namespace Regatta.Server.Sites.Gossip;
+
+/// <summary>
+/// Decides when this node gossips, and with whom. While all is well it calls two nodes every ten seconds. It calls several every second
+/// while an epoch is new or the leader site is not heard. A leader site calls the sites that have stopped reporting to it, because one of
+/// them may have replaced it, or may not know of it yet. Thread-safe.
+/// </summary>
+internal sealed class GossipRounds(
+    LatestReports reports, EpochGossip gossip, SiteLeadership leadership, TableCatalogue catalogue, IRemoteSites sites,
+    PromotionRights rights, ServerOptions options, TimeProvider time, ILogger<GossipRounds> logger)
+{
+    // In rounds.
+    private const int QuietInterval = 10;
+    private const int NewEpochRounds = 10;
+
+    // Checks of the registration in the first second.
+    private const int EarlyChecks = 20;
+
+    private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
+
+    private bool _isHurried;
+    private volatile Addresses _known = new([], []);
+
+    // Only the loops change these.
+    private long _checks;
+    private long _round = Random.Shared.Next(QuietInterval);
+    private long _newUntil;
+    private SiteEpoch _epoch = leadership.Latest;
+    private ImmutableArray<Uri> _leaderSite = [];
+    private ImmutableArray<Uri> _formerLeaderSite = [];
+
+    /// <summary>Runs until it is cancelled. Call it once.</summary>
+    public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAllAsync(
+        [
+            token => WorkLoop.RunAsync(RoundAsync, Interval, time, logger, token),
+            token => WorkLoop.RunAsync(RegisterAsync, [], time, logger, token),
+        ],
+        stopping);
+
+    /// <summary>Asks whether another site was promoted while this node was stopped. Takes at most a second.</summary>
+    public async Task AskAtStartAsync(CancellationToken cancellationToken)
+    {
+        GossipPartners all = Partners(static _ => true);
+        await gossip.ExchangeAsync(leadership.Leads ? all.Most() : all.Many(), cancellationToken);
+    }
+
+    /// <summary>Makes the next round a large one: there are signs that another site leads.</summary>
+    public void Hurry() => Volatile.Write(ref _isHurried, true);
+
+    /// <summary>Early attempts may precede the node's port or upstream. No other site can find it until one succeeds.</summary>
+    private async Task<TimeSpan> RegisterAsync(CancellationToken stopping)
+    {
+        await gossip.EnsureRegisteredAsync(_checks++ % QuietInterval == 0, stopping);
+        return _checks < EarlyChecks && !gossip.AwaitsRecord ? Interval / EarlyChecks : Interval;
+    }
+
+    private Task RoundAsync(CancellationToken stopping)
+    {
+        bool isDue = ++_round % QuietInterval == 0;
+        if (leadership.Latest != _epoch)
+            (_epoch, _formerLeaderSite, _newUntil) = (leadership.Latest, _leaderSite, _round + NewEpochRounds);
+        _leaderSite = sites.LeaderAddresses;
+        bool hasNews = Interlocked.Exchange(ref _isHurried, false) || _round < _newUntil || _epoch != catalogue.Epoch;
+        Uri[] partners = hasNews ? Partners(static _ => true).Many() : isDue ? Partners(static _ => true).Few() : [];
+        return gossip.ExchangeAsync(leadership.Leads ? partners.Union(SilentNodes()) : partners, stopping);
+    }
+
+    private Uri[] SilentNodes()
+    {
+        GossipPartners silent = Partners(reports.IsSilent);
+        return (silent with { Peers = [], Near = silent.Near.Intersect(silent.Others) }).Many();
+    }
+
+    private GossipPartners Partners(Func<Guid, bool> includes)
+    {
+        (ImmutableArray<SiteNodeRecord> nodes, Addresses known) = (gossip.Known(), _known);
+        if (known.Of != nodes)
+            _known = known = new Addresses(nodes, [.. nodes.Select(static node => (node, new Uri(node.Address)))]);
+        var peers = known.All.Where(one => one.Node.Site == leadership.Site && one.Node.NodeId != options.RaftNodeId);
+        var others = known.All.Where(one => one.Node.Site != leadership.Site && includes(one.Node.Site)).ToArray();
+        return new GossipPartners(
+            leadership.Leads ? [] : sites.UpstreamAddresses, peers.Select(static one => one.Url),
+            options.ReplicationLeaderAddress.Union(_formerLeaderSite),
+            others.Where(one => rights.MayLead(one.Node)).Select(static one => one.Url), others.Select(static one => one.Url));
+    }
+
+    /// <summary>The parsed addresses of one list of nodes.</summary>
+    private sealed record Addresses(ImmutableArray<SiteNodeRecord> Of, (SiteNodeRecord Node, Uri Url)[] All);
+}

@@ -1,0 +1,68 @@
+using System.Security.Cryptography;
+using System.Security.Cryptography.X509Certificates;
+using Google.Protobuf;
+using Regatta.Protocol.Replication;
+using Regatta.Security;
+using Regatta.Server.Access;
+using Regatta.Server.Options;
+
+namespace Regatta.Server.Sites.Joining;
+
+/// <summary>Issues joined nodes' certificates. Reads the join CA's files for each one, so they can be replaced. Thread-safe.</summary>
+/// <param name="sites">The certificates of the replication port.</param>
+/// <param name="clients">Those of the port for clients; null: it has no TLS.</param>
+internal sealed class JoinAuthority(CertificateStore sites, CertificateStore? clients, JoinOptions options, TimeProvider time)
+{
+    public bool UsesTls => sites.Current.Certificate is not null;
+
+    /// <summary>The value for <see cref="JoinToken.Authority"/>.</summary>
+    /// <exception cref="ServerException">This node could not redeem the token.</exception>
+    public ByteString Pin() => UsesTls ? WithAuthority(_ => ByteString.CopyFrom(sites.Current.Root())) : ByteString.Empty;
+
+    /// <exception cref="ServerException">It is not a key that this class certifies.</exception>
+    public static PublicKey ReadKey(ByteString encoded)
+    {
+        try
+        {
+            using ECDsa key = ECDsa.Create();
+            key.ImportSubjectPublicKeyInfo(encoded.Span, out _);
+            if (key.ExportParameters(includePrivateParameters: false).Curve.Oid?.Value == ECCurve.NamedCurves.nistP256.Oid.Value)
+                return new PublicKey(key);
+        }
+        catch (Exception e) when (e is CryptographicException or PlatformNotSupportedException)
+        {
+            // The same error as for another curve.
+        }
+
+        throw ServerError.Invalid("public_key must be an ECDSA key on the curve P-256").ToException();
+    }
+
+    /// <summary>All names in the certificate come from the invitation. The caller chooses only the key.</summary>
+    /// <exception cref="ServerException">This node cannot issue certificates.</exception>
+    public RedeemResponse Issue(InvitationRecord invitation, PublicKey key) => !UsesTls
+        ? new RedeemResponse { Upstream = { invitation.Upstream } }
+        : WithAuthority(authority => new RedeemResponse
+        {
+            Upstream = { invitation.Upstream },
+            Certificate = authority.IssueJoined(invitation.Who, invitation.Hosts, key, time.GetUtcNow(), options.CertificateLifetime),
+            SiteAuthorities = sites.Current.Authorities,
+            JoinAuthorities = sites.Current.JoinAuthorities,
+            ClientAuthorities = clients?.Current.Authorities ?? "",
+        });
+
+    private T WithAuthority<T>(Func<CertificateAuthority, T> use)
+    {
+        if (options.AuthorityKey.Length == 0)
+            throw ServerError.Precondition("this node has no join CA: create one with `regatta certs create --join-ca`, and set "
+                + "tls.join-ca and tls.join-ca-key on the nodes of the leader site").ToException();
+        try
+        {
+            using CertificateAuthority authority = CertificateAuthority.Load(options.Authorities, options.AuthorityKey);
+            return use(authority);
+        }
+        catch (CertificateException e)
+        {
+            throw ServerError.Precondition($"this node cannot issue certificates: {e.Message}").ToException();
+        }
+    }
+}

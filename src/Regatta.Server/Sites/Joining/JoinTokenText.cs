@@ -1,0 +1,46 @@
+using System.Buffers.Text;
+using System.Security.Cryptography;
+using Google.Protobuf;
+using Regatta.Protocol.Replication;
+using Regatta.Server.Options;
+
+namespace Regatta.Server.Sites.Joining;
+
+/// <summary>A join token as one word: a prefix that secret scanners can find, then the content and a checksum in base64url.</summary>
+internal static class JoinTokenText
+{
+    private const string Prefix = "regatta-join-1.";
+    private const int ChecksumBytes = 6;
+
+    public static string Format(JoinToken token)
+    {
+        byte[] content = token.ToByteArray();
+        return Prefix + Base64Url.EncodeToString([.. content, .. Checksum(content)]);
+    }
+
+    /// <exception cref="JoinException">It is not a join token. The message does not quote it.</exception>
+    public static JoinToken Parse(string text)
+    {
+        if (text.StartsWith(Prefix, StringComparison.Ordinal) && Decode(text[Prefix.Length..]) is { HistoryId.Length: 16 } token
+            && token.Issuers.Count > 0 && token.Issuers.All(static issuer => SiteAddress.TryRead(issuer, out _)))
+            return token;
+        throw new JoinException("the join token is mistyped or incomplete: copy one whole line of what `regatta site invite` printed");
+    }
+
+    private static JoinToken? Decode(string text)
+    {
+        try
+        {
+            ReadOnlySpan<byte> bytes = Base64Url.DecodeFromChars(text);
+            return bytes.Length > ChecksumBytes && bytes.EndsWith(Checksum(bytes[..^ChecksumBytes]))
+                ? JoinToken.Parser.ParseFrom(bytes[..^ChecksumBytes])
+                : null;
+        }
+        catch (Exception e) when (e is FormatException or InvalidProtocolBufferException)
+        {
+            return null;
+        }
+    }
+
+    private static byte[] Checksum(ReadOnlySpan<byte> content) => SHA256.HashData(content)[..ChecksumBytes];
+}

@@ -1,0 +1,115 @@
+using System.Security.Cryptography;
+using System.Security.Cryptography.X509Certificates;
+using System.Text;
+using Google.Protobuf;
+using Regatta.Platform;
+using Regatta.Protocol.Replication;
+using Regatta.Security;
+using Regatta.Server.Access;
+using Regatta.Storage.DataDirectory;
+using Regatta.Storage.Files;
+
+namespace Regatta.Server.Sites.Joining;
+
+/// <summary>What a node keeps for one join token in its data directory. Only the node's user can read it. Not thread-safe.</summary>
+/// <remarks>
+/// <code>
+/// join/token         the token in use. Written last: a crash or a refusal leaves the former one in effect
+/// join/ID/node.key   written before the first request, so that the node can repeat the request after a crash
+/// join/ID/...        the answer: node.crt, sites.crt, join-ca.crt, clients.crt, upstream
+/// </code>
+/// </remarks>
+internal sealed class JoinedFiles(string dataDirectory, JoinToken token)
+{
+    private readonly string _directory = Path.Combine(NodeDirectory.JoinPath(dataDirectory), AccessRecords.HashOf(token.Secret)[..16]);
+
+    public JoinToken Token => token;
+
+    public bool UsesTls => !token.Authority.IsEmpty;
+
+    /// <summary>For connections between nodes and between sites.</summary>
+    public CertificateFiles ForSites => new()
+    {
+        Certificate = PathOf("node.crt"),
+        Key = PathOf("node.key"),
+        Authorities = PathOf("sites.crt"),
+        JoinAuthorities = PathOf("join-ca.crt"),
+    };
+
+    /// <summary>Path of the clients' CAs; empty: the leader site has none.</summary>
+    public string ClientAuthorities => File.Exists(ClientsPath) ? ClientsPath : "";
+
+    public IEnumerable<Uri> Upstream => File.ReadAllLines(UpstreamPath).Select(static line => new Uri(line));
+
+    private string ClientsPath => PathOf("clients.crt");
+
+    private string UpstreamPath => PathOf("upstream");
+
+    public static bool Exist(string dataDirectory) => File.Exists(TokenPath(dataDirectory));
+
+    /// <returns>Null: the node has not joined.</returns>
+    public static JoinedFiles? Find(string dataDirectory) =>
+        Exist(dataDirectory) ? new JoinedFiles(dataDirectory, JoinTokenText.Parse(File.ReadAllText(TokenPath(dataDirectory)))) : null;
+
+    /// <summary>Creates the key, unless an earlier attempt has. Durable when it returns.</summary>
+    public void Prepare()
+    {
+        DurableFile.CreateDirectory(_directory);
+        FileModes.Set(NodeDirectory.JoinPath(dataDirectory), FileModes.PrivateDirectory);
+        if (UsesTls)
+            Write(ForSites.Authorities, PemEncoding.WriteString("CERTIFICATE", token.Authority.Span));
+        if (File.Exists(ForSites.Key))
+            return;
+        using ECDsa key = ECDsa.Create(ECCurve.NamedCurves.nistP256);
+        Write(ForSites.Key, key.ExportPkcs8PrivateKeyPem());
+    }
+
+    /// <exception cref="JoinException">The key is damaged.</exception>
+    public RedeemRequest Request() => Read(ForSites.Key, pem =>
+    {
+        using ECDsa key = ECDsa.Create();
+        key.ImportFromPem(pem);
+        return new RedeemRequest { Secret = token.Secret, PublicKey = ByteString.CopyFrom(key.ExportSubjectPublicKeyInfo()) };
+    });
+
+    /// <summary>When the certificate expires.</summary>
+    /// <exception cref="JoinException">It is damaged.</exception>
+    public DateTimeOffset NotAfter() => Read(ForSites.Certificate, static pem =>
+    {
+        using X509Certificate2 certificate = X509Certificate2.CreateFromPem(pem);
+        return new DateTimeOffset(certificate.NotAfter.ToUniversalTime());
+    });
+
+    /// <summary>Durable when it returns. The key never changes, so the files fit together after a crash at any point.</summary>
+    public void Store(RedeemResponse reply)
+    {
+        Write(ForSites.Authorities, reply.SiteAuthorities);
+        Write(ForSites.JoinAuthorities, reply.JoinAuthorities);
+        Write(ClientsPath, reply.ClientAuthorities);
+        Write(ForSites.Certificate, reply.Certificate);
+        Write(UpstreamPath, string.Join('\n', reply.Upstream));
+        Write(TokenPath(dataDirectory), JoinTokenText.Format(token));
+    }
+
+    private static string TokenPath(string dataDirectory) => Path.Combine(NodeDirectory.JoinPath(dataDirectory), "token");
+
+    private static T Read<T>(string path, Func<string, T> parse)
+    {
+        try
+        {
+            return parse(File.ReadAllText(path));
+        }
+        catch (Exception e) when (e is CryptographicException or ArgumentException)
+        {
+            throw new JoinException($"'{path}' is damaged: start the node with a new token from `regatta site invite --add`");
+        }
+    }
+
+    private static void Write(string path, string content)
+    {
+        if (content.Length > 0)
+            DurableFile.Replace(path, Encoding.UTF8.GetBytes(content));
+    }
+
+    private string PathOf(string file) => Path.Combine(_directory, file);
+}

@@ -1,0 +1,80 @@
+using System.Collections.Immutable;
+using Regatta.Core;
+using Regatta.Protocol.V1Ext;
+using Regatta.Replication;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Server.Sites.Reports;
+using AccessRule = Regatta.Server.Access.AccessRule;
+
+namespace Regatta.Server.Sites.Joining;
+
+// Removes a site that is gone for good. A placement without tables remains: a rule for a wider group would let its certificate back in.
+internal sealed partial class SiteAdmin
+{
+    /// <param name="name">The site's name, or its id.</param>
+    /// <param name="isForced">Also if the site still reports.</param>
+    public Task<SiteChange> ForgetAsync(Call call, string name, bool isForced, bool isDryRun) =>
+        ChangeAsync(call, $"forget '{name}'", isDryRun, (policy, sites, change) =>
+        {
+            SiteReport[] named = [.. sites.Where(site => site.Name == name || IdOf(site) == name)];
+            ILookup<bool, SiteNodeRecord> isGone =
+                catalogue.SiteNodes().ToLookup(node => node.SiteName == name || node.Site.ToString("N") == name);
+            Caller[] gone = [Caller.OfSiteName(name), .. isGone[true].Select(SitePlacements.IdentityOf)];
+            Caller[] others = [placements.Own, .. isGone[false].Select(SitePlacements.IdentityOf)];
+            // A certificate's other groups may include sites that are not known here.
+            ImmutableArray<AccessRule> revoked = [.. policy.Rules.Where(rule => (rule.Rights & AccessRights.OfSites) != 0
+                && (rule.Who == AccessRule.GroupPrefix + name || gone.Any(node => node.Name == rule.Who)) && !others.Any(rule.Concerns))];
+            TxnOp[] uninvited = [.. policy.Invitations.Revoke(name)];
+            bool isKnown = named.Length > 0 || !revoked.IsEmpty || uninvited.Length > 0 || policy.Placements.ContainsKey(name);
+            if (name.EndsWith('*') || (!isKnown && !isForced))
+                throw ServerError.NotFound("there is no site of that name; `regatta site list` shows the sites").ToException();
+            if (Objection(name, named, others, isForced) is { } objection)
+                throw ServerError.Precondition($"{objection}; nothing was changed").ToException();
+
+            Placement forgotten = new(name, []);
+            AccessPolicy after =
+                policy with { Rules = policy.Rules.RemoveRange(revoked), Placements = policy.Placements.SetItem(name, forgotten) };
+            if (!revoked.IsEmpty)
+                admin.ThrowIfLockedOut(after.Rules, call);
+            ThrowIfLimited(call, after);
+            change.Plan.Add($"site {name} will leave all lists of sites, and get no tables until `regatta site unset {name}`");
+            if (uninvited.Length > 0)
+                change.Plan.Add("its join tokens and their certificates will be revoked: only `regatta site invite` lets it return");
+            change.Plan.AddRange(revoked.Select(static rule => $"this rule will be revoked: {rule}"));
+            change.Plan.AddRange(gone.Where(node => after.LimitOf(node) != forgotten && after.Grants(node, AccessRights.Follow))
+                .Select(static node => $"the certificate of {node} lacks that name, and can still connect: see `regatta access list`"));
+            return
+            [
+                AccessRecords.Put(forgotten),
+                .. uninvited,
+                .. revoked.Select(static rule => TableCatalogue.Delete(AccessRecords.KeyOf(rule))),
+                .. isGone[true].Select(static node => TableCatalogue.Delete(CatalogueKeys.SiteNode(node.Site, node.NodeId))),
+            ];
+        });
+
+    private static string IdOf(SiteReport site) => CommandMessages.Id(site.Id).ToString("N");
+
+    private string? Objection(string name, SiteReport[] named, Caller[] others, bool isForced)
+    {
+        if (new Placement(name, [AccessRule.AllTables]).Problem() is { } problem)
+            return problem;
+        if (name == ServerOptions.DefaultClusterName)
+            return $"every site without a name is called '{name}': use the id of one of them ({Names([.. named.Select(IdOf)])})";
+        if (named.Any(site => CommandMessages.Id(site.Id) == leadership.Site))
+            return $"'{name}' is the leader site: promote another site first";
+        if (placements.Own.HasName(name))
+            return $"the leader site has '{name}' in its certificate, too";
+        if (isForced)
+            return null;
+        if (others.Any(other => other.HasName(name)))
+            return $"another site has '{name}' in its certificate, too: use --force to lock out both";
+        if (!named.All(Diagnosis.IsSilent))
+            return $"site '{name}' still reports: stop it first, or use --force if it is in the wrong hands";
+        return latest.Now.TotalMilliseconds < Diagnosis.SilentMilliseconds
+            ? "this node has just started, and cannot tell yet whether the site is gone: try again in a few seconds"
+            : null;
+    }
+}

@@ -1,0 +1,127 @@
+using Regatta.Core;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Sites.LeaderSite;
+using Regatta.Server.Sites.Reports;
+
+namespace Regatta.Server.Sites.Joining;
+
+/// <summary>
+/// Serves <c>regatta site set</c>, <c>unset</c>, <c>tables</c> and <c>forget</c>. Each change is one transaction of the catalogue, and
+/// its reply says what it does. Thread-safe.
+/// </summary>
+internal sealed partial class SiteAdmin(
+    Authorizer access,
+    AccessAdmin admin,
+    SitePlacements placements,
+    PromotionRights rights,
+    SiteLeadership leadership,
+    TableCatalogue catalogue,
+    SiteReports reports,
+    LatestReports latest,
+    CallDeadlines deadlines)
+{
+    private const int MostNames = 10;
+
+    public async Task<IEnumerable<Placement>> ListAsync(Call call)
+    {
+        access.Authorize(call, RequiredAccess.SiteAdmin);
+        using CallDeadline deadline = deadlines.Start(call);
+        await catalogue.Group.BarrierAsync(deadline);
+        return (await catalogue.ReadAsync(AccessRecords.ReadPlacements, deadline.Token)).Values
+            .OrderBy(static one => one.Sites, StringComparer.Ordinal);
+    }
+
+    public Task<SiteChange> SetAsync(Call call, Placement wanted, bool isDryRun) =>
+        ChangeAsync(call, wanted.ToString(), isDryRun, (policy, sites, change) =>
+        {
+            if (wanted.Problem() is { } problem)
+                throw ServerError.Invalid(problem).ToException();
+            Plan(call, policy, policy with { Placements = policy.Placements.SetItem(wanted.Sites, wanted) }, sites, change);
+            change.Plan.AddRange(Warnings(wanted, policy, sites));
+            return [AccessRecords.Put(wanted)];
+        });
+
+    public Task<SiteChange> UnsetAsync(Call call, string pattern, bool isDryRun) =>
+        ChangeAsync(call, $"unset '{pattern}'", isDryRun, (policy, sites, change) =>
+        {
+            if (!policy.Placements.ContainsKey(pattern))
+                throw ServerError.NotFound("nothing is set for these sites; `regatta site tables` shows what is").ToException();
+            AccessPolicy after = policy with { Placements = policy.Placements.Remove(pattern) };
+            Plan(call, policy, after, sites, change);
+            if (after.LimitOf(Caller.OfSiteName(pattern)) is null)
+                change.Plan.Add($"no wider placement limits '{pattern}', so such sites may have all tables");
+            return [TableCatalogue.Delete(AccessRecords.KeyOfPlacement(pattern))];
+        });
+
+    private static string Names(string[] names) =>
+        string.Join(", ", names.Take(MostNames)) + (names.Length > MostNames ? $" and {names.Length - MostNames} more" : "");
+
+    private static void ThrowIfLimited(Call call, AccessPolicy after)
+    {
+        if (after.LimitOf(call) is not null)
+            throw ServerError.Precondition("afterwards your certificate could not undo this: use a client's certificate").ToException();
+    }
+
+    private async Task<SiteChange> ChangeAsync(
+        Call call, string subject, bool isDryRun, Func<AccessPolicy, SiteReport[], SiteChange, TxnOp[]> plan)
+    {
+        access.AuthorizeAccessChange(call, isDryRun ? subject + " (dry run)" : subject);
+        access.CheckTablesToken(call);
+        SiteReport[] sites = [.. (await reports.AllAsync(call.Cancellation)).Sites];
+        SiteChange change = new();
+        long revision = await admin.ChangeAsync(policy => plan(policy, sites, change = new()) is var all && isDryRun ? [] : all, call);
+        change.Revision = (ulong)revision;
+        return change;
+    }
+
+    private void Plan(Call call, AccessPolicy before, AccessPolicy after, SiteReport[] sites, SiteChange change)
+    {
+        if (after.LimitOf(placements.Own) is { } own && own != before.LimitOf(placements.Own))
+        {
+            string name = placements.Own.Groups.FirstOrDefault(placements.Own.Name);
+            throw ServerError.Precondition(
+                $"'{own.Sites}' matches the leader site, which needs all tables: first run `regatta site set {name} --tables '*'`")
+                .ToException();
+        }
+
+        ThrowIfLimited(call, after);
+        string[] tables = [.. catalogue.Read().Tables.Select(static table => table.Name).Where(static one => !StagedName.IsCompanion(one))];
+        Func<string, Caller> identityOf = placements.Identities();
+        foreach (var alike in sites.Select(static site => site.Name)
+            .GroupBy(site => (Before: before.LimitOf(identityOf(site)), After: after.LimitOf(identityOf(site)))))
+        {
+            (string[] had, string[] has) = (Covered(alike.Key.Before), Covered(alike.Key.After));
+            if (had.Except(has).ToArray() is [_, ..] lost)
+                change.Plan.Add($"{Names([.. alike])} will stop serving and relaying, and erase: {Names(lost)}");
+            if (has.Except(had).ToArray() is [_, ..] gained)
+                change.Plan.Add($"{Names([.. alike])} will fetch: {Names(gained)}");
+        }
+
+        if (change.Plan.Count == 0)
+            change.Plan.Add("no known site gains or loses a table");
+
+        string[] Covered(Placement? limit) => limit is null ? tables : [.. tables.Where(limit.Covers)];
+    }
+
+    /// <summary>The signs of a typing error, and of a limit that would not hold.</summary>
+    private IEnumerable<string> Warnings(Placement wanted, AccessPolicy policy, SiteReport[] sites)
+    {
+        CatalogueState state = catalogue.Read();
+        foreach (string pattern in wanted.Tables.Where(pattern => !state.Tables.Any(table => Placement.Matches(pattern, table.Name))))
+            yield return $"'{pattern}' matches no table";
+        Func<string, Caller> identityOf = placements.Identities();
+        string[] matched = [.. sites.Select(static site => site.Name)
+            .Where(site => identityOf(site).Groups.AddRange(identityOf(site).Name, site).Any(one => Placement.Matches(wanted.Sites, one)))];
+        if (matched.Length == 0)
+            yield return $"'{wanted.Sites}' matches no known site";
+        if (matched.Where(site => policy.Grants(identityOf(site), AccessRights.Promote)).ToArray() is [_, ..] standbys)
+            yield return $"{Names(standbys)} will keep all tables, because of the right 'promote'";
+        if (matched.Where(site => !identityOf(site).HasName(site)).ToArray() is [_, ..] misnamed)
+            yield return $"the certificates of {Names(misnamed)} lack the site's name: replace them (`regatta certs create --site`)";
+        if (rights.Own is null || policy.IsOpen)
+            yield return "without TLS and access rules this saves disk space and traffic, but keeps no table secret";
+    }
+}

@@ -1,0 +1,144 @@
+using System.Buffers.Text;
+using System.Security.Cryptography;
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Protocol.Replication;
+using Regatta.Replication;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Server.Sites.LeaderSite;
+using Regatta.Server.Sites.Members;
+using Regatta.Server.Sites.Reports;
+using InviteRequest = Regatta.Protocol.V1Ext.InviteRequest;
+
+namespace Regatta.Server.Sites.Joining;
+
+/// <summary>
+/// Creates join tokens. A site's tokens, rights and tables are written in one revision, so it never has the first without the last.
+/// Thread-safe.
+/// </summary>
+/// <remarks>See docs/design/decisions/0057.</remarks>
+internal sealed class SiteInviter(
+    TableCatalogue catalogue, AccessAdmin admin, Authorizer access, JoinAuthority authority, SiteLeadership leadership, SiteNodes nodes,
+    SiteReports reports, PromotionRights rights, CallDeadlines deadlines, TimeProvider time)
+{
+    private const int SecretBytes = 32;
+    private const int MostNodes = 5;
+    private const int MostAddresses = 32;
+
+    // The longest common name that X.509 allows.
+    private const int MaxNameLength = 64;
+
+    private static readonly TimeSpan MaxTtl = TimeSpan.FromDays(1);
+
+    /// <returns>A token for each node of the request.</returns>
+    public async Task<string[]> InviteAsync(Call call, InviteRequest request)
+    {
+        access.AuthorizeAccessChange(call, $"{request.Site} with {request.Nodes.Count} nodes");
+        access.CheckTablesToken(call);
+        if (Problem(request) is { } problem)
+            throw ServerError.Invalid(problem).ToException();
+        if (!leadership.Leads)
+            throw ServerError.Precondition("only the leader site can invite sites: send this to one of its nodes").ToException();
+        call.AuditDetail = request.ToString();
+        using CallDeadline deadline = deadlines.Start(call);
+        JoinToken common = new()
+        {
+            Site = request.Site,
+            HistoryId = CommandMessages.Id(catalogue.History),
+            Issuers = { await nodes.ReplicationUrlsAsync(deadline.Token) },
+            Authority = authority.Pin(),
+        };
+        if (common.Issuers.Count == 0 || !common.Issuers.All(IsSiteAddress))
+            throw ServerError.Precondition(
+                $"a new site could not reach this one: set replication.advertise-address to {Scheme}://HOST:PORT").ToException();
+        bool hasReported = (await reports.AllAsync(deadline.Token)).Sites.Any(site => site.Name == request.Site);
+        JoinToken[] tokens = [.. request.Nodes.Select(_ => new JoinToken(common) { Secret = NewSecret() })];
+        await admin.ChangeAsync(
+            policy => NameObjection(request, policy, hasReported) is { } objection
+                ? throw objection.ToException()
+                : [.. request.Add ? [] : SetUp(request, policy), .. Records(request, policy, tokens)],
+            call);
+        return [.. tokens.Select(JoinTokenText.Format)];
+    }
+
+    private string Scheme => authority.UsesTls ? Uri.UriSchemeHttps : Uri.UriSchemeHttp;
+
+    private static string NewSecret() => Base64Url.EncodeToString(RandomNumberGenerator.GetBytes(SecretBytes));
+
+    private bool IsSiteAddress(string text) => SiteAddress.TryRead(text, out Uri? address) && address.Scheme == Scheme;
+
+    private string? Problem(InviteRequest request)
+    {
+        if (request.Site is { Length: > MaxNameLength } or ServerOptions.DefaultClusterName || TableName.Problem(request.Site) is not null)
+            return $"a site's name must be 1 to {MaxNameLength} letters, digits, '.', '_' and '-', begin with a letter or digit, "
+                + $"and not be '{ServerOptions.DefaultClusterName}'";
+        if (request.Nodes.Count is 0 or > MostNodes || request.Nodes.Any(static node =>
+            node.Hosts.Count is 0 or > MostAddresses || node.Hosts.Any(static host => Uri.CheckHostName(host) == UriHostNameType.Unknown)))
+            return $"nodes must be 1 to {MostNodes} host names or addresses, without ports or wildcards";
+        if (request.Upstream.Count > MostAddresses || !request.Upstream.All(IsSiteAddress))
+            return $"upstream must be up to {MostAddresses} replication addresses, as {Scheme}://HOST:PORT";
+        if (request.TtlMs == 0 || request.TtlMs > MaxTtl.TotalMilliseconds)
+            return "ttl must be from 1ms to 24h";
+        if (request.Add && (request.Forward || request.Tables.Count > 0))
+            return "an added node has the tables and rights of its site: change them with `regatta site set` and `regatta access grant`";
+        return request.Tables.Count > 0 ? new Placement(request.Site, [.. request.Tables]).Problem() : null;
+    }
+
+    /// <param name="hasReported">A site of that name is in the list of sites.</param>
+    private ServerError? NameObjection(InviteRequest request, AccessPolicy policy, bool hasReported)
+    {
+        string name = request.Site;
+        InvitationRecord[] earlier = [.. policy.Invitations.Of(name)];
+        if (request.Add)
+            return earlier.Length > 0 ? null : ServerError.NotFound($"the site '{name}' has not been invited: leave out --add");
+        if (earlier.Any(static one => one.KeyHash.Length > 0))
+            return new ServerError(ErrorKind.AlreadyExists,
+                $"the site '{name}' has already joined: use --add for another node, or run `regatta site forget {name}` first");
+        return earlier.Length == 0 && ((hasReported && !policy.IsForgotten(name)) || Identities(policy).Contains(name))
+            ? new ServerError(ErrorKind.AlreadyExists, $"the name '{name}' is taken by a site, a client or a group: choose another one, "
+                + $"or run `regatta site forget {name}` if it is a site that is gone")
+            : null;
+    }
+
+    /// <summary>The names and groups whose rights a new site must not inherit.</summary>
+    private IEnumerable<string?> Identities(AccessPolicy policy) =>
+    [
+        .. policy.Rules.Select(static rule => rule.Who.Replace(AccessRule.GroupPrefix, "", StringComparison.Ordinal)),
+        .. policy.Tokens.Values,
+        .. catalogue.SiteNodes().SelectMany(static node => (string?[])[node.SiteName, node.Who, .. node.Groups ?? []]),
+        .. rights.Own is { } own ? own.Groups.Add(own.Name) : [],
+    ];
+
+    private IEnumerable<TxnOp> SetUp(InviteRequest request, AccessPolicy policy)
+    {
+        foreach (TxnOp unused in policy.Invitations.Revoke(request.Site))
+            yield return unused;
+        if (request.Tables.Count > 0)
+            yield return AccessRecords.Put(new Placement(request.Site, [.. request.Tables]));
+        else if (policy.IsForgotten(request.Site))
+            yield return TableCatalogue.Delete(AccessRecords.KeyOfPlacement(request.Site));
+        // A first rule would lock everybody else out. Without TLS, sites have no identity.
+        if (policy.IsOpen || !authority.UsesTls)
+            yield break;
+        AccessRule rule = new(
+            AccessRule.GroupPrefix + request.Site, AccessRule.AllTables, ByteString.Empty,
+            AccessRights.Follow | (request.Forward ? AccessRights.Forward : AccessRights.None));
+        yield return new TxnOp.Put(AccessRecords.KeyOf(rule), AccessRecords.Encode(rule), WantPrevious: false);
+    }
+
+    private IEnumerable<TxnOp> Records(InviteRequest request, AccessPolicy policy, JoinToken[] tokens)
+    {
+        string[] upstream = request.Upstream.Count > 0 ? [.. request.Upstream]
+            : request.Add ? policy.Invitations.Of(request.Site).MaxBy(static one => one.Expires)!.Upstream
+            : [.. tokens[0].Issuers];
+        DateTimeOffset expires = time.GetUtcNow().AddMilliseconds(request.TtlMs);
+        return request.Nodes.Zip(tokens, (node, token) => new TxnOp.Put(
+            AccessRecords.KeyOfInvitation(AccessRecords.HashOf(token.Secret)),
+            AccessRecords.Encode(new InvitationRecord(
+                AccessRecords.CurrentFormat, request.Site, [.. node.Hosts], upstream, expires, catalogue.RecoveryRevision, KeyHash: "")),
+            WantPrevious: false));
+    }
+}

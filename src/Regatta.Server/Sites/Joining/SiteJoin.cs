@@ -1,0 +1,154 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Protocol.Replication;
+using Regatta.Replication;
+using Regatta.Security;
+using Regatta.Server.Options;
+using Regatta.Storage.DataDirectory;
+
+namespace Regatta.Server.Sites.Joining;
+
+/// <summary>Sends the request to one node, whose certificate must come from a CA in <paramref name="trusted"/>.</summary>
+/// <exception cref="ServerException">The node refuses, or does not answer.</exception>
+internal delegate Task<RedeemResponse> Redeem(
+    Uri node, RedeemRequest request, CertificateStore trusted, CancellationToken cancellationToken);
+
+/// <summary>At the node of a new site: redeems its join token before the node starts, and renews its certificate while it runs.</summary>
+internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, TimeProvider time, ILogger<SiteJoin> logger)
+{
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
+
+    // Far more often than the certificate needs it: a renewal also brings changes of the CAs.
+    private static readonly TimeSpan RenewalInterval = TimeSpan.FromHours(1);
+
+    private JoinedFiles? _joined;
+
+    /// <summary>
+    /// Joins if the options have a new token, and waits for the leader site as long as it takes. A node that has joined needs no other
+    /// site to start, unless its certificate has expired.
+    /// </summary>
+    /// <returns>Null: the node was set up without a token.</returns>
+    /// <exception cref="JoinException">The token is refused. What the node had before is unchanged.</exception>
+    public async Task<JoinedFiles?> StartAsync(NodeDirectory directory, CancellationToken cancellationToken)
+    {
+        JoinedFiles? stored = JoinedFiles.Find(directory.Root);
+        if ((ConfiguredToken(hasJoined: stored is not null) ?? stored?.Token) is not { } token)
+            return null;
+        ThrowUnlessItFits(token, stored, directory);
+        JoinedFiles files = new(directory.Root, token);
+        bool isNew = token.Secret != stored?.Token.Secret;
+        if (isNew)
+            files.Prepare();
+        if (isNew || (files.UsesTls && files.NotAfter() <= time.GetUtcNow()))
+            await RedeemPatientlyAsync(files, isNew ? [] : options.ReplicationLeaderAddress, cancellationToken);
+        return _joined = files;
+    }
+
+    /// <summary>After <see cref="StartAsync"/>: renews the certificate until it is cancelled.</summary>
+    /// <param name="leaderSite">Replication URLs of the site that leads now.</param>
+    public Task RenewAsync(Func<IEnumerable<Uri>> leaderSite, CancellationToken stopping)
+    {
+        if (_joined is not { UsesTls: true } files)
+            return Task.CompletedTask;
+        bool isFirst = true;
+        return WorkLoop.RunAsync(PassAsync, [], time, logger, stopping);
+
+        async Task<TimeSpan> PassAsync(CancellationToken cancellationToken)
+        {
+            try
+            {
+                if (!isFirst)
+                    await RedeemAsync(files, leaderSite(), cancellationToken);
+            }
+            catch (JoinException e)
+            {
+                LogNotRenewed(files.NotAfter(), e.Message);
+            }
+
+            isFirst = false;
+            // Attempts are most frequent around the expiry.
+            TimeSpan distance = (files.NotAfter() - time.GetUtcNow()).Duration();
+            return TimeSpan.FromTicks(Math.Clamp(distance.Ticks / 4, RetryDelay.Ticks, RenewalInterval.Ticks));
+        }
+    }
+
+    private JoinToken? ConfiguredToken(bool hasJoined) => options.Join switch
+    {
+        { Token: { Length: > 0 } text } => JoinTokenText.Parse(text.Trim()),
+        // The operator may have deleted the file after the first start.
+        { TokenFile: { Length: > 0 } file } when File.Exists(file) => JoinTokenText.Parse(File.ReadAllText(file).Trim()),
+        // Without the path: it may be the token, given to the wrong option.
+        { TokenFile.Length: > 0 } when !hasJoined => throw new JoinException("the file that join-file names does not exist"),
+        _ => null,
+    };
+
+    private void ThrowUnlessItFits(JoinToken token, JoinedFiles? stored, NodeDirectory directory)
+    {
+        if (options.ClusterName != ServerOptions.DefaultClusterName && options.ClusterName != token.Site)
+            throw new JoinException(
+                $"the join token is for the site '{token.Site}', but memberlist.cluster-name is '{options.ClusterName}': remove it");
+        if (directory.Identity.State == NodeState.New)
+            return;
+        if (directory.Identity.History != CommandMessages.Id(token.HistoryId) || (stored is not null && stored.Token.Site != token.Site))
+            throw new JoinException(
+                $"{directory.Root} belongs to another site or leader site than the join token for '{token.Site}': use an empty directory");
+    }
+
+    private async Task RedeemPatientlyAsync(JoinedFiles files, IEnumerable<Uri> preferred, CancellationToken cancellationToken)
+    {
+        string reported = "";
+        while (true)
+        {
+            try
+            {
+                await RedeemAsync(files, preferred, cancellationToken);
+                LogJoined(files.Token.Site);
+                return;
+            }
+            catch (JoinException e) when (e.IsTransient)
+            {
+                if (reported != e.Message)
+                    LogWaiting(reported = e.Message);
+            }
+
+            await Task.Delay(RetryDelay, time, cancellationToken);
+        }
+    }
+
+    /// <param name="preferred">Nodes to ask before those that the token names.</param>
+    private async Task RedeemAsync(JoinedFiles files, IEnumerable<Uri> preferred, CancellationToken cancellationToken)
+    {
+        // Without the join CA: a joined site must never get the secret, or choose the CAs that this node trusts.
+        CertificateStore trusted =
+            new(new CertificateFiles { Authorities = files.UsesTls ? files.ForSites.Authorities : "" }, time, logger);
+        List<ServerError> failures = [];
+        foreach (Uri node in preferred.Union(files.Token.Issuers.Select(static issuer => new Uri(issuer)))
+            .Where(node => !files.UsesTls || node.Scheme == Uri.UriSchemeHttps))
+        {
+            try
+            {
+                files.Store(await redeem(node, files.Request(), trusted, cancellationToken));
+                return;
+            }
+            catch (ServerException e)
+            {
+                failures.Add(e.Error);
+            }
+        }
+
+        throw failures.Find(static failure => failure.Kind == ErrorKind.PermissionDenied) is { } refusal
+            ? new JoinException(refusal.Message)
+            : new JoinException(string.Join("; ", failures.Select(static failure => failure.Message)))
+            {
+                IsTransient = failures.Exists(static failure => failure.Kind != ErrorKind.FailedPrecondition),
+            };
+    }
+
+    [LoggerMessage(LogLevel.Information, "Join token accepted: this node belongs to the site {Site}")]
+    private partial void LogJoined(string site);
+
+    [LoggerMessage(LogLevel.Warning, "Join is waiting for the leader site: {Reason}")]
+    private partial void LogWaiting(string reason);
+
+    [LoggerMessage(LogLevel.Warning, "Certificate renewal failed, and the certificate expires at {NotAfter}: {Reason}")]
+    private partial void LogNotRenewed(DateTimeOffset notAfter, string reason);
+}

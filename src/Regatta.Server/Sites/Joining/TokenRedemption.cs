@@ -1,0 +1,65 @@
+using System.Security.Cryptography.X509Certificates;
+using Regatta.Core;
+using Regatta.Protocol.Replication;
+using Regatta.Security;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Sites.LeaderSite;
+
+namespace Regatta.Server.Sites.Joining;
+
+/// <summary>
+/// Trades a join token for a certificate. The first request binds the token to its key, by compare-and-swap in the catalogue. The same key
+/// may repeat the request at any time: after a lost answer, and to renew the certificate. Thread-safe.
+/// </summary>
+internal sealed class TokenRedemption(
+    TableCatalogue catalogue, AccessAdmin admin, Authorizer access, JoinAuthority authority, SiteLeadership leadership,
+    CallDeadlines deadlines, TimeProvider time)
+{
+    /// <summary>The <see cref="Call.Method"/> of the one call between sites that needs no certificate.</summary>
+    public const string Method = "Invitations.Redeem";
+
+    private const string Remedy = "get a new one with `regatta site invite`";
+
+    public async Task<RedeemResponse> RedeemAsync(Call call, RedeemRequest request)
+    {
+        PublicKey key = JoinAuthority.ReadKey(request.PublicKey);
+        string keyHash = CertificateNames.HashOf(key);
+        byte[] recordKey = AccessRecords.KeyOfInvitation(AccessRecords.HashOf(request.Secret));
+        using (CallDeadline deadline = deadlines.Start(call))
+            await catalogue.Group.BarrierBeforeWriteAsync(deadline);
+        InvitationRecord invitation = Authorize(call, recordKey, keyHash);
+        // Before the token is spent: this can fail.
+        RedeemResponse reply = authority.Issue(invitation, key);
+        if (invitation.KeyHash != keyHash)
+            await admin.ChangeAsync(_ => Bind(Authorize(call, recordKey, keyHash)), call);
+        return reply;
+
+        TxnOp[] Bind(InvitationRecord current) =>
+            [new TxnOp.Put(recordKey, AccessRecords.Encode(current with { KeyHash = keyHash }), WantPrevious: false)];
+    }
+
+    private InvitationRecord Authorize(Call call, byte[] recordKey, string keyHash)
+    {
+        PointRead read = catalogue.Group.Reader.Get(recordKey, withValue: true);
+        InvitationRecord? invitation = read.Found ? (InvitationRecord)AccessRecords.Decode(recordKey, read.Value.Span) : null;
+        access.AuthorizeJoin(call, $"{invitation?.Who ?? "an unknown site"} with the key {keyHash}", Objection(invitation, keyHash));
+        return invitation!;
+    }
+
+    private ServerError? Objection(InvitationRecord? invitation, string keyHash) => invitation switch
+    {
+        not null when invitation.KeyHash == keyHash => null,
+        _ when !leadership.Leads => ServerError.Precondition($"the join token is for a site that no longer leads: {Remedy}"),
+        null => Denied($"the join token is unknown: it was revoked, replaced, or lost in a recovery; {Remedy}"),
+        { KeyHash.Length: > 0 } => Denied("the join token has already been used by another node. If that node is not yours, run `regatta "
+            + $"site forget {invitation.Who}`. For a further node, run `regatta site invite {invitation.Who} --add`"),
+        _ when invitation.Expires <= time.GetUtcNow() => Denied($"the join token expired at {invitation.Expires:u}: {Remedy}"),
+        _ when invitation.Recovery != catalogue.RecoveryRevision =>
+            Denied($"the join token predates a restore or forced promotion, so it may have been used: {Remedy}"),
+        _ => null,
+    };
+
+    private static ServerError Denied(string message) => new(ErrorKind.PermissionDenied, message);
+}

@@ -1,0 +1,183 @@
+using System.Buffers.Text;
+using System.Collections.Immutable;
+using System.Security.Cryptography;
+using Regatta.Core;
+using Regatta.Protocol.Channels;
+using Regatta.Protocol.Replication;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Tables;
+
+namespace Regatta.Server.Sites.LeaderSite;
+
+/// <summary>
+/// Serves the administrators' calls that list and change access rules and tokens, which are stored in the catalogue (the site's system
+/// table). A change is refused if it would lock its author out. Changes return the catalogue's revision. Thread-safe.
+/// </summary>
+internal sealed partial class AccessAdmin(
+    TableCatalogue catalogue, AccessControl control, Authorizer access, SiteLeadership leadership, CallDeadlines deadlines,
+    TimeProvider time)
+{
+    private const int TokenBytes = 32;
+
+    private static readonly ServerError Elsewhere =
+        new(ErrorKind.FailedPrecondition,
+            "rules are changed at the leader site and reach all sites from there; send this to a node of the leader site");
+
+    private static readonly ServerError NoRule = ServerError.NotFound("there is no such rule; `regatta access list` shows them");
+
+    private static readonly ServerError NoTokens = ServerError.NotFound("that identity has no tokens, or only the one that you use");
+
+    private static readonly ServerError NoName = ServerError.Invalid("who must be the name of an identity");
+
+    public Task<long> GrantAsync(Call call, AccessRule rule)
+    {
+        access.AuthorizeAccessChange(call, rule.ToString());
+        if (rule.Problem() is { } problem)
+            throw ServerError.Invalid(problem).ToException();
+        return ChangeAsync(
+            policy =>
+            {
+                ThrowIfLockedOut([.. policy.Rules.Where(other => !IsSame(other, rule)), rule], call);
+                // Anybody could have created tokens for any name before the first rule.
+                TxnOp[] deletions = policy.IsOpen ? Deletions(policy, static _ => true, call) : [];
+                return [new TxnOp.Put(AccessRecords.KeyOf(rule), AccessRecords.Encode(rule), WantPrevious: false), .. deletions];
+            },
+            call);
+    }
+
+    public Task<long> RevokeAsync(Call call, AccessRule rule)
+    {
+        access.AuthorizeAccessChange(call, rule.ToString());
+        return ChangeAsync(
+            policy =>
+            {
+                if (!policy.Rules.Any(other => IsSame(other, rule)))
+                    throw NoRule.ToException();
+                ThrowIfLockedOut(policy.Rules.RemoveAll(other => IsSame(other, rule)), call);
+                return [TableCatalogue.Delete(AccessRecords.KeyOf(rule))];
+            },
+            call);
+    }
+
+    /// <returns>The rules, and the names that have tokens; both sorted.</returns>
+    public async Task<(IEnumerable<AccessRule> Rules, IEnumerable<string> TokenOwners)> ListAsync(Call call)
+    {
+        access.Authorize(call, RequiredAccess.SiteAdmin);
+        using CallDeadline deadline = deadlines.Start(call);
+        await catalogue.Group.BarrierAsync(deadline);
+        AccessPolicy policy = Policy();
+        return (
+            policy.Rules.OrderBy(static rule => rule.Who, StringComparer.Ordinal)
+                .ThenBy(static rule => rule.Tables, StringComparer.Ordinal),
+            policy.Tokens.Values.Distinct(StringComparer.Ordinal).Order(StringComparer.Ordinal));
+    }
+
+    public async Task<string> CreateTokenAsync(Call call, string who)
+    {
+        access.AuthorizeAccessChange(call, who);
+        if (who.Length == 0 || who.Any(char.IsControl) || who.StartsWith(AccessRule.GroupPrefix, StringComparison.Ordinal))
+            throw NoName.ToException();
+        string token = Base64Url.EncodeToString(RandomNumberGenerator.GetBytes(TokenBytes));
+        byte[] key = AccessRecords.KeyOfToken(AccessRecords.HashOf(token));
+        await ChangeAsync(_ => [new TxnOp.Put(key, AccessRecords.EncodeToken(who, time.GetUtcNow()), WantPrevious: false)], call);
+        return token;
+    }
+
+    public Task<long> DeleteTokensAsync(Call call, string who)
+    {
+        access.AuthorizeAccessChange(call, who);
+        return ChangeAsync(
+            policy =>
+                Deletions(policy, owner => owner == who, call) is { Length: > 0 } deletions ? deletions : throw NoTokens.ToException(),
+            call);
+    }
+
+    /// <summary>Repeats the revocations of a site that gives up changes of its catalogue; see <see cref="Revocations"/>.</summary>
+    public async Task<RevokeResponse> RevokeAgainAsync(Call call, IReadOnlyCollection<Revocation> revocations)
+    {
+        access.AuthorizeSiteChange(call, AccessRights.Follow, $"{revocations.Count} revocations");
+        bool isTrusted = access.Allows(call, RequiredAccess.OfSite(AccessRights.Promote));
+        RevokeResponse reply = new();
+        reply.Revision = (ulong)await ChangeAsync(
+            policy =>
+            {
+                reply.HasNoRules = policy.IsOpen;
+                return Revocations.Repeat(revocations, catalogue.Group.Reader, policy, isTrusted);
+            },
+            call);
+        return reply;
+    }
+
+    public void ThrowIfLockedOut(ImmutableArray<AccessRule> rules, Call call)
+    {
+        if (AccessPolicy.LockOut(rules, access.CallerOf(call)) is { } lockOut)
+            throw lockOut.ToException();
+    }
+
+    /// <summary>
+    /// Deletes tokens, but never the one that the call carries: an administrator with a new token can delete the former ones.
+    /// </summary>
+    private static TxnOp[] Deletions(AccessPolicy policy, Func<string, bool> isOf, Call call)
+    {
+        string? carried = call.BearerToken is { } token ? AccessRecords.HashOf(token) : null;
+        return [.. policy.Tokens.Where(token => token.Key != carried && isOf(token.Value))
+            .Select(static token => TableCatalogue.Delete(AccessRecords.KeyOfToken(token.Key)))];
+    }
+
+    private static bool IsSame(AccessRule one, AccessRule other) =>
+        (one.Who, one.Tables, one.Prefix) == (other.Who, other.Tables, other.Prefix);
+
+    private AccessPolicy Policy()
+    {
+        using ITableView view = catalogue.Group.Reader.OpenView();
+        return AccessRecords.Read(view);
+    }
+
+    /// <param name="changes">
+    /// What to change, by the present rules and tokens. Called again if somebody else has changed them meanwhile.
+    /// </param>
+    public async Task<long> ChangeAsync(Func<AccessPolicy, TxnOp[]> changes, Call call)
+    {
+        if (!leadership.Leads)
+            throw Elsewhere.ToException();
+        using CallDeadline deadline = deadlines.Start(call);
+        while (true)
+        {
+            await catalogue.Group.BarrierBeforeWriteAsync(deadline);
+            // Before the rules: a change between the two makes the transaction fail.
+            PointRead version = catalogue.Group.Reader.Get(AccessRecords.VersionKey, withValue: false);
+            AccessPolicy policy = Policy();
+            TxnOp[] wanted = changes(policy);
+            if (wanted.Length == 0)
+                return catalogue.Group.Reader.Revision;
+            Compare unchanged = new(KeyRange.Single(AccessRecords.VersionKey), CompareOperator.Equal, CompareTarget.ModRevision, default,
+                version.Found ? version.Header.ModRevision : 0);
+            TxnCommand transaction = new(
+                [unchanged], [new TxnOp.Put(AccessRecords.VersionKey, Array.Empty<byte>(), WantPrevious: false), .. wanted], []);
+            ProposalOutcome outcome = await catalogue.Group.ProposeAsync(transaction, deadline.Token);
+            if (outcome.Result is not TxnResult changed)
+                throw Failures.Proposal(outcome, deadline);
+            if (changed.Succeeded)
+            {
+                Renew();
+                return changed.Revision;
+            }
+        }
+    }
+
+    /// <summary>The change was applied: no error may say that nothing has happened.</summary>
+    private void Renew()
+    {
+        try
+        {
+            control.Load();
+        }
+        catch (ObjectDisposedException)
+        {
+            throw new ServerException(
+                ErrorKind.Unknown, "the change was applied, but this node could not read it back; do not repeat it", WriteOutcome.Applied);
+        }
+    }
+}

@@ -1,0 +1,152 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Protocol.Replication;
+using Regatta.Replication;
+using Regatta.Replication.Freshness;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Sites.Promotions;
+using Regatta.Server.Sites.Relays;
+using Regatta.Server.Sites.Reports;
+using Regatta.Server.Sites.Routing;
+using Regatta.Server.Sites.Staleness;
+
+namespace Regatta.Server.Sites.LeaderSite;
+
+/// <summary>
+/// Answers the control requests of other sites: the list of tables, freshness watermarks (the revision and time from which staleness is
+/// calculated), which site leads, status reports, and the handover to a new leader site. <c>TableFeeds</c> sends the data. The port
+/// has checked the site's right to follow (<see cref="Authorizer.AdmitSite"/>). Thread-safe.
+/// </summary>
+internal sealed class FollowerRequests(
+    Authorizer access, Sessions sessions, TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, EpochGossip gossip,
+    Promotion promotion, SiteInventory inventory, HistoryBreaks breaks, AccessAdmin rules, SitePlacements placements,
+    Offers offers, CycleTrace cycles,
+    DownstreamReports reports, ProbeMessages messages, CallDeadlines deadlines, TimeProvider time)
+{
+    /// <summary>Checks that a forwarded call comes from this history, whatever the call is.</summary>
+    public async Task AdmitAsync(Call call, ByteString table)
+    {
+        // First: the answer to a session's token tells of the table's history.
+        access.Authorize(call, RequiredAccess.Replicate(table.ToStringUtf8()));
+        await sessions.BeginAsync(call, table);
+    }
+
+    public async Task<MetadataResponse> TablesAsync(Call call)
+    {
+        served.ThrowUnlessListed();
+        if (catalogue.FollowsGoRegatta)
+            throw ServerError.Precondition("this site follows Go Regatta, and serves other sites only after its promotion").ToException();
+        using CallDeadline deadline = deadlines.Start(call);
+        await catalogue.Group.BarrierAsync(deadline);
+        CatalogueState state = catalogue.Read();
+        MetadataResponse reply = new() { HistoryId = CommandMessages.Id(catalogue.History), FormatVersion = FormatVersion.Current };
+        foreach (string name in state.Tables.Select(static table => table.Name).Where(access.TablesOf(call)).Order(StringComparer.Ordinal))
+            reply.Tables.Add(new Table { Name = name, Type = Table.Types.Type.Replicated });
+        return reply;
+    }
+
+    public async Task<ProbeResponse> ProbeAsync(Call call, ProbeRequest request)
+    {
+        served.ThrowIfClosed();
+        access.Authorize(call, RequiredAccess.Replicate(request.Table.ToStringUtf8()));
+        ServedTable table = served.Get(request.Table);
+        using CallDeadline deadline = deadlines.Start(call);
+        long received = time.GetTimestamp();
+        await table.Group.BarrierAsync(deadline);
+        if (!leadership.Accepts(table))
+            throw ServerError.NotLeaderSite.ToException();
+        FreshnessWatermark own = FreshnessWatermark.Of(table.Group.Reader, received)
+            ?? throw new ServerException(ErrorKind.Unavailable, "the table has changed meanwhile; ask again");
+        table.Freshness.Confirm(own);
+        return messages.Of([(table, own)], received);
+    }
+
+    public async Task<Meeting> GossipAsync(Call call, Meeting request)
+    {
+        served.ThrowIfClosed();
+        return await ReadableAsync(() =>
+        {
+            // It still learns which site leads, but its address is not recorded.
+            if (request.Node is { } node && !placements.MayClaim(call, node))
+                request.Node = null;
+            return gossip.AnswerAsync(request, call.Sites, call.Cancellation);
+        });
+    }
+
+    public Task<ReportReceipt> TakeReportsAsync(Call call, ReportBatch request) =>
+        ReadableAsync(() => Task.FromResult(reports.Take(call, request)));
+
+    public Task<ReportList> ListReportsAsync(Call call, ReportQuery request) => reports.ListAsync(call, request);
+
+    public Task<InventoryResponse> InventoryAsync(Call call, InventoryRequest request)
+    {
+        served.ThrowIfClosed();
+        return request.HistoryId == CommandMessages.Id(catalogue.History)
+            ? inventory.LocalAsync(access.TablesOf(call), call.Cancellation)
+            : throw ServerError.Precondition($"this site has the history {catalogue.History:N}").ToException();
+    }
+
+    public async Task<AppointResponse> AppointAsync(Call call, AppointRequest request)
+    {
+        access.AuthorizeSiteChange(call, AccessRights.Promote, $"the site '{request.Node?.SiteName}' is to lead");
+        using CallDeadline deadline = deadlines.Start(call);
+        return await ReadableAsync(async () =>
+        {
+            ThrowUnlessOwnHistory(request.HistoryId);
+            await promotion.AppointAsync(request.Node ?? throw ServerError.Invalid("node must be set").ToException(), call.Site, deadline);
+            return new AppointResponse();
+        });
+    }
+
+    public async Task<BreakResponse> BreakAsync(Call call, BreakRequest request)
+    {
+        access.Authorize(call, RequiredAccess.Replicate(request.Table.ToStringUtf8()));
+        access.AuthorizeSiteChange(call, AccessRights.Follow, $"a history break in {request.Table.ToStringUtf8()}");
+        using CallDeadline deadline = deadlines.Start(call);
+        return await ReadableAsync(async () =>
+        {
+            ThrowUnlessOwnHistory(request.HistoryId);
+            ServedTable table = leadership.Writable(served.Get(request.Table));
+            if (breaks.IsFarAhead(table, request.Above))
+                access.AuthorizeSiteChange(call, AccessRights.Promote, $"a history break in {table.Name} above {request.Above}");
+            await breaks.EnsureAboveAsync(table, request.Above, deadline);
+            return new BreakResponse();
+        });
+    }
+
+    public Task<RevokeResponse> RevokeAsync(Call call, RevokeRequest request) => ReadableAsync(async () =>
+    {
+        ThrowUnlessOwnHistory(request.HistoryId);
+        return await rules.RevokeAgainAsync(call, request.Revocations);
+    });
+
+    public Task<OfferResponse> OfferAsync(Call call, OfferRequest request) => ReadableAsync(() =>
+    {
+        served.ThrowIfClosed();
+        ThrowUnlessOwnHistory(request.HistoryId);
+        return Task.FromResult(offers.Answer(call, request));
+    });
+
+    public Task<TraceResponse> TraceAsync(Call call, TraceRequest request) => cycles.AnswerAsync(request, call.Cancellation);
+
+    private void ThrowUnlessOwnHistory(ByteString history)
+    {
+        if (CommandMessages.Id(history) != catalogue.History)
+            throw ServerError.Precondition($"this site has the history {catalogue.History:N}").ToException();
+    }
+
+    /// <summary>Answers a request whose ids may be malformed.</summary>
+    private static async Task<TReply> ReadableAsync<TReply>(Func<Task<TReply>> answer)
+    {
+        try
+        {
+            return await answer();
+        }
+        catch (InvalidDataException e)
+        {
+            throw ServerError.Invalid(e.Message).ToException();
+        }
+    }
+}

@@ -1,0 +1,258 @@
+using System.Diagnostics.CodeAnalysis;
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Protocol.Channels;
+using Regatta.RaftLog;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Server.Sites.Members;
+using Regatta.Tables;
+using Regatta.Tables.Hosting;
+using Regatta.Tables.Snapshots;
+
+namespace Regatta.Server.Sites.Lifecycle;
+
+/// <summary>
+/// At the leader site: creates tables that begin with content, for restores, imports, drafts and rings. A new, hidden table is filled; then
+/// one transaction on the catalogue (the site's list of tables) gives it its final name. So a failure changes nothing, and a table that is
+/// being replaced stays usable until that transaction. Thread-safe.
+/// </summary>
+internal sealed partial class HiddenTables(
+    TableCatalogue catalogue, TableReconciler reconciler, TableAdmission admission, IGroupHost groups, ServerOptions options,
+    TimeProvider time, ILogger<HiddenTables> logger)
+{
+    private static readonly TimeSpan GiveUpTimeout = TimeSpan.FromSeconds(30);
+
+    public static readonly ServerError IsNewer =
+        new(ErrorKind.Aborted, "a table of that name was created meanwhile, and nothing was changed: restore again");
+
+    private static readonly ServerError Cancelled = new(
+        ErrorKind.Aborted, "a plan, hotfix, rollback or another attempt for this table came first, and nothing was changed: try again");
+
+    /// <summary>One restore at a time, so that nodes that lag can still get their snapshots.</summary>
+    private SemaphoreSlim Turn { get; } = new(1);
+
+    /// <summary>
+    /// Creates the table of an import, a draft or a ring, for a caller that is authorized. It takes over from an unfinished attempt for
+    /// that name, whose node may be down.
+    /// </summary>
+    public Task<long> CreateAsync(NewTable table, CancellationToken cancellationToken) => CreateAsync(
+        async () => await table.ObjectAsync(catalogue.Find(table.Name)) is { } objection ? throw objection.ToException() : table,
+        takesOver: table.Name, cancellationToken);
+
+    /// <summary>Completes when the table can be used on this node.</summary>
+    /// <param name="plan">Describes the table, after a read barrier; null: there is nothing to do.</param>
+    /// <returns>The number of the table's incarnation; 0: none was created.</returns>
+    /// <exception cref="ServerException">It was refused, and nothing was changed; with UNKNOWN it may have been done.</exception>
+    /// <exception cref="IOException">The site cannot store it now; nothing was changed.</exception>
+    public async Task<long> CreateAsync(Func<Task<NewTable?>> plan, string? takesOver, CancellationToken cancellationToken)
+    {
+        await Turn.WaitAsync(cancellationToken);
+        try
+        {
+            await BarrierAsync(cancellationToken);
+            if (await plan() is not { } table)
+                return 0;
+            // Of a restore whose begin had an unknown outcome, or that could not be given up.
+            await GiveUpFormerAsync(cancellationToken, takesOver);
+            return await admission.RunAsync(() => RunAsync(table, cancellationToken), cancellationToken);
+        }
+        finally
+        {
+            Turn.Release();
+        }
+    }
+
+    /// <summary>Fills a hidden table with the files of another table.</summary>
+    public async Task InstallFilesAsync(
+        ITableGroup group, SnapshotManifest manifest, Func<int, long, int, CancellationToken, Task<ReadOnlyMemory<byte>>> read,
+        CancellationToken cancellationToken)
+    {
+        // An empty table has nothing to install.
+        if (manifest.Applied.Revision == 0)
+            return;
+        InstallCommand install = await groups.StageAsync(
+            group.GroupId, new OfferedFiles(manifest, read).AnswerAsync, leastRevision: 1, manifest.Applied.Incarnation, cancellationToken);
+        await ReachAsync(group, install.Revision, () => group.ProposeAsync(install, cancellationToken).AsTask(), cancellationToken);
+    }
+
+    /// <summary>Repeats a proposal until the table has a revision. That is safe: a table skips what it has already.</summary>
+    public static async Task ReachAsync(
+        ITableGroup group, long revision, Func<Task<ProposalOutcome>> propose, CancellationToken cancellationToken)
+    {
+        while (group.Reader.Revision < revision)
+        {
+            ProposalOutcome outcome = await propose();
+            if (outcome.Failure is not (GroupFailure.None or GroupFailure.NoLeader or GroupFailure.Unknown))
+                throw new IOException($"the copy could not be installed: {outcome.Reason}");
+            cancellationToken.ThrowIfCancellationRequested();
+        }
+    }
+
+    /// <summary>Gives up the restores that ended with this node's last run, or with a node that has left the site.</summary>
+    public async Task GiveUpAtStartAsync(CancellationToken cancellationToken)
+    {
+        // A restore that runs already has done it.
+        if (!await Turn.WaitAsync(TimeSpan.Zero, cancellationToken))
+            return;
+        try
+        {
+            await GiveUpFormerAsync(cancellationToken);
+        }
+        finally
+        {
+            Turn.Release();
+        }
+    }
+
+    /// <summary>Must not run beside a restore.</summary>
+    /// <param name="takesOver">Also gives up another node's attempt to create this imported table, draft or ring.</param>
+    private async Task GiveUpFormerAsync(CancellationToken cancellationToken, string? takesOver = null)
+    {
+        foreach (CatalogueRestore restore in (await catalogue.ReadAsync(cancellationToken)).Restores.Where(
+            restore => restore.NodeId == options.RaftNodeId || groups.Membership.Nodes.All(node => node.Id != restore.NodeId)
+                || (restore.Name == takesOver && (restore.Import is not null || StagedName.IsCompanion(restore.Name)))))
+            await GiveUpAsync(restore);
+    }
+
+    private async Task<long> RunAsync(NewTable table, CancellationToken cancellationToken)
+    {
+        string name = table.Name;
+        CatalogueRestore restore = await BeginAsync(name, table.First, table.Import, cancellationToken);
+        bool isFilled = false;
+        try
+        {
+            await reconciler.WaitAsync(restore.Revision, cancellationToken);
+            if (!groups.TryGet(restore.Table.GroupId, out ITableGroup? group))
+                throw new IOException("this node cannot open another table; its log says why");
+            await table.FillAsync(restore, group);
+            isFilled = true;
+            await NameAsync(restore, table, cancellationToken);
+        }
+        catch (Exception) when (!isFilled && catalogue.FindTombstone(restore.Table.GroupId) is not null)
+        {
+            throw Cancelled.ToException();
+        }
+        catch
+        {
+            // No effect if the table has its name.
+            await GiveUpAsync(restore);
+            throw;
+        }
+
+        if (table.IsDryRun)
+        {
+            await GiveUpAsync(restore);
+            return 0;
+        }
+
+        try
+        {
+            await reconciler.WaitAsync(catalogue.Group.Reader.Revision, cancellationToken);
+            return restore.Number;
+        }
+        catch (Exception e) when (e is OperationCanceledException or ObjectDisposedException)
+        {
+            throw new ServerException(
+                ErrorKind.Unknown, $"table '{name}' is restored; this node does not serve it yet", WriteOutcome.Applied);
+        }
+    }
+
+    private async Task<CatalogueRestore> BeginAsync(string name, long first, TableImport? import, CancellationToken cancellationToken)
+    {
+        long epoch = catalogue.Epoch.Number;
+        ProposalOutcome outcome = await catalogue.BeginRestoreAsync(name, options.RaftNodeId, epoch, first, import, cancellationToken);
+        if (outcome.Result is not TxnResult begun)
+            throw new IOException($"the restore could not begin: {outcome.Reason}");
+        if (begun.Succeeded)
+            return new CatalogueRestore(name, CatalogueKeys.NumberOf(epoch, begun.Revision), options.RaftNodeId, first) { Import = import };
+        long other = (await catalogue.ReadAsync(cancellationToken)).Restores.FirstOrDefault(restore => restore.Name == name)?.NodeId ?? 0;
+        throw new ServerError(
+            ErrorKind.AlreadyExists,
+            $"a table of that name is being restored by node {other}; if that has ended, start that node again, "
+                + "or restore under another name").ToException();
+    }
+
+    private async Task NameAsync(CatalogueRestore restore, NewTable table, CancellationToken cancellationToken)
+    {
+        // An attempt with an unknown outcome can still be applied after a barrier, so no later error may say that nothing was changed.
+        int unknownAttempts = 0;
+        try
+        {
+            while (true)
+            {
+                await BarrierAsync(cancellationToken);
+                CatalogueTable? present = catalogue.Find(restore.Name);
+                // By an earlier attempt, whose outcome was unknown.
+                if (present?.Number == restore.Number)
+                    return;
+                if (await table.ObjectAsync(present) is { } objection)
+                    throw objection.ToException();
+                if (table.IsDryRun)
+                    return;
+                // Incarnations of a name only grow, or sessions and watches would take the old table for the new one.
+                if (present?.Number > restore.Number)
+                    throw IsNewer.ToException();
+                unknownAttempts++;
+                ProposalOutcome outcome = await catalogue.EndRestoreAsync(restore, present, cancellationToken);
+                if (outcome.Result is TxnResult { Succeeded: true })
+                    return;
+                if (outcome.Failure != GroupFailure.Unknown)
+                    unknownAttempts--;
+                if (outcome.Result is NotLeadingResult)
+                    throw ServerError.NotLeaderSite.ToException();
+                if (outcome.Failure is not (GroupFailure.None or GroupFailure.NoLeader or GroupFailure.Unknown))
+                    throw new IOException($"the table could not get its name: {outcome.Reason}");
+                // The name has changed hands, so look again; or somebody has ended the restore.
+                if (outcome.Failure == GroupFailure.None && !(await catalogue.ReadAsync(cancellationToken)).Restores.Contains(restore))
+                    throw Cancelled.ToException();
+                cancellationToken.ThrowIfCancellationRequested();
+            }
+        }
+        catch (Exception) when (unknownAttempts > 0)
+        {
+            throw new ServerException(
+                ErrorKind.Unknown, $"whether table '{restore.Name}' was restored is unknown: read it before you repeat the restore");
+        }
+    }
+
+    private async Task BarrierAsync(CancellationToken cancellationToken)
+    {
+        while (true)
+        {
+            BarrierOutcome outcome = await catalogue.Group.ReadBarrierAsync(cancellationToken);
+            if (outcome.Succeeded)
+                return;
+            cancellationToken.ThrowIfCancellationRequested();
+            if (outcome.Failure != GroupFailure.NoLeader)
+                throw new IOException($"the catalogue cannot be read: {outcome.Reason}");
+        }
+    }
+
+    /// <summary>If that fails, the next restore or start of this node does it.</summary>
+    [SuppressMessage("Design", "CA1031", Justification = "The error that ended the restore matters, not this one.")]
+    private async Task GiveUpAsync(CatalogueRestore restore)
+    {
+        using CancellationTokenSource limit = new(GiveUpTimeout, time);
+        try
+        {
+            ProposalOutcome outcome = await catalogue.GiveUpRestoreAsync(restore, limit.Token);
+            if (outcome.Result is not TxnResult ended)
+                throw new IOException(outcome.Reason);
+            if (ended.Succeeded)
+                LogGivenUp(restore.Name, restore.Table.GroupId);
+        }
+        catch (Exception e)
+        {
+            LogNotGivenUp(e, restore.Name, restore.Table.GroupId);
+        }
+    }
+
+    [LoggerMessage(LogLevel.Information, "The restore of table {Table} (group {GroupId}) was given up; nothing was changed")]
+    private partial void LogGivenUp(string table, long groupId);
+
+    [LoggerMessage(LogLevel.Warning,
+        "What was restored of table {Table} (group {GroupId}) could not be deleted. The next restore at this node, or its next start, "
+            + "tries again")]
+    private partial void LogNotGivenUp(Exception cause, string table, long groupId);
+}

@@ -1,0 +1,16 @@
+using Regatta.Server.Catalogue;
+using Regatta.Tables;
+
+namespace Regatta.Server.Sites.Lifecycle;
+
+/// <summary>Describes a table that <see cref="HiddenTables"/> fills while it is hidden, and then gives its name.</summary>
+/// <param name="First">See <see cref="CatalogueTable.First"/>.</param>
+/// <param name="Import">Null: the table comes from a backup.</param>
+/// <param name="FillAsync">Brings the hidden table to revision <paramref name="First"/>.</param>
+/// <param name="ObjectAsync">
+/// Gets the table that has the name now, if any, after a read barrier. Returns why it must not be replaced; null: it may.
+/// </param>
+/// <param name="IsDryRun">The table is filled and checked, and then deleted.</param>
+internal sealed record NewTable(
+    string Name, long First, TableImport? Import, Func<CatalogueRestore, ITableGroup, Task> FillAsync,
+    Func<CatalogueTable?, Task<ServerError?>> ObjectAsync, bool IsDryRun = false);

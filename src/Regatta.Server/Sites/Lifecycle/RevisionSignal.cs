@@ -1,0 +1,38 @@
+namespace Regatta.Server.Sites.Lifecycle;
+
+/// <summary>
+/// Publishes a revision number, and lets callers wait until it reaches a given value. The revision decreases only if the underlying state
+/// is replaced. Thread-safe.
+/// </summary>
+internal sealed class RevisionSignal
+{
+    private long _reached;
+    private volatile bool _isClosed;
+
+    public Signal Changed { get; } = new();
+
+    public long Reached => Volatile.Read(ref _reached);
+
+    public void Set(long revision)
+    {
+        Volatile.Write(ref _reached, revision);
+        Changed.Raise();
+    }
+
+    /// <summary>Fails all waiters: the revision will not change any more.</summary>
+    public void Close()
+    {
+        _isClosed = true;
+        Changed.Raise();
+    }
+
+    /// <exception cref="ObjectDisposedException">The signal was closed before the revision was reached.</exception>
+    public async Task WaitAsync(long revision, CancellationToken cancellationToken)
+    {
+        for (Task changed = Changed.Next; Reached < revision; changed = Changed.Next)
+        {
+            ObjectDisposedException.ThrowIf(_isClosed && Reached < revision, this);
+            await changed.WaitAsync(cancellationToken);
+        }
+    }
+}

@@ -1,0 +1,72 @@
+using Regatta.Server.Catalogue;
+using Regatta.Storage;
+
+namespace Regatta.Server.Sites.Lifecycle;
+
+// Keeps a table that a restore has replaced until its replacement has arrived, so that the node has a complete state to serve.
+internal sealed partial class TableReconciler
+{
+    /// <summary>The tables that wait for their arrival and have a replaced table to serve meanwhile.</summary>
+    private IEnumerable<ServedTable> Replacing => _running.Values.Where(static table => table.Replaced is not null);
+
+    /// <summary>Gives each table that has not arrived the newest complete table that it replaces, also through several restores.</summary>
+    /// <param name="before">The tables that were open before this pass, by group.</param>
+    private async Task KeepReplacedAsync(CatalogueState state, Dictionary<long, ServedTable> before, CancellationToken cancellationToken)
+    {
+        foreach (long groupId in host.OnDisk.Where(state.Dropped.Contains).OrderDescending())
+        {
+            if (catalogue.FindTombstone(groupId) is not { } tombstone
+                || ReplacementOf(tombstone) is not { HasArrived: false, Replaced: null } coming)
+                continue;
+            if ((before.GetValueOrDefault(groupId) ?? await ReopenAsync(tombstone, cancellationToken)) is { HasArrived: true } last)
+                coming.Replaced = last;
+        }
+    }
+
+    /// <summary>Opens a replaced table after a restart; null: it cannot be opened, and this pass deletes it.</summary>
+    private async Task<ServedTable?> ReopenAsync(TombstoneRecord tombstone, CancellationToken cancellationToken)
+    {
+        if (Reached > 0)
+            return null;
+        try
+        {
+            // The other nodes may have deleted it, so nobody can compare it.
+            return host.HasUsableState(tombstone.GroupId, withWholeLog: false)
+                ? await StartAsync(tombstone.Table, isServedUncompared: true, cancellationToken)
+                : null;
+        }
+        catch (Exception e) when (e is InvalidDataException or StorageRefusedException)
+        {
+            return null;
+        }
+    }
+
+    private ServedTable? ReplacementOf(TombstoneRecord? tombstone)
+    {
+        // Each replacement has a higher group id than the table before it.
+        while (tombstone is not null && tombstone.ReplacedBy > tombstone.GroupId)
+        {
+            if (_running.TryGetValue(tombstone.ReplacedBy, out ServedTable? table))
+                return table;
+            tombstone = catalogue.FindTombstone(tombstone.ReplacedBy);
+        }
+
+        return null;
+    }
+
+    /// <summary>Waits for a change of the catalogue. Meanwhile deletes replaced tables whose replacements arrive.</summary>
+    /// <returns>As <see cref="TableCatalogue.WaitForChangeAsync"/>.</returns>
+    private async Task<bool> WaitForChangeAsync(CancellationToken cancellationToken)
+    {
+        Task<bool> changed = catalogue.WaitForChangeAsync(_seen, cancellationToken);
+        while (Replacing.Any() && !changed.IsCompleted)
+        {
+            using CancellationTokenSource waiting = new();
+            await Task.WhenAny([changed, .. Replacing.Select(table => table.WaitForArrivalAsync(time, waiting.Token))]);
+            await waiting.CancelAsync();
+            await DropAsync(_dropped, cancellationToken);
+        }
+
+        return await changed;
+    }
+}

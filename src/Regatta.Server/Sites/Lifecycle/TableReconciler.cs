@@ -1,0 +1,333 @@
+using System.Collections.Concurrent;
+using System.Collections.Immutable;
+using System.Runtime.CompilerServices;
+using Google.Protobuf;
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Storage;
+using Regatta.Tables;
+using Regatta.Tables.Hosting;
+
+namespace Regatta.Server.Sites.Lifecycle;
+
+/// <summary>
+/// Starts and stops this node's Raft groups so that they match the catalogue (the site's list of tables): at startup, and after every
+/// change of the catalogue. Each pass compares states and does not replay events, so the next pass completes one that a crash interrupted.
+/// Data is only deleted if there is a tombstone for its group. A group on disk that the catalogue does not know is quarantined (moved to a
+/// separate directory) before its number can be given to a new table.
+/// </summary>
+internal sealed partial class TableReconciler(
+    IGroupHost host, TableCatalogue catalogue, ServerOptions options, ServedTables served, ArrivalStore arrivals,
+    SiteLeadership leadership, SitePlacements placements, TimeProvider time, ILogger<TableReconciler> logger)
+{
+    // Opening a table is mostly waiting for its files.
+    private const int StartedAtOnce = 8;
+
+    // Table names per log message.
+    private const int MostNames = 10;
+
+    private readonly Dictionary<long, ServedTable> _running = [];
+    private readonly ConcurrentDictionary<string, (long GroupId, ServerError Reason)> _faults = new(StringComparer.Ordinal);
+    private ImmutableArray<CatalogueTable> _notOpened = [];
+    private ImmutableHashSet<long> _dropped = [];
+    private bool _isNearLimit;
+    private CataloguePlace _seen;
+    private volatile StrongBox<CataloguePlace> _done = new();
+    private readonly RevisionSignal _reconciled = new();
+
+    private readonly TableLimit _limit = new(options.RaftNodeId, options.OpenFiles);
+
+    /// <summary>The catalogue revision of the last pass.</summary>
+    public long Reached => _reconciled.Reached;
+
+    /// <summary>
+    /// Whether the last pass saw the present catalogue. <see cref="Reached"/> cannot tell: a snapshot may lower the revision.
+    /// </summary>
+    public bool IsCurrent => _done.Value == new CataloguePlace(catalogue.Epoch, catalogue.Group.Reader.Revision);
+
+    /// <summary>Raised after each pass.</summary>
+    public Signal Passed => _reconciled.Changed;
+
+    /// <summary>Completes after a pass that saw this catalogue revision.</summary>
+    /// <exception cref="ObjectDisposedException">There will be none: the node stops.</exception>
+    public Task WaitAsync(long revision, CancellationToken cancellationToken) => _reconciled.WaitAsync(revision, cancellationToken);
+
+    /// <summary>Waits until a table of the leader site is open here, unless it was deleted or cannot be served.</summary>
+    /// <param name="number">The number of its incarnation. A later incarnation ends the wait, too.</param>
+    /// <exception cref="ObjectDisposedException">The node stops.</exception>
+    public async Task WaitForTableAsync(ByteString name, long number, CancellationToken cancellationToken)
+    {
+        // A table that was restored from a backup got its name some time after its group.
+        for (long reached = Reached; IsComing(); reached = Reached)
+            await WaitAsync(Math.Max(CatalogueKeys.RevisionOf(number), reached + 1), cancellationToken);
+
+        bool IsComing() => !(served.Find(name)?.Incarnation.Number >= number)
+            && !Volatile.Read(ref _dropped).Contains(CatalogueKeys.GroupOf(number))
+            && served.Snapshot.Fault(name.Span) is null;
+    }
+
+    /// <summary>Runs passes until cancelled. The first pass must have been done by <see cref="PassAsync"/>.</summary>
+    public async Task RunAsync(CancellationToken cancellationToken)
+    {
+        try
+        {
+            while (true)
+            {
+                // A catalogue that was just replaced by a snapshot may lag. Without a barrier, its newest tables would be quarantined as
+                // unknown.
+                if (!await WaitForChangeAsync(cancellationToken)
+                    && !(await catalogue.Group.ReadBarrierAsync(cancellationToken)).Succeeded)
+                    continue;
+                await PassAsync(cancellationToken);
+            }
+        }
+        finally
+        {
+            Close();
+        }
+    }
+
+    /// <summary>
+    /// Runs one pass. Call it only after a read barrier on the catalogue: groups that the catalogue does not know are quarantined. Calls
+    /// must not overlap.
+    /// </summary>
+    public async Task PassAsync(CancellationToken cancellationToken)
+    {
+        SiteEpoch epoch = catalogue.Epoch;
+        CatalogueState state = await ReadAsync(cancellationToken);
+        _seen = new CataloguePlace(epoch, state.Revision);
+        ForgetRenamed(state);
+        Dictionary<long, ServedTable> before =
+            _running.Values.Concat(Replacing.Select(static table => table.Replaced!)).ToDictionary(static table => table.Group.GroupId);
+        await QuarantineUnknownAsync(state, cancellationToken);
+        await StartMissingAsync(state, isServedUncompared: false, cancellationToken);
+        ImmutableArray<long> gone = [.. _running.Keys.Except(state.Groups.Select(table => table.GroupId))];
+        foreach (long groupId in gone)
+            _running.Remove(groupId);
+        await KeepReplacedAsync(state, before, cancellationToken);
+        // First unpublish a deleted table, then stop its group.
+        Publish(state, withheld: []);
+        if (await DropAsync(state.Dropped, cancellationToken) && !_notOpened.IsEmpty)
+        {
+            await StartMissingAsync(state, isServedUncompared: false, cancellationToken);
+            Publish(state, withheld: []);
+        }
+
+        Volatile.Write(ref _dropped, state.Dropped);
+        _done = new StrongBox<CataloguePlace>(_seen);
+        _reconciled.Set(state.Revision);
+    }
+
+    /// <summary>
+    /// Instead of the first pass, while the site has no majority: serves the tables that this node's disk has. Deletes and creates nothing,
+    /// because the catalogue may lag.
+    /// </summary>
+    /// <returns>False: nothing is served. The catalogue may lack changes that this node has applied, such as access rules.</returns>
+    public async Task<bool> TryServeLocalAsync(CancellationToken cancellationToken)
+    {
+        if (!host.HasUsableState(CatalogueKeys.CatalogueGroup, withWholeLog: true))
+            return false;
+        CatalogueState state = await ReadAsync(cancellationToken);
+        ILookup<bool, CatalogueTable> isUsable = state.Tables.ToLookup(table => host.HasUsableState(table.GroupId, withWholeLog: false));
+        await StartMissingAsync(state with { Tables = [.. isUsable[true]], Restores = [] }, isServedUncompared: true, cancellationToken);
+        await KeepReplacedAsync(state, before: [], cancellationToken);
+        Publish(state, withheld: isUsable[false]);
+        return true;
+    }
+
+    /// <summary>There will be no further pass: ends all waits.</summary>
+    public void Close() => _reconciled.Close();
+
+    /// <summary>A group's number may belong to another table, if the catalogue's state was replaced by that of another history.</summary>
+    private void ForgetRenamed(CatalogueState state)
+    {
+        foreach (CatalogueTable table in state.Groups)
+        {
+            if (_running.TryGetValue(table.GroupId, out ServedTable? running) && running.Name != table.Name)
+                _running.Remove(table.GroupId);
+        }
+    }
+
+    private async Task StartMissingAsync(CatalogueState state, bool isServedUncompared, CancellationToken cancellationToken)
+    {
+        ImmutableArray<CatalogueTable> missing = Openable([.. state.Groups.Where(
+            table => !_running.ContainsKey(table.GroupId)
+                && !(_faults.TryGetValue(table.Name, out var fault) && fault.GroupId == table.GroupId))]);
+        if (missing.IsEmpty)
+            return;
+        HashSet<long> onDisk = [.. host.OnDisk];
+        arrivals.Expect(
+            [.. missing.Where(table => !onDisk.Contains(table.GroupId) && !leadership.HasCreated(table.Number))
+                .Select(static table => table.GroupId)],
+            onDisk);
+        ConcurrentBag<ServedTable> started = [];
+        await using TableStarts starts = new(catalogue, state, missing, cancellationToken);
+        ParallelOptions parallel = new() { MaxDegreeOfParallelism = StartedAtOnce, CancellationToken = starts.Token };
+        await Parallel.ForEachAsync(missing, parallel, async (table, token) =>
+        {
+            using CancellationTokenSource any = CancellationTokenSource.CreateLinkedTokenSource(token, starts.Deleted(table));
+            try
+            {
+                started.Add(await StartAsync(table, isServedUncompared, any.Token));
+                _faults.TryRemove(table.Name, out _);
+            }
+            catch (Exception e) when (e is InvalidDataException or StorageRefusedException)
+            {
+                // A damaged table does not affect the others: calls to it fail with its name. A failing disk, however, stops the node.
+                _faults[table.Name] =
+                    (table.GroupId, new ServerError(ErrorKind.DataLoss, $"table '{table.Name}' cannot be opened: {e.Message}"));
+                LogStartFailed(e, table.Name, table.GroupId);
+            }
+            catch (OperationCanceledException) when (starts.Deleted(table).IsCancellationRequested && !token.IsCancellationRequested)
+            {
+                // The next pass deletes its files.
+                LogGivenUp(table.Name, table.GroupId);
+            }
+        });
+        foreach (ServedTable table in started)
+            _running.Add(table.Group.GroupId, table);
+    }
+
+    /// <summary>
+    /// Limits the tables to open, so that the node never runs out of open files: it could not write any more. Tables are opened oldest
+    /// first, so a new table never displaces one that is in use.
+    /// </summary>
+    private ImmutableArray<CatalogueTable> Openable(ImmutableArray<CatalogueTable> missing)
+    {
+        int room = Math.Max(0, _limit.MostOpen - _running.Count);
+        ImmutableArray<CatalogueTable> before = _notOpened;
+        _notOpened = missing.Length <= room ? [] : [.. missing.OrderBy(static table => table.GroupId).Skip(room)];
+        if (_notOpened.Except(before).Any())
+            LogNotOpened(_notOpened.Length, _limit.MostOpen, _limit.Files, string.Join(
+                ", ", _notOpened.Take(MostNames).Select(static table => table.Name)));
+        bool isNear = _limit.IsNear(_running.Count + missing.Length);
+        if (isNear && !_isNearLimit)
+            LogNearLimit(_running.Count + missing.Length, _limit.Most);
+        _isNearLimit = isNear;
+        return _notOpened.IsEmpty ? missing : [.. missing.Except(_notOpened)];
+    }
+
+    private async Task<ServedTable> StartAsync(CatalogueTable table, bool isServedUncompared, CancellationToken cancellationToken)
+    {
+        Incarnation incarnation = new(catalogue.History, table.Number);
+        // The group keeps running when a restore completes, and records its name with surplus writes.
+        GroupSpec spec = new(table.GroupId, table.FinalName, incarnation)
+        {
+            KeepsHistory = options.HasEtcdPort(table.FinalName),
+            IsServedUncompared = isServedUncompared,
+        };
+        ITableGroup group = await host.StartAsync(spec, cancellationToken);
+        LogStarted(table.Name, table.GroupId, group.Reader.Revision);
+        return new ServedTable(table.Name, incarnation, group, options.RaftNodeId)
+        {
+            First = table.First,
+            GoShard = table.GoShard,
+            Limits = options.LimitsOf(table.Name),
+            Arrival = arrivals.Of(table.GroupId),
+            Opened = time.GetTimestamp(),
+        };
+    }
+
+    private void Publish(CatalogueState state, IEnumerable<CatalogueTable> withheld)
+    {
+        foreach ((string name, (long groupId, _)) in _faults)
+        {
+            if (!state.Groups.Any(table => table.Name == name && table.GroupId == groupId))
+                _faults.TryRemove(name, out _);
+        }
+        IEnumerable<KeyValuePair<string, ServerError>> faults = _faults.Select(
+            static fault => KeyValuePair.Create(fault.Key, fault.Value.Reason));
+        foreach (CatalogueTable table in state.Tables)
+            _running.GetValueOrDefault(table.GroupId)?.IsReadOnly = state.IsReadOnly(table);
+        // Tables that are being restored have groups, but nobody can use them.
+        HashSet<long> named = [.. state.Tables.Select(static table => table.GroupId)];
+        ILookup<bool, ServedTable> isExcluded = _running.Values.Where(table => named.Contains(table.Group.GroupId)).ToLookup(IsExcluded);
+        Exclude([.. isExcluded[true]]);
+        served.Publish(new TableSnapshot(
+            isExcluded[false], faults
+                .Concat(_notOpened.Select(table => KeyValuePair.Create(table.Name, _limit.NotOpened(table.Name))))
+                .Concat(withheld.Select(static table => KeyValuePair.Create(table.Name, ServerError.Unavailable(
+                    $"table '{table.Name}' is not served by this node until its site has a majority: it has no usable state of it"))))
+                .ToDictionary(StringComparer.Ordinal))
+        { Revision = state.Revision, Placement = _placement, Excluded = [.. isExcluded[true]] });
+    }
+
+    /// <returns>Whether a table was dropped.</returns>
+    private async Task<bool> DropAsync(ImmutableHashSet<long> dropped, CancellationToken cancellationToken)
+    {
+        foreach (ServedTable arrived in Replacing.Where(static table => table.HasArrived))
+            arrived.Replaced = null;
+        bool hasDropped = false;
+        long[] kept = [.. Replacing.Select(static table => table.Replaced!.Group.GroupId)];
+        foreach (long groupId in host.OnDisk.Where(dropped.Contains).Except(kept).ToArray())
+        {
+            try
+            {
+                await host.DropAsync(groupId, cancellationToken);
+                LogDropped(groupId);
+                hasDropped = true;
+            }
+            catch (Exception e) when (e is not OperationCanceledException)
+            {
+                // The tombstone is kept, so the next start tries again.
+                LogDropFailed(e, groupId);
+            }
+        }
+
+        return hasDropped;
+    }
+
+    // An error here stops the node: a new table could get this group's number and find its data.
+    private async Task QuarantineUnknownAsync(CatalogueState state, CancellationToken cancellationToken)
+    {
+        HashSet<long> known = [CatalogueKeys.CatalogueGroup, .. state.Dropped, .. state.Groups.Select(table => table.GroupId)];
+        foreach (long groupId in host.OnDisk.Where(groupId => !known.Contains(groupId)))
+        {
+            try
+            {
+                LogQuarantined(groupId, await host.QuarantineAsync(groupId, catalogue.Epoch.Number, cancellationToken));
+            }
+            catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+            {
+                throw new IOException(
+                    $"group {groupId} is on this node's disk, but not in the catalogue, and could not be moved to quarantine: "
+                        + $"{e.Message} Nothing was deleted. Free some disk space or move the directory away, then start the node again.",
+                    e);
+            }
+        }
+    }
+
+    [LoggerMessage(LogLevel.Information, "Table {Table} (group {GroupId}) opened at revision {Revision}")]
+    private partial void LogStarted(string table, long groupId, long revision);
+
+    [LoggerMessage(LogLevel.Information, "Table {Table} (group {GroupId}) was deleted before this node had opened it")]
+    private partial void LogGivenUp(string table, long groupId);
+
+    [LoggerMessage(LogLevel.Error,
+        "Table {Table} (group {GroupId}) cannot be opened and is not served. If other nodes of the site have the table, start this node "
+            + "with an empty data directory; otherwise restore the table from a backup. Other tables are not affected")]
+    private partial void LogStartFailed(Exception e, string table, long groupId);
+
+    [LoggerMessage(LogLevel.Error,
+        "{Count} tables are not served here. The node serves {Most}; more would exceed its limit of {Files} open files. Raise the limit "
+            + "(ulimit -n, or LimitNOFILE of its service) and restart the node, or delete tables. Not served are {Tables} and so on.")]
+    private partial void LogNotOpened(int count, int most, long files, string tables);
+
+    [LoggerMessage(LogLevel.Warning,
+        "The node has {Tables} tables, and its limit of open files allows {Most}. Raise the limit (ulimit -n, "
+            + "or LimitNOFILE of its service) and restart the node.")]
+    private partial void LogNearLimit(int tables, int most);
+
+    [LoggerMessage(LogLevel.Information, "Data of deleted group {GroupId} removed")]
+    private partial void LogDropped(long groupId);
+
+    [LoggerMessage(LogLevel.Error, "Data of deleted group {GroupId} could not be removed. The node tries again at the next start")]
+    private partial void LogDropFailed(Exception e, long groupId);
+
+    [LoggerMessage(LogLevel.Warning,
+        "Group {GroupId} is on this node's disk, but not in the catalogue. Its data was moved to quarantine in {Directory}. "
+            + "Delete that directory if you do not need the data")]
+    private partial void LogQuarantined(long groupId, string directory);
+}

@@ -1,0 +1,76 @@
+using System.Collections.Immutable;
+using Regatta.Server.Catalogue;
+
+namespace Regatta.Server.Sites.Lifecycle;
+
+/// <summary>
+/// Cancels the opening of a table if the table is deleted meanwhile, during one pass of <c>TableReconciler</c>. If this node's disk was
+/// lost, opening a table waits for other nodes, possibly for a long time.
+/// </summary>
+internal sealed class TableStarts : IAsyncDisposable
+{
+    private readonly TableCatalogue _catalogue;
+    private readonly CancellationTokenSource _over;
+    private readonly ImmutableDictionary<long, CancellationTokenSource> _deleted;
+    private readonly Task _watching;
+
+    /// <param name="catalogue">Watched until disposal.</param>
+    /// <param name="state">The state that the pass works on.</param>
+    /// <param name="missing">Tables of <paramref name="state"/>.</param>
+    /// <param name="cancellationToken">Cancels all starts.</param>
+    public TableStarts(
+        TableCatalogue catalogue, CatalogueState state, ImmutableArray<CatalogueTable> missing, CancellationToken cancellationToken)
+    {
+        _catalogue = catalogue;
+        _over = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        _deleted = missing.ToImmutableDictionary(static table => table.GroupId, static _ => new CancellationTokenSource());
+        _watching = WatchAsync(state.Revision);
+    }
+
+    /// <summary>Cancels all starts, also if the catalogue cannot be read any more.</summary>
+    public CancellationToken Token => _over.Token;
+
+    /// <summary>Cancelled when the table is deleted.</summary>
+    public CancellationToken Deleted(CatalogueTable table) => _deleted[table.GroupId].Token;
+
+    /// <summary>Call this after all starts have ended. Throws the error that stopped the catalogue's watching, if any.</summary>
+    public async ValueTask DisposeAsync()
+    {
+        await _over.CancelAsync();
+        try
+        {
+            await _watching;
+        }
+        catch (OperationCanceledException)
+        {
+            // Expected: all starts have ended.
+        }
+        finally
+        {
+            foreach (CancellationTokenSource source in _deleted.Values)
+                source.Dispose();
+            _over.Dispose();
+        }
+    }
+
+    private async Task WatchAsync(long seen)
+    {
+        try
+        {
+            while (true)
+            {
+                await _catalogue.Group.WaitForRevisionAsync(seen + 1, _over.Token);
+                CatalogueState state = await _catalogue.ReadAsync(_over.Token);
+                seen = state.Revision;
+                foreach (long group in _deleted.Keys.Except(state.Groups.Select(static table => table.GroupId)))
+                    await _deleted[group].CancelAsync();
+            }
+        }
+        catch (Exception e) when (e is not OperationCanceledException)
+        {
+            // Deletions would not be noticed any more, so cancel all starts.
+            await _over.CancelAsync();
+            throw;
+        }
+    }
+}

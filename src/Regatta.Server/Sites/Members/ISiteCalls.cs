@@ -1,0 +1,46 @@
+using System.Collections.Immutable;
+using Regatta.Protocol.V1;
+using Regatta.Server.Catalogue;
+
+namespace Regatta.Server.Sites.Members;
+
+/// <summary>
+/// Administrative requests to any node of the site, including this one: table hashes, addresses, limits and leadership transfer. Expected
+/// failures are results, not exceptions. All members are thread-safe.
+/// </summary>
+internal interface ISiteCalls
+{
+    /// <summary>Ids of all nodes of the site, ascending.</summary>
+    ImmutableArray<long> Members { get; }
+
+    /// <summary>
+    /// A node's hashes of a table, see <see cref="TableHashing.HashAsync"/>. If the node cannot be reached, the result is a failure.
+    /// Cancelling also stops the work on the other node.
+    /// </summary>
+    /// <param name="nodeId">One of <see cref="Members"/>.</param>
+    /// <param name="revision">The revision, at least 1; 0 for an empty table.</param>
+    Task<NodeHashes> HashAsync(long nodeId, ServedTable table, long revision, CancellationToken deadline);
+
+    /// <summary>As <see cref="HashAsync"/>, but see <see cref="TableHashing.ChainAsync"/>.</summary>
+    Task<NodeHashes> ChainAsync(long nodeId, ServedTable table, long revision, CancellationToken deadline);
+
+    /// <summary>Addresses of a node as it reports them; if it does not answer quickly, only those from the configuration.</summary>
+    /// <param name="nodeId">One of <see cref="Members"/>.</param>
+    Task<Member> DescribeAsync(long nodeId, CancellationToken deadline);
+
+    /// <summary>How many tables a node can open; <see cref="int.MaxValue"/> if it does not answer quickly.</summary>
+    /// <param name="nodeId">One of <see cref="Members"/>.</param>
+    Task<int> MostTablesAsync(long nodeId, CancellationToken deadline);
+
+    /// <summary>
+    /// The last revision of a table that a node certainly had at a time; 0 if it does not know or does not answer quickly. A node that was
+    /// down then has that revision from later on, so the highest answer is the best.
+    /// </summary>
+    /// <param name="nodeId">One of <see cref="Members"/>.</param>
+    Task<long> RevisionAtAsync(long nodeId, ServedTable table, DateTimeOffset time, CancellationToken deadline);
+
+    /// <summary>Transfers the leadership of a table's group to a node; any node can call this.</summary>
+    /// <param name="nodeId">One of <see cref="Members"/>.</param>
+    /// <returns>Null: the node is the leader. Otherwise the reason why not, and what to do.</returns>
+    Task<ServerError?> MoveLeaderAsync(ServedTable table, long nodeId, CancellationToken deadline);
+}

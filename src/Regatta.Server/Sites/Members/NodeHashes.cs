@@ -1,0 +1,36 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Protocol.V1Ext;
+
+namespace Regatta.Server.Sites.Members;
+
+/// <summary>
+/// One node's hashes of a table at one revision, for comparing replicas: of its content, and of all its changes so far (the chain hash).
+/// </summary>
+/// <param name="Content">The hash of the table's content; null if only the chain hash was requested.</param>
+/// <param name="Chain">The chain hash at the revision.</param>
+/// <param name="Failure">Why the node could not compute the hashes; null on success.</param>
+internal sealed record NodeHashes(long NodeId, long Revision, TableHash? Content, ChainHash Chain, ServerError? Failure)
+{
+    /// <summary>The node had already applied later revisions: try a newer one.</summary>
+    public bool IsPast => Failure?.Kind == ErrorKind.OutOfRange;
+
+    public static NodeHashes Failed(long nodeId, long revision, ServerError failure) => new(nodeId, revision, null, default, failure);
+
+    /// <exception cref="IOException">A hash is malformed.</exception>
+    public static NodeHashes Of(NodeHash message) => new(
+        (long)message.NodeId,
+        (long)message.Revision,
+        message.Hash.IsEmpty ? null : new TableHash(WireBytes.HashOf(message.Hash)),
+        new ChainHash(WireBytes.HashOf(message.ChainHash)),
+        null);
+
+    public NodeHash ToMessage() => new()
+    {
+        NodeId = (ulong)NodeId,
+        Revision = (ulong)Revision,
+        Hash = Content is { } content ? WireBytes.Hash(content.Value) : ByteString.Empty,
+        ChainHash = Failure is null ? WireBytes.Hash(Chain) : ByteString.Empty,
+        Error = Failure?.Message ?? "",
+    };
+}

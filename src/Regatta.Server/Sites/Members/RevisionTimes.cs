@@ -1,0 +1,33 @@
+using Regatta.Core;
+
+namespace Regatta.Server.Sites.Members;
+
+/// <summary>Maps a table's revisions to approximate wall-clock times and back, from the times that this node has recorded.</summary>
+internal static class RevisionTimes
+{
+    /// <summary>The last revision that the table certainly had at a time; 0: not known.</summary>
+    public static long RevisionAt(ITableReader table, DateTimeOffset time) => table.Times.LastOrDefault(one => one.Time <= time).Revision;
+
+    /// <summary>
+    /// The time by which a revision was written, about a minute after it at most; null: no longer known, or not yet.
+    /// </summary>
+    /// <param name="times">Of the table.</param>
+    /// <param name="oldest">Oldest revision in the changelog.</param>
+    public static DateTimeOffset? TimeOf(long revision, IReadOnlyList<RevisionTime> times, long oldest)
+    {
+        if (revision < oldest)
+            return null;
+        int low = 0;
+        int high = times.Count;
+        while (low < high)
+        {
+            int middle = (low + high) / 2;
+            if (times[middle].Revision < revision)
+                low = middle + 1;
+            else
+                high = middle;
+        }
+
+        return low < times.Count ? times[low].Time : null;
+    }
+}

@@ -1,0 +1,98 @@
+using Regatta.Core;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Tables;
+
+namespace Regatta.Server.Sites.Members;
+
+/// <summary>
+/// Hashes this node's replica of a table, for comparison with other nodes. Only one table is read at a time; waiting calls already hold
+/// their views (read snapshots), because a view of an exact revision cannot be opened later. Thread-safe.
+/// </summary>
+internal sealed class TableHashing(ServerOptions options)
+{
+    private static readonly ServerError GivenUp = new(
+        ErrorKind.DeadlineExceeded, "the deadline passed before the whole table was read; set a later one");
+
+    private static readonly ServerError Closed = new(
+        ErrorKind.Unavailable, "the table was closed on this node while it was read; try again");
+
+    private SemaphoreSlim Turn { get; } = new(1);
+
+    /// <summary>Waits for a revision, and hashes content and history at the end of the log entry that contains it.</summary>
+    public async Task<NodeHashes> HashAsync(ServedTable table, long revision, CancellationToken deadline)
+    {
+        ExactView? exact;
+        try
+        {
+            exact = await table.Group.OpenViewAsync(revision, deadline);
+        }
+        catch (OperationCanceledException) when (deadline.IsCancellationRequested)
+        {
+            return Missing(table, revision);
+        }
+
+        if (exact is null)
+            return Failed(revision, Past(table.Group.Reader.Revision, revision));
+        using (exact)
+            return await ReadAsync(exact, deadline);
+    }
+
+    /// <summary>Waits for a revision, and returns the chain hash at exactly that revision, without a hash of the content.</summary>
+    public async Task<NodeHashes> ChainAsync(ServedTable table, long revision, CancellationToken deadline)
+    {
+        try
+        {
+            await table.Group.WaitForRevisionAsync(revision, deadline);
+        }
+        catch (OperationCanceledException) when (deadline.IsCancellationRequested)
+        {
+            return Missing(table, revision);
+        }
+
+        ChainRead chain = table.Group.Reader.ReadChain(revision);
+        return chain.Found
+            ? new NodeHashes(options.RaftNodeId, revision, null, chain.Chain, null)
+            : Failed(revision, Compacted(revision, chain.Oldest));
+    }
+
+    private async Task<NodeHashes> ReadAsync(ExactView exact, CancellationToken deadline)
+    {
+        long revision = exact.View.Revision;
+        using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(deadline, exact.View.Ending);
+        try
+        {
+            await Turn.WaitAsync(ending.Token);
+            try
+            {
+                return new NodeHashes(options.RaftNodeId, revision,
+                    await Task.Run(() => TableHash.Of(exact.View, ending.Token), ending.Token), exact.Chain, null);
+            }
+            finally
+            {
+                Turn.Release();
+            }
+        }
+        catch (OperationCanceledException) when (deadline.IsCancellationRequested)
+        {
+            return Failed(revision, GivenUp);
+        }
+        catch (Exception e) when (e is OperationCanceledException or ObjectDisposedException)
+        {
+            return Failed(revision, Closed);
+        }
+    }
+
+    private static ServerError Past(long now, long revision) => new(
+        ErrorKind.OutOfRange, $"this node has passed revision {revision} of the table; it is at {now}");
+
+    private static ServerError Compacted(long revision, long oldest) => ServerError.Precondition(
+        $"revision {revision} is too old: this node's changelog starts at revision {oldest}; use that one, a later one, "
+            + "or 0 for the newest");
+
+    private NodeHashes Missing(ServedTable table, long revision) => Failed(revision, new ServerError(
+        ErrorKind.Unavailable,
+        $"this node has revision {table.Group.Reader.Revision} of the table, not {revision}; it did not arrive within the deadline"));
+
+    private NodeHashes Failed(long revision, ServerError failure) => NodeHashes.Failed(options.RaftNodeId, revision, failure);
+}

@@ -1,0 +1,124 @@
+using System.IO.Hashing;
+using Regatta.Core;
+using Regatta.Protocol.V1Ext;
+using Regatta.Replication.Feed;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Sites.FollowerSite;
+
+namespace Regatta.Server.Sites.Promotions;
+
+/// <summary>Compares all keys and values of a table with those at a leader site that runs Go Regatta, while both are written to.</summary>
+/// <remarks>
+/// The leader site chooses the revision S of its snapshot. This site's content at S is that of a view from before the request, with the
+/// changes between the view's revision and S.
+/// </remarks>
+internal sealed class GoComparison(GoLeaderSite leader, TimeProvider time)
+{
+    private const int BatchBytes = 1 << 20;
+
+    /// <exception cref="ServerException">They differ, or cannot be compared now.</exception>
+    public async Task<PlannedTable> CompareAsync(ServedTable table, CancellationToken cancellationToken)
+    {
+        using ITableView view = table.Group.Reader.OpenView();
+        using ReceivedSnapshot snapshot = await leader.SnapshotAsync(table, cancellationToken);
+        long revision = snapshot.Revision!.Value;
+        if (revision < view.Revision)
+            throw Differs(table, $"this site has revision {view.Revision}, and the leader site only {revision}");
+        await table.Group.WaitForRevisionAsync(revision, cancellationToken);
+        Changes changes = await ChangesAsync(table, view.Revision, revision, cancellationToken);
+        Digest ours = await Task.Run(() => changes.After(view, cancellationToken), cancellationToken);
+        Digest theirs = await Task.Run(
+            () => snapshot.Pairs(cancellationToken)
+                .Aggregate(default(Digest), static (sum, pair) => sum.With(pair.Key.Span, pair.Value.Span)),
+            cancellationToken);
+        return ours == theirs
+            ? new PlannedTable { Name = table.Name, Revision = (ulong)revision, EqualKeys = ours.Keys }
+            : throw Differs(table, $"at revision {revision} its {ours.Keys} keys here are not the {theirs.Keys} keys and values there");
+    }
+
+    private static ServerException Differs(ServedTable table, string how) => ServerError.Precondition(
+        $"table '{table.Name}' differs from the leader site's: {how}; this site was not promoted. "
+            + "Start its nodes with empty data directories, so that they fetch all tables again").ToException();
+
+    /// <summary>The changes in <c>(after, last]</c>.</summary>
+    private async Task<Changes> ChangesAsync(ServedTable table, long after, long last, CancellationToken cancellationToken)
+    {
+        Changes changes = new();
+        if (after == last)
+            return changes;
+        ChangeFeed feed = new(table.Group, table.Incarnation, BatchBytes, time);
+        await foreach (FeedItem item in feed.ReadAsync(new FeedPosition(after + 1, null, null), follow: false, cancellationToken))
+        {
+            foreach (RevisedCommand command in (item as FeedItem.Commands)?.Items ?? [])
+            {
+                changes.Add(command.Command);
+                if (command.Revision == last)
+                    return changes;
+            }
+        }
+
+        throw new ServerException(
+            ErrorKind.Aborted, $"table '{table.Name}' was replaced by a snapshot during the comparison; repeat the command");
+    }
+
+    /// <summary>The number of keys, and a hash of them and their values that does not depend on the order.</summary>
+    private readonly record struct Digest(ulong Keys, UInt128 Sum)
+    {
+        // An empty key can be put by a transaction of Go Regatta, but no read or snapshot shows it there.
+        public Digest With(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) =>
+            key.IsEmpty ? this : new(Keys + 1, Sum + XxHash128.HashToUInt128(value, (long)XxHash3.HashToUInt64(key)));
+    }
+
+    /// <summary>The combined effect of consecutive changes.</summary>
+    private sealed class Changes
+    {
+        /// <summary>The last value of each written key; null: it was deleted.</summary>
+        private readonly Dictionary<ReadOnlyMemory<byte>, ReadOnlyMemory<byte>?> _written = new(KeyComparer.Instance);
+        private readonly List<KeyRange> _deleted = [];
+
+        /// <param name="command">A command of the changelog, which has only effects.</param>
+        public void Add(TableCommand command)
+        {
+            if (command is PutCommand single)
+                _written[single.Key] = single.Value;
+            foreach (TxnOp operation in (command as TxnCommand)?.Success ?? [])
+            {
+                if (operation is TxnOp.Put put)
+                    _written[put.Key] = put.Value;
+                else
+                    Delete(operation.Keys());
+            }
+        }
+
+        /// <summary>The content of a view after these changes.</summary>
+        public Digest After(ITableView view, CancellationToken cancellationToken)
+        {
+            Digest digest = _written.Aggregate(
+                default(Digest), static (sum, pair) => pair.Value is { } value ? sum.With(pair.Key.Span, value.Span) : sum);
+            using ITableCursor cursor = view.Scan(KeyRange.From(default));
+            while (cursor.MoveNext())
+            {
+                cancellationToken.ThrowIfCancellationRequested();
+                byte[] key = cursor.Key.ToArray();
+                if (!_written.ContainsKey(key) && !_deleted.Exists(range => range.Contains(key)))
+                    digest = digest.With(key, cursor.Value);
+            }
+
+            return digest;
+        }
+
+        private void Delete(KeyRange range)
+        {
+            if (range.IsSingle)
+            {
+                _written[range.Start] = null;
+                return;
+            }
+
+            _deleted.Add(range);
+            foreach (ReadOnlyMemory<byte> key in _written.Keys.Where(key => range.Contains(key.Span)))
+                _written.Remove(key);
+        }
+    }
+}

@@ -1,0 +1,158 @@
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.V1;
+using Regatta.Protocol.V1Ext;
+using Regatta.RaftLog;
+using Regatta.Replication.Pull;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Sites.FollowerSite;
+using Regatta.Server.Sites.Members;
+using Regatta.Server.Sites.Routing;
+
+namespace Regatta.Server.Sites.Promotions;
+
+/// <summary>
+/// The steps around the promotion of a site that follows Go Regatta, which cannot hand over: compares the tables, holds this site's
+/// writes, and checks that nobody else writes there. They change nothing, and may be interrupted at any time. Thread-safe.
+/// </summary>
+/// <remarks>See docs/design/decisions/0041. <see cref="GoWrites"/> guarantees that no write through this site is lost.</remarks>
+internal sealed class GoHandover(
+    GoLeaderSite leader, GoComparison comparison, GoWrites writes, ServedTables served, SiteRpc rpc, TimeProvider time)
+{
+    private const string NotPromoted = "this site was not promoted";
+
+    // Writes that were forwarded before the hold may still reach the leader site in the first round.
+    private const int MostRounds = 3;
+
+    /// <summary>For so long no table may change at the leader site.</summary>
+    private static readonly TimeSpan Quiet = TimeSpan.FromSeconds(1);
+
+    private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(3);
+
+    /// <summary>Compares all tables. Those that this site cannot have are <see cref="PlannedTable.Missing"/>.</summary>
+    /// <param name="compared">Tables of an earlier plan, which are left out.</param>
+    /// <exception cref="ServerException">A table differs, or cannot be compared now.</exception>
+    public Task<PromotionPlan> PlanAsync(IEnumerable<PlannedTable> compared, CancellationToken deadline) => AskAsync(async () =>
+    {
+        (ServedTable[] tables, PlannedTable[] missing) = await TablesAsync(deadline);
+        PromotionPlan plan = new();
+        foreach (ServedTable table in tables.ExceptBy(compared.Select(static row => row.Name), static table => table.Name))
+            plan.Tables.Add(await comparison.CompareAsync(table, deadline));
+        plan.Tables.AddRange(missing);
+        return plan;
+    });
+
+    /// <summary>Runs <paramref name="begin"/> when this site has every write of the leader site, and while its own writes wait.</summary>
+    /// <returns>Each table's revision before <paramref name="begin"/>, and the leader site's after it.</returns>
+    /// <exception cref="ServerException">The sites differ, or others still write to the leader site.</exception>
+    public async Task<FollowingResponse> RunAsync(PromoteRequest request, Func<Task> begin, CancellationToken deadline)
+    {
+        await PlanAsync(request.Planned, deadline);
+        Dictionary<ServedTable, long> last;
+        try
+        {
+            last = await AskAsync(() => DrainAsync(request.GiveUpTables, deadline));
+            await begin();
+        }
+        catch
+        {
+            // Only after a failure: otherwise a node that has not applied the epoch yet would forward its waiting writes.
+            await HoldAsync(holds: false, CancellationToken.None);
+            throw;
+        }
+
+        return new FollowingResponse { Tables = { await Task.WhenAll(last.Select(one => RowAsync(one.Key, one.Value, deadline))) } };
+    }
+
+    private static async Task<T> AskAsync<T>(Func<Task<T>> ask)
+    {
+        try
+        {
+            return await ask();
+        }
+        catch (Exception e) when (e is LeaderSiteException or IOException or InvalidDataException or ObjectDisposedException)
+        {
+            throw ServerError.Precondition(
+                $"{e.Message.TrimEnd('.')}; {NotPromoted}. Try again when `regatta table status` shows no reason. "
+                    + "If the leader site is lost, use --force instead: writes that only it has are given up").ToException();
+        }
+    }
+
+    /// <returns>The revisions that both sites have.</returns>
+    private async Task<Dictionary<ServedTable, long>> DrainAsync(IList<string> givenUp, CancellationToken deadline)
+    {
+        for (int round = 1; ; round++)
+        {
+            await HoldAsync(holds: true, deadline);
+            Dictionary<ServedTable, long> before = await RevisionsAsync(givenUp, deadline);
+            await Task.WhenAll(before.Select(one => one.Key.Group.WaitForRevisionAsync(one.Value, deadline).AsTask())
+                .Append(Task.Delay(Quiet, time, deadline)));
+            Dictionary<ServedTable, long> after = await RevisionsAsync(givenUp, deadline);
+            if (after.Except(before).FirstOrDefault().Key is not { } written)
+                return after;
+            if (round == MostRounds)
+            {
+                throw ServerError.Precondition(
+                    $"others still write to table '{written.Name}' at the leader site, and their later writes would be lost; "
+                        + $"{NotPromoted}. Point the leader site's clients and its other follower sites at this site, and try again")
+                    .ToException();
+            }
+        }
+    }
+
+    private async Task<Dictionary<ServedTable, long>> RevisionsAsync(IList<string> givenUp, CancellationToken deadline)
+    {
+        (ServedTable[] tables, PlannedTable[] missing) = await TablesAsync(deadline);
+        if (missing.FirstOrDefault(table => !givenUp.Contains(table.Name)) is { } first)
+        {
+            throw ServerError.Precondition(
+                $"a table of the leader site is missing: {first.Missing}; {NotPromoted}. Name it in --give-up-tables to go on without it")
+                .ToException();
+        }
+
+        long[] revisions = await Task.WhenAll(tables.Select(table => leader.RevisionAsync(table, table.Group.Reader.Revision, deadline)));
+        return tables.Zip(revisions).ToDictionary();
+    }
+
+    /// <summary>The tables of this site, if they are those of the leader site; and those whose names are not allowed here.</summary>
+    private async Task<(ServedTable[] Tables, PlannedTable[] Missing)> TablesAsync(CancellationToken deadline)
+    {
+        LeaderSiteTables listed = await leader.TablesAsync(deadline);
+        if (listed.History is not null)
+            throw new LeaderSiteException(LeaderSiteFailure.Refused, "the site at replication.leader-address does not run Go Regatta");
+        ILookup<bool, string> isAllowed = listed.Names.ToLookup(static name => TableName.Problem(name) is null);
+        TableSnapshot here = served.Snapshot;
+        string? obstacle = here.Faults.Values.FirstOrDefault()?.Message
+            ?? isAllowed[true].Where(name => here.Find(name) is null)
+                .Select(static name => $"table '{name}' is not here yet").FirstOrDefault()
+            ?? here.Tables.Select(table => !isAllowed[true].Contains(table.Name) ? $"table '{table.Name}' is not deleted here yet"
+                : table.HasArrived ? null : table.NotArrived).FirstOrDefault(static reason => reason is not null);
+        if (obstacle is not null)
+            throw new LeaderSiteException(LeaderSiteFailure.Refused, obstacle);
+        return (
+            [.. here.Tables.OrderBy(static table => table.Name, StringComparer.Ordinal)],
+            [.. isAllowed[false].Select(static name => new PlannedTable { Name = name, Missing = TableName.Problem(name) })]);
+    }
+
+    private async Task HoldAsync(bool holds, CancellationToken deadline)
+    {
+        writes.Hold(holds);
+        await rpc.AskOthersAsync(new NodeRequest { HoldWrites = new HoldWritesRequest { Holds = holds } }, Quiet, deadline);
+    }
+
+    /// <summary>Asks once more, so that the operator learns of a write that came just too late.</summary>
+    private async Task<FollowedTable> RowAsync(ServedTable table, long last, CancellationToken deadline)
+    {
+        FollowedTable row = new() { Name = table.Name, Revision = (ulong)last, Following = new Following() };
+        using TimeLimit limit = new(AskTimeout, time, deadline);
+        try
+        {
+            row.Following.LeaderRevision = (ulong)await leader.RevisionAsync(table, last, limit.Token);
+        }
+        catch (Exception e) when (e is LeaderSiteException or InvalidDataException or ObjectDisposedException or OperationCanceledException)
+        {
+            // This site leads already, and the former leader site may be stopped.
+        }
+
+        return row;
+    }
+}

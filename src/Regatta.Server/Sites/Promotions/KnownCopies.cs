@@ -1,0 +1,90 @@
+using Regatta.Protocol.Replication;
+using Regatta.Protocol.V1Ext;
+using Regatta.Replication;
+using SiteEpoch = Regatta.Core.SiteEpoch;
+
+namespace Regatta.Server.Sites.Promotions;
+
+/// <summary>One node's state of a table, or of the catalogue.</summary>
+/// <param name="Node">Null: this node.</param>
+internal sealed record KnownCopy(AskedNode? Node, InventoryTable State)
+{
+    /// <summary>Orders the copies of a table. Revisions of an earlier epoch may have been given up, so the epoch comes first.</summary>
+    public (SiteEpoch Epoch, long Revision) Position { get; } = (CommandMessages.Read(State.Epoch), (long)State.Revision);
+}
+
+/// <summary>Compares the copies of each table at this node and at other sites, for a forced promotion. Immutable.</summary>
+internal sealed class KnownCopies(InventoryResponse own, IReadOnlyList<AskedNode> others)
+{
+    private readonly ILookup<ulong, KnownCopy> _byIncarnation = others
+        .Where(static node => node.Answer is not null)
+        .Select(static node => (Node: (AskedNode?)node, Answer: node.Answer!))
+        .Prepend((Node: null, Answer: own))
+        .SelectMany(static one => one.Answer.Tables.Prepend(one.Answer.Catalogue).Select(state => new KnownCopy(one.Node, state)))
+        .ToLookup(static copy => copy.State.Incarnation);
+
+    /// <summary>The newest copy; this node's, unless another one is newer.</summary>
+    public KnownCopy Best(InventoryTable table) => _byIncarnation[table.Incarnation].MaxBy(static copy => copy.Position)!;
+
+    /// <summary>The lowest revision at which a node has a complete state; null: none has one.</summary>
+    public long? CompleteAt(InventoryTable table) =>
+        _byIncarnation[table.Incarnation].Where(static copy => copy.State.HasArrived).Min(static copy => (long?)copy.State.Revision);
+
+    /// <param name="faults">The tables that this node cannot open.</param>
+    public PromotionPlan Plan(IReadOnlyDictionary<string, ServerError> faults)
+    {
+        InventoryResponse newest = Best(own.Catalogue).Node?.Answer ?? own;
+        PromotionPlan plan = new() { Tables = { newest.Tables.Prepend(own.Catalogue).Select(table => Row(table, faults)) } };
+        plan.Sites.AddRange(others.GroupBy(static node => node.Site).OrderBy(static site => site.Key, StringComparer.Ordinal).Select(
+            site => new AskedSite
+            {
+                Name = site.Key,
+                Problem = site.Select(Distrust).FirstOrDefault(static problem => problem is not null)
+                    ?? (site.Any(static node => (node.Answer ?? node.Claim) is not null) ? "" : site.First().Problem),
+                Leads = site.Any(static node => node.Answer is { Leads: true }),
+            }));
+        return plan;
+    }
+
+    /// <summary>What the operator must know about an untrusted node; null: it claims nothing that trusted ones lack.</summary>
+    private string? Distrust(AskedNode node)
+    {
+        if (node.Claim is not { } claim)
+            return null;
+        KnownCopy[] ahead = [.. claim.Tables.Prepend(claim.Catalogue).Where(table => _byIncarnation.Contains(table.Incarnation))
+            .Select(table => new KnownCopy(node, table)).Where(IsAhead)];
+        if (ahead.Length == 0)
+            return null;
+        string tables = $"'{Best(ahead[0].State).State.Name}'{(ahead.Length > 1 ? $" and {ahead.Length - 1} more" : "")}";
+        return $"it is ahead in {tables}, but is not trusted, because it may not be promoted" + (
+            ahead.Any(copy => copy.Position.Epoch > Best(own.Catalogue).Position.Epoch)
+                ? "; it claims a promotion that no trusted site knows, so its data may be forged"
+                : $" (if you are sure that nobody has tampered with it, add --trust-sites {node.Site})");
+
+        bool IsAhead(KnownCopy copy) =>
+            copy.Position.CompareTo(Best(copy.State).Position) > 0 || (copy.State.HasArrived && CompleteAt(copy.State) is null);
+    }
+
+    private PlannedTable Row(InventoryTable table, IReadOnlyDictionary<string, ServerError> faults)
+    {
+        KnownCopy best = Best(table);
+        KnownCopy? here = _byIncarnation[table.Incarnation].FirstOrDefault(static copy => copy.Node is null);
+        InventoryTable[] sameEpoch = [.. _byIncarnation[table.Incarnation]
+            .Where(copy => copy.Position.Epoch == best.Position.Epoch).Select(static copy => copy.State)];
+        PlannedTable row = new()
+        {
+            Name = table.Name,
+            Revision = here?.State.Revision ?? 0,
+            BestRevision = best.State.Revision,
+            BestSite = best.Node?.Site ?? "",
+            GivesUpOwn = here is { State.Revision: > 0 } && here.Position.Epoch < best.Position.Epoch,
+            FormerLeaderRevision = sameEpoch.Max(static state => Math.Max(state.Revision, state.LeaderRevision)),
+            Missing = here is not null && faults.TryGetValue(table.Name, out ServerError? fault)
+                ? $"{fault.Message}; another node of this site may have it"
+                : CompleteAt(table) is null ? "it has not arrived here, nor at any trusted site that answers" : "",
+        };
+        if (sameEpoch.Where(static state => state.HasStalenessMs).Min(static state => (ulong?)state.StalenessMs) is { } staleness)
+            row.StalenessMs = staleness;
+        return row;
+    }
+}

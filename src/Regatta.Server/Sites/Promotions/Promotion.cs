@@ -1,0 +1,365 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Core.Changes;
+using Regatta.Protocol.Replication;
+using Regatta.Protocol.V1;
+using Regatta.Protocol.V1Ext;
+using Regatta.Replication;
+using Regatta.Replication.Pull;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Sites.FollowerSite;
+using Regatta.Server.Sites.Lifecycle;
+using Regatta.Tables;
+using SiteEpoch = Regatta.Core.SiteEpoch;
+using SiteNode = Regatta.Protocol.Replication.SiteNode;
+
+namespace Regatta.Server.Sites.Promotions;
+
+/// <summary>
+/// Makes a follower site the leader site (<c>regatta site promote</c>). In a planned handover no write is lost: the old leader site writes
+/// a marker that starts the successor's epoch (its period as leader site) into each table, and accepts no writes after it. The successor
+/// accepts writes to a table once it has received the marker. In a forced promotion the successor first catches up with trusted sites that
+/// answer (<see cref="PromotionCatchUp"/>), and then writes the markers itself. It also does when it takes over from Go Regatta
+/// (<see cref="GoHandover"/>).
+/// </summary>
+internal sealed partial class Promotion(
+    SiteLeadership leadership, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served,
+    SiteFollowing following, EpochGossip gossip, IRemoteSites sites, Authorizer access, CallDeadlines deadlines, TimeProvider time,
+    HistoryBreaks breaks, PromotionCatchUp catchUp, GoHandover fromGo, SitePlacements placements, ILogger<Promotion> logger)
+{
+    // Before other nodes are asked again.
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(10);
+
+    private static readonly TimeSpan Settling = TimeSpan.FromSeconds(2);
+
+    private static readonly ServerError NoAddress = ServerError.Precondition(
+        "other sites could not follow this one, because it has no address for them: set replication.address on its nodes, "
+            + "and replication.advertise-address if it is 0.0.0.0");
+
+    private SemaphoreSlim Turn { get; } = new(1);
+
+    /// <summary>What a forced promotion, or one from Go Regatta, would do. Changes nothing.</summary>
+    /// <exception cref="ServerException">This site cannot be promoted.</exception>
+    public async Task<PromotionPlan> PlanAsync(Call call, PlanPromotionRequest request)
+    {
+        Admit(call);
+        using CallDeadline deadline = deadlines.Start(call);
+        try
+        {
+            if (request.FromGoRegatta ? !await FollowsGoAsync(deadline) : !await NeedsForceAsync(deadline))
+                return new PromotionPlan { Leads = true };
+            return await (request.FromGoRegatta
+                ? fromGo.PlanAsync([], deadline.Token)
+                : catchUp.PlanAsync(request, deadline.Token));
+        }
+        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
+        {
+            throw deadline.Expired("not all sites could be asked; nothing was changed");
+        }
+    }
+
+    /// <summary>Makes this site the leader site. Completes when it accepts writes to all tables.</summary>
+    /// <exception cref="ServerException">
+    /// This site may still become the leader site, if the leader site was asked. The call can be repeated.
+    /// </exception>
+    public async Task<PromoteResponse> PromoteAsync(Call call, PromoteRequest request)
+    {
+        Admit(call);
+        if (request is { Force: true, FromGoRegatta: true })
+            throw ServerError.Invalid("force and from_go_regatta exclude each other: force is for a lost leader site").ToException();
+        using CallDeadline deadline = deadlines.Start(call);
+        return await RunAsync(request, deadline);
+    }
+
+    /// <summary>The forced promotion with which a site completes <c>regatta site recover</c>.</summary>
+    /// <exception cref="ServerException">It was refused or has failed, and can be repeated.</exception>
+    public async Task TakeOverAsync(CancellationToken stopping)
+    {
+        using CallDeadline deadline = deadlines.StartUnlimited(stopping);
+        await RunAsync(new PromoteRequest { Force = true }, deadline);
+    }
+
+    private async Task<PromoteResponse> RunAsync(PromoteRequest request, CallDeadline deadline)
+    {
+        bool isTurn = false;
+        try
+        {
+            await Turn.WaitAsync(deadline.Token);
+            isTurn = true;
+            FollowingResponse before = await (request.Force ? ForceAsync(request, deadline)
+                : request.FromGoRegatta ? TakeOverFromGoAsync(request, deadline)
+                : AskForHandoverAsync(deadline));
+            await NextChange.UntilAsync(LeadsAll, time, deadline.Token);
+            return Describe(before, deadline.Token);
+        }
+        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
+        {
+            throw deadline.Expired("this site may still become the leader site; `regatta status` shows it");
+        }
+        finally
+        {
+            if (isTurn)
+                Turn.Release();
+        }
+    }
+
+    /// <summary>At the leader site: hands over to another one.</summary>
+    /// <param name="node">A node of that site.</param>
+    /// <param name="identity">See <see cref="Call.Site"/>.</param>
+    /// <exception cref="ServerException">This site does not lead, or others could not follow that one.</exception>
+    /// <exception cref="InvalidDataException">The id of the site is malformed.</exception>
+    public async Task AppointAsync(SiteNode node, Caller? identity, CallDeadline deadline)
+    {
+        Guid successor = CommandMessages.Id(node.Site);
+        await catalogue.Group.BarrierBeforeWriteAsync(deadline);
+        // This site may still lack writes of its predecessor. The successor must get them, too.
+        await NextChange.UntilAsync(next => LeadsAll(next) || !leadership.Leads, time, deadline.Token);
+        if (!leadership.Leads)
+            throw ServerError.NotLeaderSite.ToException();
+        if (served.Snapshot.Faults.Values.FirstOrDefault() is { } fault)
+            throw ServerError.Precondition($"the leader site cannot serve all tables: {fault.Message}").ToException();
+        // This site would erase tables whose last writes the successor still needs.
+        if (placements.OwnAsFollower is { } limit)
+            throw ServerError.Precondition($"the leader site would lose tables, because {limit}; see `regatta site set`").ToException();
+        // Before the epoch: who learns of the successor also learns where it is.
+        await gossip.RegisterAsync(node, identity, deadline.Token);
+        if (successor == leadership.Site || gossip.AddressesOf(successor).IsEmpty)
+            throw NoAddress.ToException();
+        await BeginAsync(leadership.Current.EpochToAppoint(successor), deadline);
+    }
+
+    /// <summary>Whether this site leads all tables, not only the catalogue.</summary>
+    /// <param name="next">Ends when that may have changed.</param>
+    private bool LeadsAll(NextChange next)
+    {
+        next.Of(leadership.Changed, reconciler.Passed);
+        return leadership.Leads && reconciler.IsCurrent && served.Snapshot.Tables.All(table => leadership.HasBegun(table, next));
+    }
+
+    private void Admit(Call call)
+    {
+        access.Authorize(call, RequiredAccess.SiteAdmin);
+        access.CheckTablesToken(call);
+        served.ThrowIfClosed();
+    }
+
+    /// <returns>How this site has followed the leader site.</returns>
+    private async Task<FollowingResponse> AskForHandoverAsync(CallDeadline deadline)
+    {
+        await PromotionCatchUp.ThrowWithoutMajorityAsync(catalogue.Group, deadline);
+        FollowingResponse before = await SettledAsync(deadline.Token);
+        if (leadership.Leads)
+            return before;
+        if (catalogue.FollowsGoRegatta)
+            throw ServerError.Precondition("the leader site runs Go Regatta, which cannot hand over: use --from-go-regatta").ToException();
+        ThrowUnlessFit();
+        ThrowIfLagging(before);
+        await AskLeaderAsync(deadline);
+        return before;
+    }
+
+    /// <summary>Checks that this site can take over from Go Regatta.</summary>
+    /// <returns>False: it leads already.</returns>
+    private async Task<bool> FollowsGoAsync(CallDeadline deadline)
+    {
+        if (!await NeedsForceAsync(deadline) || leadership.Leads)
+            return false;
+        return catalogue.FollowsGoRegatta
+            ? true
+            : throw ServerError.Precondition("the leader site does not run Go Regatta: leave out --from-go-regatta").ToException();
+    }
+
+    /// <summary>The epoch is a forced one: Go Regatta may accept further writes, and other sites may get them.</summary>
+    private async Task<FollowingResponse> TakeOverFromGoAsync(PromoteRequest request, CallDeadline deadline)
+    {
+        if (!await FollowsGoAsync(deadline))
+            return new FollowingResponse();
+        _ = breaks.Above(known: 0, request.BumpRevision);
+        SiteEpoch first = new(1, leadership.Site, leadership.Site);
+        return await fromGo.RunAsync(request, () => BeginAsync(first, deadline, (long)request.BumpRevision), deadline.Token);
+    }
+
+    /// <summary>Checks that this site can be promoted by force.</summary>
+    /// <returns>False: it accepts writes to all tables already.</returns>
+    private async Task<bool> NeedsForceAsync(CallDeadline deadline)
+    {
+        await catchUp.BarrierAsync(deadline);
+        if (LeadsAll(new NextChange()))
+            return false;
+        ThrowUnlessFit();
+        return true;
+    }
+
+    /// <returns>The revisions that this site had before its epoch, and those of the former leader site.</returns>
+    private async Task<FollowingResponse> ForceAsync(PromoteRequest request, CallDeadline deadline)
+    {
+        if (!await NeedsForceAsync(deadline))
+            return new FollowingResponse();
+        _ = breaks.Above(known: 0, request.BumpRevision);
+        breaks.ThrowIfClockIsWrong(request.BumpRevision);
+        bool isRecovered = leadership.Role == SiteRole.Recovered;
+        PromotionPlan plan = await catchUp.RunAsync(request, deadline);
+        if (isRecovered && leadership.Role != SiteRole.Recovered)
+            throw new ServerError(ErrorKind.Aborted, "another site was promoted meanwhile, and this one follows it").ToException();
+        if (request.BumpRevision > 0)
+            _ = breaks.Above(plan.Tables.Max(static table => (long)table.FormerLeaderRevision), request.BumpRevision);
+        long inTables = served.Snapshot.Tables.Select(static table => table.Group.Reader.Epoch.Number).DefaultIfEmpty().Max();
+        await BeginAsync(leadership.Current.EpochToPromote(inTables), deadline, (long)request.BumpRevision);
+        // The epoch does not begin in these tables. So after a crash they are still missing, and the command can be repeated.
+        foreach (PlannedTable missing in plan.Tables.Where(static table => table.Missing.Length > 0))
+        {
+            if (catalogue.Find(missing.Name) is { } table
+                && await catalogue.ForgetAsync(table, (long)missing.FormerLeaderRevision, deadline.Token) is { Result: null } failed)
+                throw Failures.Proposal(failed, deadline);
+            LogGivenUp(missing.Name);
+        }
+
+        return new FollowingResponse
+        {
+            Tables =
+            {
+                plan.Tables.Select(static table => new FollowedTable
+                {
+                    Name = table.Name,
+                    Revision = table.BestRevision,
+                    Following = new Following { LeaderRevision = table.FormerLeaderRevision },
+                }),
+            },
+        };
+    }
+
+    /// <summary>How this site follows the leader site. Shortly after another change of leaders that takes a moment to settle.</summary>
+    private async Task<FollowingResponse> SettledAsync(CancellationToken deadline)
+    {
+        long started = time.GetTimestamp();
+        while (true)
+        {
+            FollowingResponse found = await following.AllAsync(deadline);
+            if (!found.Tables.Any(Lags) || time.GetElapsedTime(started) > Settling)
+                return found;
+            await Task.Delay(RetryDelay, time, deadline);
+        }
+    }
+
+    private async Task BeginAsync(SiteEpoch epoch, CallDeadline deadline, long bump = 0)
+    {
+        ProposalOutcome outcome = await catalogue.BeginEpochAsync(epoch, bump, deadline.Token);
+        if (outcome.Result is not ReplicatedResult begun)
+            throw Failures.Proposal(outcome, deadline);
+        if (!begun.IsApplied)
+            throw new ServerError(ErrorKind.Aborted, "the leader site has changed meanwhile; see `regatta status`").ToException();
+        LogBegun(epoch.Number, epoch.Site, begun.Revision);
+    }
+
+    /// <summary>The table does not get the leader site's changes at present.</summary>
+    private static bool Lags(FollowedTable table) =>
+        table.Following.State is not (Following.Types.State.Following or Following.Types.State.CatchingUp)
+            || table.Following.Reason.Length > 0;
+
+    private void ThrowUnlessFit()
+    {
+        catchUp.ThrowIfLimited();
+        // A recovered site that never had followers needs no address for them.
+        if (!gossip.HasAddress && !(leadership.Role == SiteRole.Recovered && catalogue.SiteNodes().IsEmpty))
+            throw NoAddress.ToException();
+        // A recovered leader site must get back to work: until it leads, nobody can grant it a right.
+        if (leadership.Role != SiteRole.Recovered)
+            gossip.ThrowUnlessMayLead();
+    }
+
+    private void ThrowIfLagging(FollowingResponse before)
+    {
+        if (served.Snapshot.Faults.Values.FirstOrDefault() is { } fault)
+            throw ServerError.Precondition($"this site cannot serve all tables: {fault.Message}").ToException();
+        // Writes wait until this site has everything.
+        if (before.Tables.FirstOrDefault(Lags) is { } lagging)
+        {
+            string subject = lagging.Name == LeaderSiteTables.Catalogue ? "this site" : $"table '{lagging.Name}'";
+            string reason = lagging.Following.Reason.Length > 0 ? $": {lagging.Following.Reason}" : "";
+            throw ServerError.Precondition(
+                $"{subject} is not up to date with the leader site{reason}. "
+                    + "Wait until `regatta status` shows no lag. If the leader site is lost, use --force: "
+                    + "writes that only it has are given up").ToException();
+        }
+    }
+
+    private async Task AskLeaderAsync(CallDeadline deadline)
+    {
+        AppointRequest request = new() { HistoryId = CommandMessages.Id(catalogue.History), Node = gossip.Self };
+        long started = time.GetTimestamp();
+        for (int attempt = 1; ; attempt++)
+        {
+            int nodes = sites.LeaderAddresses.Length;
+            if (nodes == 0)
+                throw ServerError.NotLeaderSite.ToException();
+            try
+            {
+                await sites.AppointAsync(request, deadline);
+                return;
+            }
+            catch (LeaderSiteException e)
+                when (e.Failure == LeaderSiteFailure.Unreachable && (attempt < nodes || time.GetElapsedTime(started) < Settling))
+            {
+                // Perhaps a site that leads no more, and this one has yet to find the next.
+                await Task.Delay(RetryDelay, time, deadline.Token);
+            }
+            catch (LeaderSiteException e)
+            {
+                throw ServerError.Precondition(
+                    $"{e.Message}. Try again; if the leader site is lost, use --force: writes that only it has are given up").ToException();
+            }
+        }
+    }
+
+    private PromoteResponse Describe(FollowingResponse before, CancellationToken deadline)
+    {
+        PromoteResponse reply = new();
+        foreach (ServedTable table in served.Snapshot.Tables)
+        {
+            deadline.ThrowIfCancellationRequested();
+            FollowedTable? row = before.Tables.FirstOrDefault(row => row.Name == table.Name);
+            // Without a row this site led before, and the beginning may be compacted.
+            if (LastBefore(catalogue.Epoch, table, (long)(row?.Revision ?? 0)) is { } last)
+                reply.Tables.Add(new PromotedTable
+                {
+                    Name = table.Name,
+                    Revision = (ulong)last,
+                    FormerLeaderRevision = Math.Max((ulong)last, row?.Following.LeaderRevision ?? 0),
+                });
+        }
+
+        return reply;
+    }
+
+    /// <summary>The revision before the epoch's beginning; null: not in the changelog.</summary>
+    /// <param name="from">An earlier one.</param>
+    private static long? LastBefore(SiteEpoch epoch, ServedTable table, long from)
+    {
+        IChangeReader changes = table.Group.Reader.OpenChanges(from + 1, ChangeParts.Effects);
+        while (changes.Read(1 << 20) is ChangelogRead.Records { Items: var records })
+        {
+            foreach (StoredChange record in records)
+            {
+                switch (ChangeCodec.Read(record.Record).Changes)
+                {
+                    case [Change.Epoch begun] when begun.Begun == epoch:
+                        return record.Revision - 1;
+                    case [Change.Break jump] when jump.Begun == epoch:
+                        return jump.Previous;
+                    case [Change.Release release] when release.Command.Epoch == epoch:
+                        return release.Command.Before;
+                }
+            }
+        }
+
+        return null;
+    }
+
+    [LoggerMessage(LogLevel.Warning, "Table {Table} was given up in a forced promotion, because no site that answers has all of it")]
+    private partial void LogGivenUp(string table);
+
+    [LoggerMessage(LogLevel.Warning, "Epoch {Epoch} of site {Site:N} begins at revision {Revision} of the catalogue")]
+    private partial void LogBegun(long epoch, Guid site, long revision);
+}

@@ -1,0 +1,201 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Protocol.Replication;
+using Regatta.Protocol.V1Ext;
+using Regatta.Replication.Pull;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Server.Sites.FollowerSite;
+using Regatta.Server.Sites.Lifecycle;
+using Regatta.Tables;
+using Regatta.Tables.Hosting;
+
+namespace Regatta.Server.Sites.Promotions;
+
+/// <summary>
+/// The steps before a forced promotion: asks all other sites what they have, and pulls what this site lacks. That is ordinary replication
+/// from another source, so it may be interrupted and repeated at any time. Thread-safe.
+/// </summary>
+internal sealed partial class PromotionCatchUp(
+    SiteInventory inventory, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, ArrivalStore arrivals,
+    IRemoteSites sites, IGroupHost groups, GroupLeaders leaders, ServerOptions options, TimeProvider time,
+    SiteLeadership leadership, ILogger<PromotionCatchUp> logger)
+{
+    private const int Parallelism = 4;
+
+    private const int MostSnapshotAttempts = 3;
+
+    private const string NotPromoted = "this site was not promoted";
+
+    // How long a site that has just answered may be unreachable.
+    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(10);
+
+    /// <summary>Runs a read barrier. A site without a majority may believe that it leads, but accepts no write.</summary>
+    public static async Task ThrowWithoutMajorityAsync(ITableGroup group, CallDeadline deadline)
+    {
+        if (await group.ReadBarrierAsync(deadline.Token) is { Succeeded: false } failed)
+        {
+            throw ServerError.Precondition(
+                $"this site has no majority of its nodes ({failed.Reason?.TrimEnd('.')}); {NotPromoted}. Start the other nodes, or "
+                    + "promote another site. If they are lost for good, stop this node and run `regatta site recover` "
+                    + "on its data directory").ToException();
+        }
+    }
+
+    /// <exception cref="ServerException">This site may not have all tables.</exception>
+    public void ThrowIfLimited()
+    {
+        if (served.Snapshot.Placement is { } limit)
+            throw ServerError.Precondition($"a leader site needs all tables, and {limit}; {NotPromoted}. Promote another").ToException();
+    }
+
+    /// <summary>Completes when this node has everything that its site has.</summary>
+    /// <exception cref="ServerException">The site has no majority.</exception>
+    public async Task BarrierAsync(CallDeadline deadline)
+    {
+        await ThrowWithoutMajorityAsync(catalogue.Group, deadline);
+        await reconciler.Passed.UntilAsync(() => reconciler.IsCurrent, time, deadline.Token);
+        ThrowIfLimited();
+        await Task.WhenAll(served.Snapshot.Tables.Select(table => ThrowWithoutMajorityAsync(table.Group, deadline)));
+        // Such a table would count as missing.
+        await leaders.Changed.UntilAsync(() => served.Snapshot.Tables.All(static one => one.Group.Withheld is null), time, deadline.Token);
+    }
+
+    /// <summary>What <see cref="RunAsync"/> would do. Changes nothing.</summary>
+    public async Task<PromotionPlan> PlanAsync(PlanPromotionRequest request, CancellationToken deadline)
+    {
+        AskedNode[] others = await inventory.AskAsync(before: [], request.SkipSites, deadline);
+        KnownCopies copies = await inventory.CompareAsync(await inventory.OwnAsync(deadline), others, request.TrustSites, deadline);
+        return copies.Plan(served.Snapshot.Faults);
+    }
+
+    /// <summary>Catches up with all trusted sites that answer: the catalogue first, then its tables.</summary>
+    /// <returns>What this site has afterwards.</returns>
+    /// <exception cref="ServerException">A newer copy could not be fetched, or the result is worse than the request allows.</exception>
+    public async Task<PromotionPlan> RunAsync(PromoteRequest request, CallDeadline deadline)
+    {
+        List<AskedNode> others = [];
+        KnownCopy newest;
+        // A newer catalogue may name further sites, and trust other ones.
+        do
+        {
+            others.AddRange(await inventory.AskAsync(others, request.SkipSites, deadline.Token));
+            InventoryResponse before = await inventory.LocalAsync(deadline.Token);
+            newest = (await inventory.CompareAsync(before, others, request.TrustSites, deadline.Token)).Best(before.Catalogue);
+            await PullAsync(catalogue.Group, catalogue.Incarnation, newest, deadline);
+        }
+        while (newest.Node is not null);
+
+        await BarrierAsync(deadline);
+        InventoryResponse own = await inventory.OwnAsync(deadline.Token);
+        KnownCopies copies = await inventory.CompareAsync(own, others, request.TrustSites, deadline.Token);
+        PromotionPlan plan = copies.Plan(served.Snapshot.Faults);
+        ThrowUnlessAccepted(plan, request);
+        foreach (AskedSite site in plan.Sites.Where(static site => site.Problem.Length > 0))
+            LogLeftOut(site.Name, site.Problem);
+        await Parallel.ForEachAsync(own.Tables, new ParallelOptions { MaxDegreeOfParallelism = Parallelism }, async (listed, _) =>
+        {
+            if (served.Snapshot.Faults.ContainsKey(listed.Name) || copies.CompleteAt(listed) is not { } complete)
+                return;
+            if (served.Snapshot.Find(listed.Name) is not { } table || table.Incarnation.Number != (long)listed.Incarnation)
+                throw new ServerException(ErrorKind.Aborted, $"table '{listed.Name}' has just changed; {NotPromoted}. Repeat the command");
+            await PullAsync(table.Group, table.Incarnation, copies.Best(listed), deadline);
+            arrivals.Hear([(table.Group.GroupId, Math.Min(complete, table.Group.Reader.Revision))]);
+        });
+        return plan;
+    }
+
+    private static void ThrowUnlessAccepted(PromotionPlan plan, PromoteRequest request)
+    {
+        PlannedTable[] all = [.. plan.Tables.Where(static table => table.Missing.Length > 0)];
+        if (all.FirstOrDefault(table => !request.GiveUpTables.Contains(table.Name)) is { } first)
+        {
+            throw ServerError.Precondition(
+                $"table '{first.Name}' is missing: {first.Missing}; {NotPromoted}. Promote another site, or go on without it: "
+                    + $"--give-up-tables {string.Join(',', all.Select(static table => table.Name))}").ToException();
+        }
+
+        Dictionary<string, PlannedTable> now = plan.Tables.ToDictionary(static table => table.Name);
+        foreach (PlannedTable planned in request.Planned.Where(static table => table.Missing.Length == 0))
+        {
+            // If a table is gone, either the catalogue is older than planned, or a newer one has deleted it.
+            if (now.TryGetValue(planned.Name, out PlannedTable? table)
+                && (table.BestRevision < planned.BestRevision || table.Missing.Length > 0))
+            {
+                throw ServerError.Precondition(
+                    $"no site that answers now has revision {planned.BestRevision} of '{planned.Name}', as the plan said; {NotPromoted}. "
+                        + "Repeat the command for a new plan").ToException();
+            }
+        }
+    }
+
+    private async Task PullAsync(ITableGroup group, Incarnation incarnation, KnownCopy best, CallDeadline deadline)
+    {
+        if (best.Node is not { } node)
+            return;
+        string name = best.State.Name;
+        LogCatchingUp(name, group.Reader.Revision, best.Position.Revision, node.Site);
+        IRemoteSites source = sites.SourceAt(node.Address);
+        using LeaderSiteSnapshots snapshots = new(groups, source, leadership, options);
+        // Such a snapshot could give up revocations, and there is no leader site that would repeat them.
+        bool keepsOwn = group.GroupId == CatalogueKeys.CatalogueGroup && group.Reader.Revision > 0
+            && group.Reader.Epoch < best.Position.Epoch;
+        Signal interrupted = new();
+        TablePuller puller = new(
+            group, name, incarnation, comparesHistory: true, source, new PullOptions(), Random.Shared, time, logger,
+            keepsOwn ? null : snapshots)
+        {
+            Epoch = best.Position.Epoch,
+            StreamEnded = interrupted.Raise,
+        };
+        using CancellationTokenSource ending = new();
+        Task pulling = puller.RunAsync(ending.Token);
+        try
+        {
+            long reached = time.GetTimestamp();
+            while (true)
+            {
+                NextChange next = new();
+                next.Of(interrupted);
+                next.Of(group);
+                if ((group.Reader.Epoch, group.Reader.Revision).CompareTo(best.Position) >= 0)
+                    return;
+                PullStatus status = puller.Status;
+                if (status.State != PullState.LeaderUnreachable)
+                    reached = time.GetTimestamp();
+                if (keepsOwn && status.State == PullState.Snapshot)
+                {
+                    throw ServerError.Precondition(
+                        $"site {node.Site} has followed a later leader site, which may lack this site's changes of tables and access "
+                            + $"rules; {NotPromoted}. Promote {node.Site} instead, or give up what only that site has: "
+                            + $"--skip-sites {node.Site}").ToException();
+                }
+
+                if (status.State is PullState.Fenced or PullState.LeaderBehind or PullState.Refused || pulling.IsCompleted
+                    || puller.SnapshotAttempts > MostSnapshotAttempts || time.GetElapsedTime(reached) > Patience
+                    || deadline.Token.IsCancellationRequested)
+                {
+                    throw ServerError.Precondition(
+                        $"site {node.Site} has revision {best.Position.Revision} of '{name}', and this site got only "
+                            + $"{group.Reader.Revision} ({(status.Reason.Length > 0 ? status.Reason : "the deadline passed")}); "
+                            + $"{NotPromoted}. Repeat the command to continue, or give up what only that site has: "
+                            + $"--skip-sites {node.Site}").ToException();
+                }
+
+                await next.WaitAsync(NextChange.Unsignalled, time, deadline.Token);
+            }
+        }
+        finally
+        {
+            await ending.CancelAsync();
+            await pulling;
+        }
+    }
+
+    [LoggerMessage(LogLevel.Warning, "Forced promotion takes nothing from site {Site}: {Reason}")]
+    private partial void LogLeftOut(string site, string reason);
+
+    [LoggerMessage(LogLevel.Information, "Table {Table} catches up from revision {Revision} to {Best} of site {Site}, for a promotion")]
+    private partial void LogCatchingUp(string table, long revision, long best, string site);
+}

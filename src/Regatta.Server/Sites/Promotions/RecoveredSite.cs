@@ -1,0 +1,39 @@
+using Microsoft.Extensions.Logging;
+
+namespace Regatta.Server.Sites.Promotions;
+
+/// <summary>
+/// Completes <c>regatta site recover</c> of a leader site when its node starts: promotes the site by force, unless another site was
+/// promoted meanwhile. The epoch in the catalogue records that this is done, so a crash at any point only repeats it.
+/// </summary>
+internal sealed partial class RecoveredSite(
+    SiteLeadership leadership, Promotion promotion, TimeProvider time, ILogger<RecoveredSite> logger)
+{
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
+
+    /// <summary>Runs until it is cancelled.</summary>
+    public Task RunAsync(CancellationToken cancellationToken) => leadership.Role == SiteRole.Recovered
+        ? WorkLoop.RunAsync(TakeOverAsync, [], time, logger, cancellationToken)
+        : Task.CompletedTask;
+
+    private async Task<TimeSpan> TakeOverAsync(CancellationToken cancellationToken)
+    {
+        if (leadership.Role != SiteRole.Recovered)
+            return Timeout.InfiniteTimeSpan;
+        try
+        {
+            await promotion.TakeOverAsync(cancellationToken);
+        }
+        catch (ServerException e) when (!cancellationToken.IsCancellationRequested)
+        {
+            if (e.Message != leadership.Current.TakeoverObstacle)
+                LogRefused(e.Message);
+            leadership.Report(new SiteEvent.FailTakeover(e.Message));
+        }
+
+        return RetryDelay;
+    }
+
+    [LoggerMessage(LogLevel.Error, "Recovered site cannot become the leader site yet: {Reason}")]
+    private partial void LogRefused(string reason);
+}

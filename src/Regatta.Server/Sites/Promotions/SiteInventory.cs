@@ -1,0 +1,145 @@
+using Regatta.Protocol.Replication;
+using Regatta.RaftLog;
+using Regatta.Replication;
+using Regatta.Replication.Pull;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Server.Sites.FollowerSite;
+using Regatta.Server.Sites.Staleness;
+using Regatta.Tables;
+
+namespace Regatta.Server.Sites.Promotions;
+
+/// <summary>What a node of another site has answered to the question which revisions it has.</summary>
+/// <param name="Site">The name of its site, for the operator.</param>
+/// <param name="Answer">Null: there is none, or the site is skipped or not trusted.</param>
+/// <param name="Problem">Why there is no answer.</param>
+internal sealed record AskedNode(Uri Address, string Site, InventoryResponse? Answer, string Problem = "")
+{
+    /// <summary>The answer of an untrusted site. It only appears in the plan.</summary>
+    public InventoryResponse? Claim { get; init; }
+}
+
+/// <summary>Lists which revisions this node has, and asks the nodes of other sites for theirs. Thread-safe.</summary>
+internal sealed class SiteInventory(
+    TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, SiteFollower follower, EpochGossip gossip,
+    PromotionRights rights, Freshness freshness, SiteFollowing following, IRemoteSites sites, ServerOptions options,
+    TimeProvider time)
+{
+    // Writes wait while a lost site does not answer.
+    private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(3);
+
+    public Task<InventoryResponse> LocalAsync(CancellationToken cancellationToken) => LocalAsync(static _ => true, cancellationToken);
+
+    /// <param name="mayHave">The tables that the asking site may know about.</param>
+    public async Task<InventoryResponse> LocalAsync(Func<string, bool> mayHave, CancellationToken cancellationToken)
+    {
+        CatalogueState state = await catalogue.ReadAsync(cancellationToken);
+        InventoryResponse reply = new()
+        {
+            Node = gossip.Self,
+            Leads = leadership.Leads,
+            Catalogue = Row(LeaderSiteTables.Catalogue, CatalogueKeys.CatalogueIncarnation, catalogue.Group, served.HasCatalogue),
+        };
+        reply.Tables.AddRange(state.Tables.Where(table => mayHave(table.Name)).Select(Row));
+        return reply;
+    }
+
+    /// <summary>This node's inventory, with what the other nodes of this site have heard of the leader site's revisions.</summary>
+    public async Task<InventoryResponse> OwnAsync(CancellationToken cancellationToken)
+    {
+        Dictionary<string, ulong> heard = (await following.AllAsync(cancellationToken)).Tables
+            .ToDictionary(static table => table.Name, static table => table.Following.LeaderRevision);
+        InventoryResponse own = await LocalAsync(cancellationToken);
+        foreach (InventoryTable table in own.Tables.Prepend(own.Catalogue))
+            table.LeaderRevision = Math.Max(table.LeaderRevision, heard.GetValueOrDefault(table.Name));
+        return own;
+    }
+
+    /// <summary>Asks all known nodes of other sites, except for those that were asked before.</summary>
+    /// <param name="skipped">Names of sites whose answers do not count.</param>
+    public async Task<AskedNode[]> AskAsync(IEnumerable<AskedNode> before, IList<string> skipped, CancellationToken cancellationToken)
+    {
+        SiteTrust trust = await TrustAsync(cancellationToken);
+        // An untrusted site can register any address under this site's id. That must not hide the site at that address.
+        ILookup<bool, SiteNodeRecord> isOwn = catalogue.SiteNodes().ToLookup(node => node.Site == leadership.Site);
+        IEnumerable<Uri> own = isOwn[true].Where(rights.MayLead).Select(static node => new Uri(node.Address));
+        IEnumerable<(Uri Address, string Site)> nodes = isOwn[false].OrderByDescending(rights.MayLead)
+            .Select(static node => (Address: new Uri(node.Address), Site: NameOf(node.Site, node.SiteName)))
+            .Concat(options.ReplicationLeaderAddress.Select(static address => (Address: address, Site: address.Authority)))
+            .ExceptBy(before.Select(static node => node.Address).Concat(own), static node => node.Address);
+        return await Task.WhenAll(nodes.Select(node => AskAsync(node.Address, node.Site, trust, skipped, cancellationToken)));
+    }
+
+    /// <summary>Compares this node's inventory with the answers that its present rules let it believe.</summary>
+    /// <param name="trusted">Names of further sites whose answers count.</param>
+    /// <exception cref="ServerException">One of these names is unknown.</exception>
+    public async Task<KnownCopies> CompareAsync(
+        InventoryResponse own, IEnumerable<AskedNode> others, IList<string> trusted, CancellationToken cancellationToken)
+    {
+        SiteTrust trust = await TrustAsync(cancellationToken);
+        AskedNode[] judged = [.. others.Select(node => trust.Judge(node, trusted))];
+        return trusted.Except(judged.Select(static node => node.Site)).FirstOrDefault() is { } unknown
+            ? throw ServerError.Invalid($"there is no site '{unknown}' to trust: use the names in the plan").ToException()
+            : new KnownCopies(own, judged);
+    }
+
+    private ValueTask<SiteTrust> TrustAsync(CancellationToken cancellationToken) =>
+        catalogue.ReadAsync(view => new SiteTrust(view, rights.Own is not null, options.ReplicationLeaderAddress), cancellationToken);
+
+    private static string NameOf(Guid site, string name) => name == ServerOptions.DefaultClusterName ? site.ToString("N") : name;
+
+    private async Task<AskedNode> AskAsync(
+        Uri address, string site, SiteTrust trust, IList<string> skipped, CancellationToken cancellationToken)
+    {
+        const string Skipped = "it is skipped";
+        site = trust.UntrustedName(address) ?? site;
+        if (skipped.Contains(site))
+            return new AskedNode(address, site, null, Skipped);
+        using TimeLimit limit = new(AskTimeout, time, cancellationToken);
+        try
+        {
+            InventoryResponse answer = await sites.InventoryAsync(
+                address, new InventoryRequest { HistoryId = CommandMessages.Id(catalogue.History) }, limit.Token);
+            if (answer.Node is null || answer.Catalogue is null)
+                throw new InvalidDataException("the answer is incomplete");
+            // A malformed epoch must fail this answer, not the promotion.
+            foreach (InventoryTable table in answer.Tables.Prepend(answer.Catalogue))
+                _ = CommandMessages.Read(table.Epoch);
+            site = trust.UntrustedName(address) ?? NameOf(CommandMessages.Id(answer.Node.Site), answer.Node.SiteName);
+            return skipped.Contains(site) ? new AskedNode(address, site, null, Skipped) : new AskedNode(address, site, answer);
+        }
+        catch (Exception e) when (e is LeaderSiteException or InvalidDataException or OperationCanceledException)
+        {
+            cancellationToken.ThrowIfCancellationRequested();
+            string cause = e is OperationCanceledException ? $"no answer within {AskTimeout.TotalSeconds} s" : e.Message;
+            return new AskedNode(address, site, null, $"it does not answer at {address.Authority} ({cause})");
+        }
+    }
+
+    private InventoryTable Row(CatalogueTable listed)
+    {
+        if (served.Snapshot.Find(listed.Name) is not { Group.Withheld: null } table || table.Incarnation.Number != listed.Number)
+            return new InventoryTable { Name = listed.Name, Incarnation = (ulong)listed.Number };
+        InventoryTable row = Row(table.Name, listed.Number, table.Group, table.HasArrived);
+        row.LeaderRevision = Math.Max(row.LeaderRevision, (ulong)(table.Freshness.Latest?.Revision ?? 0));
+        if (freshness.Staleness(table) is { } staleness)
+            row.StalenessMs = (ulong)Freshness.Milliseconds(staleness);
+        return row;
+    }
+
+    private InventoryTable Row(string name, long number, ITableGroup group, bool hasArrived)
+    {
+        // The epoch first: a later one with an earlier revision would name a state that never was.
+        Core.SiteEpoch epoch = group.Reader.Epoch;
+        return new InventoryTable
+        {
+            Name = name,
+            Incarnation = (ulong)number,
+            Epoch = CommandMessages.Of(epoch),
+            Revision = (ulong)group.Reader.Revision,
+            HasArrived = hasArrived,
+            LeaderRevision = (ulong)(follower.Status(group.GroupId)?.LeaderSiteRevision ?? 0),
+        };
+    }
+}

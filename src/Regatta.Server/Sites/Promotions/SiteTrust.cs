@@ -1,0 +1,71 @@
+using Regatta.Core;
+using Regatta.Protocol.Replication;
+using Regatta.Replication.Pull;
+using Regatta.Server.Access;
+using Regatta.Server.Catalogue;
+
+namespace Regatta.Server.Sites.Promotions;
+
+/// <summary>
+/// Decides from which sites a forced promotion takes data, by one state of the catalogue. The holder of a site's disk can rewrite its
+/// tables and rules. So with TLS and rules only these count: sites with the right <c>promote</c>, this site's configured upstreams, and
+/// sites that the operator names. Immutable.
+/// </summary>
+/// <remarks>See docs/design/decisions/0037.</remarks>
+internal sealed class SiteTrust(ITableView catalogue, bool hasTls, IReadOnlyCollection<Uri> upstreams)
+{
+    private readonly AccessPolicy _policy = hasTls ? AccessRecords.Read(catalogue) : AccessPolicy.Open;
+
+    private readonly ILookup<Uri, SiteNodeRecord> _certified =
+        TableCatalogue.SiteNodes(catalogue).Where(static node => node.Who is not null).ToLookup(static node => new Uri(node.Address));
+
+    private readonly HashSet<(string Name, long Number)> _tables =
+        [.. CatalogueState.Read(catalogue).Tables.Select(static table => (table.Name, table.Number))];
+
+    /// <summary>The name of an untrusted site. It is one from its certificate, so that it cannot pose as another site.</summary>
+    /// <returns>Null: the site at this address is trusted.</returns>
+    public string? UntrustedName(Uri address)
+    {
+        if (_policy.IsOpen || upstreams.Contains(address))
+            return null;
+        return At(address) switch
+        {
+            null => address.Authority,
+            var node when MayLead(node) => null,
+            var node when SitePlacements.IdentityOf(node).HasName(node.SiteName) => node.SiteName,
+            var node => node.Who is { Length: > 0 } name ? name : address.Authority,
+        };
+    }
+
+    /// <summary>Reduces a node's answer to what may be believed.</summary>
+    /// <param name="named">The sites that the operator trusts.</param>
+    public AskedNode Judge(AskedNode node, IList<string> named)
+    {
+        if (node.Answer is not { } answer)
+            return node;
+        SiteNodeRecord? record = At(node.Address);
+        // A limited site could be there: it may be forgotten, or have registered another address.
+        if (record is null && !_policy.Placements.IsEmpty)
+            return node with { Answer = null, Problem = $"it is not trusted, because no site has registered {node.Address.Authority}" };
+        if (record is not null && LimitOf(record) is { } limit)
+            answer = Within(limit, answer);
+        return UntrustedName(node.Address) is { } name && !named.Contains(name)
+            ? node with { Site = name, Answer = null, Claim = answer }
+            : node with { Answer = answer };
+    }
+
+    /// <summary>A site can register the address of another one, but cannot answer there. So the record with most rights counts.</summary>
+    private SiteNodeRecord? At(Uri address) => _certified[address].MaxBy(node => (MayLead(node), LimitOf(node) is null));
+
+    private bool MayLead(SiteNodeRecord node) => _policy.Grants(SitePlacements.IdentityOf(node), AccessRights.Promote);
+
+    private Placement? LimitOf(SiteNodeRecord node) => _policy.LimitOf(SitePlacements.IdentityOf(node));
+
+    /// <summary>A limited site could offer a catalogue that lifts its limit, or content for other tables.</summary>
+    private InventoryResponse Within(Placement limit, InventoryResponse answer) => new()
+    {
+        Node = answer.Node,
+        Catalogue = new() { Name = LeaderSiteTables.Catalogue },
+        Tables = { answer.Tables.Where(table => limit.Covers(table.Name) && _tables.Contains((table.Name, (long)table.Incarnation))) },
+    };
+}

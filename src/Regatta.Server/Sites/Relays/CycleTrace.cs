@@ -1,0 +1,95 @@
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.Replication;
+using Regatta.RaftLog;
+using Regatta.Replication.Pull;
+using Regatta.Server.Sites.Members;
+
+namespace Regatta.Server.Sites.Relays;
+
+/// <summary>Finds out whether a relay gets its data from this site: rule 7 of docs/design/decisions/0054. Thread-safe.</summary>
+internal sealed class CycleTrace(SiteLeadership leadership, EpochGossip gossip, IRemoteSites sites, SiteRpc rpc, TimeProvider time)
+{
+    private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(1);
+
+    private volatile Uri? _intent;
+
+    /// <summary>Moves to a relay's node unless that closes a cycle. One call at a time.</summary>
+    /// <returns>As <see cref="FindAsync"/>.</returns>
+    public async Task<string?> TryMoveAsync(Uri node, Action move, CancellationToken cancellationToken)
+    {
+        _intent = node;
+        try
+        {
+            string? cycle = await FindAsync(node, cancellationToken);
+            if (cycle is null)
+                move();
+            return cycle;
+        }
+        finally
+        {
+            _intent = null;
+        }
+    }
+
+    /// <returns>The cycle through a relay's node, for the operator; null: there is none.</returns>
+    public async Task<string?> FindAsync(Uri node, CancellationToken cancellationToken) =>
+        await AskAsync(node, new TraceRequest { Path = { gossip.Self } }, cancellationToken) is { Cycle: { Count: > 0 } cycle }
+            ? $"the upstream at {node.Authority} is not used, because it would close a cycle: "
+                + $"{string.Join(" follows ", cycle.Append(cycle[0]).Select(static one => $"'{one.SiteName}'"))}; "
+                + "change replication.leader-address at one of these sites"
+            : null;
+
+    /// <summary>Answers for the whole site: any of its nodes may be the one that pulls a table.</summary>
+    public async Task<TraceResponse> AnswerAsync(TraceRequest request, CancellationToken cancellationToken)
+    {
+        SiteNode self = gossip.Self;
+        // A cycle of other sites is for them to break.
+        if (request.Path.Any(passed => passed.Site == self.Site))
+            return request.Path[0].Site == self.Site ? new TraceResponse { Cycle = { request.Path } } : new TraceResponse();
+        TraceRequest onward = new(request) { Path = { self } };
+        return await FirstCycleAsync(
+            token => rpc.Others.Select(node => AskPeerAsync(node, onward, token)).Append(ContinueAsync(onward, token)), cancellationToken);
+    }
+
+    /// <summary>Sends a trace to this node's relay, and to the one that it is about to use.</summary>
+    public Task<TraceResponse> ContinueAsync(TraceRequest request, CancellationToken cancellationToken)
+    {
+        // In this order: the intent ends after the move.
+        Uri?[] next = [_intent, leadership.Upstream.Relay is null ? null : sites.UpstreamNode];
+        return FirstCycleAsync(token => next.OfType<Uri>().Distinct().Select(node => AskAsync(node, request, token)), cancellationToken);
+    }
+
+    /// <summary>A branch that does not answer must not delay a cycle that another one has found.</summary>
+    private static async Task<TraceResponse> FirstCycleAsync(
+        Func<CancellationToken, IEnumerable<Task<TraceResponse>>> start, CancellationToken cancellationToken)
+    {
+        using CancellationTokenSource found = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        TraceResponse result = new();
+        await foreach (Task<TraceResponse> branch in Task.WhenEach(start(found.Token)))
+        {
+            if (branch.IsCanceled || await branch is not { Cycle.Count: > 0 } cycle)
+                continue;
+            result = cycle;
+            await found.CancelAsync();
+        }
+
+        return result;
+    }
+
+    private async Task<TraceResponse> AskPeerAsync(long node, TraceRequest request, CancellationToken cancellationToken) =>
+        (await rpc.TryAskAsync(node, new NodeRequest { Trace = request }, AskTimeout, cancellationToken))?.Trace ?? new TraceResponse();
+
+    private async Task<TraceResponse> AskAsync(Uri node, TraceRequest request, CancellationToken cancellationToken)
+    {
+        using TimeLimit limit = new(AskTimeout, time, cancellationToken);
+        try
+        {
+            return await sites.TraceAsync(node, request, limit.Token);
+        }
+        catch (Exception e) when (e is LeaderSiteException or OperationCanceledException)
+        {
+            cancellationToken.ThrowIfCancellationRequested();
+            return new TraceResponse();
+        }
+    }
+}

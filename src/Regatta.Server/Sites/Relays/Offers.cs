@@ -1,0 +1,119 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Protocol.Replication;
+using Regatta.RaftLog;
+using Regatta.Replication;
+using Regatta.Replication.Pull;
+using Regatta.Replication.Relays;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Server.Sites.FollowerSite;
+using Regatta.Server.Sites.Staleness;
+
+namespace Regatta.Server.Sites.Relays;
+
+/// <summary>Tells other sites what this node could send as their upstream, and asks them the same. Thread-safe.</summary>
+internal sealed class Offers(
+    Authorizer access, RelayGate gate, UpstreamRoutes routes, ServedTables served, Freshness freshness, SiteLeadership leadership,
+    SiteFollower follower, TableCatalogue catalogue, EpochGossip gossip, IRemoteSites sites, ServerOptions options, TimeProvider time)
+{
+    private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(1);
+
+    /// <summary>A difference in staleness that the levels of a healthy tree do not explain.</summary>
+    public TimeSpan Margin { get; } = TimeSpan.FromSeconds(Math.Max(2, 10 * options.ReplicationProbeInterval.TotalSeconds));
+
+    private IEnumerable<ServedTable> All => served.Snapshot.Tables.Prepend(gate.Catalogue);
+
+    /// <summary>The tables that this node needs, with their staleness here.</summary>
+    public UpstreamOffer Own() => new(All.ToDictionary(static table => table.Group.GroupId, Staleness));
+
+    /// <summary>The upstream does not answer one of this node's pullers, or refuses it.</summary>
+    public bool IsInterrupted() =>
+        All.Any(table => follower.Status(table.Group.GroupId)?.State is PullState.LeaderUnreachable or PullState.Refused);
+
+    /// <exception cref="InvalidDataException">The request is malformed.</exception>
+    public OfferResponse Answer(Call call, OfferRequest request)
+    {
+        OfferResponse reply = new()
+        {
+            Node = gossip.Self,
+            IsFounder = options.ReplicationLeaderAddress.IsEmpty,
+            Founder = routes.Founder is { } founder ? CommandMessages.Id(founder) : ByteString.Empty,
+            Epoch = CommandMessages.Of(leadership.Latest),
+        };
+        if (request.FollowedEpoch is null)
+            return reply;
+        freshness.NoteDemand();
+        SiteEpoch followed = CommandMessages.Read(request.FollowedEpoch);
+        Func<string, bool> mayHave = access.TablesOf(call);
+        bool isFed = Staleness(gate.Catalogue) <= Margin;
+        foreach (ServedTable table in All.Where(table => (table == gate.Catalogue || mayHave(table.Name)) && Works(table)))
+        {
+            RelayRefusal? refusal = gate.Refusal(table, followed);
+            if (refusal is null)
+                reply.StalenessMs[table.Group.GroupId] = (ulong)Freshness.Milliseconds(Staleness(table));
+            else if (isFed && refusal is RelayRefusal.NotArrived or RelayRefusal.BeforeEpoch)
+                reply.Fetching.Add(table.Group.GroupId);
+        }
+
+        return reply;
+    }
+
+    /// <summary>Finds out which site is at an address.</summary>
+    /// <returns>Whether a node of this history answers there.</returns>
+    public async Task<bool> IdentifyAsync(Uri node, TimeSpan timeout, CancellationToken cancellationToken) =>
+        await AskAsync(node, new OfferRequest(), timeout, cancellationToken) is not null;
+
+    /// <summary>The best offer of a route's nodes.</summary>
+    public async Task<UpstreamOffer> AskAsync(UpstreamRoute route, CancellationToken cancellationToken)
+    {
+        UpstreamOffer?[] answers = await Task.WhenAll(route.Addresses.Select(node =>
+            AskAsync(node, new OfferRequest { FollowedEpoch = CommandMessages.Of(leadership.Latest) }, AskTimeout, cancellationToken)));
+        return answers.OfType<UpstreamOffer>().MinBy(static offer => offer.Of(CatalogueKeys.CatalogueGroup)) ?? UpstreamOffer.None;
+    }
+
+    private static UpstreamOffer Read(OfferResponse reply) => new(reply.StalenessMs.ToDictionary(
+        static table => table.Key,
+        static table => TimeSpan.FromMilliseconds(Math.Min(table.Value, UpstreamOffer.Unknown.TotalMilliseconds))))
+    {
+        Fetching = reply.Fetching.ToHashSet(),
+    };
+
+    private async Task<UpstreamOffer?> AskAsync(Uri node, OfferRequest request, TimeSpan timeout, CancellationToken cancellationToken)
+    {
+        request.HistoryId = CommandMessages.Id(catalogue.History);
+        using TimeLimit limit = new(timeout, time, cancellationToken);
+        try
+        {
+            if (await sites.OfferAsync(node, request, limit.Token) is not { Node: { } other } reply)
+                throw new InvalidDataException("the offer names no node");
+            // Only a signed announcement counts.
+            if (CommandMessages.Read(reply.Epoch) != leadership.Latest)
+                await gossip.ExchangeAsync([node], cancellationToken);
+            routes.Learn(
+                node, reply.IsFounder ? null : new NamedSite(CommandMessages.Id(other.Site), other.SiteName),
+                reply.Founder.IsEmpty ? null : CommandMessages.Id(reply.Founder));
+            return Read(reply);
+        }
+        catch (Exception e) when (e is LeaderSiteException or OperationCanceledException or InvalidDataException or ObjectDisposedException)
+        {
+            return null;
+        }
+    }
+
+    /// <summary>A relay without a majority still gets watermarks, but no changes.</summary>
+    private bool Works(ServedTable table) =>
+        table.Group is { Withheld: null, Fault: null } && (table.Group.LeaderNodeId != 0 || leadership.Leads);
+
+    /// <summary>The catalogue has no watermarks. It counts as fresh while those of any table arrive.</summary>
+    private TimeSpan Staleness(ServedTable table)
+    {
+        if (table != gate.Catalogue)
+            return freshness.Staleness(table) ?? UpstreamOffer.Unknown;
+        if (served.Snapshot.Tables.Max(static one => one.Freshness.Latest?.Timestamp) is { } newest)
+            return time.GetElapsedTime(newest);
+        return served.HasCatalogue && served.Snapshot.Tables.Count == 0 && !IsInterrupted() ? TimeSpan.Zero : UpstreamOffer.Unknown;
+    }
+}

@@ -1,0 +1,90 @@
+using System.Collections.Immutable;
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Protocol.V1Ext;
+using Regatta.Replication.Feed;
+using Regatta.Replication.Pull;
+using Regatta.Replication.Relays;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Server.Sites.FollowerSite;
+using Regatta.Server.Sites.Staleness;
+using State = Regatta.Protocol.V1.Following.Types.State;
+
+namespace Regatta.Server.Sites.Relays;
+
+/// <summary>
+/// Decides whether this node may send a table to another site, as the leader site or as a relay. The caller's rights are checked elsewhere.
+/// Thread-safe; cheap enough for every message.
+/// </summary>
+internal sealed class RelayGate(
+    SiteLeadership leadership, TableCatalogue catalogue, ServedTables served, SiteFollower follower, SiteFollowing following,
+    Freshness freshness, ServerOptions options, TimeProvider time, ILogger<RelayGate> logger)
+{
+    private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
+
+    /// <summary>By group id: the revision at which any node of this site has found a table fenced. A lost link does not end that.</summary>
+    private volatile ImmutableDictionary<long, long> _fencedAt = ImmutableDictionary<long, long>.Empty;
+
+    /// <summary>The catalogue is replicated like a table, under a name that no table can have.</summary>
+    public ServedTable Catalogue { get; } = new(LeaderSiteTables.Catalogue, catalogue.Incarnation, catalogue.Group, options.RaftNodeId);
+
+    /// <summary>Learns which tables the site's nodes have found fenced, until it is cancelled.</summary>
+    public Task RunAsync(CancellationToken cancellationToken) => WorkLoop.RunAsync(LookAsync, Interval, time, logger, cancellationToken);
+
+    /// <summary>Why the table may not be sent now; null: it may.</summary>
+    /// <param name="followed">The latest epoch that the caller knows.</param>
+    public RelayRefusal? Refusal(ServedTable table, SiteEpoch followed)
+    {
+        SiteEpoch latest = leadership.Latest;
+        if (followed > latest || catalogue.FollowsGoRegatta || leadership.Role == SiteRole.Recovered)
+            return RelayRefusal.OtherEpoch;
+        if (leadership.Leads)
+            return table == Catalogue || leadership.HasBegun(table) ? null : RelayRefusal.BeforeEpoch;
+        RelayedTable own = new(table.Group.Reader.Epoch, table.HasArrived && served.HasCatalogue, IsFenced(table) || IsFenced(Catalogue));
+        return RelayRules.Refusal(own, latest, followed, leadership.Role == SiteRole.HandedOver);
+    }
+
+    /// <summary>
+    /// Whether a relay's answer would replace the caller's table, although the relay's own has matched no watermark since its start. It may
+    /// have been fenced before, and no chain hash verifies a snapshot.
+    /// </summary>
+    public bool IsUnconfirmed(ServedTable table, FeedItem answer, FeedPosition caller) =>
+        answer is FeedItem.UseSnapshot && caller.Next > 1 && table != Catalogue && leadership.Role != SiteRole.HandedOver
+        && freshness.Staleness(table) is null;
+
+    /// <summary>The error for the caller.</summary>
+    public ServerError Explain(RelayRefusal refusal, string table) => refusal switch
+    {
+        RelayRefusal.NotArrived => ServerError.Unavailable($"the relay '{options.ClusterName}' does not have table '{table}'"),
+        RelayRefusal.Fenced => ServerError.Unavailable(
+            $"table '{table}' is fenced at the relay '{options.ClusterName}'; see `regatta status` there"),
+        RelayRefusal.Behind => ServerError.Unavailable($"the relay '{options.ClusterName}' has an older state of table '{table}'"),
+        _ => ServerError.NotLeaderSite,
+    };
+
+    private bool IsFenced(ServedTable table) =>
+        (_fencedAt.TryGetValue(table.Group.GroupId, out long revision) && revision == table.Group.Reader.Revision)
+        || follower.Status(table.Group.GroupId)?.State is PullState.Fenced or PullState.LeaderBehind;
+
+    private async Task LookAsync(CancellationToken cancellationToken)
+    {
+        // A fenced table reaches no watermark. So the other nodes need not be asked while all tables are fresh.
+        TimeSpan fresh = Interval + (4 * options.ReplicationProbeInterval);
+        if (_fencedAt.IsEmpty && (leadership.Leads || !freshness.IsKnown
+            || served.Snapshot.Tables.All(table => freshness.Staleness(table) <= fresh)))
+            return;
+        ImmutableDictionary<long, long> next = _fencedAt.Clear();
+        foreach (FollowedTable row in (await following.AllAsync(cancellationToken)).Tables)
+        {
+            if ((row.Name == Catalogue.Name ? Catalogue : served.Snapshot.Find(row.Name)) is not { Group.GroupId: var group })
+                continue;
+            if (row.Following.State is State.Fenced or State.LeaderBehind)
+                next = next.SetItem(group, (long)row.Revision);
+            else if (row.Following.State != State.Following && _fencedAt.TryGetValue(group, out long revision))
+                next = next.SetItem(group, revision);
+        }
+
+        _fencedAt = next;
+    }
+}

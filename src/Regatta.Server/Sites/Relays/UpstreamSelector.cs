@@ -1,0 +1,159 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Replication.Relays;
+using Regatta.Server.Sites.FollowerSite;
+using Regatta.Server.Sites.Staleness;
+
+namespace Regatta.Server.Sites.Relays;
+
+/// <summary>
+/// Chooses this node's upstream by the rules of <see cref="UpstreamChoice"/>. While the preferred one keeps the node's tables fresh, it
+/// asks no site that has answered once.
+/// </summary>
+/// <remarks>The simulation of a fleet has a copy of these calls and timers: change its <c>Selector.fs</c>, too.</remarks>
+internal sealed partial class UpstreamSelector(
+    SiteLeadership leadership, UpstreamRoutes routes, Offers offers, CycleTrace cycles, IRemoteSites sites, FreshnessProbes probes,
+    TimeProvider time, ILogger<UpstreamSelector> logger)
+{
+    private static readonly TimeSpan LookInterval = TimeSpan.FromMilliseconds(250);
+    private static readonly TimeSpan AskInterval = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan ReachInterval = TimeSpan.FromSeconds(2);
+
+    private readonly UpstreamChoice _choice = new(offers.Margin);
+    private readonly long _started = time.GetTimestamp();
+
+    // Below the margin, so that the offers are at hand when it is reached.
+    private readonly TimeSpan _fresh = offers.Margin * 0.75;
+
+    private TimeSpan Now => time.GetElapsedTime(_started);
+
+    /// <summary>Runs until it is cancelled, if there is anything to choose from. Call it once.</summary>
+    public async Task RunAsync(CancellationToken cancellationToken)
+    {
+        if (!routes.IsConfigured)
+            return;
+        await IdentifyAsync(cancellationToken);
+        await WorkLoop.RunAllAsync(
+            [
+                token => WorkLoop.RunAsync(IdentifyAsync, AskInterval, time, logger, token),
+                token => WorkLoop.RunAsync(LookAsync, [leadership.UpstreamChanged], time, logger, token),
+                token => WorkLoop.RunAsync(CheckReachAsync, [leadership.ReachDoubted], time, logger, token),
+            ],
+            cancellationToken);
+    }
+
+    private static TimeSpan Worst(UpstreamOffer offer, UpstreamOffer own) => own.Staleness.Keys.Max(offer.Of);
+
+    private Task IdentifyAsync(CancellationToken cancellationToken) => routes.MayUseRelays
+        ? Task.WhenAll(routes.Unidentified.Select(node => offers.IdentifyAsync(node, AskInterval, cancellationToken)))
+        : Task.CompletedTask;
+
+    private async Task<TimeSpan> LookAsync(CancellationToken cancellationToken)
+    {
+        UpstreamRoute[] relays = routes.MayUseRelays ? routes.Relays() : [];
+        if (relays.Length == 0)
+        {
+            if (routes.MustChoose)
+                routes.Use(route: null);
+            return Rest(AskInterval);
+        }
+
+        UpstreamRoute[] all = [.. relays, new UpstreamRoute(Relay: null, Addresses: [], routes.LeaderSiteRank)];
+        int current = routes.MustChoose ? -1
+            : leadership.Upstream.Relay is null ? relays.Length
+            : Array.FindIndex(relays, route => route.Addresses[0] == sites.UpstreamNode);
+        UpstreamOffer own = offers.Own();
+        // With only the catalogue there are no watermarks that would show a failure.
+        bool isWell = current >= 0 && own.Staleness.Count > 1 && Worst(own, own) <= _fresh + probes.Slack && !offers.IsInterrupted();
+        if (isWell && all.All(route => route.Rank >= all[current].Rank))
+            return Rest(LookInterval);
+
+        all[^1] = all[^1] with { Addresses = leadership.Upstream is { Relay: not null, Detours: true } ? [] : routes.LeaderAddresses() };
+        await ChooseAsync(all, current, own, isWell, cancellationToken);
+        // The decision to leave falls soon after the tables have become stale.
+        bool isUrgent = _choice.IsPending || (!isWell && own.Staleness.Count > 1 && Worst(own, own) < 2 * offers.Margin);
+        // At random, so that two sites that have chosen each other do not collide again.
+        return (isUrgent ? AskInterval / 2 : AskInterval) * (1 - (Random.Shared.NextDouble() / 2));
+    }
+
+    /// <summary>Below a relay: finds out whether the leader site answers, so that clients do not wait for a firewall that drops.</summary>
+    private async Task<TimeSpan> CheckReachAsync(CancellationToken cancellationToken)
+    {
+        if (leadership.Upstream.Relay is null)
+            return Timeout.InfiniteTimeSpan;
+        bool[] answers =
+            await Task.WhenAll(routes.LeaderAddresses().Select(node => offers.IdentifyAsync(node, ReachInterval, cancellationToken)));
+        leadership.Report(new SiteEvent.Reach(IsDirect: answers.Contains(true)));
+        return leadership.Upstream.Detours ? ReachInterval : Timeout.InfiniteTimeSpan;
+    }
+
+    private TimeSpan Rest(TimeSpan interval)
+    {
+        _choice.Reset();
+        leadership.Report(new SiteEvent.FindCycle(null));
+        return interval;
+    }
+
+    private async Task ChooseAsync(UpstreamRoute[] all, int current, UpstreamOffer own, bool isWell, CancellationToken cancellationToken)
+    {
+        TimeSpan asked = Now;
+        UpstreamOffer present = isWell ? own : current < 0 ? UpstreamOffer.None : await offers.AskAsync(all[current], cancellationToken);
+        bool suffices = isWell || Worst(present, own) <= _fresh;
+        UpstreamCandidate[] candidates = await Task.WhenAll(all.Select(async (route, index) => new UpstreamCandidate(
+            route.Rank,
+            index == current ? present
+            : suffices && route.Rank >= all[current].Rank ? UpstreamOffer.None
+            : await offers.AskAsync(route, cancellationToken))));
+        cancellationToken.ThrowIfCancellationRequested();
+        // An answer has shown that another site is at the address in use.
+        if (current >= 0 && routes.MustChoose)
+            return;
+
+        while (_choice.Choose(own, candidates, current, asked, Now) is { } next)
+        {
+            if (await TryMoveAsync(all[next], cancellationToken))
+                return;
+            candidates[next] = candidates[next] with { Offer = UpstreamOffer.None };
+        }
+
+        if (current < 0)
+        {
+            routes.Use(route: null);
+        }
+        else if (!_choice.IsPending && Worst(own, own) > 2 * offers.Margin && all[current] is { Relay: not null } relay && !suffices
+            && await cycles.FindAsync(relay.Addresses[0], cancellationToken) is { } cycle)
+        {
+            Report(cycle);
+            routes.Abandon();
+        }
+    }
+
+    private async Task<bool> TryMoveAsync(UpstreamRoute route, CancellationToken cancellationToken)
+    {
+        if (route.Relay is null)
+        {
+            routes.Use(route);
+        }
+        else if (await cycles.TryMoveAsync(route.Addresses[0], () => routes.Use(route), cancellationToken) is { } cycle)
+        {
+            Report(cycle);
+            return false;
+        }
+
+        _choice.Reset();
+        LogMoved(route.Relay?.Name ?? "the leader site", route.Addresses[0].Authority);
+        return true;
+    }
+
+    private void Report(string cycle)
+    {
+        if (leadership.Upstream.Cycle is null)
+            LogCycle(cycle);
+        leadership.Report(new SiteEvent.FindCycle(cycle));
+    }
+
+    [LoggerMessage(LogLevel.Information, "Upstream changed to {Site} at {Address}")]
+    private partial void LogMoved(string site, string address);
+
+    [LoggerMessage(LogLevel.Error, "Cycle of upstreams refused: {Reason}")]
+    private partial void LogCycle(string reason);
+}

@@ -1,0 +1,71 @@
+using Google.Protobuf;
+using Regatta.Protocol.V1Ext;
+using static Regatta.Protocol.V1Ext.HealthFinding.Types;
+using static Regatta.Protocol.V1Ext.HealthResponse.Types;
+
+namespace Regatta.Server.Sites.Reports;
+
+/// <summary>Draws one verdict from the reports of all sites. Pure functions.</summary>
+internal static class Diagnosis
+{
+    // Five reports are missing.
+    public const ulong SilentMilliseconds = 10_000;
+
+    public static bool IsSilent(SiteReport site) => !site.HasAgeMs || site.AgeMs > SilentMilliseconds;
+
+    /// <summary>The verdict, and the sites with the findings that hold now.</summary>
+    /// <param name="own">This site, checked just now.</param>
+    /// <param name="patterns">Select the other sites that count; see <see cref="SitePatterns"/>.</param>
+    /// <param name="isPartial">Whether the leader site's list could not be fetched.</param>
+    /// <param name="uptime">Of this node; reports take a few seconds to reach it.</param>
+    public static HealthResponse Of(
+        SiteReport own, IReadOnlyList<SiteReport> others, IList<string> patterns, bool isPartial, TimeSpan uptime)
+    {
+        HealthResponse health = new() { Sites = { own.Clone() } };
+        bool lacksMajority = own.Findings.Any(static one => one.Kind == Kind.NoMajority);
+        bool isInterrupted = own.Findings.Any(static one => one.Kind == Kind.LeaderSiteUnreachable);
+        // Reports of other follower sites come by way of the leader site.
+        bool lacksLeaderSite = !own.Leads && (isPartial || !others.Any(static site => site.Leads && !IsSilent(site)) || isInterrupted);
+        if (!own.Leads && !others.Any(static site => site.Leads || !site.HasAgeMs))
+            health.Sites[0].Findings.Add(Findings.Of(Kind.Unchecked, "no report of the leader site has arrived"));
+
+        // A site reports by way of its upstream, and this site hears of the sites above it by way of its own.
+        ILookup<ByteString, SiteReport> silentRelays =
+            others.Where(static site => IsSilent(site) && !site.Leads && !site.Id.IsEmpty).ToLookup(static site => site.Id);
+        HashSet<ByteString> nearest =
+            [.. others.Where(static site => !IsSilent(site)).Append(own).Select(static site => site.Upstream)];
+        foreach (SiteReport site in others.Where(site => SitePatterns.Include(patterns, site.Name)))
+        {
+            SiteReport judged = site.Clone();
+            judged.Findings.Clear();
+            bool isNear = site.Leads ? !nearest.Any(silentRelays.Contains) : !site.Id.IsEmpty && nearest.Contains(site.Id);
+            bool isCutOff = lacksMajority || (lacksLeaderSite && !isNear);
+            SiteReport? relay = isNear ? null : silentRelays[site.Upstream].FirstOrDefault();
+            judged.Findings.AddRange(IsSilent(site) ? [Silence(site, relay, isCutOff, uptime)] : site.Findings);
+            if (site.Leads && isInterrupted && !IsSilent(site))
+                judged.Findings.Add(Findings.Of(Kind.NoReport, "replication from it is interrupted, so its last report may be outdated"));
+            health.Sites.Add(judged);
+        }
+
+        if (isPartial && health.Sites.All(static site => site.Findings.All(static one => one.Kind == Kind.NotPermitted)))
+            health.Sites[0].Findings.Add(Findings.Of(Kind.Unchecked, "the leader site's list of sites has not arrived"));
+        health.Verdict = health.Sites.SelectMany(static site => site.Findings).Min(static one => (Kind?)one.Kind) switch
+        {
+            null => Verdict.Healthy,
+            < Kind.Unchecked => Verdict.Unhealthy,
+            _ => Verdict.Unknown,
+        };
+        return health;
+    }
+
+    private static HealthFinding Silence(SiteReport site, SiteReport? silentRelay, bool isCutOff, TimeSpan uptime)
+    {
+        if (!site.HasAgeMs && uptime.TotalMilliseconds <= SilentMilliseconds)
+            return Findings.Of(Kind.NoReport, "its first report has not arrived yet");
+        if (silentRelay is not null && !isCutOff)
+            return Findings.Of(Kind.NoReport, $"its upstream {silentRelay.Name} is silent");
+        return isCutOff
+            ? Findings.Of(Kind.NoReport, "its reports cannot reach this node")
+            : Findings.Of(Kind.SiteSilent, $"the {(site.Leads ? "leader site" : "site")} is down, cut off, or has lost its majority");
+    }
+}

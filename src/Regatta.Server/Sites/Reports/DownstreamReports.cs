@@ -1,0 +1,76 @@
+using Google.Protobuf;
+using Google.Protobuf.Collections;
+using Regatta.Protocol.Replication;
+using Regatta.Protocol.V1Ext;
+using Regatta.Replication;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+
+namespace Regatta.Server.Sites.Reports;
+
+/// <summary>
+/// Takes the reports of downstream sites, and answers their questions about other sites. Positions and feedback derive from a table's
+/// content, so a site neither gets nor gives them for a table that it may not have. Thread-safe.
+/// </summary>
+internal sealed class DownstreamReports(
+    LatestReports latest, SiteReports reports, PeerReports peers, UpstreamReports upstream, TablePositions positions,
+    SiteLeadership leadership, Authorizer access, SitePlacements placements)
+{
+    // A relay's batch must stay below the upstream's limit for requests, whatever one of its sites sends.
+    private const int MostReportBytes = 256 << 10;
+
+    // Less than the caller's client waits, so that a relay that is cut off still shows its part of the tree.
+    private static readonly TimeSpan UpstreamPatience = TimeSpan.FromSeconds(1);
+
+    private readonly ByteString _site = CommandMessages.Id(leadership.Site);
+
+    /// <summary>Asks no other node. The cost follows the size of the batch, not the number of sites.</summary>
+    /// <exception cref="InvalidDataException">The batch is malformed.</exception>
+    public ReportReceipt Take(Call call, ReportBatch batch)
+    {
+        ReportDelta delta = batch.Delta ?? throw new InvalidDataException("the batch has no reports");
+        // A forged report could hold up the release of another table, and a forged renewal could let it pass.
+        Func<string, bool> isBelow = placements.SitesBelow(call);
+        Retain(delta.Reports, report => MayReplace(report.Id) && isBelow(report.Name) && report.CalculateSize() <= MostReportBytes);
+        Retain(delta.Renewals, renewal => MayReplace(renewal.Site));
+        Redact(call, delta.Reports);
+        ReportReceipt receipt = new()
+        {
+            Site = _site,
+            Epoch = CommandMessages.Of(leadership.Latest),
+            UnknownSites = { latest.AddPushed(batch, ReportSender.Timeout) },
+            Path = ReportDeltas.Of(latest.PathFrom(_site), batch.PathEditions, latest.Now),
+            Answered = latest.ReadClock(),
+        };
+        Redact(call, receipt.Path.Reports);
+        return receipt;
+
+        bool MayReplace(ByteString site) => site != _site && (latest.Find(site) is not { } known || isBelow(known.Report.Name));
+    }
+
+    public async Task<ReportList> ListAsync(Call call, ReportQuery query)
+    {
+        positions.Want(query.WantedTables);
+        await reports.FetchAsync(UpstreamPatience, call.Cancellation);
+        ReportList list = new() { Delta = peers.Answer(query), IsPartial = upstream.IsPartial };
+        Redact(call, list.Delta.Reports);
+        return list;
+    }
+
+    private static void Retain<T>(RepeatedField<T> items, Func<T, bool> keeps)
+    {
+        T[] kept = [.. items.Where(keeps)];
+        items.Clear();
+        items.AddRange(kept);
+    }
+
+    private void Redact(Call call, RepeatedField<SiteReport> sites)
+    {
+        Func<string, bool> mayHave = access.TablesOf(call);
+        foreach (SiteReport site in sites)
+        {
+            Retain(site.Positions, position => mayHave(position.Table));
+            Retain(site.Feedback, feedback => feedback.Served is { } served && mayHave(served.Table));
+        }
+    }
+}

@@ -1,0 +1,19 @@
+using Regatta.Protocol.V1Ext;
+using static Regatta.Protocol.V1Ext.HealthFinding.Types;
+
+namespace Regatta.Server.Sites.Reports;
+
+/// <summary>Creates and orders the findings of health checks.</summary>
+internal static class Findings
+{
+    private const int MostOfAKind = 10;
+
+    public static HealthFinding Of(Kind kind, string message, string detail = "") =>
+        new() { Kind = kind, Message = message, Detail = detail };
+
+    public static IEnumerable<HealthFinding> Of(Kind kind, IEnumerable<string> messages) => messages.Select(message => Of(kind, message));
+
+    /// <summary>The most urgent first. Limited per kind, so that a thousand damaged tables do not hide a certificate.</summary>
+    public static IEnumerable<HealthFinding> Ranked(IEnumerable<HealthFinding> findings) =>
+        findings.GroupBy(static one => one.Kind).OrderBy(static kind => kind.Key).SelectMany(static kind => kind.Take(MostOfAKind));
+}

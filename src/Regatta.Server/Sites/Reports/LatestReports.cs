@@ -1,0 +1,120 @@
+using Google.Protobuf;
+using Regatta.Protocol.Replication;
+using Regatta.Protocol.V1Ext;
+using Regatta.Replication;
+using Regatta.Server.Sites.Staleness;
+
+namespace Regatta.Server.Sites.Reports;
+
+/// <summary>A report as it arrived. Do not change the message: it is shared.</summary>
+/// <param name="Made">No later than it was made, on the clock of <see cref="LatestReports.Now"/>.</param>
+/// <param name="GoesUp">This node made it, or got it from a downstream site. So this node passes it to its upstream.</param>
+internal sealed record DatedReport(SiteReport Report, TimeSpan Made, bool GoesUp)
+{
+    public int Bytes { get; } = Report.CalculateSize();
+
+    public bool IsRecentAt(TimeSpan now) => (now - Made).TotalMilliseconds <= Diagnosis.SilentMilliseconds;
+}
+
+/// <summary>
+/// Keeps the latest report of each site, in memory. A report is dated no later than it was made, so its age, and every figure that includes
+/// the age, is an upper bound. Times are on the clock of <see cref="Now"/>. Thread-safe.
+/// </summary>
+internal sealed class LatestReports(TimeProvider time)
+{
+    private const ulong OldestMs = 1UL << 40;
+
+    private readonly ReportStore _known = new();
+    private readonly ByteString _clock = CommandMessages.Id(Guid.NewGuid());
+    private readonly long _started = time.GetTimestamp();
+
+    /// <summary>Monotonic time since this node started.</summary>
+    public TimeSpan Now => time.GetElapsedTime(_started);
+
+    public IEnumerable<DatedReport> Stored => _known.BySite.Select(static one => one.Value);
+
+    /// <summary>Of the sites that are not silent.</summary>
+    public IEnumerable<DatedReport> Recent => Stored.Where(IsRecent);
+
+    /// <summary><see cref="Now"/>, for a site that dates its next reports by it.</summary>
+    public ClockReading ReadClock() => new() { Clock = _clock, Ms = (long)Now.TotalMilliseconds };
+
+    /// <summary>Copies of all reports, as of now.</summary>
+    public Dictionary<Guid, SiteReport> All() =>
+        _known.BySite.ToDictionary(static one => one.Key, one => WithAge(one.Value.Report, Now - one.Value.Made));
+
+    public bool IsRecent(DatedReport report) => report.IsRecentAt(Now);
+
+    public bool IsSilent(Guid site) => !_known.BySite.TryGetValue(site, out DatedReport? report) || !IsRecent(report);
+
+    /// <summary>The reports of a site, of its upstream, and so on to the leader site, as far as they are known.</summary>
+    public List<DatedReport> PathFrom(ByteString site)
+    {
+        List<DatedReport> path = [];
+        for (HashSet<ByteString> seen = []; seen.Add(site) && Find(site) is { } next; site = next.Report.Upstream)
+            path.Add(next);
+        return path;
+    }
+
+    /// <summary>Keeps a report that this node has made of its site.</summary>
+    public void AddOwn(SiteReport report, TimeSpan made) => Add(report, made, goesUp: true, isOwn: true);
+
+    /// <summary>Keeps the reports that this node asked for, unless it has newer ones.</summary>
+    /// <param name="asked">When it asked. Counting from the arrival would make a report younger each time it is passed on.</param>
+    /// <exception cref="InvalidDataException">A site's id is malformed.</exception>
+    public void AddAnswers(ReportDelta? delta, TimeSpan asked) => Add(delta, asked, goesUp: false);
+
+    /// <summary>Keeps the reports that a downstream site sent unasked, unless this node has newer ones.</summary>
+    /// <param name="timeout">Of the sender's call; taken as the time in transit if the batch is not dated by this node's clock.</param>
+    /// <returns>The ids of the sites whose renewals name an edition that this node does not have.</returns>
+    /// <exception cref="InvalidDataException">A site's id is malformed.</exception>
+    public List<ByteString> AddPushed(ReportBatch batch, TimeSpan timeout) => Add(
+        batch.Delta,
+        batch.NotBefore is { } reading && reading.Clock == _clock
+            ? TimeSpan.FromMilliseconds(Math.Clamp(reading.Ms, 0, (long)Now.TotalMilliseconds))
+            : Now - timeout,
+        goesUp: true);
+
+    /// <summary>A copy that is at least this old, with all figures that grow with time brought up to date.</summary>
+    public static SiteReport WithAge(SiteReport report, TimeSpan age)
+    {
+        SiteReport aged = new(report) { AgeMs = Math.Max(report.AgeMs, (ulong)Freshness.Milliseconds(age)) };
+        ulong passed = aged.AgeMs - report.AgeMs;
+        if (aged.HasStalenessMs)
+            aged.StalenessMs += passed;
+        if (aged.HasBackupAgeMs)
+            aged.BackupAgeMs += passed;
+        foreach (FollowedTable table in aged.Stalest.Where(static table => table.Following is { HasStalenessMs: true }))
+            table.Following.StalenessMs += passed;
+        return aged;
+    }
+
+    public DatedReport? Find(ByteString site) => site.Length == 16 ? _known.BySite.GetValueOrDefault(CommandMessages.Id(site)) : null;
+
+    private List<ByteString> Add(ReportDelta? delta, TimeSpan asOf, bool goesUp)
+    {
+        List<ByteString> unknown = [];
+        foreach (SiteReport report in delta?.Reports ?? [])
+            Add(report, asOf, goesUp);
+        foreach (ReportRenewal renewal in delta?.Renewals ?? [])
+        {
+            if (Find(renewal.Site)?.Report is { Edition: not 0 } known && known.Edition == renewal.Edition)
+                Add(ReportDeltas.Renewed(known, renewal), asOf, goesUp);
+            else
+                unknown.Add(renewal.Site);
+        }
+
+        return unknown;
+    }
+
+    /// <param name="asOf">No later than the report had its age.</param>
+    private void Add(SiteReport report, TimeSpan asOf, bool goesUp, bool isOwn = false)
+    {
+        Guid site = CommandMessages.Id(report.Id);
+        // A report without an age only says that the site exists. An absurd age must not fail the other reports of a relay.
+        if (!report.HasAgeMs || report.AgeMs > OldestMs)
+            return;
+        DatedReport dated = new(report, asOf - TimeSpan.FromMilliseconds(report.AgeMs), goesUp);
+        _known.Add(site, dated, isOwn, Now);
+    }
+}

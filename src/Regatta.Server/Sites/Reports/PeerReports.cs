@@ -1,0 +1,62 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.Replication;
+using Regatta.Replication;
+using Regatta.Server.Sites.Members;
+using Scope = Regatta.Protocol.Replication.ReportQuery.Types.Scope;
+
+namespace Regatta.Server.Sites.Reports;
+
+/// <summary>Shares reports among the nodes of this site, because each downstream site reports to only one of them. Thread-safe.</summary>
+internal sealed class PeerReports(
+    LatestReports latest, TablePositions positions, SiteLeadership leadership, SiteRpc rpc, TimeProvider time, ILogger<PeerReports> logger)
+{
+    // Often enough that the sites of a node that fails can turn to another one before they count as silent.
+    private const int RoundsPerCopy = 4;
+
+    private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
+
+    // A node that is paused must not make the answer to a client late.
+    private static readonly TimeSpan PeerTimeout = TimeSpan.FromMilliseconds(500);
+
+    private long _rounds;
+
+    /// <summary>Runs until it is cancelled. Call it once.</summary>
+    public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(RoundAsync, Interval, time, logger, stopping);
+
+    /// <summary>Fetches all reports that the other nodes have. Takes at most half a second.</summary>
+    /// <param name="wanted">Tables that a client is asking about.</param>
+    public Task RefreshAsync(IEnumerable<string> wanted, CancellationToken cancellationToken) =>
+        AskAsync(new() { WantedTables = { wanted } }, cancellationToken);
+
+    /// <summary>Answers from this node's memory.</summary>
+    public ReportDelta Answer(ReportQuery query)
+    {
+        positions.Want(query.WantedTables);
+        return ReportDeltas.Of(Within(query.Scope), query.Editions, latest.Now);
+    }
+
+    private IEnumerable<DatedReport> Within(Scope scope) => scope switch
+    {
+        Scope.Path => latest.PathFrom(CommandMessages.Id(leadership.Site)),
+        Scope.Recent => latest.Recent,
+        _ => latest.Stored,
+    };
+
+    /// <summary>The path is needed more often: receipts carry it down, and it shows whether the leader site is alive.</summary>
+    private Task RoundAsync(CancellationToken stopping) =>
+        _rounds++ % RoundsPerCopy == 0 ? AskAsync(new() { Scope = Scope.Recent }, stopping)
+        : latest.Recent.Any(static one => !one.Report.Leads) ? AskAsync(new() { Scope = Scope.Path }, stopping)
+        : Task.CompletedTask;
+
+    private async Task AskAsync(ReportQuery query, CancellationToken cancellationToken)
+    {
+        if (!rpc.Others.Any())
+            return;
+        TimeSpan asked = latest.Now;
+        query.Editions.AddRange(Within(query.Scope).Editions());
+        NodeRequest request = new() { Reports = query };
+        foreach ((_, NodeResponse answer) in await rpc.AskOthersAsync(request, PeerTimeout, cancellationToken))
+            latest.AddAnswers(answer.Reports, asked);
+    }
+}

@@ -1,0 +1,91 @@
+using Regatta.Server.Catalogue;
+using Regatta.Server.Sites.FollowerSite;
+using Regatta.Tables;
+using Regatta.Tables.Disks;
+using Regatta.Tables.Hosting;
+
+namespace Regatta.Server.Sites.Reports;
+
+/// <summary>
+/// Reports, per table, whether this node can serve reads and writes. Thread-safe; cheap enough to be called several times a second.
+/// </summary>
+internal sealed class Readiness(
+    ServedTables served, IGroupHost groups, SiteFollower follower, TableArrivals arrivals, StartProgress progress,
+    SiteLeadership leadership)
+{
+    private const int MostNames = 10;
+
+    /// <summary>The node stops serving and will not resume.</summary>
+    public bool IsStopping => served.Closed is not null;
+
+    /// <summary>Reasons why the node does not accept writes to every table; empty if it does.</summary>
+    /// <param name="withDisk">False: without low disk space, with which the node still serves reads and deletes.</param>
+    public IReadOnlyList<string> Reasons(bool withDisk = true)
+    {
+        if (served.Closed is { } closed)
+            return [closed.Message];
+        if (groups.Membership.IsRemoved)
+            return ["this node was removed from its site: stop it"];
+        if (served.IsProvisional)
+            return ["the node is starting: " + progress.WaitsFor, "meanwhile it answers serializable reads, with unknown staleness"];
+        TableSnapshot tables = served.Snapshot;
+        string[] disk =
+            withDisk && groups.DiskShortage is { } shortage ? [$"writes that add data are refused until there is room: {shortage}"] : [];
+        return
+        [
+            .. disk, .. arrivals.Waiting(), .. follower.Waiting is { } need ? [need] : Array.Empty<string>(),
+            .. tables.Faults.Values.Select(static fault => fault.Message), .. tables.Tables.Select(Fault).OfType<string>(),
+            .. Leaderless(tables, groups.Site), .. follower.HasUpstream ? [] : Cycles(),
+        ];
+    }
+
+    /// <summary>Free disk space of the site's nodes, as far as this node knows it.</summary>
+    public IReadOnlyList<NodeDisk> Disks => groups.Disks;
+
+    /// <summary>Number of other nodes of the site that this node has no connection with.</summary>
+    public int UnreachableNodes => groups.Site.Unreachable.Length;
+
+    /// <summary>Warnings for the operator; writes are still accepted.</summary>
+    public IEnumerable<string> Warnings() => LowDisks().Concat(MissingTables()).Concat(follower.HasUpstream ? Cycles() : []);
+
+    /// <summary>Names a cycle of upstreams. It keeps the node from being ready only if there is no other upstream.</summary>
+    public IEnumerable<string> Cycles() => leadership.Upstream.Cycle is { } cycle ? [cycle] : [];
+
+    /// <summary>A warning for each node of the site that is low on disk space.</summary>
+    public IEnumerable<string> LowDisks() => Disks
+        .Where(static disk => disk.Level != DiskLevel.Normal)
+        .Select(static disk => $"node {disk.NodeId} is low on disk space: {disk.FreeBytes >> 20} MiB free, less than disk.low-water-bytes");
+
+    /// <summary>A warning for each table that has not arrived, and no longer keeps the node from being ready.</summary>
+    public IEnumerable<string> MissingTables() => arrivals.Missing
+        .Where(table => arrivals.GraceLeft(table) <= TimeSpan.Zero).Take(MostNames)
+        .Select(static table => table.NotArrived + (table.Replaced is null ? "" : "; stale reads get the table from before the restore"));
+
+    /// <summary>Null: no such table.</summary>
+    public bool? IsReady(string table)
+    {
+        TableSnapshot tables = served.Snapshot;
+        if (tables.Find(table) is { } found)
+            return served.Closed is null && groups.DiskShortage is null && Fault(found) is null && found.Group.LeaderNodeId != 0
+                && (found.HasArrived || found.Replaced is not null);
+        return tables.Faults.ContainsKey(table) ? false : null;
+    }
+
+    private static string? Fault(ServedTable table) =>
+        (table.Group.Fault ?? table.Group.Withheld) is { } fault ? $"table '{table.Name}': {fault}" : null;
+
+    /// <summary>The cause is an election or missing nodes, which are then named.</summary>
+    private static IEnumerable<string> Leaderless(TableSnapshot tables, ISiteLink site)
+    {
+        string[] names = [.. tables.Tables.Where(table => table.Group is { Fault: null, Withheld: null, LeaderNodeId: 0 })
+            .Select(table => table.Name)];
+        if (names.Length == 0)
+            return [];
+        string more = names.Length > MostNames ? $" and {names.Length - MostNames} more" : "";
+        return
+        [
+            $"waiting for leaders of {names.Length} of {tables.Tables.Count} tables: {string.Join(", ", names.Take(MostNames))}{more}",
+            .. site.Unreachable,
+        ];
+    }
+}

@@ -1,0 +1,71 @@
+using Regatta.Protocol.Replication;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Sites.Staleness;
+
+namespace Regatta.Server.Sites.Reports;
+
+/// <summary>
+/// Encodes reports as deltas. Two reports of one edition differ only in the figures of a <see cref="ReportRenewal"/>, so a receiver that
+/// has the edition needs only those. Pure.
+/// </summary>
+internal static class ReportDeltas
+{
+    // When a whole fleet lags, its reports must not add to the load.
+    private const int MostLateTables = 10;
+
+    /// <summary>The reports as of <paramref name="now"/>, for a receiver that has these editions.</summary>
+    public static ReportDelta Of(IEnumerable<DatedReport> reports, IEnumerable<ulong> editions, TimeSpan now)
+    {
+        HashSet<ulong> known = [.. editions];
+        ReportDelta delta = new();
+        foreach (DatedReport one in reports)
+            delta.Add(one, known.Contains(one.Report.Edition), now);
+        return delta;
+    }
+
+    public static IEnumerable<ulong> Editions(this IEnumerable<DatedReport> reports) => reports.Select(static one => one.Report.Edition);
+
+    /// <param name="isKnown">Whether the receiver has the report's edition.</param>
+    /// <returns>The size of what was added, in bytes.</returns>
+    public static int Add(this ReportDelta delta, DatedReport dated, bool isKnown, TimeSpan now)
+    {
+        if (isKnown && dated.Report.Edition != 0)
+        {
+            delta.Renewals.Add(RenewalOf(dated.Report, now - dated.Made));
+            return delta.Renewals[^1].CalculateSize();
+        }
+
+        SiteReport whole = LatestReports.WithAge(dated.Report, now - dated.Made);
+        while (whole.Stalest.Count > MostLateTables)
+            whole.Stalest.RemoveAt(whole.Stalest.Count - 1);
+        delta.Reports.Add(whole);
+        return whole.CalculateSize();
+    }
+
+    /// <summary>Whether a renewal can turn one report into the other.</summary>
+    public static bool CanRenew(SiteReport last, SiteReport next) => Renewed(last, RenewalOf(next, TimeSpan.Zero)).Equals(next);
+
+    public static SiteReport Renewed(SiteReport report, ReportRenewal renewal)
+    {
+        SiteReport renewed = new(report) { AgeMs = renewal.AgeMs, BehindBytes = renewal.BehindBytes };
+        if (report.HasStalenessMs)
+            renewed.StalenessMs = renewal.StalenessMs;
+        if (report.HasBackupAgeMs)
+            renewed.BackupAgeMs = renewal.BackupAgeMs;
+        return renewed;
+    }
+
+    private static ReportRenewal RenewalOf(SiteReport report, TimeSpan age)
+    {
+        ulong passed = Math.Max(report.AgeMs, (ulong)Freshness.Milliseconds(age)) - report.AgeMs;
+        return new ReportRenewal
+        {
+            Site = report.Id,
+            Edition = report.Edition,
+            AgeMs = report.AgeMs + passed,
+            StalenessMs = report.HasStalenessMs ? report.StalenessMs + passed : 0,
+            BackupAgeMs = report.HasBackupAgeMs ? report.BackupAgeMs + passed : 0,
+            BehindBytes = report.BehindBytes,
+        };
+    }
+}

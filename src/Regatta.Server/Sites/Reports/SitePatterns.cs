@@ -1,0 +1,46 @@
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Catalogue;
+using Presence = Regatta.Protocol.V1Ext.RevisionAtSite.Types.Presence;
+
+namespace Regatta.Server.Sites.Reports;
+
+/// <summary>
+/// Selects sites by names, or by prefixes followed by *. An empty list selects all. A check of no site would always succeed, so a pattern
+/// that matches none is an error. Pure.
+/// </summary>
+internal static class SitePatterns
+{
+    private const int MostPatterns = 1000;
+
+    public static bool Include(IList<string> patterns, string site) =>
+        patterns.Count == 0 || patterns.Any(pattern => Placement.Matches(pattern, site));
+
+    public static void ThrowUnlessEachMatches(IList<string> patterns, string[] sites)
+    {
+        if (patterns.Count > MostPatterns)
+            throw ServerError.Invalid($"sites has more than {MostPatterns} entries; use prefixes such as 'eu-*'").ToException();
+        if (FirstUnmatched(patterns, sites) is { } pattern)
+            throw ServerError.Precondition(
+                $"no known site matches '{pattern}'; use a name from `regatta site list`, or a prefix followed by *").ToException();
+    }
+
+    /// <summary>The answer to a client that waits for these sites.</summary>
+    /// <param name="isPartial">Whether there may be further sites.</param>
+    /// <exception cref="ServerException">A pattern matches no site that may have the table.</exception>
+    public static RevisionSitesResponse Select(RevisionAtSite[] all, IList<string> patterns, string table, bool isPartial)
+    {
+        ThrowUnlessEachMatches(patterns, [.. all.Select(static site => site.Name)]);
+        string[] eligible = [.. all.Where(static site => site.Presence != Presence.Excluded).Select(static site => site.Name)];
+        if (FirstUnmatched(patterns, eligible) is { } useless)
+            throw ServerError.Precondition($"no site that matches '{useless}' may have table '{table}'; see `regatta site set`")
+                .ToException();
+
+        RevisionSitesResponse reply = new() { Sites = { all.Where(site => Include(patterns, site.Name)) } };
+        bool knowsAll = !isPartial || (patterns.Count > 0 && !patterns.Any(static pattern => pattern.EndsWith('*')));
+        reply.IsConfirmed = knowsAll && reply.Sites.All(static site => site.Presence is Presence.Present or Presence.Excluded);
+        return reply;
+    }
+
+    private static string? FirstUnmatched(IList<string> patterns, string[] sites) =>
+        patterns.FirstOrDefault(pattern => !sites.Any(site => Placement.Matches(pattern, site)));
+}

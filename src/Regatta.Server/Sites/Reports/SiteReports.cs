@@ -1,0 +1,80 @@
+using Regatta.Protocol.V1Ext;
+using Regatta.Replication;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+
+namespace Regatta.Server.Sites.Reports;
+
+/// <summary>
+/// Lists the sites with their latest reports. Unasked, a site learns only of the sites below it and on its path to the leader site; see
+/// <c>SiteReporter</c>. It fetches the others when a client asks. Thread-safe.
+/// </summary>
+internal sealed class SiteReports(
+    ServerOptions options, SiteLeadership leadership, LatestReports latest, PeerReports peers, UpstreamReports upstream,
+    TablePositions positions, Readiness readiness, EpochGossip gossip, SitePlacements placements)
+{
+    private const int MostProblems = 10;
+
+    private static readonly TimeSpan ClientPatience = TimeSpan.FromSeconds(1.5);
+
+    /// <summary>What this node knows: its own site first, then the leader site, then by name.</summary>
+    public SitesResponse LocalWithPositions()
+    {
+        Dictionary<Guid, SiteReport> sites = latest.All();
+        sites.TryAdd(leadership.Site, new SiteReport { Id = CommandMessages.Id(leadership.Site), Name = options.ClusterName });
+        foreach (SiteNodeRecord silent in gossip.Known().Where(node => !sites.ContainsKey(node.Site)))
+            sites.Add(silent.Site, new SiteReport { Id = CommandMessages.Id(silent.Site), Name = silent.SiteName });
+
+        // The last report of a lost leader site still says that it leads.
+        if (leadership.Latest is { Number: > 0 } epoch)
+        {
+            foreach ((Guid id, SiteReport site) in sites)
+                site.Leads = id == epoch.Site;
+        }
+
+        sites[leadership.Site].Leads = leadership.Leads;
+        ILookup<string, SiteReport> named = sites.Values.ToLookup(static site => site.Name);
+        SitesResponse reply = new() { Problems = { readiness.Reasons().Take(MostProblems) }, IsPartial = upstream.IsPartial };
+        reply.Sites.AddRange(sites.Where(site => site.Key == leadership.Site
+                || !(WasRebuilt(site.Value, named[site.Value.Name]) || placements.IsForgotten(site.Key, site.Value.Name)))
+            .OrderByDescending(site => site.Key == leadership.Site).ThenByDescending(static site => site.Value.Leads)
+            .ThenBy(static site => site.Value.Name, StringComparer.Ordinal)
+            .Select(static site => site.Value));
+        return reply;
+    }
+
+    /// <summary>What this node knows, for clients. Positions and feedback are left out, because they could reveal values.</summary>
+    public SitesResponse Local()
+    {
+        SitesResponse all = LocalWithPositions();
+        foreach (SiteReport site in all.Sites)
+        {
+            site.WantedTables.Clear();
+            site.Positions.Clear();
+            site.Feedback.Clear();
+            site.Edition = 0;
+        }
+
+        return all;
+    }
+
+    /// <summary>All sites, for clients.</summary>
+    public async Task<SitesResponse> AllAsync(CancellationToken cancellationToken)
+    {
+        await FetchAsync(cancellationToken);
+        return Local();
+    }
+
+    /// <summary>Fetches the reports that the other nodes of this site and the upstream have, if they answer in time.</summary>
+    public Task FetchAsync(CancellationToken cancellationToken) => FetchAsync(ClientPatience, cancellationToken);
+
+    /// <param name="patience">How long to wait for the upstream.</param>
+    public Task FetchAsync(TimeSpan patience, CancellationToken cancellationToken) =>
+        Task.WhenAll(peers.RefreshAsync(positions.JustWanted(), cancellationToken), upstream.RefreshAsync(patience, cancellationToken));
+
+    /// <summary>A site that has lost all its disks returns with a new id. The old one never reports again.</summary>
+    private static bool WasRebuilt(SiteReport site, IEnumerable<SiteReport> namesakes) =>
+        Diagnosis.IsSilent(site) && site.Name != ServerOptions.DefaultClusterName && namesakes.Any(other => Age(other) < Age(site));
+
+    private static ulong Age(SiteReport site) => site.HasAgeMs ? site.AgeMs : ulong.MaxValue;
+}

@@ -1,0 +1,73 @@
+using System.Collections.Concurrent;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Catalogue;
+
+namespace Regatta.Server.Sites.Reports;
+
+/// <summary>
+/// Selects the tables whose positions (revision and chain hash) go into this site's report. Positions change with every write, so a
+/// report has only those of the tables that a client has recently asked about, at any site. Thread-safe.
+/// </summary>
+internal sealed class TablePositions(ServedTables served, LatestReports latest, TimeProvider time)
+{
+    public const int MostTables = 16;
+
+    private static readonly TimeSpan WantedFor = TimeSpan.FromSeconds(30);
+    private static readonly TimeSpan JustNow = TimeSpan.FromMilliseconds(500);
+
+    private readonly ConcurrentDictionary<string, long> _askedAt = new(StringComparer.Ordinal);
+
+    /// <summary>Raised when this node is asked about a further table.</summary>
+    public Signal Asked { get; } = new();
+
+    public bool AreWanted => WantedAnywhere().Any();
+
+    /// <summary>Notes that a client has asked about tables: at this node, at another one of this site, or downstream.</summary>
+    public void Want(params IEnumerable<string> tables)
+    {
+        foreach (string table in tables.Take(MostTables).Where(table => served.Snapshot.Find(table) is not null))
+        {
+            bool isNew = !_askedAt.ContainsKey(table);
+            _askedAt[table] = time.GetTimestamp();
+            if (isNew)
+                Asked.Raise();
+        }
+    }
+
+    /// <summary>The tables of the calls under way. The leader site learns of them, and its report tells all sites.</summary>
+    public IEnumerable<string> JustWanted() =>
+        _askedAt.Where(one => time.GetElapsedTime(one.Value) < JustNow).Select(static one => one.Key);
+
+    /// <summary>The tables that this node was recently asked about, the latest first.</summary>
+    public IEnumerable<string> Wanted()
+    {
+        foreach (KeyValuePair<string, long> expired in _askedAt.Where(one => time.GetElapsedTime(one.Value) > WantedFor))
+            _askedAt.TryRemove(expired);
+        return _askedAt.ToArray().OrderByDescending(static one => one.Value).Take(MostTables).Select(static one => one.Key);
+    }
+
+    /// <summary>This node's positions in the tables that any site wants, by name.</summary>
+    public IEnumerable<TablePosition> Describe() =>
+        WantedAnywhere().Distinct().Take(MostTables).Order(StringComparer.Ordinal).Select(PositionOf).OfType<TablePosition>();
+
+    private IEnumerable<string> WantedAnywhere() => Wanted().Concat(latest.Stored
+        .Where(one => one.Report.WantedTables.Count > 0 && latest.IsRecent(one))
+        .OrderByDescending(static one => one.Report.Leads).SelectMany(static one => one.Report.WantedTables));
+
+    /// <returns>Null: this node's copy is faulty, so it says nothing about the site.</returns>
+    private TablePosition? PositionOf(string name)
+    {
+        TableSnapshot tables = served.Snapshot;
+        if (tables.Find(name) is not { } table)
+            return tables.Faults.ContainsKey(name) ? null : new TablePosition { Table = name };
+        if (table.Group.Withheld is not null || table.TryStatus() is not { } status)
+            return null;
+        return new TablePosition
+        {
+            Table = name,
+            Incarnation = (ulong)table.Incarnation.Number,
+            Revision = table.HasArrived ? (ulong)status.Applied.Revision : 0,
+            ChainHash = WireBytes.Hash(status.Applied.Chain.Value),
+        };
+    }
+}

@@ -1,0 +1,68 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Sites.Lifecycle;
+
+namespace Regatta.Server.Sites.Routing;
+
+/// <summary>
+/// At the leader site: refuses a forwarded write if the follower site's copy of the table has diverged, as happens after the leader site
+/// was restored from an older backup. The check is exact while the changelog reaches back to the follower site's revision. If it does not,
+/// the follower site will catch up from a snapshot, which contains the write.
+/// </summary>
+internal sealed class FollowerHistoryCheck(
+    ServedTables tables, TableCatalogue catalogue, TableReconciler reconciler, SiteLeadership leadership)
+{
+    private const string RolledBack = "the leader site was restored from an older backup";
+
+    private const string NothingWritten = "nothing was written; `regatta status` at this site shows what the table is waiting for";
+
+    /// <summary>Refuses the write if the table never had that state.</summary>
+    /// <exception cref="ServerException">The histories differ, or the check did not finish in time.</exception>
+    public async Task ThrowUnlessSharedAsync(ByteString name, FollowedState theirs, CallDeadline deadline)
+    {
+        try
+        {
+            await CompareAsync(name, theirs, deadline);
+        }
+        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
+        {
+            throw Failures.GivenUp(deadline);
+        }
+    }
+
+    private async Task CompareAsync(ByteString name, FollowedState theirs, CallDeadline deadline)
+    {
+        ServedTable table = await FindAsync(name, theirs.Incarnation, deadline);
+        // The table was deleted and created again: the follower site will learn that and waits for the write.
+        if (table.Incarnation.Number > theirs.Incarnation)
+            return;
+        if (table.Incarnation.Number < theirs.Incarnation)
+            throw Refused($"the leader site has an earlier table of that name than this site: {RolledBack}");
+        ITableReader reader = table.Group.Reader;
+        // This node may lag.
+        if (reader.Revision < theirs.Revision)
+            await table.Group.BarrierBeforeWriteAsync(deadline);
+        if (reader.Revision < theirs.Revision)
+            throw Refused($"this site has revision {theirs.Revision} of the table, and the leader site {reader.Revision}: {RolledBack}");
+        ChainRead ours = reader.ReadChain(theirs.Revision);
+        if (ours.Found && ours.Chain != theirs.Chain)
+            throw Refused(
+                $"the leader site's table has other changes up to revision {theirs.Revision} than this site's: {RolledBack}, "
+                    + "and was written to since");
+    }
+
+    private async Task<ServedTable> FindAsync(ByteString name, long incarnation, CallDeadline deadline)
+    {
+        ServedTable table = leadership.Writable(tables.Get(name));
+        if (table.Incarnation.Number >= incarnation)
+            return table;
+        // This node may not know the newer table yet.
+        await catalogue.Group.BarrierBeforeWriteAsync(deadline);
+        await reconciler.WaitAsync(catalogue.Group.Reader.Revision, deadline.Token);
+        return leadership.Writable(tables.Get(name));
+    }
+
+    private static ServerException Refused(string why) => ServerError.Precondition($"{why}; {NothingWritten}").ToException();
+}

@@ -1,0 +1,81 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Protocol.Channels;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Sites.Lifecycle;
+
+namespace Regatta.Server.Sites.Routing;
+
+/// <summary>Forwards writes to a leader site that runs Go Regatta, also while this site takes over from it. Thread-safe.</summary>
+/// <remarks>
+/// Go Regatta cannot be told to stop accepting writes. So a write is acknowledged only when this site's table has it. The promotion ends
+/// each table's replication with a history break. A write that the break has skipped is not in the table, and is executed again here.
+/// </remarks>
+internal sealed class GoWrites(
+    IForwarder leaderSite, Sessions sessions, ServedTables tables, TableCatalogue catalogue, TableReconciler reconciler, TimeProvider time)
+{
+    /// <summary>A hold ends by itself, because the node that asked for it may crash.</summary>
+    private static readonly TimeSpan LongestHold = TimeSpan.FromSeconds(30);
+
+    private long _heldSince;
+
+    /// <summary>Makes new writes wait for a while, or ends that. No guarantee depends on it.</summary>
+    public void Hold(bool holds) => Volatile.Write(ref _heldSince, holds ? time.GetTimestamp() : 0);
+
+    /// <exception cref="ServerException">With <see cref="ErrorKind.NotLeaderSite"/> the write has to be routed again.</exception>
+    public async Task<WriteResult> ForwardAsync(ForwardedCall call, TableCommand command, CallDeadline deadline)
+    {
+        // Go Regatta allows names that no table can have here, so the write could never be read.
+        if (TableName.Problem(call.Table.ToStringUtf8()) is { } problem)
+            throw ServerError.NotFound($"this site does not replicate a table of that name: {problem}; write to the leader site")
+                .ToException();
+        if (Volatile.Read(ref _heldSince) is not 0 and var since && time.GetElapsedTime(since) < LongestHold)
+            throw ServerError.NotLeaderSite.ToException();
+
+        WriteResult written = await leaderSite.WriteAsync(call.CheckCompares(command as TxnCommand), command, deadline);
+        string applied = $"the write was applied at the leader site at revision {written.Header.Revision}";
+        try
+        {
+            return await IsKeptAsync(call.Table, written.Header, deadline.Token) ? written : throw ServerError.NotLeaderSite.ToException();
+        }
+        catch (ObjectDisposedException)
+        {
+            throw new ServerException(
+                ErrorKind.Unknown, $"{applied}; this node is stopping, or the table was deleted, before the write has arrived",
+                WriteOutcome.Applied);
+        }
+        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
+        {
+            if (tables.Find(call.Table)?.GoShard == written.Header.GroupId)
+                sessions.Note(call.Client, call.Table, written.Header);
+            throw deadline.Expired($"{applied}, but has not arrived at this node yet", WriteOutcome.Applied);
+        }
+    }
+
+    /// <summary>Waits until this node has applied the write.</summary>
+    /// <returns>False: this site was promoted without it.</returns>
+    private async Task<bool> IsKeptAsync(ByteString name, ReplyHeader header, CancellationToken deadline)
+    {
+        ServedTable? table;
+        // A new table is created here after the next listing of the leader site's tables.
+        for (long reached = reconciler.Reached; (table = tables.Find(name)) is null || table.GoShard < header.GroupId;)
+        {
+            await reconciler.WaitAsync(reached + 1, deadline);
+            reached = reconciler.Reached;
+        }
+
+        // The table was deleted after the write, and created again.
+        if (table.GoShard > header.GroupId)
+            return true;
+        await table.Group.WaitForRevisionAsync(header.Revision, deadline);
+        await table.WaitForArrivalAsync(time, deadline);
+        if (!table.HasArrived)
+            deadline.ThrowIfCancellationRequested();
+        HistoryBreak jump = table.Group.Reader.Break;
+        if (jump.Earlier > 0)
+            throw new ServerException(ErrorKind.Unknown, $"this site was promoted meanwhile: {Failures.FateUnknown}");
+        // A transaction without any operation has revision 0. Its compares may have seen writes that this site lacks.
+        return header.Revision > 0 ? !jump.Skips(header.Revision) : catalogue.FollowsGoRegatta;
+    }
+}

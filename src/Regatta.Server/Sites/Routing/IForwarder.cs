@@ -1,0 +1,61 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Server.Calls;
+
+namespace Regatta.Server.Sites.Routing;
+
+/// <summary>A client's call that a follower site forwards, with the context that the leader site needs to check it.</summary>
+/// <param name="Client">The original call at this site. Its session is updated if the leader site has recreated the table.</param>
+/// <param name="History">
+/// The history id: identifies the data set that this site replicates. A leader site with a different id refuses the call before it has any
+/// effect.
+/// </param>
+/// <param name="Caller">
+/// The client's identity. The leader site checks it against its own access rules, which may be newer than this site's.
+/// </param>
+/// <param name="State">This site's position in the table's history, to detect divergence; null: unknown, or no check is needed.</param>
+internal sealed record ForwardedCall(Call Client, ByteString Table, Guid History, Caller Caller, FollowedState? State)
+{
+    /// <summary>The leader site runs Go Regatta.</summary>
+    public bool IsToGoRegatta { get; init; }
+
+    /// <summary>The call does not read or write the table that the client's session has seen under this name.</summary>
+    public bool IgnoresSession { get; init; }
+
+    /// <summary>The client's token, for a leader site that has the option <c>tables.token</c>; null: send none.</summary>
+    public string? TablesToken { get; init; }
+
+    /// <summary>Go Regatta would execute a compare of a version or revision as "the key exists".</summary>
+    /// <param name="txn">Null: the call is no transaction.</param>
+    /// <exception cref="ServerException">The leader site would misread the transaction.</exception>
+    public ForwardedCall CheckCompares(TxnCommand? txn) =>
+        IsToGoRegatta && txn is { IsEtcd: false } && txn.Compares.Any(static compare => compare.Target > CompareTarget.Value)
+            ? throw new ServerException(
+                ErrorKind.Unimplemented, "the leader site runs Go Regatta, which compares only values; compare the value instead")
+            : this;
+}
+
+/// <summary>
+/// At a follower site: forwards clients' calls to the leader site. A write is retried at another node only if it certainly had no effect;
+/// other calls are retried until a node answers. The leader site's errors are thrown as <see cref="ServerException"/>s of the same
+/// <c>ErrorKind</c>. Thread-safe.
+/// </summary>
+internal interface IForwarder
+{
+    Task<WriteResult> WriteAsync(ForwardedCall call, TableCommand command, CallDeadline deadline);
+
+    /// <summary>A read with <see cref="ReadConsistency.Global"/>.</summary>
+    Task<ReadResult> ReadAsync(ForwardedCall call, Query query, long minRevision, CallDeadline deadline);
+
+    /// <summary>As <see cref="ReadAsync"/>, for all pages.</summary>
+    Task<ReadOrigin> IterateAsync(ForwardedCall call, Query.Paged query, long minRevision, Func<ReadResult, CancellationToken, Task> send);
+
+    Task<LeaseRenewals> RenewLeasesAsync(ForwardedCall call, IReadOnlyList<long> ids, CallDeadline deadline);
+
+    Task<LeaseResult> GetLeaseAsync(ForwardedCall call, long id, bool withKeys, CallDeadline deadline);
+
+    Task<LeaseList> ListLeasesAsync(ForwardedCall call, CallDeadline deadline);
+
+    /// <summary>Calls the method of the Releases service that the client has called.</summary>
+    Task<IMessage> ReleaseAsync(ForwardedCall call, IMessage request, CallDeadline deadline);
+}

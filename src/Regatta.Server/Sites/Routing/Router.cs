@@ -1,0 +1,94 @@
+using Google.Protobuf;
+using Regatta.Replication.Freshness;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+
+namespace Regatta.Server.Sites.Routing;
+
+/// <summary>
+/// Routes calls that only the leader site can answer: runs them here if this is the leader site, and forwards them otherwise. While the
+/// leader site changes, no site accepts the call; it is then retried until its deadline. Thread-safe.
+/// </summary>
+internal sealed class Router(
+    SiteLeadership leadership, ServedTables tables, TableCatalogue catalogue, FollowerHistoryCheck historyCheck, Authorizer access,
+    CallDeadlines deadlines, TimeProvider time)
+{
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(20);
+
+    /// <summary>Whether the call is to be forwarded.</summary>
+    /// <exception cref="ServerException">Another site has forwarded it here by mistake, and has to look for the leader site.</exception>
+    public bool Forwards(Call call) => !leadership.Leads && (call.IsFromSite ? throw ServerError.NotLeaderSite.ToException() : true);
+
+    /// <param name="here">Runs the call at this site.</param>
+    /// <param name="there">Forwards it.</param>
+    public async ValueTask<T> RunAsync<T>(
+        Call call, ByteString table, Func<CallDeadline, ValueTask<T>> here, Func<CallDeadline, Task<T>> there)
+    {
+        using CallDeadline deadline = deadlines.Start(call);
+        while (true)
+        {
+            try
+            {
+                if (Forwards(call))
+                    return await there(deadline);
+                if (tables.Find(table) is { HasArrived: false } coming)
+                    await coming.WaitForArrivalAsync(time, deadline.Token);
+                if (call.FollowedState is { } theirs)
+                    await historyCheck.ThrowUnlessSharedAsync(table, theirs, deadline);
+                return await here(deadline);
+            }
+            catch (ServerException e) when (e.Error.Kind == ErrorKind.NotLeaderSite && !call.IsFromSite)
+            {
+                await PauseAsync(table, deadline);
+                if (deadline.Token.IsCancellationRequested)
+                    throw;
+            }
+        }
+    }
+
+    /// <summary>Prepares a call for <see cref="IForwarder"/>.</summary>
+    /// <param name="comparesHistory">The leader site must refuse the call if it never had this site's state of the table.</param>
+    public ForwardedCall Prepare(Call call, ByteString table, bool comparesHistory = true)
+    {
+        tables.ThrowIfClosed();
+        tables.ThrowIfExcluded(table);
+        FollowedState? state = null;
+        bool isToGo = catalogue.FollowsGoRegatta;
+        // This site may have been promoted since the call was routed, and still has the address of Go Regatta.
+        if (leadership.Leads)
+            throw ServerError.NotLeaderSite.ToException();
+        if (comparesHistory && !isToGo && tables.Find(table) is { } here)
+            state = leadership.IsCurrent(here) ? StateOf(here) : throw ServerError.NotLeaderSite.ToException();
+        return new ForwardedCall(call, table, catalogue.History, access.CallerOf(call), state) { IsToGoRegatta = isToGo };
+    }
+
+    /// <summary>A new leader site waits until the table has begun its epoch. Another site is asked again after a backoff.</summary>
+    private Task PauseAsync(ByteString name, CallDeadline deadline)
+    {
+        NextChange next = new();
+        next.Of(leadership.Changed, tables.Published);
+        bool awaitsTable = leadership.Leads && tables.Find(name) is { } table && !leadership.HasBegun(table, next);
+        return next.WaitAsync(awaitsTable ? NextChange.Unsignalled : RetryDelay, time, deadline.Token);
+    }
+
+    /// <summary>Null: the table is being closed or replaced by a snapshot, or this node may have a different state than its site.</summary>
+    private static FollowedState? StateOf(ServedTable table)
+    {
+        try
+        {
+            while (table.Group.Withheld is null)
+            {
+                // Null: the changelog was compacted past the revision since it was read.
+                if (FreshnessWatermark.Of(table.Group.Reader, timestamp: 0) is { } now)
+                    return new FollowedState(table.Incarnation.Number, now.Revision, now.Chain);
+            }
+
+            return null;
+        }
+        catch (ObjectDisposedException)
+        {
+            return null;
+        }
+    }
+}

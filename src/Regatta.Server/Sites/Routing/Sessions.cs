@@ -1,0 +1,139 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Protocol.Sessions;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Sites.Lifecycle;
+
+namespace Regatta.Server.Sites.Routing;
+
+/// <summary>
+/// Gives client sessions read-your-writes and monotonic reads: a read waits for the revision in the session's token, and each reply
+/// advances the token. If the table was recreated since the session saw it, or has given up that revision, or the session comes
+/// from another ring, one call is refused. Thread-safe.
+/// </summary>
+/// <remarks>These are G3, G4 and G7 in docs/reference/guarantees.md.</remarks>
+internal sealed class Sessions(
+    ServedTables tables, TableReconciler reconciler, TableCatalogue catalogue, RingAlias alias, CallDeadlines deadlines)
+{
+    private readonly Guid _history = catalogue.History;
+
+    /// <summary>Waits until this node knows the incarnation of the table that the call's session has seen.</summary>
+    /// <returns>The revision that the session has seen of the table; 0: none, or the call has no session.</returns>
+    public ValueTask<long> BeginAsync(Call call, ByteString name) => call.Session is { } session ? SeenAsync(call, session, name) : default;
+
+    /// <summary>Whether the call's session has seen nothing that is newer than a table which a restore has replaced.</summary>
+    public bool Allows(Call call, ByteString name, ServedTable replaced) => call.Session is not { } session
+        || (session.Find(_history, name.Span) is { } seen
+            ? seen.Number == replaced.Incarnation.Number && alias.Serving(replaced).Group.Reader is var reader
+                && seen.Revision <= reader.Revision && !reader.Break.MaySkip(seen.Revision) && reader.Staging.Owns(seen.Revision)
+            : session.HasRoomFor(_history, name.Span) && session.OtherHistory(_history, name.Span) is null);
+
+    /// <summary>Adds what a reply shows to the call's session, if it has one.</summary>
+    public void Note(Call call, ByteString name, in ReplyHeader header)
+    {
+        if (call.Session is { } session && IncarnationOf(name, header) is { } incarnation)
+            call.Session = session.With(name.Span, new SeenTable(_history, incarnation.Number, header.Revision));
+    }
+
+    /// <summary>The incarnation of the table that a reply shows; null: the table was deleted meanwhile.</summary>
+    public Incarnation? IncarnationOf(ByteString name, in ReplyHeader header)
+    {
+        // Go Regatta's group numbers are not ours.
+        ServedTable? table = tables.Find(name);
+        bool isOfGo = catalogue.FollowsGoRegatta ? table?.Replaced?.Group.GroupId != header.GroupId : table?.GoShard == header.GroupId;
+        long? number = isOfGo ? table?.Incarnation.Number : CatalogueKeys.NumberIn(header.GroupId);
+        return number is { } known ? new Incarnation(_history, known) : null;
+    }
+
+    /// <summary>Call this after a call has waited, for a revision or for a leader site: a history break may have come meanwhile.</summary>
+    /// <exception cref="ServerException">The table has given up the revision, or it belongs to another ring.</exception>
+    public void ThrowIfGivenUp(Call call, ByteString name, long revision)
+    {
+        if (revision > 0 && tables.Find(name) is { } table)
+            ThrowIfGivenUp(call, name, table, revision, byAnyBreak: false);
+    }
+
+    private async ValueTask<long> SeenAsync(Call call, SessionToken session, ByteString name)
+    {
+        if (!session.HasRoomFor(_history, name.Span))
+        {
+            throw ServerError.Precondition(
+                $"the session has seen {session.Count} tables, and its token is full; start a new session, or use one session per task")
+                    .ToException();
+        }
+
+        SeenTable? found = session.Find(_history, name.Span);
+        if (found is { Number: > SeenTable.NoIncarnation } seen)
+        {
+            // If the table was deleted or cannot be served, the call itself reports that.
+            if (await FindAsync(call, name, seen.Number) is not { } table)
+                return 0;
+            if (table.Incarnation.Number != seen.Number)
+                throw Refused(call, name, table, "the table that the session has seen was deleted and created again");
+            ThrowIfGivenUp(call, name, table, seen.Revision, byAnyBreak: true);
+            return seen.Revision;
+        }
+
+        if (found is null && session.OtherHistory(_history, name.Span) is { } other && tables.Find(name) is { } here)
+        {
+            throw Refused(
+                call, name, here,
+                $"the session has seen the table in the history {other:N}, but here it has the history {_history:N}: "
+                + "this is another leader site, or it was created again");
+        }
+
+        return found?.Revision ?? 0;
+    }
+
+    private async ValueTask<ServedTable?> FindAsync(Call call, ByteString name, long number)
+    {
+        ServedTable? table = tables.Find(name);
+        if (table?.Incarnation.Number >= number || tables.Closed is not null)
+            return table;
+        using CallDeadline deadline = deadlines.Start(call);
+        try
+        {
+            await reconciler.WaitForTableAsync(name, number, deadline.Token);
+            return tables.Find(name);
+        }
+        catch (ObjectDisposedException)
+        {
+            throw ServerError.Stopping.ToException();
+        }
+        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
+        {
+            throw deadline.NotArrived("the session has seen a newer table of that name than this node knows");
+        }
+    }
+
+    /// <param name="byAnyBreak">Also if a break before the latest one may have skipped the revision.</param>
+    private void ThrowIfGivenUp(Call call, ByteString name, ServedTable table, long revision, bool byAnyBreak)
+    {
+        RingChoice? choice = alias.Resolve(table);
+        // Only the client's ring can tell, and this node does not have it or does not know which one it is.
+        if (choice is not null && (call.IsFromSite || choice.Awaits(revision)))
+            return;
+        HistoryBreak jump = (choice?.Source ?? table).Group.Reader.Break;
+        if (byAnyBreak ? jump.MaySkip(revision) : jump.Skips(revision))
+        {
+            throw Refused(
+                call, name, table,
+                $"revision {revision} may have been given up in a recovery: the table continues at revision {jump.Revision}");
+        }
+
+        if (choice?.IsForeign(revision) == true)
+            throw Refused(call, name, table, $"revision {revision} is from another ring, and this site may serve a different release");
+    }
+
+    private ServerException Refused(Call call, ByteString name, ServedTable table, string why)
+    {
+        if (call.Session is null)
+            return ServerError.Precondition($"{why}; read without min_revision").ToException();
+        ServedTable source = call.IsFromSite ? table : alias.Serving(table);
+        SeenTable restart = new(_history, table.Incarnation.Number, source.Group.Reader.Break.Revision);
+        call.Session = call.Session.Instead(name.Span, restart);
+        return ServerError.Precondition($"{why}; to continue, use the token in the trailer {SessionToken.MetadataName} of this reply")
+            .ToException();
+    }
+}

@@ -1,0 +1,192 @@
+using Regatta.Replication.Freshness;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Tables;
+
+namespace Regatta.Server.Sites.Staleness;
+
+/// <summary>
+/// Waits until this node's state is as recent as a read requires, and reports its staleness. Staleness is the age of the table's freshness
+/// watermark (a time before which all committed writes are visible here). A watermark that is too old for a read is renewed: at the leader
+/// site by a read barrier, at a follower site by asking the leader site. Thread-safe.
+/// </summary>
+/// <param name="accepts">Whether this site accepts writes to the given table. If it does, no other site has newer writes.</param>
+/// <param name="probe">Returns the client that asks the leader site for watermarks; null while this site is the leader site.</param>
+/// <param name="isKnown">Returns false while the leader site runs Go Regatta, which reports no staleness.</param>
+internal sealed class Freshness(Func<ServedTable, bool> accepts, Func<LeaderSiteProbe?> probe, Func<bool> isKnown, TimeProvider time)
+{
+    private static readonly ServerError NotKnown = new(
+        ErrorKind.Unimplemented,
+        "the leader site runs Go Regatta, which reports no staleness, so max_staleness_ms is not supported here; "
+        + "use min_revision or consistency GLOBAL");
+
+    private bool _isInDemand;
+
+    /// <summary>False: the staleness is unknown, because the leader site runs Go Regatta.</summary>
+    public bool IsKnown => isKnown();
+
+    /// <summary>A read or another site needs recent watermarks. See <see cref="ProbePace"/>.</summary>
+    public void NoteDemand()
+    {
+        // Every read comes here, and a write would make the cores contend.
+        if (!Volatile.Read(ref _isInDemand))
+            Volatile.Write(ref _isInDemand, true);
+    }
+
+    /// <summary>Whether there was demand since the last call.</summary>
+    public bool TakeDemand() => Interlocked.Exchange(ref _isInDemand, false);
+
+    /// <summary>Whether a read can be answered from the current state without any check.</summary>
+    public static bool NeedsNoWait(in Recency recency, ServedTable table) =>
+        recency is { Consistency: ReadConsistency.Local, MaxStalenessMs: 0 }
+            && (recency.MinRevision == 0 || recency.MinRevision <= table.Group.Reader.Revision);
+
+    /// <summary>Rounded up, so that a reported staleness is never too low.</summary>
+    public static long Milliseconds(TimeSpan staleness) =>
+        Math.Max(0, (staleness.Ticks + TimeSpan.TicksPerMillisecond - 1) / TimeSpan.TicksPerMillisecond);
+
+    /// <summary>
+    /// Upper bound of the table's staleness on this node; null: unknown. Reads, metrics, readiness and the site's status report this value.
+    /// </summary>
+    public TimeSpan? Staleness(ServedTable table)
+    {
+        try
+        {
+            return Age(table.Freshness.Timestamp);
+        }
+        catch (ObjectDisposedException)
+        {
+            // The table is being deleted, or the node stops.
+            return null;
+        }
+    }
+
+    /// <summary>
+    /// Upper bound of the staleness of a state that was read after the watermark <paramref name="timestamp"/>; null: unknown, or an older
+    /// snapshot has replaced the table meanwhile.
+    /// </summary>
+    public TimeSpan? StalenessSince(long timestamp, ServedTable table)
+    {
+        NoteDemand();
+        return table.Freshness.Timestamp < timestamp ? null : Age(timestamp);
+    }
+
+    /// <summary>As <see cref="Staleness"/>, as of a read barrier that has just succeeded.</summary>
+    public TimeSpan? StalenessAtBarrier(ServedTable table) => accepts(table) ? TimeSpan.Zero : Staleness(table);
+
+    /// <summary>Whether the table's current state meets a bound in milliseconds.</summary>
+    public bool IsMet(ulong maxStaleness, ServedTable table)
+    {
+        NoteDemand();
+        return Staleness(table)?.TotalMilliseconds <= maxStaleness;
+    }
+
+    /// <summary>
+    /// Waits for the required freshness, reads, and checks the bound again: the process may have been paused in between. If the bound is no
+    /// longer met, repeats both.
+    /// </summary>
+    /// <exception cref="ServerException">The required freshness was not reached before the deadline.</exception>
+    public async ValueTask<(T Answer, TimeSpan? Staleness)> ReadAsync<T>(
+        Recency recency, ServedTable table, CallDeadline deadline, Func<ValueTask<T>> read)
+    {
+        long arrived = time.GetTimestamp();
+        while (true)
+        {
+            long timestamp = await WaitAsync(recency, table, deadline);
+            T answer = await read();
+            TimeSpan? staleness = StalenessSince(timestamp, table);
+            if (IsWithin(recency, arrived, timestamp, staleness))
+                return (answer, staleness);
+        }
+    }
+
+    /// <summary>Whether a state that was read after the watermark <paramref name="timestamp"/> meets the bound of a call.</summary>
+    /// <param name="arrived">When the call arrived. A state with everything committed before that meets any bound.</param>
+    public static bool IsWithin(in Recency recency, long arrived, long timestamp, TimeSpan? staleness) => recency.MaxStalenessMs == 0
+        || (timestamp >= arrived && staleness is not null)
+        || staleness?.TotalMilliseconds <= recency.MaxStalenessMs;
+
+    /// <returns>A timestamp: reads from now on contain everything committed before it.</returns>
+    /// <exception cref="ServerException">The required freshness was not reached before the deadline.</exception>
+    public async ValueTask<long> WaitAsync(Recency recency, ServedTable table, CallDeadline deadline)
+    {
+        if (recency.Consistency != ReadConsistency.Local)
+            await SiteBarrierAsync(table, deadline);
+        // After the barrier: an entry that it has applied may say that another site accepts writes now.
+        if (recency.Consistency == ReadConsistency.Global && !accepts(table))
+            throw ServerError.NotLeaderSite.ToException();
+        if (recency.MinRevision > table.Group.Reader.Revision)
+            await RevisionAsync(recency.MinRevision, table.Group, deadline);
+        if (recency.MaxStalenessMs > 0)
+            await StalenessAsync(recency.MaxStalenessMs, table, deadline);
+        return table.Freshness.Timestamp;
+    }
+
+    private TimeSpan? Age(long timestamp) => timestamp == TableFreshness.Unknown ? null : time.GetElapsedTime(timestamp);
+
+    /// <summary>Calls a read barrier. At the leader site this also updates the freshness watermark.</summary>
+    private async ValueTask SiteBarrierAsync(ServedTable table, CallDeadline deadline)
+    {
+        long before = time.GetTimestamp();
+        await table.Group.BarrierAsync(deadline);
+        if (FreshnessWatermark.Of(table.Group.Reader, before) is { } own && accepts(table))
+            table.Freshness.Confirm(own);
+    }
+
+    /// <summary>
+    /// Waits until the bound on staleness is met. A bound below the round trip time could never be met by the clock alone. So a state that
+    /// contains everything committed before the call arrived is fresh enough for any bound.
+    /// </summary>
+    private async ValueTask StalenessAsync(ulong most, ServedTable table, CallDeadline deadline)
+    {
+        if (!IsKnown)
+            throw NotKnown.ToException();
+        if (IsMet(most, table))
+            return;
+
+        long arrived = time.GetTimestamp();
+        string? obstacle = null;
+        try
+        {
+            if (probe() is not { } leader)
+                await SiteBarrierAsync(table, deadline);
+            else if ((obstacle = await leader.TableAsync(table, deadline.Token)) is null && table.Freshness.Latest is { } latest)
+                await table.Group.WaitForRevisionAsync(latest.Revision, deadline.Token);
+        }
+        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
+        {
+            obstacle = "newer changes did not arrive within the deadline";
+        }
+
+        if (table.Freshness.Timestamp >= arrived || IsMet(most, table))
+            return;
+        string missing = Staleness(table) is { } staleness
+            ? $"the table is up to {Math.Ceiling(staleness.TotalMilliseconds)} ms stale on this node, but max_staleness_ms is {most}"
+            : $"the staleness of the table on this node is unknown, but max_staleness_ms is {most}";
+        obstacle ??= "this node's history differs from the leader site's";
+        throw deadline.CallerIsGone
+            ? deadline.Expired(missing)
+            : new ServerException(ErrorKind.Unavailable, $"{missing}; {obstacle}; try again later, or with a higher limit");
+    }
+
+    private static async ValueTask RevisionAsync(long revision, ITableGroup group, CallDeadline deadline)
+    {
+        try
+        {
+            // Stops at each revision that can stage the table: from there on, the awaited one may belong to a ring.
+            for (long step = 0; step < revision;)
+            {
+                step = Math.Max(step, group.Reader.Revision);
+                if (!group.Reader.Staging.Owns(revision))
+                    throw ServerError.OtherRing(revision).ToException();
+                step = Math.Min(revision, group.Reader.Staging.After(step));
+                await group.WaitForRevisionAsync(step, deadline.Token);
+            }
+        }
+        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
+        {
+            throw deadline.NotArrived(
+                $"this node has revision {group.Reader.Revision} of the table, but min_revision or the session requires {revision}");
+        }
+    }
+}

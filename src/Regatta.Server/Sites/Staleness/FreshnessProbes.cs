@@ -1,0 +1,63 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Protocol.Replication;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+
+namespace Regatta.Server.Sites.Staleness;
+
+/// <summary>
+/// Periodically renews the freshness watermarks of this node's tables (the revision and time from which staleness is calculated): at the
+/// leader site by asking the tables' Raft leaders, at a follower site by asking the leader site. Thread-safe.
+/// </summary>
+internal sealed class FreshnessProbes(
+    SiteLeadership leadership, WatermarkCollector collector, LeaderSiteProbe leader, ProbeMessages messages, ServerOptions options,
+    Freshness freshness, ServedTables tables, TimeProvider time, ILogger<FreshnessProbes> logger)
+{
+    private const int TablesPerInterval = 200;
+    private const int MostIntervals = 5;
+
+    private readonly ProbePace _pace = new(options.ReplicationProbeInterval);
+    private int _intervals;
+
+    /// <inheritdoc cref="ProbePace.Slack"/>
+    public TimeSpan Slack => _pace.Slack;
+
+    /// <summary>Runs until it is cancelled. Call it once.</summary>
+    /// <param name="renewed">Called after each renewal.</param>
+    public Task RunAsync(Action renewed, CancellationToken cancellationToken) => WorkLoop.RunAsync(
+        async token =>
+        {
+            bool leads = leadership.Leads;
+            if (!(leads ? IsRefreshDue() : IsProbeDue()))
+                return;
+            await (leads ? collector.RefreshAsync() : leader.ProbeAllAsync(token));
+            renewed();
+        },
+        options.ReplicationProbeInterval, time, logger, cancellationToken);
+
+    /// <summary>
+    /// The watermarks for other nodes of this site: at the leader site those of the tables that this node leads, at a follower site all.
+    /// </summary>
+    public async Task<ProbeResponse> KnownAsync()
+    {
+        long received = time.GetTimestamp();
+        return leadership.Leads ? messages.Of(await collector.LedAsync(), received) : messages.Known(received);
+    }
+
+    private bool IsProbeDue()
+    {
+        long revisions = tables.Snapshot.Tables.Aggregate(0L, static (sum, table) => unchecked(sum + table.Group.Reader.Revision));
+        return freshness.IsKnown && _pace.IsDue(freshness.TakeDemand(), revisions);
+    }
+
+    /// <summary>
+    /// A refresh visits every table, so it is rarer with many. A read that needs a newer watermark gets it within the site, by a barrier.
+    /// </summary>
+    private bool IsRefreshDue()
+    {
+        if (++_intervals < MostIntervals && _intervals * TablesPerInterval < tables.Snapshot.Tables.Count)
+            return false;
+        _intervals = 0;
+        return true;
+    }
+}

@@ -1,0 +1,59 @@
+using Google.Protobuf;
+using Regatta.Protocol.Replication;
+using Regatta.Replication;
+using Regatta.Replication.Pull;
+using Regatta.Server.Catalogue;
+
+namespace Regatta.Server.Sites.Staleness;
+
+/// <summary>
+/// Asks the leader site for its tables' current revisions, so that this follower site can tell how out of date its copies are.
+/// Thread-safe.
+/// </summary>
+/// <remarks>
+/// <c>ProbeAllAsync</c> asks the upstream, and asks the other nodes of this site if that fails. <c>TableAsync</c> tries the leader site's
+/// nodes in turn and has no fallback.
+/// </remarks>
+internal sealed class LeaderSiteProbe(
+    IRemoteSites sites, SiteLeadership leadership, PeerProbe peers, ProbeMessages messages, TimeProvider time)
+{
+    private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(1);
+
+    /// <summary>Updates the watermarks of all tables.</summary>
+    public async Task ProbeAllAsync(CancellationToken cancellationToken)
+    {
+        if (await ProbeAsync(new ProbeRequest(), AskTimeout, cancellationToken) is not null)
+            await peers.ProbeAllAsync(AskTimeout, cancellationToken);
+    }
+
+    /// <summary>Gets a new watermark of one table: the leader site runs a read barrier for this request.</summary>
+    /// <returns>
+    /// Null: the watermark was received; this node may not have applied its revision yet. Otherwise the reason, as a clause.
+    /// </returns>
+    /// <exception cref="OperationCanceledException">The deadline passed.</exception>
+    public Task<string?> TableAsync(ServedTable table, CancellationToken deadline) =>
+        ProbeAsync(new ProbeRequest { Table = ByteString.CopyFromUtf8(table.Name) }, Timeout.InfiniteTimeSpan, deadline);
+
+    private async Task<string?> ProbeAsync(ProbeRequest request, TimeSpan timeout, CancellationToken cancellationToken)
+    {
+        if (sites.UpstreamAddresses.IsEmpty)
+            return "the leader site's address is not known yet";
+        long asked = time.GetTimestamp();
+        try
+        {
+            ProbeResponse reply = await sites.ProbeAsync(request, timeout, cancellationToken);
+            if (reply.Epoch is { } epoch && CommandMessages.Read(epoch) < leadership.Latest)
+                return "the upstream follows a former leader site";
+            messages.Take(reply, asked);
+            return null;
+        }
+        catch (LeaderSiteException e)
+        {
+            return e.Message;
+        }
+        catch (Exception e) when (e is IOException or InvalidDataException)
+        {
+            return $"a node of the leader site sent an invalid answer: {e.Message}";
+        }
+    }
+}

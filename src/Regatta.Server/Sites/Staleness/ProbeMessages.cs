@@ -1,0 +1,90 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Protocol.Replication;
+using Regatta.Replication;
+using Regatta.Replication.Freshness;
+using Regatta.Server.Catalogue;
+
+namespace Regatta.Server.Sites.Staleness;
+
+/// <summary>
+/// Converts freshness watermarks (the revision and time from which a table's staleness is calculated) to messages, and applies received
+/// ones. Messages contain ages instead of times, since the clocks of machines are not compared.
+/// </summary>
+internal sealed class ProbeMessages(ServedTables tables, Guid history, TimeProvider time)
+{
+    private const long MicrosecondsPerSecond = 1_000_000;
+
+    // Older watermarks are useless, and larger values could overflow.
+    private const ulong OldestMicroseconds = 365UL * 24 * 3600 * MicrosecondsPerSecond;
+
+    private readonly ByteString _history = CommandMessages.Id(history);
+
+    /// <summary>The watermarks of all tables of this node.</summary>
+    /// <param name="received">
+    /// Timestamp when the request was received. The requester counts the age from sending it, which is earlier, so the bound stays safe.
+    /// </param>
+    public ProbeResponse Known(long received) => Known(received, static _ => true);
+
+    /// <summary>The same for the tables that the requester may have.</summary>
+    public ProbeResponse Known(long received, Func<string, bool> mayHave)
+    {
+        List<(ServedTable, FreshnessWatermark)> known = [];
+        foreach (ServedTable table in tables.Snapshot.Tables)
+        {
+            if (table.Freshness.Latest is { } latest && mayHave(table.Name))
+                known.Add((table, latest));
+        }
+
+        return Of(known, received);
+    }
+
+    /// <inheritdoc cref="Known(long)"/>
+    public ProbeResponse Of(IReadOnlyList<(ServedTable Table, FreshnessWatermark Watermark)> known, long received)
+    {
+        ProbeResponse reply = new() { HistoryId = _history };
+        foreach ((ServedTable table, FreshnessWatermark watermark) in known)
+            reply.Tables.Add(Row(table, watermark, received));
+        return reply;
+    }
+
+    /// <summary>Applies another node's answer; ignores tables that this node does not have.</summary>
+    /// <param name="asked">Timestamp before the request was sent.</param>
+    /// <exception cref="IOException">The answer is malformed, or belongs to another history.</exception>
+    public void Take(ProbeResponse reply, long asked)
+    {
+        if (reply.HistoryId != _history)
+            throw new IOException("its history differs from this node's");
+        TableSnapshot here = tables.Snapshot;
+        foreach (ProbedTable row in reply.Tables)
+        {
+            if (row.AgeUs > OldestMicroseconds || row.Revision > long.MaxValue || here.Find((long)row.Incarnation) is not { } table)
+                continue;
+            // Rounded up, so that the watermark is not too recent.
+            long age = row.AgeUs == 0 ? 0 : (long)(row.AgeUs * ((double)time.TimestampFrequency / MicrosecondsPerSecond)) + 1;
+            Tell(table, new FreshnessWatermark((long)row.Revision, new ChainHash(WireBytes.HashOf(row.ChainHash)), asked - age));
+        }
+    }
+
+    private static void Tell(ServedTable table, in FreshnessWatermark watermark)
+    {
+        try
+        {
+            table.Freshness.Observe(watermark);
+        }
+        catch (ObjectDisposedException)
+        {
+            // The table is being deleted or replaced by a snapshot. Continue with the others.
+        }
+    }
+
+    private ProbedTable Row(ServedTable table, in FreshnessWatermark watermark, long received) => new()
+    {
+        Incarnation = (ulong)table.Incarnation.Number,
+        Revision = (ulong)watermark.Revision,
+        ChainHash = WireBytes.Hash(watermark.Chain.Value),
+        AgeUs = watermark.Timestamp >= received
+            ? 0
+            : (ulong)(time.GetElapsedTime(watermark.Timestamp, received).Ticks / TimeSpan.TicksPerMicrosecond) + 1,
+    };
+}

@@ -1,0 +1,83 @@
+using System.Diagnostics;
+using Regatta.RaftLog;
+using Regatta.Replication.Freshness;
+using Regatta.Server.Catalogue;
+
+namespace Regatta.Server.Sites.Staleness;
+
+/// <summary>
+/// At the leader site: collects the tables' freshness watermarks (the revision and time from which staleness is calculated). Where this
+/// node is the Raft leader, they follow from heartbeats; for other tables it asks their leaders. Concurrent requests share one collection.
+/// Thread-safe.
+/// </summary>
+internal sealed class WatermarkCollector(ServedTables tables, SiteLeadership leadership, PeerProbe peers, TimeProvider time)
+{
+    /// <summary>A collection that started less than this ago is shared.</summary>
+    private static readonly TimeSpan Shared = TimeSpan.FromMilliseconds(50);
+
+    private static readonly TimeSpan AskTimeout = TimeSpan.FromMilliseconds(200);
+
+    private readonly Lock _gate = new();
+    private Task _refresh = Task.CompletedTask;
+    private long? _began;
+    private Task<IReadOnlyList<(ServedTable Table, FreshnessWatermark Watermark)>>? _led;
+    private long _ledFrom;
+
+    /// <summary>Whether no collection has begun within this time.</summary>
+    public bool IsOlderThan(TimeSpan age)
+    {
+        lock (_gate)
+            return _began is not { } began || time.GetElapsedTime(began) > age;
+    }
+
+    /// <summary>Updates the watermarks of all tables whose leaders answer.</summary>
+    public Task RefreshAsync()
+    {
+        lock (_gate)
+        {
+            if (_began is { } began && time.GetElapsedTime(began) < Shared)
+                return _refresh;
+            _began = time.GetTimestamp();
+            return _refresh = Task.WhenAll(LedAsync(), peers.ProbeAllAsync(AskTimeout, CancellationToken.None));
+        }
+    }
+
+    /// <summary>Updates and returns the watermarks of the tables whose groups this node leads.</summary>
+    public Task<IReadOnlyList<(ServedTable Table, FreshnessWatermark Watermark)>> LedAsync()
+    {
+        lock (_gate)
+        {
+            if (_led is not null && time.GetElapsedTime(_ledFrom) < Shared)
+                return _led;
+            _ledFrom = time.GetTimestamp();
+            // On another thread: with many tables it takes long, and other callers need the lock.
+            return _led = Task.Run(LookAsync);
+        }
+    }
+
+    private async Task<IReadOnlyList<(ServedTable Table, FreshnessWatermark Watermark)>> LookAsync()
+    {
+        List<(ServedTable, FreshnessWatermark)> led = [];
+        using TimeLimit limit = new(AskTimeout, time);
+        foreach (ServedTable table in tables.Snapshot.Tables)
+        {
+            try
+            {
+                // Last: another site may accept writes since a revision that was just applied.
+                if (await table.Group.LastQuorumContactAsync(limit.Token) is { } timestamp
+                    && FreshnessWatermark.Of(table.Group.Reader, timestamp) is { } own && leadership.Accepts(table))
+                {
+                    table.Freshness.Confirm(own);
+                    led.Add((table, own));
+                }
+            }
+            catch (Exception e) when (e is OperationCanceledException or ObjectDisposedException or UnreachableException)
+            {
+                // The table did not apply the revision in time, or is being deleted or replaced by a snapshot: its watermark stays as it
+                // is.
+            }
+        }
+
+        return led;
+    }
+}
