@@ -29,7 +29,7 @@ internal static class Failure
                 or StatusCode.OutOfRange
                 or StatusCode.ResourceExhausted or StatusCode.Unauthenticated or StatusCode.PermissionDenied
                 or StatusCode.Unimplemented when isFromNode =>
-                new(FailureKind.Refused, e.StatusCode, Detail(e), RefusedHint(e.StatusCode, Detail(e)), e),
+                new(FailureKind.Refused, e.StatusCode, Detail(e), RefusedHint(e), e),
             _ when isWrite && outcome == WriteOutcome.Applied =>
                 new(FailureKind.Applied, e.StatusCode, Detail(e), "do not repeat the write: it was applied", e),
             _ when isWrite && outcome == WriteOutcome.Unknown =>
@@ -47,8 +47,7 @@ internal static class Failure
         "is a node running there, and is the address right?", e);
 
     /// <summary>The deadline passed before the node answered.</summary>
-    private static bool IsSilent(RpcException e) =>
-        e is { StatusCode: StatusCode.DeadlineExceeded, Status.Detail: "" or "Deadline Exceeded" };
+    private static bool IsSilent(RpcException e) => e.StatusCode == StatusCode.DeadlineExceeded && ErrorDetails.Of(e).Reason.Length == 0;
 
     private static string Detail(RpcException e) => e switch
     {
@@ -58,10 +57,9 @@ internal static class Failure
         _ => $"the node answered {e.StatusCode} without a reason",
     };
 
-    private static string RefusedHint(StatusCode status, string detail) => status switch
+    private static string RefusedHint(RpcException e) => e.StatusCode switch
     {
-        // gRPC's own text for a message above the node's limit: retrying does not help.
-        StatusCode.ResourceExhausted when detail.Contains("message exceeds", StringComparison.Ordinal) => "send less in one request",
+        _ when ErrorDetails.Of(e).Reason == ErrorReasons.RequestTooLarge => "send less in one request",
         StatusCode.ResourceExhausted => "nothing was changed; try again later",
         StatusCode.Unauthenticated => "send a client certificate or a token",
         _ => "",

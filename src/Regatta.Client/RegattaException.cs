@@ -1,4 +1,5 @@
 using Grpc.Core;
+using Regatta.Protocol.Channels;
 
 namespace Regatta.Client;
 
@@ -23,7 +24,7 @@ public enum FailureKind
     Applied,
 }
 
-/// <summary>A call failed. <see cref="Exception.Message"/> is the reason, <see cref="Hint"/> says what to do.</summary>
+/// <summary>A call failed. <see cref="Exception.Message"/> says why, <see cref="Hint"/> says what to do.</summary>
 public sealed class RegattaException : Exception
 {
     /// <summary>For tests whose tables fail; see the properties.</summary>
@@ -33,12 +34,22 @@ public sealed class RegattaException : Exception
         Kind = kind;
         Status = status;
         Hint = hint;
+        Google.Rpc.ErrorInfo info = inner is RpcException failure ? ErrorDetails.Of(failure) : new();
+        (Reason, Metadata) = (info.Reason, info.Metadata);
     }
 
     public FailureKind Kind { get; }
 
     /// <summary>The gRPC status from the node or the local library.</summary>
     public StatusCode Status { get; }
+
+    /// <summary>
+    /// The node's reason, such as <see cref="ErrorReasons.TableNotFound"/>. Unlike the message, it is stable. Empty if no node answered.
+    /// </summary>
+    public string Reason { get; }
+
+    /// <summary>The values that come with <see cref="Reason"/>; see docs/reference/api-errors.md.</summary>
+    public IReadOnlyDictionary<string, string> Metadata { get; }
 
     /// <summary>What the caller can do, without capital and full stop; empty if the message is enough.</summary>
     public string Hint { get; }

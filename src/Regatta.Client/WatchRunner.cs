@@ -77,7 +77,10 @@ internal sealed class WatchRunner(ChannelSet endpoints, ClientOptions options, S
                 if (!await call.ResponseStream.MoveNext(token))
                     return null;
                 WatchResponse message = call.ResponseStream.Current;
-                return message.End is { } end ? throw new RpcException(new Status(CodeOf(end), end.Reason)) : message;
+                if (message.End is not { } end)
+                    return message;
+                Status status = new(CodeOf(end), end.Reason);
+                throw new RpcException(status, [ErrorDetails.Trailer(status, end.ErrorReason)]);
             },
             route,
             token);

@@ -1,3 +1,5 @@
+using System.Collections.Immutable;
+using System.Globalization;
 using Regatta.Protocol.Channels;
 using Regatta.Storage;
 
@@ -22,18 +24,24 @@ internal sealed record ServerError(ErrorKind Kind, string Message)
     public static readonly ServerError TableMustBeSet = Invalid("table must be set");
     public static readonly ServerError TableNotFound = new(ErrorKind.TableNotFound, "table not found");
 
+    /// <summary>Values that a client needs, so that it does not have to parse the message.</summary>
+    public ImmutableSortedDictionary<string, string> Metadata { get; init; } = ImmutableSortedDictionary<string, string>.Empty;
+
     /// <summary>The general kind of which <see cref="Kind"/> is a case.</summary>
     public ErrorKind General => Kind switch
     {
         ErrorKind.NotLeaderSite or ErrorKind.NoLeader => ErrorKind.Unavailable,
-        ErrorKind.TableNotFound or ErrorKind.LeaseNotFound or ErrorKind.LeaseEndedInQueue => ErrorKind.NotFound,
+        ErrorKind.TableNotFound or ErrorKind.LeaseNotFound or ErrorKind.LeaseEndedInQueue or ErrorKind.NoHistory => ErrorKind.NotFound,
         ErrorKind.KeyMissing or ErrorKind.TooManyOperations or ErrorKind.KeyNotFound or ErrorKind.NodeNotFound => ErrorKind.InvalidArgument,
         ErrorKind.TooLarge or ErrorKind.LeaseExists or ErrorKind.ConditionFailed => ErrorKind.FailedPrecondition,
-        ErrorKind.DiskFull or ErrorKind.TableFull or ErrorKind.Overloaded => ErrorKind.ResourceExhausted,
+        ErrorKind.DiskFull or ErrorKind.TableFull or ErrorKind.Overloaded or ErrorKind.RequestTooLarge => ErrorKind.ResourceExhausted,
         ErrorKind.ProposalLost => ErrorKind.Unknown,
         ErrorKind.FutureRevision or ErrorKind.Compacted or ErrorKind.LeaseTtlTooLarge => ErrorKind.OutOfRange,
         ErrorKind.IdentityMissing or ErrorKind.IdentityRefused or ErrorKind.WrongPassword => ErrorKind.Unauthenticated,
         ErrorKind.RightMissing => ErrorKind.PermissionDenied,
+        ErrorKind.TableStaged or ErrorKind.TableNotStaged or ErrorKind.DraftExists or ErrorKind.KeyLeased => ErrorKind.FailedPrecondition,
+        ErrorKind.TablesTokenRefused => ErrorKind.Unauthenticated,
+        ErrorKind.UnknownMethod => ErrorKind.Unimplemented,
         _ => Kind,
     };
 
@@ -56,14 +64,27 @@ internal sealed record ServerError(ErrorKind Kind, string Message)
         _ => null,
     };
 
-    public ServerException ToException(WriteOutcome outcome = WriteOutcome.Unknown) => new(Kind, Message, outcome);
+    public ServerError With(string name, string value) => this with { Metadata = Metadata.SetItem(name, value) };
+
+    public ServerError With(string name, long value) => With(name, value.ToString(CultureInfo.InvariantCulture));
+
+    /// <summary>Points to a line of the file that the request was made from; 0: unknown.</summary>
+    public ServerError AtLine(uint line) =>
+        line == 0 ? this : With("line", line).With("problem", Message) with { Message = $"line {line}: {Message}" };
+
+    public ServerException ToException(WriteOutcome outcome = WriteOutcome.Unknown) => new(this, outcome);
 }
 
 /// <summary>Ends a call with a <see cref="ServerError"/>.</summary>
 /// <param name="outcome">Whether the call's write was applied, if that is known.</param>
-internal sealed class ServerException(ErrorKind kind, string message, WriteOutcome outcome = WriteOutcome.Unknown) : Exception(message)
+internal sealed class ServerException(ServerError error, WriteOutcome outcome) : Exception(error.Message)
 {
-    public ServerError Error { get; } = new(kind, message);
+    public ServerException(ErrorKind kind, string message, WriteOutcome outcome = WriteOutcome.Unknown)
+        : this(new ServerError(kind, message), outcome)
+    {
+    }
+
+    public ServerError Error => error;
 
     public WriteOutcome Outcome => outcome;
 }

@@ -111,6 +111,26 @@ let private systems =
                       for file in project.Files do
                           for found in asks file -> $"{file.Path} uses {found}" ])
 
+/// The errors of etcd and of libraries have no reasons, so this concerns the files that handle Regatta's.
+let private errorTexts =
+    testCase "no code decides by the text of one of Regatta's errors" (fun () ->
+        let text = @"(?:\.Message|\bDetail|\bdetail|error\.message)"
+        let searched = @"\.(?i:Contains|StartsWith|EndsWith|IndexOf|Includes|Match)\b"
+        let compared = @"(?: is| [!=]==?|:) [""'](?![""']|etcdserver)"
+        let matching = captures $@"({text}(?:{searched}|{compared})|, Message: ""|Match\(\w+{text})"
+        let handles = captures @"(RegattaException|ServerException|\b(?:e|status)\.(?:Status\.)?Detail|error\.message)"
+
+        for sample in [ "e.Status.Detail.Contains \"a\""; "{ Status: 5, Message: \"a\" }"; "error.message === 'a'" ] do
+            Expect.isNonEmpty (matching sample) sample
+
+        expectNone
+            [ for folder, pattern in [ "src", "*.cs"; "src", "*.js"; "chaos", "*.fs" ] do
+                  for file in find pattern (Path.Combine(repository, folder)) do
+                      let source = File.ReadAllText file
+
+                      if not (handles source).IsEmpty && not (file.Contains "vendor") then
+                          for found in matching source -> $"{relative file} has {found}; use the error's reason" ])
+
 let private cycleFinder =
     testCase "the search for cycles finds a cycle of three namespaces, and nothing beside it" (fun () ->
         let uses (from, target) = { From = from; User = from; To = target; Used = target }
@@ -119,4 +139,4 @@ let private cycleFinder =
         Expect.equal (onCycles (beside @ cycle)) cycle "on the cycle")
 
 let all =
-    testList "architecture" (cycles @ [ cycleFinder; folders; lineLength; server; serverAreas; releases; api; protocols; nativeCalls; systems ])
+    testList "architecture" (cycles @ [ cycleFinder; folders; lineLength; server; serverAreas; releases; api; protocols; nativeCalls; systems; errorTexts ])

@@ -16,7 +16,7 @@ let relative (path: string) = Path.GetRelativePath(repository, path)
 let private folderOf (path: string) = nonNull (Path.GetDirectoryName path)
 
 /// The files below a directory, without what builds and tools write there.
-let rec private find (pattern: string) (directory: string) =
+let rec find (pattern: string) (directory: string) =
     [ yield! Directory.GetFiles(directory, pattern)
       for below in DirectoryInfo(directory).GetDirectories() do
           if not (Regex.IsMatch(below.Name, @"^(bin|obj|artifacts|node_modules|\..*)$")) then yield! find pattern below.FullName ]

@@ -106,7 +106,10 @@ type State() =
         old
 
 let private checkTable (table: ByteString) =
-    if table.ToStringUtf8() <> "default" then raise (RpcException(Status(StatusCode.NotFound, "table not found")))
+    if table.ToStringUtf8() <> "default" then
+        let status, trailers = Status(StatusCode.NotFound, "table not found"), Metadata()
+        trailers.Add(ErrorDetails.Trailer(status, ErrorReasons.TableNotFound))
+        raise (RpcException(status, trailers))
 
 let private shown keysOnly (pair: KeyValue) =
     let copy = pair.Clone()
@@ -436,7 +439,9 @@ type Nobody() =
 
 /// Returns an error with the write's outcome, like a node.
 let refuseKnowing (outcome: WriteOutcome) code detail : Task =
-    Task.FromException(RpcException(Status(code, detail), WriteOutcomes.Trailers outcome))
+    let status, trailers = Status(code, detail), WriteOutcomes.Trailers outcome
+    trailers.Add(ErrorDetails.Trailer(status, Text.Json.JsonNamingPolicy.SnakeCaseUpper.ConvertName(string code)))
+    Task.FromException(RpcException(status, trailers))
 
 let refuseWith code detail : Task = Task.FromException(RpcException(Status(code, detail)))
 

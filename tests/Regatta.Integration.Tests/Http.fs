@@ -67,6 +67,7 @@ let isProblem status code (response: Response) =
     is status response
     Expect.equal (response.Header "content-type") "application/problem+json" "the type"
     Expect.equal (response.Json?status.GetInt32(), string response.Json?code) (status, code) response.Text
+    Expect.isMatch (string response.Json?reason) "^[A-Z_]+$" "the reason"
 
 /// Requests about one table. Paths are sent exactly as they are given.
 type Table(ports: Ports, name: string, ?headers: (string * string) list) =

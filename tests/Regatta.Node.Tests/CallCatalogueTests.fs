@@ -18,11 +18,19 @@ let private matches (pattern: string) (text: string) =
 let private check (row: Row) =
     task {
         let! node = SharedNodes.get row.Setting
-        let! status = Status.ofCall (row.Send node)
+        let call: Threading.Tasks.Task = row.Send node
+        let! status = Status.ofCall call
         Expect.equal status.StatusCode row.Code $"the code; the message is \"{status.Detail}\""
 
         if row.Code <> StatusCode.OK then
             Expect.isTrue (matches row.Message status.Detail) $"the message should be \"{row.Message}\", it is \"{status.Detail}\""
+
+            match (nonNull call.Exception).InnerException with
+            // A watch ends with a message of its stream.
+            | :? RpcException as e when row.Call <> "Watch" ->
+                Expect.isNotEmpty (Regatta.Protocol.Channels.ErrorDetails.Of(e).Reason) "the reason"
+                Expect.equal (int (Regatta.Api.Messages.V1Errors.Read e).General) (int row.Code) "the status of the reason"
+            | _ -> ()
     }
 
 let tests =

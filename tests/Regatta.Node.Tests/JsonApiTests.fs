@@ -34,6 +34,8 @@ let private text (element: JsonElement) (name: string) = string (element.GetProp
 
 let private refused (expected: HttpStatusCode) code (why: string) (status: HttpStatusCode, body: JsonElement) =
     Expect.equal (status, text body "code") (expected, code) $"%O{body}"
+    let detail = body.GetProperty("details").EnumerateArray() |> Seq.exactlyOne
+    Expect.equal (text detail "type", text (detail.GetProperty "debug") "domain") ("google.rpc.ErrorInfo", "regatta") "the details"
     Expect.stringContains (text body "message") why "the reason"
 
 /// A stream's messages, one after the other.

@@ -21,9 +21,20 @@ let private errorTables =
             Expect.isTrue (code <> StatusCode.OK && Enum.IsDefined code) $"{kind} has the code {code}"
             Expect.equal (string code) (string error.General) $"the code of {kind}"
             Expect.equal (EtcdErrors.Table.ContainsKey kind) (kind <> error.General) $"{kind} in etcd's table"
+            let read = V1Errors.Read(V1Errors.ToRpcException(error.With("name", "value")))
+            Expect.equal (read.Kind, read.Message, read.Metadata["name"]) (kind, "why", "value") "at another site"
             // Clients repeat a call that ends so.
             if (EtcdErrors.StatusOf error).StatusCode = StatusCode.Unavailable then
                 Expect.contains [ ErrorKind.Unavailable; ErrorKind.NotFound ] error.General $"{kind} must mean that nothing was written")
+
+let private reasons =
+    testCase "the reasons that clients name are those of the server, and damaged details give no reason" (fun () ->
+        for field in typeof<Channels.ErrorReasons>.GetFields() do
+            Expect.equal (string (field.GetValue null)) (V1Errors.ReasonOf(Enum.Parse<ErrorKind> field.Name)) field.Name
+
+        let trailers = Metadata()
+        trailers.Add("grpc-status-details-bin", [| 255uy |])
+        Expect.equal (Channels.ErrorDetails.Of(RpcException(Status.DefaultCancelled, trailers)).Reason) "" "damaged")
 
 let private forwardedTxn =
     testCase "a transaction of regatta.v1 reaches the leader site as its client has sent it" (fun () ->
@@ -233,4 +244,4 @@ let private limitsWithTtl =
         })
 
 let tests =
-    testList "one server" [ errorTables; forwardedTxn; forwardedRange; lapsedWaiter; addedNode; puts; limitsWithTtl ]
+    testList "one server" [ errorTables; reasons; forwardedTxn; forwardedRange; lapsedWaiter; addedNode; puts; limitsWithTtl ]

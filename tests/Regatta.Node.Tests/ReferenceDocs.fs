@@ -4,7 +4,9 @@ open System
 open System.IO
 open System.Text
 open Grpc.Core
+open Regatta.Api.Messages
 open Regatta.Node.Options
+open Regatta.Server
 
 /// The generated reference documents. REGATTA_WRITE_DOCS=1 writes them.
 module ReferenceDocs =
@@ -84,6 +86,18 @@ module ReferenceDocs =
             let message = if row.Message = "" then "" else $"`{cell row.Message}`"
             lines.Append($"| {cell row.When} | {constant row.Code} | {message} |\n") |> ignore
 
+    /// The specific kinds of errors, with their summaries in the source.
+    let private reasons () =
+        let source = File.ReadAllLines(Path.Combine(__SOURCE_DIRECTORY__, "../../src/Regatta.Server/ErrorKind.cs"))
+
+        [ for kind in Enum.GetValues<ErrorKind>() do
+              let general = ServerError(kind, "").General
+
+              if kind <> general then
+                  let line = source |> Array.findIndex (fun text -> text.StartsWith $"    {kind} =")
+                  let summary = source[line - 1].Split('<', '>')
+                  $"| {V1Errors.ReasonOf kind} | {V1Errors.ReasonOf general} | {summary[2]} |" ]
+
     let apiErrors () =
         let lines = StringBuilder()
         let add (text: string) = lines.Append(text).Append('\n') |> ignore
@@ -124,6 +138,24 @@ module ReferenceDocs =
         add "A write with an unknown outcome returns UNKNOWN, never UNAVAILABLE, because client libraries retry on UNAVAILABLE."
         add "Calls without a deadline use `api.default-deadline`. To make sure you learn the outcome, a node responds before the"
         add "deadline, with a margin of one fifth of the remaining time, up to 500 ms. The round-trip time must fit in that margin."
+        add ""
+        add "## Reasons"
+        add ""
+        add "Messages may change, so programs should check the reason. A node's errors carry a `google.rpc.ErrorInfo` with the"
+        add "domain `regatta`: in the trailer `grpc-status-details-bin`, or in `details` of a Connect error. The reason is also in"
+        add "`WatchEnd.error_reason`, in HTTP problems, and in `RegattaException.Reason`. etcd's ports send only etcd's errors."
+        add "If none of these reasons applies, the reason is the name of the status, such as INVALID_ARGUMENT."
+        add ""
+        add "| Reason | Status | Meaning |"
+        add "|---|---|---|"
+        List.iter add (reasons ())
+        add ""
+        add "| Metadata | Meaning |"
+        add "|---|---|"
+        add "| `part` | What is TOO_LARGE: `key`, `range_end`, `value`, or the `reads` of a transaction. |"
+        add "| `bytes`, `limit` | The length of that key, range end or value, and its limit. |"
+        add "| `list`, `index` | The invalid part of a transaction: `compare`, `success` or `failure`, and its position from 0. |"
+        add "| `line`, `problem` | The line of a release plan that is refused, and the message without the line. |"
 
         for call in CallCatalogue.rows |> List.map _.Call |> List.distinct do
             section lines CallCatalogue.rows call

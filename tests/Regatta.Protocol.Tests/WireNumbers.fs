@@ -117,7 +117,7 @@ let private messages =
         "8 incarnation uint64"
         "9 chain_hash bytes" ]
       "regatta.v1.WatchEvent", [ "1 type regatta.v1.WatchEvent.Type"; "2 kv mvcc.v1.KeyValue"; "3 prev_kv mvcc.v1.KeyValue" ]
-      "regatta.v1.WatchEnd", [ "1 code int32"; "2 reason string"; "3 oldest_revision uint64" ]
+      "regatta.v1.WatchEnd", [ "1 code int32"; "2 reason string"; "3 oldest_revision uint64"; "4 error_reason string" ]
       "regatta.v1.MemberListRequest", []
       "regatta.v1.MemberListResponse", [ "1 cluster string"; "2 members repeated regatta.v1.Member" ]
       "regatta.v1.Member", [ "1 id string"; "2 name string"; "3 peerURLs repeated string"; "4 clientURLs repeated string" ]

@@ -6,6 +6,7 @@ open System.Threading
 open System.Threading.Tasks
 open Google.Protobuf
 open Grpc.Core
+open Regatta.Protocol.Channels
 open Regatta.Protocol.V1
 open Regatta.Protocol.V1Ext
 open Regatta.Spec
@@ -137,13 +138,13 @@ type Caller(number: int, connections: NodeConnections, table: string, recorder: 
         | Request.Read(Query.Range(op, filter))
         | Request.LocalRead(Query.Range(op, filter)) -> ranged kv mode options op filter
 
-    /// The call had no effect and will have none: the status or the node's message says so. That is checked against the table's history.
-    let isCertain (status: Status) =
-        status.StatusCode = StatusCode.InvalidArgument
-        || status.StatusCode = StatusCode.NotFound
-        || status.StatusCode = StatusCode.FailedPrecondition
-        || status.StatusCode = StatusCode.ResourceExhausted
-        || status.Detail.Contains("nothing was written", StringComparison.Ordinal)
+    /// The call had no effect and will have none: the status or the node's trailer says so. That is checked against the table's history.
+    let isCertain (e: RpcException) =
+        e.StatusCode = StatusCode.InvalidArgument
+        || e.StatusCode = StatusCode.NotFound
+        || e.StatusCode = StatusCode.FailedPrecondition
+        || e.StatusCode = StatusCode.ResourceExhausted
+        || WriteOutcomes.Of e = WriteOutcome.NotApplied
 
     let isChange request =
         match request with
@@ -206,7 +207,7 @@ type Caller(number: int, connections: NodeConnections, table: string, recorder: 
                     return None
             with :? RpcException as e ->
                 noteToken mode 0L e.Trailers
-                let isKnown = isCertain e.Status || not (isChange request)
+                let isKnown = isCertain e || not (isChange request)
                 record (if isKnown then Outcome.Refused else Outcome.Unknown) None $"{e.StatusCode}: {e.Status.Detail}"
                 return None
         }

@@ -6,6 +6,7 @@ open Grpc.Core
 open Regatta.Chaos
 open Regatta.Chaos.Operators
 open Regatta.Protocol
+open Regatta.Protocol.Channels
 open Regatta.Protocol.V1Ext
 
 /// Takes steps at any node of the leader site, and records them. Each call but a rollback names its release and ring, or its draft
@@ -163,7 +164,7 @@ type ReleaseOperator(context: ReleaseContext, draw: Random) =
                 if not isRefused then act |> Option.iter (fun act -> recorder.Did(act, began, false))
                 say $"{e.StatusCode}: {e.Status.Detail}"
                 // A forced promotion can lose Init and keep the draft.
-                if e.Status.Detail.Contains "left from an earlier setup" then do! StagedTable.delete sites Flags.draft
+                if ErrorDetails.Of(e).Reason = ErrorReasons.DraftExists then do! StagedTable.delete sites Flags.draft
                 return false
         }
 

@@ -6,6 +6,7 @@ open Grpc.Core
 open Regatta.Chaos
 open Regatta.Chaos.Operators
 open Regatta.Protocol
+open Regatta.Protocol.Channels
 
 let releases (sites: RingSites) (node: Place) = V1Ext.Releases.ReleasesClient(sites.V1 node)
 
@@ -17,7 +18,7 @@ let status (sites: RingSites) (node: Place) =
                 (releases sites node).StatusAsync(V1Ext.ReleaseStatusRequest(Table = Flags.table), Calls.options "").ResponseAsync
 
             return Some status
-        with :? RpcException as e when e.Status.Detail.Contains "does not use staged releases" ->
+        with :? RpcException as e when ErrorDetails.Of(e).Reason = ErrorReasons.TableNotStaged ->
             return None
     }
 

@@ -1,10 +1,12 @@
 using System.Buffers.Binary;
 using System.Text;
 using System.Text.Json;
+using System.Text.Json.Nodes;
 using Google.Protobuf;
 using Grpc.Core;
 using Microsoft.AspNetCore.Http;
 using Regatta.Api.Messages;
+using Regatta.Protocol.Channels;
 using Regatta.Server;
 
 namespace Regatta.Api.Http;
@@ -69,17 +71,29 @@ internal sealed class ConnectProtocol : IJsonProtocol
         if (error is not null)
             end["error"] = Fields(error);
         if (trailers.Count > 0)
-            end["metadata"] = trailers.GroupBy(static trailer => trailer.Key)
+            end["metadata"] = trailers.Where(static trailer => trailer.Key != ErrorDetails.MetadataName)
+                .GroupBy(static trailer => trailer.Key)
                 .ToDictionary(static same => same.Key, static same => same.Select(Text).ToArray());
         return WriteFrameAsync(http, LastFrame, JsonSerializer.Serialize(end), http.RequestAborted);
     }
 
-    private static Dictionary<string, string> Fields(RpcException error) => new()
+    private static JsonObject Fields(RpcException failure)
     {
-        ["code"] =
-            error.StatusCode == StatusCode.Cancelled ? "canceled" : JsonNamingPolicy.SnakeCaseLower.ConvertName($"{error.StatusCode}"),
-        ["message"] = error.Status.Detail,
-    };
+        ServerError error = V1Errors.Read(failure);
+        Google.Rpc.ErrorInfo info = ErrorDetails.Info(V1Errors.ReasonOf(error.Kind), error.Metadata);
+        JsonObject detail = new()
+        {
+            ["type"] = Google.Rpc.ErrorInfo.Descriptor.FullName,
+            ["value"] = info.ToByteString().ToBase64().TrimEnd('='),
+            ["debug"] = JsonNode.Parse(JsonFormatter.Default.Format(info)),
+        };
+        return new JsonObject
+        {
+            ["code"] = error.Kind == ErrorKind.Cancelled ? "canceled" : JsonNamingPolicy.SnakeCaseLower.ConvertName($"{error.General}"),
+            ["message"] = error.Message,
+            ["details"] = new JsonArray(detail),
+        };
+    }
 
     private static string Text(Metadata.Entry trailer) => trailer.IsBinary ? Convert.ToBase64String(trailer.ValueBytes) : trailer.Value;
 

@@ -38,8 +38,8 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
 
     public Task ServeAsync(HttpContext http) => _methods.TryGetValue(http.Request.Path.Value ?? "", out RequestDelegate? call)
         ? call(http)
-        : protocol.RefuseAsync(http, new RpcException(
-            new Status(StatusCode.Unimplemented, $"there is no method {http.Request.Path}; one is {protocol.ExamplePath}")));
+        : protocol.RefuseAsync(http, new ServerError(
+            ErrorKind.UnknownMethod, $"there is no method {http.Request.Path}; one is {protocol.ExamplePath}").ToRpcException());
 
     public override void AddMethod<TRequest, TResponse>(Method<TRequest, TResponse> method, UnaryServerMethod<TRequest, TResponse>? handler)
     {

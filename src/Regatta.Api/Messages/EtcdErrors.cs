@@ -36,6 +36,14 @@ internal static class EtcdErrors
         [ErrorKind.RightMissing] = new(StatusCode.PermissionDenied, "etcdserver: permission denied"),
         [ErrorKind.WrongPassword] = new(StatusCode.InvalidArgument, "etcdserver: authentication failed, invalid user ID or password"),
         [ErrorKind.ConditionFailed] = null,
+        [ErrorKind.TableStaged] = null,
+        [ErrorKind.TableNotStaged] = null,
+        [ErrorKind.DraftExists] = null,
+        [ErrorKind.RequestTooLarge] = null,
+        [ErrorKind.TablesTokenRefused] = null,
+        [ErrorKind.UnknownMethod] = null,
+        [ErrorKind.NoHistory] = null,
+        [ErrorKind.KeyLeased] = null,
     }.ToFrozenDictionary();
 
     /// <summary>Why a watch was cancelled. Clients compare the refusals of access with the text that Go gives a gRPC status.</summary>

@@ -1,12 +1,36 @@
+using System.Collections.Immutable;
+using System.Text.Json;
 using Grpc.Core;
+using Regatta.Protocol.Channels;
 using Regatta.Server;
 
 namespace Regatta.Api.Messages;
 
-/// <summary>Maps server errors to gRPC statuses (code and message) for the native API (regatta.v1).</summary>
+/// <summary>Maps server errors to gRPC statuses and details for the native API (regatta.v1), and back.</summary>
 internal static class V1Errors
 {
+    private static readonly Dictionary<string, ErrorKind> Kinds = Enum.GetValues<ErrorKind>().ToDictionary(ReasonOf);
+
+    public static string ReasonOf(ErrorKind kind) => JsonNamingPolicy.SnakeCaseUpper.ConvertName(kind.ToString());
+
     public static Status StatusOf(ServerError error) => new((StatusCode)error.General, error.Message);
 
-    public static RpcException ToRpcException(this ServerError error) => new(StatusOf(error));
+    public static Metadata.Entry DetailsOf(ServerError error) =>
+        ErrorDetails.Trailer(StatusOf(error), ReasonOf(error.Kind), error.Metadata);
+
+    public static RpcException ToRpcException(this ServerError error) => new(StatusOf(error), [DetailsOf(error)]);
+
+    /// <summary>The error of a failed call. Without a known reason, the status code decides its kind.</summary>
+    public static ServerError Read(RpcException e)
+    {
+        Google.Rpc.ErrorInfo info = ErrorDetails.Of(e);
+        return new ServerError(KindOf((int)Kinds.GetValueOrDefault(info.Reason), (int)e.StatusCode), e.Status.Detail)
+        {
+            Metadata = info.Metadata.ToImmutableSortedDictionary(StringComparer.Ordinal),
+        };
+    }
+
+    /// <param name="kind">0, or an unknown number: the status code decides.</param>
+    public static ErrorKind KindOf(int kind, int code) =>
+        Enum.IsDefined((ErrorKind)kind) ? (ErrorKind)kind : Enum.IsDefined((ErrorKind)code) ? (ErrorKind)code : ErrorKind.Unknown;
 }

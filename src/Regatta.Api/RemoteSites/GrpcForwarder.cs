@@ -2,7 +2,6 @@ using Google.Protobuf;
 using Google.Protobuf.Reflection;
 using Grpc.Core;
 using Regatta.Api.Messages;
-using Regatta.Api.Transport;
 using Regatta.Core;
 using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
@@ -123,7 +122,7 @@ internal sealed class GrpcForwarder(LeaderSiteCalls calls, TimeProvider time) : 
     }
 
     private static EtcdReply ThrowOnError(EtcdReply reply) => reply.Error is { } error
-        ? throw new ServerException(SiteMetadata.KindOf(error.Kind, error.Code), error.Reason)
+        ? throw new ServerException(V1Errors.KindOf(error.Kind, error.Code), error.Reason)
         : reply;
 
     /// <summary>The reply's own header has the newest revision of the table, which may be later than that of the answer in it.</summary>

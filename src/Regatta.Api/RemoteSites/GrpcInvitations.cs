@@ -1,5 +1,5 @@
 using Grpc.Core;
-using Regatta.Api.Transport;
+using Regatta.Api.Messages;
 using Regatta.Protocol.Channels;
 using Regatta.Protocol.Replication;
 using Regatta.Security;
@@ -27,7 +27,7 @@ internal sealed class GrpcInvitations(ServerOptions options, TimeProvider time, 
         catch (RpcException e)
         {
             cancellationToken.ThrowIfCancellationRequested();
-            throw new ServerException(SiteMetadata.KindOf(e), LeaderSiteEndpoints.Describe(e, node));
+            throw new ServerException(V1Errors.Read(e).Kind, LeaderSiteEndpoints.Describe(e, node));
         }
     }
 }

@@ -1,4 +1,5 @@
 using Grpc.Core;
+using Regatta.Api.Messages;
 using Regatta.Api.Transport;
 using Regatta.Protocol.Channels;
 using Regatta.Server;
@@ -58,7 +59,7 @@ internal sealed partial class LeaderSiteCalls
     {
         bool isBroken = BrokenCall.NeverSent(e) || BrokenCall.Broke(e);
         if (!isBroken && (mayRepeat || e.StatusCode != StatusCode.Unavailable))
-            return new ServerException(SiteMetadata.KindOf(e), e.Status.Detail, WriteOutcomes.Of(e));
+            return V1Errors.Read(e).ToException(WriteOutcomes.Of(e));
         string cause = $"at a relay, {LeaderSiteEndpoints.Describe(e, route.Address)}";
         return mayRepeat
             ? new ServerException(ErrorKind.Unavailable, cause)

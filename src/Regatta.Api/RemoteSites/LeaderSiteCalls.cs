@@ -1,4 +1,5 @@
 using Grpc.Core;
+using Regatta.Api.Messages;
 using Regatta.Api.Transport;
 using Regatta.Protocol.Channels;
 using Regatta.Protocol.Sessions;
@@ -169,8 +170,8 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeaders
     /// <summary>The leader site's error, for the client.</summary>
     private static ServerException Refusal(RpcException e, ChannelRoute route, ForwardedCall call)
     {
-        ErrorKind kind = SiteMetadata.KindOf(e);
-        if (kind == ErrorKind.NotLeaderSite)
+        ServerError error = V1Errors.Read(e);
+        if (error.Kind == ErrorKind.NotLeaderSite)
             return ServerError.NotLeaderSite.ToException();
         if (e.StatusCode == StatusCode.FailedPrecondition
             && SessionToken.TryParse(e.Trailers.GetValue(SessionToken.MetadataName), out SessionToken? theirs, out _))
@@ -189,7 +190,7 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeaders
                 call.Client.Session = call.Client.Session?.With(call.Table.Span, restart);
         }
 
-        return new ServerException(kind, "leader error: " + e.Status.Detail, WriteOutcomes.Of(e));
+        return new ServerException(error with { Message = "leader error: " + error.Message }, WriteOutcomes.Of(e));
     }
 
     /// <returns>Whether the node is gone, and there is another route.</returns>

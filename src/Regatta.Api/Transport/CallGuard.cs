@@ -1,5 +1,6 @@
 using Grpc.Core;
 using Microsoft.Extensions.Logging;
+using Regatta.Api.Messages;
 using Regatta.Protocol.Channels;
 using Regatta.Server;
 
@@ -20,7 +21,7 @@ internal sealed partial class CallGuard(CallStatistics statistics, ILogger<CallG
             case ServerException known:
                 return known;
             case RpcException transport:
-                return new ServerException((ErrorKind)transport.StatusCode, transport.Status.Detail, WriteOutcomes.Of(transport));
+                return V1Errors.Read(transport).ToException(WriteOutcomes.Of(transport));
             case var _ when ServerError.OfStorage(exception) is { } unreadable:
                 if (unreadable.Kind == ErrorKind.DataLoss)
                     LogDamage(exception, context.Method);

@@ -2,7 +2,9 @@ using System.Security.Cryptography.X509Certificates;
 using Grpc.Core;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Connections.Features;
+using Regatta.Api.Messages;
 using Regatta.RaftLog.Log;
+using Regatta.Server;
 using Regatta.Server.Calls;
 
 namespace Regatta.Api.Transport;
@@ -143,10 +145,10 @@ internal sealed class ClientConnection(ClientConnections all, ConnectionContext 
     {
         if (!Requests.TryTake(bytes))
         {
-            throw new RpcException(new Status(
-                StatusCode.ResourceExhausted,
+            throw new ServerError(
+                ErrorKind.ResourceExhausted,
                 $"the requests of this connection use {Requests.Taken} bytes, and the limit is {all.Limits.Bytes / RequestShare}: "
-                + "nothing was written; send fewer large requests at a time"));
+                + "nothing was written; send fewer large requests at a time").ToRpcException();
         }
 
         all.Take(received);

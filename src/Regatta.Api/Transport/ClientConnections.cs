@@ -1,6 +1,8 @@
 using Grpc.Core;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.Extensions.Logging;
+using Regatta.Api.Messages;
+using Regatta.Server;
 
 namespace Regatta.Api.Transport;
 
@@ -124,9 +126,10 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
     }
 
     /// <summary>The error for a refused call.</summary>
-    public RpcException Full() => new(new Status(
-        StatusCode.ResourceExhausted,
-        $"the open calls use {Held} bytes of memory, and limits.max-call-bytes is {limits.Bytes}: nothing was written; try again later"));
+    public RpcException Full() => new ServerError(
+        ErrorKind.ResourceExhausted,
+        $"the open calls use {Held} bytes of memory, and limits.max-call-bytes is {limits.Bytes}: nothing was written; try again later")
+        .ToRpcException();
 
     /// <summary>Counts bytes without checking the limit.</summary>
     public void Take(long bytes) => Interlocked.Add(ref _held, bytes);

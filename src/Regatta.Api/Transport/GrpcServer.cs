@@ -83,6 +83,8 @@ internal static class GrpcServer
         context.Response.ContentType = "application/grpc";
         context.Response.Headers.GrpcStatus = ((int)why.StatusCode).ToString(CultureInfo.InvariantCulture);
         context.Response.Headers.GrpcMessage = why.Status.Detail;
+        foreach (Metadata.Entry trailer in why.Trailers.Where(static one => one.IsBinary))
+            context.Response.Headers[trailer.Key] = Convert.ToBase64String(trailer.ValueBytes);
         return Task.CompletedTask;
     }
 
@@ -98,8 +100,8 @@ internal static class GrpcServer
             container.AddSingleton<IServiceMethodProvider<GrpcEndpoint<TService>>>(methods);
             container.AddSingleton<IGrpcServiceActivator<GrpcEndpoint<TService>>>(methods);
             _maps.Add(routes => routes.MapGrpcService<GrpcEndpoint<TService>>().Add(
-                static endpoint =>
-                    endpoint.RequestDelegate = CallMemory.Counting(MalformedFrames.Explaining(endpoint.RequestDelegate!), RefuseAsync)));
+                endpoint => endpoint.RequestDelegate =
+                    LibraryErrors.Explaining(CallMemory.Counting(endpoint.RequestDelegate!, RefuseAsync), port)));
         }
 
         public void Map(IEndpointRouteBuilder routes)

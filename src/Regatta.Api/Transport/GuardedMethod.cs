@@ -161,8 +161,8 @@ internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
         // Here UNAVAILABLE means that the call had no effect, also for a write. A proxy's UNAVAILABLE does not; the
         // trailer tells them apart.
         Metadata trailers = WriteOutcomes.Trailers(status.StatusCode == StatusCode.Unavailable ? WriteOutcome.NotApplied : failure.Outcome);
-        if (port.IsForSites && failure.Error.Kind != failure.Error.General)
-            trailers.Add(SiteMetadata.Entry(failure.Error.Kind));
+        if (!port.HasEtcdRules)
+            trailers.Add(V1Errors.DetailsOf(failure.Error));
         return new RpcException(status, trailers);
     }
 }

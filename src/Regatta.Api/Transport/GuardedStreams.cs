@@ -1,4 +1,5 @@
 using Grpc.Core;
+using Regatta.Api.Messages;
 using Regatta.Server;
 
 namespace Regatta.Api.Transport;
@@ -48,9 +49,9 @@ internal sealed class GuardedReader<T>(IAsyncStreamReader<T> inner, ServerCallCo
         {
             return await inner.MoveNext(cancellationToken);
         }
-        catch (Exception e) when (MalformedFrames.StatusOf(e) is { } status)
+        catch (Exception e) when (LibraryErrors.Of(e) is { } error)
         {
-            throw new RpcException(status);
+            throw error.ToRpcException();
         }
         catch (IOException)
         {

@@ -10,7 +10,7 @@ using Regatta.Server.Calls;
 
 namespace Regatta.Api.Transport;
 
-/// <summary>Encodes and parses the gRPC headers and trailers of calls that a follower site forwards to the leader site.</summary>
+/// <summary>Encodes and parses the gRPC headers of calls that a follower site forwards to the leader site.</summary>
 internal static class SiteMetadata
 {
     /// <summary>Sent by clients: a read may be forwarded if this site is too stale for it.</summary>
@@ -31,9 +31,6 @@ internal static class SiteMetadata
     // INCARNATION.REVISION.CHAIN, the last one in hexadecimal.
     private const string StateName = "regatta-followed-state";
 
-    // The number of a specific ErrorKind.
-    private const string KindName = "regatta-error-kind";
-
     // RELAYS.KIND.EPOCH.SITE.BY, where KIND is "repeatable" or "once".
     private const string OrderName = "regatta-relay";
     private const string Repeatable = "repeatable";
@@ -47,8 +44,6 @@ internal static class SiteMetadata
     public static Metadata.Entry Entry(FollowedState state) =>
         new(StateName, string.Create(CultureInfo.InvariantCulture, $"{state.Incarnation}.{state.Revision}.{state.Chain.Value:x}"));
 
-    public static Metadata.Entry Entry(ErrorKind kind) => new(KindName, ((int)kind).ToString(CultureInfo.InvariantCulture));
-
     public static Metadata.Entry Entry(IEnumerable<Caller> sites) =>
         new(SitesName, Encoding.UTF8.GetBytes(string.Concat(sites.Select(static site => Text(site) + '\n'))));
 
@@ -59,7 +54,7 @@ internal static class SiteMetadata
     /// <summary>Whether a relay copies this header or trailer. It writes the others itself.</summary>
     public static bool IsPassedOn(Metadata.Entry entry) => entry.Key == "authorization"
         || (entry.Key.StartsWith("regatta-", StringComparison.Ordinal)
-            && entry.Key is not (OrderName or SitesName or KindName or FormatVersionHeader.Name or WriteOutcomes.MetadataName));
+            && entry.Key is not (OrderName or SitesName or FormatVersionHeader.Name or WriteOutcomes.MetadataName));
 
     public static Caller ReadCaller(IHeaderDictionary headers) => ReadText(headers, CallerName) is { } text ? Parse(text) : Caller.Unknown;
 
@@ -96,14 +91,6 @@ internal static class SiteMetadata
             ? new FollowedState(number, at, new ChainHash(hash))
             : throw ServerError.Invalid($"{StateName} must be INCARNATION.REVISION.CHAIN, not \"{values}\"").ToException();
     }
-
-    /// <summary>The kind of another site's error.</summary>
-    public static ErrorKind KindOf(RpcException e) =>
-        KindOf(int.TryParse(e.Trailers.GetValue(KindName), CultureInfo.InvariantCulture, out int kind) ? kind : 0, (int)e.StatusCode);
-
-    /// <param name="kind">0, or an unknown number: the status code decides.</param>
-    public static ErrorKind KindOf(int kind, int code) =>
-        Enum.IsDefined((ErrorKind)kind) ? (ErrorKind)kind : Enum.IsDefined((ErrorKind)code) ? (ErrorKind)code : ErrorKind.Unknown;
 
     private static string Text(Caller caller) => string.Join('\0', [caller.Name, .. caller.Groups]);
 

@@ -76,7 +76,13 @@ internal sealed class V1WatchClient(IAsyncStreamReader<WatchRequest> requests, I
         WatchMessage.Ended { Error: var error } ended => new()
         {
             WatchId = message.Id,
-            End = new() { Code = (int)V1Errors.StatusOf(error).StatusCode, Reason = error.Message, OldestRevision = (ulong)ended.Oldest },
+            End = new()
+            {
+                Code = (int)error.General,
+                Reason = error.Message,
+                OldestRevision = (ulong)ended.Oldest,
+                ErrorReason = V1Errors.ReasonOf(error.Kind),
+            },
         },
         _ => throw new ArgumentException($"No reply for {message.GetType().Name}.", nameof(message)),
     };

@@ -2,6 +2,7 @@ using Grpc.Core;
 using Regatta.Backups;
 using Regatta.Client;
 using Regatta.Platform;
+using Regatta.Protocol.Channels;
 using Regatta.Security;
 using Regatta.Storage;
 
@@ -55,16 +56,15 @@ internal static class ErrorReport
 
     private static string HintOf(RegattaException e) => e switch
     {
-        { Status: StatusCode.NotFound, Message: "table not found" } =>
+        { Reason: ErrorReasons.TableNotFound } =>
             "see `regatta table list`, or create a table with `regatta table create NAME` and select it with -t",
         _ when NoNodeAnswers(e) => "start a node with `regatta dev`, or use --endpoints with the address of a running one",
         { Kind: FailureKind.Unreachable, Status: StatusCode.Unavailable } => "try again, or run `regatta status` to see what is wrong",
         { Kind: FailureKind.TimedOut } => "allow more time with --timeout, or try again",
-        { Status: StatusCode.Unauthenticated, Message: "Invalid token" or "Request unauthenticated with bearer" } =>
-            "pass the node's tables.token with --token or REGATTA_TOKEN",
+        { Reason: ErrorReasons.TablesTokenRefused } => "pass the node's tables.token with --token or REGATTA_TOKEN",
         { Status: StatusCode.Unauthenticated } => "use --cert and --key, or --token",
         // The node's messages say what to do; gRPC's do not.
-        { Status: StatusCode.Unimplemented } when e.Message.EndsWith("is unimplemented.", StringComparison.Ordinal) =>
+        { Status: StatusCode.Unimplemented, Reason: ErrorReasons.UnknownMethod or "" } =>
             "the node does not offer this call; is it a Regatta node of this version?",
         _ => e.Hint,
     };

@@ -149,9 +149,9 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
         if (_tablesToken is null || !control.Policy.IsOpen)
             return;
         if (call.BearerToken is not { } carried)
-            throw new ServerException(ErrorKind.Unauthenticated, "Request unauthenticated with bearer");
+            throw new ServerException(ErrorKind.TablesTokenRefused, "Request unauthenticated with bearer");
         if (!CryptographicOperations.FixedTimeEquals(_tablesToken, Hash(carried)))
-            throw new ServerException(ErrorKind.Unauthenticated, "Invalid token");
+            throw new ServerException(ErrorKind.TablesTokenRefused, "Invalid token");
     }
 
     private static byte[] Hash(string token) => SHA256.HashData(Encoding.UTF8.GetBytes(token));

@@ -41,27 +41,32 @@ internal static class Validation
     public static void ThrowOnLimits(KeyRange keys, Limits limits)
     {
         if (CommandValidation.CheckLimits(new RangeQuery(keys, 0, KeysOnly: false, CountOnly: false), limits) is { } violation)
-            ThrowOn(violation, Sizes(violation, "", keys, 0, limits));
+            throw Explain(violation, place: null, keys, 0, limits).ToException();
     }
 
     public static void ThrowOnLimits(TableCommand command, Limits limits)
     {
         if (CommandValidation.CheckLimits(command, limits) is not { } violation)
             return;
-        ThrowOn(violation, command switch
+        ServerError error = command switch
         {
-            PutCommand put => Sizes(violation, "", KeyRange.Single(put.Key), put.Value.Length, limits),
-            DeleteRangeCommand delete => Sizes(violation, "", delete.Range, 0, limits),
+            PutCommand put => Explain(violation, place: null, KeyRange.Single(put.Key), put.Value.Length, limits),
+            DeleteRangeCommand delete => Explain(violation, place: null, delete.Range, 0, limits),
             // A put with a lease: its caller has sent no transaction.
-            TxnCommand { IsEtcd: true, Compares: [], Success: [var only], Failure: [] } => Sizes(violation, "", only, limits),
-            _ => Locate((TxnCommand)command, violation, limits),
-        });
+            TxnCommand { IsEtcd: true, Compares: [], Success: [var only], Failure: [] } => Explain(violation, place: null, only, limits),
+            _ => Locate((TxnCommand)command, violation, limits) ?? ErrorOf(violation),
+        };
+        throw error.ToException();
     }
 
-    private static void ThrowOn(Violation? found, string detail = "")
+    private static void ThrowOn(Violation? found)
     {
-        if (found is not { } violation)
-            return;
+        if (found is { } violation)
+            throw ErrorOf(violation).ToException();
+    }
+
+    private static ServerError ErrorOf(in Violation violation, Place? place = null, string? detail = null)
+    {
         ErrorKind kind = violation switch
         {
             { IsMalformed: false } => ErrorKind.TooLarge,
@@ -69,42 +74,54 @@ internal static class Validation
             { Kind: ViolationKind.TooManyOperations } => ErrorKind.TooManyOperations,
             _ => ErrorKind.InvalidArgument,
         };
-        throw new ServerException(kind, detail.Length > 0 ? $"{violation.Reason}: {detail}" : violation.Reason);
+        return place is var (list, index)
+            ? new ServerError(kind, $"{violation.Reason}: {list}[{index}]{(detail is null ? "" : "." + detail)}")
+                .With("list", list).With("index", index)
+            : new ServerError(kind, detail is null ? violation.Reason : $"{violation.Reason}: {detail}");
     }
 
     /// <summary>Checks each part of a refused transaction alone, to name the one that is wrong.</summary>
-    private static string Locate(TxnCommand txn, in Violation violation, Limits limits)
+    private static ServerError? Locate(TxnCommand txn, in Violation violation, Limits limits)
     {
         for (int i = 0; i < txn.Compares.Length; i++)
         {
             if (CommandValidation.CheckLimits(txn with { Compares = [txn.Compares[i]], Success = [], Failure = [] }, limits) is not null)
-                return Sizes(violation, $"compare[{i}].", txn.Compares[i].Keys, txn.Compares[i].Value.Length, limits);
+                return Explain(violation, new Place("compare", i), txn.Compares[i].Keys, txn.Compares[i].Value.Length, limits);
         }
 
-        return Locate(txn.Success, "success", violation, limits) ?? Locate(txn.Failure, "failure", violation, limits) ?? "";
+        return Locate(txn.Success, "success", violation, limits) ?? Locate(txn.Failure, "failure", violation, limits);
     }
 
-    private static string? Locate(ImmutableArray<TxnOp> branch, string name, in Violation violation, Limits limits)
+    private static ServerError? Locate(ImmutableArray<TxnOp> branch, string name, in Violation violation, Limits limits)
     {
         for (int i = 0; i < branch.Length; i++)
         {
             if (CommandValidation.CheckLimits(new TxnCommand([], [branch[i]], []), limits) is not null)
-                return Sizes(violation, $"{name}[{i}].", branch[i], limits);
+                return Explain(violation, new Place(name, i), branch[i], limits);
         }
 
         return null;
     }
 
-    private static string Sizes(in Violation violation, string where, TxnOp operation, Limits limits) => operation is TxnOp.Txn
-        ? where.TrimEnd('.')
-        : Sizes(violation, where, operation.Keys(), (operation as TxnOp.Put)?.Value.Length ?? 0, limits);
+    private static ServerError Explain(in Violation violation, Place? place, TxnOp operation, Limits limits) => operation is TxnOp.Txn
+        ? ErrorOf(violation, place)
+        : Explain(violation, place, operation.Keys(), (operation as TxnOp.Put)?.Value.Length ?? 0, limits);
 
-    /// <param name="where">The operation, such as "success[2]."; empty if the request has only one.</param>
-    private static string Sizes(in Violation violation, string where, KeyRange keys, int valueBytes, Limits limits) => violation.Kind switch
+    private static ServerError Explain(Violation violation, Place? place, KeyRange keys, int valueBytes, Limits limits)
     {
-        ViolationKind.KeyTooLong => $"{where}key has {keys.Start.Length} bytes, the limit is {limits.KeyBytes}",
-        ViolationKind.RangeEndTooLong => $"{where}range_end has {keys.End.Length} bytes, the limit is {limits.KeyBytes}",
-        ViolationKind.ValueTooLong => $"{where}value has {valueBytes} bytes, the limit is {limits.ValueBytes}",
-        _ => where.TrimEnd('.'),
-    };
+        return violation.Kind switch
+        {
+            ViolationKind.KeyTooLong => TooLong("key", keys.Start.Length, limits.KeyBytes),
+            ViolationKind.RangeEndTooLong => TooLong("range_end", keys.End.Length, limits.KeyBytes),
+            ViolationKind.ValueTooLong => TooLong("value", valueBytes, limits.ValueBytes),
+            _ => ErrorOf(violation, place),
+        };
+
+        ServerError TooLong(string part, int bytes, int limit) =>
+            ErrorOf(violation, place, $"{part} has {bytes} bytes, the limit is {limit}")
+                .With("part", part).With("bytes", bytes).With("limit", limit);
+    }
+
+    /// <summary>A part of a transaction, such as success[2].</summary>
+    private sealed record Place(string List, int Index);
 }

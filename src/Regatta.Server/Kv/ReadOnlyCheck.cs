@@ -19,9 +19,9 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
         await table.Group.BarrierBeforeWriteAsync(deadline);
         if (table.Group.Reader.Staging.IsStaged && StagedName.TableOf(table.Name) is var name)
         {
-            throw ServerError.Precondition(
-                $"table '{name}' uses staged releases; write to '{StagedName.DraftOf(name)}', then run `regatta release start {name}`")
-                .ToException();
+            throw new ServerException(
+                ErrorKind.TableStaged,
+                $"table '{name}' uses staged releases; write to '{StagedName.DraftOf(name)}', then run `regatta release start {name}`");
         }
     }
 

@@ -45,7 +45,7 @@ internal sealed class ReleaseAdmission(
         while (PlanRules.EmptyRing(plan, [.. reports.Local().Sites.Select(static site => site.Name)]) is { } problem)
         {
             if (time.GetElapsedTime(began) > NewSiteWait || deadline.Token.IsCancellationRequested)
-                throw ServerError.Invalid(problem).ToException();
+                throw problem.ToException();
             await Task.WhenAll(reports.FetchAsync(deadline.Token), Task.Delay(PollInterval, time, deadline.Token))
                 .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }

@@ -24,7 +24,7 @@ internal sealed class ReleaseOperations(
     {
         admission.AuthorizeSetup(call, request.Table);
         return PlanRules.Problem(request.Table, request.Plan) is { } problem
-            ? throw ServerError.Invalid(problem).ToException()
+            ? throw problem.ToException()
             : router.RunAsync(call, request.Table, request, (table, deadline) => InitHereAsync(call, table, request.Plan, deadline));
     }
 
@@ -164,7 +164,7 @@ internal sealed class ReleaseOperations(
         {
             ServedTable[] existing = await decisions.CatchUpOnRingsAsync(table, deadline);
             if (!next.IsStaged && ObjectionToStaging(table) is { } objection)
-                throw ServerError.Precondition(objection).ToException();
+                throw objection.ToException();
             next.SetPlan(table.Name, plan, existing.Append(table).Max(static one => one.Group.Reader.Revision) + room);
             room = (room * 2) + 1024;
         }
@@ -214,11 +214,12 @@ internal sealed class ReleaseOperations(
             throw Conflict($"the release has moved on, and nothing was changed; see `regatta release status {decision.Table}`");
     }
 
-    private string? ObjectionToStaging(ServedTable table) =>
-        table.IsReadOnly ? $"table '{table.Name}' is being imported; run `regatta import finish` first"
-        : table.Group.Reader.ReadLeases(withKeys: false).Count > 0
-            ? $"table '{table.Name}' has leases, and a staged table cannot; move locks and expiring keys to another table"
-        : drafts.FindDraft(table.Name) is { } draft ? $"table '{draft.Name}' is left from an earlier setup; delete it first"
+    private ServerError? ObjectionToStaging(ServedTable table) =>
+        table.IsReadOnly ? ServerError.Precondition($"table '{table.Name}' is being imported; run `regatta import finish` first")
+        : table.Group.Reader.ReadLeases(withKeys: false).Count > 0 ? ServerError.Precondition(
+            $"table '{table.Name}' has leases, and a staged table cannot; move locks and expiring keys to another table")
+        : drafts.FindDraft(table.Name) is { } draft
+            ? new(ErrorKind.DraftExists, $"table '{draft.Name}' is left from an earlier setup; delete it first")
         : null;
 
     private Actor ActorOf(Call call) => new(access.NameOf(call), call.Message, time.GetUtcNow());

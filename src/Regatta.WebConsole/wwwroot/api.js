@@ -4,9 +4,10 @@
 const tokenKey = `regatta-token:${location.pathname}`
 
 export class ApiError extends Error {
-  constructor({ code, message }) {
+  constructor({ code, message, details }) {
     super(message)
     this.code = code
+    this.reason = details?.[0].debug.reason
   }
 }
 

@@ -3,7 +3,9 @@ using System.Text.Encodings.Web;
 using System.Text.Json;
 using System.Text.Json.Serialization;
 using Microsoft.AspNetCore.WebUtilities;
+using Regatta.Api.Messages;
 using Regatta.Core;
+using Regatta.Server;
 using Regatta.Server.Calls;
 using Regatta.Server.Kv.Reads;
 
@@ -67,10 +69,11 @@ internal sealed record Problem(
     [property: Description("The name of the HTTP status.")] string Title,
     [property: Description("The HTTP status.")] int Status,
     [property: Description("The kind of error, for programs, such as key_not_found.")] string Code,
+    [property: Description("The reason as in the gRPC API, such as TABLE_STAGED. Often more specific than code.")] string Reason,
     [property: Description("What is wrong and what to do, for people.")] string Detail)
 {
-    public static Problem Of(int status, string code, string detail) =>
-        new("about:blank", ReasonPhrases.GetReasonPhrase(status), status, code, detail);
+    public static Problem Of(int status, string code, ErrorKind kind, string detail) =>
+        new("about:blank", ReasonPhrases.GetReasonPhrase(status), status, code, V1Errors.ReasonOf(kind), detail);
 }
 
 /// <summary>The generated JSON serializer for the bodies of responses. The schemas in /openapi.json come from its metadata.</summary>

@@ -17,7 +17,6 @@ internal sealed class KvApi(Port port, bool needsName, AllowedHosts hosts, KvHan
 {
     private readonly Port _port = port with
     {
-        StatusOf = Problems.StatusOf,
         Admit = call =>
         {
             port.Admit?.Invoke(call);
@@ -61,7 +60,8 @@ internal sealed class KvApi(Port port, bool needsName, AllowedHosts hosts, KvHan
 
         // This also stops cross-site writes: a form can only POST, and a script needs the approval of an OPTIONS request.
         headers.Allow = string.Join(", ", atPath.SelectMany(static route => route.Verbs));
-        return Reply.Of(Problem.Of(StatusCodes.Status405MethodNotAllowed, "method_not_allowed", $"use one of {headers.Allow}"))
+        return Reply.Of(Problem.Of(
+                StatusCodes.Status405MethodNotAllowed, "method_not_allowed", ErrorKind.UnknownMethod, $"use one of {headers.Allow}"))
             .SendAsync(http, []);
     }
 

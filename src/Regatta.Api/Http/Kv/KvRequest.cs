@@ -54,7 +54,8 @@ internal sealed class KvRequest
     public byte[] Key() => _target.Key.Length > 0 ? Target.DecodePath(_target.Key) : throw Invalid($"the key is empty; {ListHint}");
 
     public Problem KeyNotFound() =>
-        Problem.Of(StatusCodes.Status404NotFound, "key_not_found", "key not found" + (_target.Key.EndsWith('/') ? $"; {ListHint}" : ""));
+        Problem.Of(StatusCodes.Status404NotFound, "key_not_found", ErrorKind.KeyNotFound,
+            "key not found" + (_target.Key.EndsWith('/') ? $"; {ListHint}" : ""));
 
     /// <returns>Null: the parameter is absent.</returns>
     public byte[]? Bytes(Parameter parameter) => _query.GetValueOrDefault(parameter.Name);

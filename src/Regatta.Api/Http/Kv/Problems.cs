@@ -1,6 +1,7 @@
 using System.Text.Json;
 using Grpc.Core;
 using Microsoft.AspNetCore.Http;
+using Regatta.Api.Messages;
 using Regatta.Server;
 
 namespace Regatta.Api.Http.Kv;
@@ -8,13 +9,10 @@ namespace Regatta.Api.Http.Kv;
 /// <summary>Maps server errors to HTTP statuses and problem details.</summary>
 internal static class Problems
 {
-    /// <summary>A status that keeps the error, because HTTP tells more kinds apart than gRPC does.</summary>
-    public static Status StatusOf(ServerError error) => new((StatusCode)error.General, error.Message, error.ToException());
-
     /// <param name="target">The URL, if it may be the cause.</param>
     public static Problem Of(RpcException failure, Target? target = null)
     {
-        ServerError? error = (failure.Status.DebugException as ServerException)?.Error;
+        ServerError error = V1Errors.Read(failure);
         (int status, string code) = error switch
         {
             { Kind: ErrorKind.TableNotFound } => (StatusCodes.Status404NotFound, "table_not_found"),
@@ -27,7 +25,7 @@ internal static class Problems
             _ => (HttpBodies.StatusOf(failure.StatusCode), JsonNamingPolicy.SnakeCaseLower.ConvertName($"{failure.StatusCode}")),
         };
         // Consul's URLs have no table, so its users put the key's first folder there.
-        return Problem.Of(status, code, error is { Kind: ErrorKind.TableNotFound } && target is not null
+        return Problem.Of(status, code, error.Kind, error.Kind == ErrorKind.TableNotFound && target is not null
             ? $"table '{target.Table}' not found; the URL pattern is {target.Template}, and `regatta table list` shows the tables"
             : failure.Status.Detail);
     }

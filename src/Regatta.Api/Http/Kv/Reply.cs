@@ -34,7 +34,7 @@ internal sealed record Reply(int Status, object? Body, long Bytes = 0) : IPlainR
         response.StatusCode = Status;
         response.Headers.ETag = ETag;
         response.Headers[Parameter.Revision.Name] = Revision?.ToString();
-        foreach (Metadata.Entry entry in metadata)
+        foreach (Metadata.Entry entry in metadata.Where(static one => !one.IsBinary))
             response.Headers[entry.Key] = entry.Value;
         if (Status == StatusCodes.Status401Unauthorized)
             response.Headers.WWWAuthenticate = "Bearer";

@@ -5,6 +5,7 @@ using Regatta.Cli.Files;
 using Regatta.Cli.Input;
 using Regatta.Cli.Running;
 using Regatta.Client;
+using Regatta.Protocol.Channels;
 using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
 using StatusCode = Grpc.Core.StatusCode;
@@ -154,7 +155,7 @@ internal static class ApplyCommand
             ExitCode.OutcomeUnknown, e.Message, "either all changes were written or none; it is safe to run the command again"),
         { Kind: not FailureKind.Refused } => null,
         _ when size.Explain(e) is { } tooLarge => tooLarge,
-        _ when e.Message.Contains("uses staged releases", StringComparison.Ordinal) => new CommandException(
+        { Reason: ErrorReasons.TableStaged } => new CommandException(
             ExitCode.Failed, e.Message, "nothing was written; add --release to do both in one step"),
         { Status: StatusCode.FailedPrecondition } when sessionWasReset => new CommandException(
             ExitCode.Failed, "the table was replaced or recovered after the plan was made; nothing was written", PlanAgain),

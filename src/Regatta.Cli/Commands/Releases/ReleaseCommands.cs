@@ -35,12 +35,11 @@ internal static class ReleaseCommands
             {
                 await table.PrintAsync(await client.Releases.InitAsync(request, token));
             }
-            catch (RegattaException e)
-                when (e.Message.Replace("leader error: ", "", StringComparison.Ordinal) is var problem
-                    && problem.StartsWith("line ", StringComparison.Ordinal))
+            catch (RegattaException e) when (e.Metadata.TryGetValue("line", out string? line))
             {
                 throw new CommandException(
-                    e.Status == StatusCode.InvalidArgument ? ExitCode.Usage : ExitCode.Failed, $"{run.Get(plan)}, {problem}");
+                    e.Status == StatusCode.InvalidArgument ? ExitCode.Usage : ExitCode.Failed,
+                    $"{run.Get(plan)}, line {line}: {e.Metadata["problem"]}");
             }
         });
     }

@@ -19,12 +19,12 @@ internal static class PlanRules
     private const int DetailLength = 500;
 
     /// <returns>The first problem; null if the plan is valid.</returns>
-    public static string? Problem(string table, ReleasePlan? plan)
+    public static ServerError? Problem(string table, ReleasePlan? plan)
     {
         if (plan is null)
-            return "the plan is missing; provide one with at least two rings";
+            return ServerError.Invalid("the plan is missing; provide one with at least two rings");
         if (plan.CalculateSize() > MostBytes)
-            return $"the plan and its schemas are larger than {MostBytes >> 10} KiB; shorten the schemas";
+            return ServerError.Invalid($"the plan and its schemas are larger than {MostBytes >> 10} KiB; shorten the schemas");
         if (plan.Rings.Count < 2)
             return At(plan.Rings.FirstOrDefault()?.Line, "a plan needs at least two rings; add one for the sites that go first");
         if (plan.Rings.Count > MostRings)
@@ -32,7 +32,8 @@ internal static class PlanRules
         if (plan.Checks.Count > MostChecks)
             return At(plan.Checks[MostChecks].Line, $"a plan can have at most {MostChecks} checks; combine some of them");
         if (StagedName.DraftOf(table).Length > TableName.MaxLength)
-            return $"the draft's name would be longer than {TableName.MaxLength} characters; use a table with a shorter name";
+            return ServerError.Invalid(
+                $"the draft's name would be longer than {TableName.MaxLength} characters; use a table with a shorter name");
         return plan.Rings.Select((ring, index) => At(ring.Line, RingProblem(table, plan, index) ?? SitesProblem(plan, index)))
             .Concat(plan.Checks.Select(static check => At(check.Line, CheckProblem(check))))
             .Append(At(plan.Webhook?.Line, WebhookProblem(plan.Webhook)))
@@ -47,13 +48,13 @@ internal static class PlanRules
     }
 
     /// <summary>Finds a ring that would test nothing. The last ring may be empty, because it also takes future sites.</summary>
-    public static string? EmptyRing(ReleasePlan plan, IReadOnlyCollection<string> sites) =>
+    public static ServerError? EmptyRing(ReleasePlan plan, IReadOnlyCollection<string> sites) =>
         plan.Rings.SkipLast(1).FirstOrDefault(ring => !sites.Any(site => plan.RingOf(site).Name == ring.Name)) is { } empty
             ? At(empty.Line, $"ring '{empty.Name}' matches no known site; start the site first, or use one of: "
                 + Of(string.Join(", ", sites.Distinct().Order(StringComparer.Ordinal)), DetailLength))
             : null;
 
-    private static string? At(uint? line, string? problem) => problem is not null && line > 0 ? $"line {line}: {problem}" : problem;
+    private static ServerError? At(uint? line, string? problem) => problem is null ? null : ServerError.Invalid(problem).AtLine(line ?? 0);
 
     private static string? RingProblem(string table, ReleasePlan plan, int index) => plan.Rings[index] switch
     {

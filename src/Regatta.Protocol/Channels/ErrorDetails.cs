@@ -1,0 +1,41 @@
+using Google.Protobuf;
+using Google.Protobuf.WellKnownTypes;
+using Google.Rpc;
+using Grpc.Core;
+using Status = Grpc.Core.Status;
+
+namespace Regatta.Protocol.Channels;
+
+/// <summary>Writes and reads the <c>google.rpc.ErrorInfo</c> of a failed call, in gRPC's standard trailer. Thread-safe.</summary>
+public static class ErrorDetails
+{
+    internal const string MetadataName = "grpc-status-details-bin";
+
+    private const string Domain = "regatta";
+
+    /// <summary>The trailer for an error with this status.</summary>
+    public static Metadata.Entry Trailer(Status status, string reason, IDictionary<string, string>? metadata = null)
+    {
+        Google.Rpc.Status details =
+            new() { Code = (int)status.StatusCode, Message = status.Detail, Details = { Any.Pack(Info(reason, metadata)) } };
+        return new Metadata.Entry(MetadataName, details.ToByteArray());
+    }
+
+    /// <summary>The details of an error. Their reason is empty if the error is not a node's, but that of a proxy or a connection.</summary>
+    public static ErrorInfo Of(RpcException e)
+    {
+        ArgumentNullException.ThrowIfNull(e);
+        try
+        {
+            return Google.Rpc.Status.Parser.ParseFrom(e.Trailers.GetValueBytes(MetadataName) ?? []).GetDetail<ErrorInfo>()
+                is { Domain: Domain } info ? info : new ErrorInfo();
+        }
+        catch (InvalidProtocolBufferException)
+        {
+            return new ErrorInfo();
+        }
+    }
+
+    internal static ErrorInfo Info(string reason, IDictionary<string, string>? metadata) =>
+        new() { Reason = reason, Domain = Domain, Metadata = { metadata ?? new Dictionary<string, string>() } };
+}
