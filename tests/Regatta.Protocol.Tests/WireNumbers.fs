@@ -251,14 +251,20 @@ let private messages =
         "2 revision oneof state uint64"
         "3 time_ms oneof state int64"
         "4 other_table oneof state string"
-        "5 planned_at optional uint64" ]
+        "5 planned_at optional uint64"
+        "6 key optional bytes" ]
       "regatta.v1ext.CompareResponse",
       [ "1 header regatta.v1.ResponseHeader"
         "2 revision uint64"
         "3 differences repeated regatta.v1ext.Difference"
         "4 skipped uint64" ]
       "regatta.v1ext.Difference", [ "1 now mvcc.v1.KeyValue"; "2 then mvcc.v1.KeyValue" ]
-      "regatta.v1ext.RevertResponse", [ "1 header regatta.v1.ResponseHeader"; "2 revision uint64"; "3 changed uint64"; "4 skipped uint64" ]
+      "regatta.v1ext.RevertResponse",
+      [ "1 header regatta.v1.ResponseHeader"
+        "2 revision uint64"
+        "3 changed uint64"
+        "4 skipped uint64"
+        "5 difference regatta.v1ext.Difference" ]
       "regatta.v1ext.ImportStatusRequest", [ "1 table string" ]
       "regatta.v1ext.ImportStatus",
       [ "1 incarnation int64"; "2 revision int64"; "3 source string"; "4 finished_revision int64"; "5 obstacle string" ]

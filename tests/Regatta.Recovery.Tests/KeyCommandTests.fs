@@ -39,6 +39,59 @@ let private history =
             Expect.equal after shown "the history at the new leader site"
         })
 
+let private reverting =
+    drill "a key's revert at a follower site respects leases, later changes, staged tables and access rules" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let! follower = fleet.Follower(leader, [ "--memberlist.cluster-name"; "edge" ])
+            let client = V1Ext.History.HistoryClient follower.V1
+            let past table key = V1Ext.PastState(Table = bytes table, Key = bytes key)
+
+            let revert (state: V1Ext.PastState) =
+                try
+                    $"changed {client.Revert(state, deadline = DateTime.UtcNow + patience).Changed}"
+                with :? RpcException as e ->
+                    Channels.ErrorDetails.Of(e).Reason
+
+            let run (lines: string list) =
+                task {
+                    for line in lines do
+                        do! succeeds (leader.Run line)
+                }
+
+            do! run [ "kv put a 1"; "kv put a 2"; "kv put b 1"; "kv put b 2 --ttl 1h"; "kv put c 1 --ttl 1h"; "kv put c 2" ]
+            let results = [ for key in [ "a"; "b"; "c"; "d"; "" ] -> revert (past "default" key) ]
+            Expect.equal results [ "changed 1"; "KEY_LEASED"; "KEY_LEASED"; "NO_HISTORY"; "KEY_MISSING" ] "by key"
+            do! succeeds (leader.Run "kv del a")
+            Expect.equal (revert (V1Ext.PastState(past "default" "a", PlannedAt = 7UL))) "CONDITION_FAILED" "deleted after the plan"
+            use plan = client.Compare(past "default" "a")
+            let! _ = plan.ResponseStream.MoveNext()
+            Expect.equal [ for one in plan.ResponseStream.Current.Differences -> one.Then.Value ] [ bytes "1" ] "the plan"
+
+            let file = fleet.Path "plan.yaml"
+            File.WriteAllText(file, "rings:\n  - name: first\n    sites: [edge]\n")
+            do! run [ "table create flags"; "kv put -t flags a 1" ]
+            let! refused = follower.Run $"release init default --plan {file}"
+            Expect.stringContains refused.Errors "plan.yaml, line 2: a plan needs" "the metadata of an error"
+            File.AppendAllText(file, "  - name: rest\n")
+            do! run [ $"release init flags --plan {file}"; "kv put -t flags@draft a 2"; "kv put -t flags@draft a 3" ]
+            do! until "the staged table is refused" (fun () -> task { return revert (past "flags" "a") = "TABLE_STAGED" })
+            do! until "its draft is reverted" (fun () -> task { return revert (past "flags@draft" "a") = "changed 1" })
+
+            let! root = output (leader.Run "access token create root")
+            do! succeeds (leader.Run $"access grant root * admin --token {root}")
+            let! alice = output (leader.Run $"access token create alice --token {root}")
+
+            for rule in [ "alice default read"; "alice default write --prefix a" ] do
+                do! succeeds (leader.Run $"access grant {rule} --token {root}")
+
+            let reverts () = task { let! result = follower.Run $"kv revert a --token {alice}" in return result.Code = 0 }
+            do! until "the right to the key has arrived, and is enough" reverts
+            Expect.equal (revert (past "default" "a")) "IDENTITY_MISSING" "without a token"
+            let! denied = follower.Run $"kv revert c --to 6 --token {alice}"
+            Expect.stringContains denied.Errors "alice" "no right to write, although nothing would change"
+        })
+
 let private load =
     drill "load continues when the leader is killed" (fun fleet ->
         task {
@@ -75,4 +128,4 @@ let private load =
             Expect.equal (report, keys) ("written 10000\nfailed 0", "10000") "report and keys"
         })
 
-let tests = testList "keys" [ history; Tier.medium load ]
+let tests = testList "keys" [ history; reverting; Tier.medium load ]

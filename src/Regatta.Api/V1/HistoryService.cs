@@ -11,32 +11,36 @@ namespace Regatta.Api.V1;
 /// Implements the gRPC service regatta.v1ext.History: compares a table with an earlier state, reverts it to one, and lists the changes of a
 /// key.
 /// </summary>
-internal sealed class HistoryService(TableHistory history) : History.HistoryBase
+internal sealed class HistoryService(TableHistory history, KeyReverts keys) : History.HistoryBase
 {
     public override async Task Compare(PastState request, IServerStreamWriter<CompareResponse> responseStream, ServerCallContext context)
     {
-        await foreach ((ReplyHeader header, PastDifference found) in history.CompareAsync(
-            GrpcCall.Of(context), request.Table, State(request)))
+        GrpcCall call = GrpcCall.Of(context);
+        IAsyncEnumerable<(ReplyHeader, PastDifference)> pages = request.HasKey
+            ? AsyncEnumerable.Repeat(await keys.CompareAsync(call, request.Table, request.Key.Memory, State(request), plannedAt: null), 1)
+            : history.CompareAsync(call, request.Table, State(request));
+        await foreach ((ReplyHeader header, PastDifference found) in pages)
         {
             CompareResponse page =
                 new() { Header = V1Replies.Header(header), Revision = (ulong)found.Then, Skipped = (ulong)found.Skipped };
-            page.Differences.AddRange(
-                found.Keys.Select(static key => new Difference { Now = V1Replies.Pair(key.Now), Then = V1Replies.Pair(key.Then) }));
+            page.Differences.AddRange(found.Keys.Select(Message));
             await responseStream.WriteAsync(page, context.CancellationToken);
         }
     }
 
     public override async Task<RevertResponse> Revert(PastState request, ServerCallContext context)
     {
-        (ReplyHeader header, PastDifference reverted) = await history.RevertAsync(
-            GrpcCall.Of(context), request.Table, State(request),
-            request.HasPlannedAt ? (long)Math.Min(request.PlannedAt, long.MaxValue) : null);
+        long? plannedAt = request.HasPlannedAt ? (long)Math.Min(request.PlannedAt, long.MaxValue) : null;
+        (ReplyHeader header, PastDifference reverted) = await (request.HasKey
+            ? keys.RevertAsync(GrpcCall.Of(context), request.Table, request.Key.Memory, State(request), plannedAt)
+            : history.RevertAsync(GrpcCall.Of(context), request.Table, State(request), plannedAt));
         return new RevertResponse
         {
             Header = V1Replies.Header(header),
             Revision = (ulong)reverted.Then,
             Changed = (ulong)reverted.Keys.Count,
             Skipped = (ulong)reverted.Skipped,
+            Difference = request.HasKey && reverted.Keys is [var only] ? Message(only) : null,
         };
     }
 
@@ -57,6 +61,8 @@ internal sealed class HistoryService(TableHistory history) : History.HistoryBase
             await responseStream.WriteAsync(reply, context.CancellationToken);
         }
     }
+
+    private static Difference Message(KeyDifference key) => new() { Now = V1Replies.Pair(key.Now), Then = V1Replies.Pair(key.Then) };
 
     private static EarlierState? State(PastState request) => request.StateCase switch
     {

@@ -142,6 +142,7 @@ internal static class ServerServices
         .AddAll(typeof(ReadPipeline), typeof(LocalReads), typeof(SortedReads), typeof(TxnCost), typeof(WatchHub))
         .AddAll(typeof(Listings), typeof(BlockingReads), typeof(ConditionalWrites), typeof(RingAlias), typeof(RingReads))
         .AddAll(typeof(LeaseOperations), typeof(Lessor), typeof(WaitQueue), typeof(TableHistory), typeof(PastComparison))
+        .AddAll(typeof(KeyReverts))
         .AddSingleton(static _ => ReadScheduler.ForThisMachine())
         .AddLoop<RingAlias>(static alias => alias.RunAsync)
         .AddLoop<TableSizes>(static sizes => sizes.RunAsync)

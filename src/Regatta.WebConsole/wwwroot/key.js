@@ -68,11 +68,8 @@ export async function keyPane(table, key, isReleased) {
   }
 
   function revert({ revision, record }) {
-    const warning = [
-      isDirty && 'Your unsaved edits will be discarded.',
-      record.lease && !latest?.lease && 'This value had a lease. The restored key has none, and will not expire.',
-    ].filter(Boolean).join(' ')
-    change({ verb: 'Revert', base: latest, value: record.value, message: `Revert to revision ${revision}`, warning })
+    const warning = isDirty && 'Your unsaved edits will be discarded.'
+    change({ verb: 'Revert', base: latest, value: record.value, revision, message: `Revert to revision ${revision}`, warning })
   }
 
   async function refresh(signal) {

@@ -25,9 +25,10 @@ export async function difference(before, after) {
 /**
  * @param base The record that the user has seen; null: no such key.
  * @param value Null deletes the key.
+ * @param revision Set for a revert: the revision that has this value.
  * @returns The key's new record, null if it was deleted, or undefined if the user has cancelled.
  */
-export async function review(table, { verb, key, base, value, warning, message = '' }) {
+export async function review(table, { verb, key, base, value, revision, warning, message = '' }) {
   const caution = notice('late')
   const problem = notice('bad')
   const area = element('div')
@@ -41,14 +42,15 @@ export async function review(table, { verb, key, base, value, warning, message =
     view?.close()
     view = await difference(base?.value, value)
     area.replaceChildren(view.node)
-    lease.hidden = !base?.lease || value === null
+    lease.hidden = !base?.lease || value === null || !!revision
     submit.disabled = !lease.hidden
   }
 
   async function save() {
     submit.disabled = cancel.disabled = true
     try {
-      const { succeeded, record } = await table.swap(key, base, value, text.value.trim())
+      const why = text.value.trim()
+      const { succeeded, record } = await (revision ? table.revert(key, base, revision, why) : table.swap(key, base, value, why))
       // The value may be there already, from an earlier attempt whose reply was lost.
       if (succeeded || (record?.value ?? null) === value) {
         saved = record

@@ -39,6 +39,17 @@ export function openTable(name) {
       return { succeeded, record: recordOf(responses.at(-1).responseRange.kvs?.[0]) }
     },
 
+    /** As `swap`, with the value of an earlier revision. The server decides whether the key may be reverted. */
+    async revert(name, base, revision, message) {
+      const [key, signal] = [btoa(name), AbortSignal.timeout(30_000)]
+      const { kvs, header } = await read({ key }, signal)
+      if (kvs?.[0].modRevision !== base?.modRevision) return { succeeded: false, record: recordOf(kvs?.[0]) }
+      const request = { table, key, revision, plannedAt: header.revision }
+      const succeeded = await call('regatta.v1ext.History/Revert', request, signal, withMessage(message))
+        .then(() => true, error => error.reason === 'CONDITION_FAILED' ? false : Promise.reject(error))
+      return { succeeded, record: recordOf((await read({ key, consistency: 'SITE' }, signal)).kvs?.[0]) }
+    },
+
     /** The last `most` changes of a key, newest first. */
     async history(key, most, signal) {
       let last = []

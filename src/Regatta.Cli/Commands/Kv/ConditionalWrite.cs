@@ -17,26 +17,23 @@ internal sealed class ConditionalWrite(Invocation run, ByteString key) : IDispos
     public string Name => EscapedText.Of(key.Span);
 
     /// <summary>Reads the key at the leader site, in order to change it.</summary>
-    /// <returns>The key, or null if it does not exist, and the table's revision.</returns>
+    /// <returns>The key, or null if it does not exist.</returns>
     /// <exception cref="CommandException">The key has a lease, which the write would remove.</exception>
-    public async Task<(KeyValue? Current, ulong Revision)> ReadAsync(CancellationToken token)
+    public async Task<KeyValue?> ReadAsync(CancellationToken token)
     {
         RangeResponse reply = await _client.Kv.RangeAsync(
             new RangeRequest { Table = run.TableBytes, Key = key, Consistency = Consistency.Global }, token);
         return reply.Kvs is [{ Lease: not 0 }]
             ? throw new CommandException(
                 ExitCode.Failed, $"{Name} has a lease, and changing it would make it permanent", "use `regatta kv put --lease` instead")
-            : (reply.Kvs.FirstOrDefault(), reply.Header.Revision);
+            : reply.Kvs.FirstOrDefault();
     }
 
     /// <param name="modRevision">The revision of the key's last change; 0 if the key must not exist.</param>
-    /// <param name="value">Null deletes the key.</param>
     /// <exception cref="CommandException">The condition is false.</exception>
-    public async Task<WriteReply> WriteAsync(long modRevision, ByteString? value, bool wantPrevious, CancellationToken token)
+    public async Task<WriteReply> WriteAsync(long modRevision, ByteString value, bool wantPrevious, CancellationToken token)
     {
-        RequestOp write = value is null
-            ? new() { RequestDeleteRange = new() { Key = key } }
-            : new() { RequestPut = new() { Key = key, Value = value, PrevKv = wantPrevious } };
+        RequestOp write = new() { RequestPut = new() { Key = key, Value = value, PrevKv = wantPrevious } };
         TxnRequest request = new()
         {
             Table = run.TableBytes,

@@ -26,7 +26,7 @@ internal static class KvEditCommand
         return common.Runs(command, async (run, token) =>
         {
             using ConditionalWrite write = new(run, BytesArgument.Parse(run.Get(key), "KEY", run.Get(escaped)));
-            (KeyValue? current, _) = await write.ReadAsync(token);
+            KeyValue? current = await write.ReadAsync(token);
             ByteString before = current?.Value ?? ByteString.Empty;
             if (!Utf8.IsValid(before.Span))
                 throw new CommandException(ExitCode.Failed, $"{write.Name} is not text", "replace it with `regatta kv put KEY @FILE`");

@@ -2,10 +2,10 @@ using System.CommandLine;
 using Google.Protobuf;
 using Regatta.Cli.Files;
 using Regatta.Cli.Input;
-using Regatta.Cli.Output;
 using Regatta.Cli.Running;
+using Regatta.Client;
+using Regatta.Protocol.Channels;
 using Regatta.Protocol.V1Ext;
-using KeyValue = Regatta.Protocol.Mvcc.KeyValue;
 
 namespace Regatta.Cli.Commands.Kv;
 
@@ -25,57 +25,26 @@ internal static class KvRevertCommand
         };
         return common.Runs(command, async (run, token) =>
         {
-            PastState? past = run.Get(to) is { } text ? PastArgument.Parse(text, run.Context.Clock) : null;
-            KeyHistoryRequest request = new() { Table = run.TableBytes, Key = BytesArgument.Parse(run.Get(key), "KEY", run.Get(escaped)) };
-            using ConditionalWrite write = new(run, request.Key);
-            (KeyValue? current, ulong revision) = await write.ReadAsync(token);
-            if (past?.Revision > revision || past?.TimeMs / 1000 > run.Context.Clock.GetUtcNow().ToUnixTimeSeconds())
-                throw Refusal($"{run.Get(to)} is in the future: the table is at revision {revision}");
+            PastState past = run.Get(to) is { } text ? PastArgument.Parse(text, run.Context.Clock) : new();
+            (past.Table, past.Key) = (run.TableBytes, BytesArgument.Parse(run.Get(key), "KEY", run.Get(escaped)));
+            RevertResponse reply;
+            try
+            {
+                reply = await run.Client.History.RevertAsync(past, token);
+            }
+            catch (RegattaException e) when (e.Reason == ErrorReasons.NoHistory)
+            {
+                throw new CommandException(ExitCode.NotFound, e.Message, "check the key and --table");
+            }
 
-            // A follower site may not have the latest changes yet.
-            await run.Client.Kv.RangeAsync(new() { Table = request.Table, Key = request.Key, MinRevision = revision }, token);
-            List<KeyChange> changes = await run.Client.History.KeyAsync(request, token)
-                .SelectMany(static page => page.Changes).Where(change => change.Revision <= revision).ToListAsync(token);
-            KeyChange earlier = Find(changes, past, write.Name);
-            if (earlier.Kv is { Lease: not 0 })
-                throw Refusal($"{write.Name} had a lease at revision {earlier.Revision}, and restoring it would make it permanent");
-            bool differs = earlier.Kv?.Value != current?.Value;
-            WriteReply? written =
-                differs ? await write.WriteAsync(current?.ModRevision ?? 0, earlier.Kv?.Value, wantPrevious: false, token) : null;
-            if (differs && run.Context.ErrorIsTerminal && !run.HasFormat)
+            if (reply.Difference is { } changed && run.Context.ErrorIsTerminal && !run.HasFormat)
             {
                 await run.Context.Error.WriteAsync(DiffText.Of(
-                    new KeyFolder(request.Table, ByteString.Empty), [new Change(request.Key, current?.Value, earlier.Kv?.Value)],
+                    new KeyFolder(past.Table, ByteString.Empty), [new Change(past.Key, changed.Now?.Value, changed.Then?.Value)],
                     withValues: true, withColors: !run.Context.WithoutColors));
             }
 
-            await run.PrintFieldsAsync(
-                ("revision", written?.Header?.Revision ?? revision), ("changed", differs ? 1 : 0), ("as_of_revision", earlier.Revision));
+            await run.PrintFieldsAsync(("revision", reply.Header.Revision), ("changed", reply.Changed), ("as_of_revision", reply.Revision));
         });
     }
-
-    /// <summary>The change whose result the key had at that point; without a point, the one before the last.</summary>
-    private static KeyChange Find(List<KeyChange> changes, PastState? past, string name)
-    {
-        if (changes.Count == 0)
-            throw new CommandException(ExitCode.NotFound, $"{name} has no history in this table", "check the key and --table");
-        int index = past switch
-        {
-            null => changes.Count - 2,
-            { StateCase: PastState.StateOneofCase.Revision } => changes.FindLastIndex(change => change.Revision <= past.Revision),
-            _ => changes.FindLastIndex(change => change.TimeMs <= past.TimeMs),
-        };
-        if (index < 0)
-        {
-            throw new CommandException(
-                ExitCode.Failed, $"the history of {name} has no value before revision {changes[0].Revision}",
-                "to remove the key, use `regatta kv del`; older values may be in a backup");
-        }
-
-        return past?.StateCase == PastState.StateOneofCase.TimeMs && changes[index].TimeMs == 0
-            ? throw Refusal($"the time of revision {changes[index].Revision} is unknown")
-            : changes[index];
-    }
-
-    private static CommandException Refusal(string reason) => new(ExitCode.Failed, reason, "choose a revision from `regatta kv history`");
 }

@@ -11,6 +11,12 @@ namespace Regatta.Server.Kv.History;
 internal readonly record struct KeyDifference(ReadOnlyMemory<byte> Key, KeyRecord? Now, KeyRecord? Then)
 {
     public long Bytes => Key.Length + (Now?.Value.Length ?? 0) + (Then?.Value.Length ?? 0);
+
+    /// <summary>Needs both values.</summary>
+    public bool Differs => Now is null ? Then is not null : Then is null || !Now.Value.Span.SequenceEqual(Then.Value.Span);
+
+    /// <summary>Such a key is never reverted. Deleting it breaks a lock that is held; bringing it back makes one that never ends.</summary>
+    public bool IsLeased => Now is { Header.Lease: not 0 } || Then is { Header.Lease: not 0 };
 }
 
 /// <summary>The result of comparing a table with an earlier revision or another table: the keys that differ.</summary>
@@ -135,10 +141,10 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
 
         public void Add(ReadOnlyMemory<byte> key, KeyRecord? now, KeyRecord? then)
         {
-            if (now is null ? then is null : then is not null && now.Value.Span.SequenceEqual(then.Value.Span))
+            KeyDifference whole = new(key, now, then);
+            if (!whole.Differs)
                 return;
-            // Such a key says that its holder is alive. Deleting it breaks a lock that is held; bringing it back makes one that never ends.
-            if (compared != Compared.LeasedKeys && (now is { Header.Lease: not 0 } || then is { Header.Lease: not 0 }))
+            if (compared != Compared.LeasedKeys && whole.IsLeased)
             {
                 Skipped++;
                 return;

@@ -137,17 +137,24 @@ internal sealed class TableHistory(
         }
     }
 
-    private static long ModRevision(ITableReader table, ReadOnlyMemory<byte> key) =>
-        table.Get(key.Span, withValue: false) is { Found: true } read ? read.Header.ModRevision : 0;
+    /// <summary>Refuses a table that accepts no writes, such as a staged one.</summary>
+    public async Task ThrowIfReadOnlyAsync(Call call, ByteString name)
+    {
+        using CallDeadline deadline = deadlines.Start(call);
+        await readOnly.ThrowIfReadOnlyAsync(tables.Get(name), deadline);
+    }
 
     /// <summary>Fails if one of the keys was written to since they were compared.</summary>
-    private static TxnCommand Command(KeyDifference[] keys) => new(
+    public static TxnCommand Command(IReadOnlyList<KeyDifference> keys) => new(
         [.. keys.Select(static one => new Compare(
             KeyRange.Single(one.Key), CompareOperator.Equal, CompareTarget.ModRevision, default, one.Now?.Header.ModRevision ?? 0))],
         [.. keys.Select(static TxnOp (one) => one.Then is { } then
             ? new TxnOp.Put(one.Key, then.Value, WantPrevious: false)
             : new TxnOp.DeleteRange(KeyRange.Single(one.Key), WantPrevious: false, WantCount: false))],
         []);
+
+    private static long ModRevision(ITableReader table, ReadOnlyMemory<byte> key) =>
+        table.Get(key.Span, withValue: false) is { Found: true } read ? read.Header.ModRevision : 0;
 
     private static RequiredAccess[] RequiredToRead(ByteString table, EarlierState? state) => state is EarlierState.OfTable other
         ? [RequiredAccess.ReadAll(table.ToStringUtf8()), RequiredAccess.ReadAll(other.Name)]

@@ -1,0 +1,107 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Core.Queries;
+using Regatta.Protocol.Channels;
+using Regatta.Protocol.Sessions;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Kv.Reads;
+using Regatta.Server.Kv.Writes;
+
+namespace Regatta.Server.Kv.History;
+
+/// <summary>Writes an earlier value of one key again. This is a conditional write, so it works at any site. Thread-safe.</summary>
+internal sealed class KeyReverts(Authorizer access, ReadPipeline reads, WritePipeline writes, TableHistory history, TimeProvider time)
+{
+    private const string Choose = "choose a revision from `regatta kv history`";
+
+    private static readonly ServerError Changed =
+        new(ErrorKind.ConditionFailed, "the key has changed meanwhile; nothing was written; `regatta kv history` shows what happened");
+
+    /// <summary>What <see cref="RevertAsync"/> would change.</summary>
+    /// <param name="state">Null: before the key's last change.</param>
+    /// <param name="plannedAt">The key must not have changed after this revision; null: the present one.</param>
+    public async Task<(ReplyHeader Header, PastDifference Found)> CompareAsync(
+        Call call, ByteString table, ReadOnlyMemory<byte> key, EarlierState? state, long? plannedAt)
+    {
+        if (state is EarlierState.OfTable)
+            throw ServerError.Invalid("a key is reverted to a revision or a time, not to another table").ToException();
+        // The session makes later steps fail if the table is recreated, and its revisions mean something else.
+        call.Session ??= SessionToken.Empty;
+        Query.Paged query = new(new RangeQuery(KeyRange.Single(key), Limit: 0, KeysOnly: false, CountOnly: false), At: 0);
+        ReadResult read = await reads.ExecuteAsync(call, table, query, new Recency(ReadConsistency.Global));
+        long revision = read.Header.Revision;
+        // A follower site may not have the latest changes yet.
+        await reads.ExecuteAsync(call, table, query, new Recency(ReadConsistency.Local, revision));
+        await history.ThrowIfReadOnlyAsync(call, table);
+        if ((state as EarlierState.AtRevision)?.Revision > revision
+            || (state as EarlierState.AtTime)?.Milliseconds / 1000 > time.GetUtcNow().ToUnixTimeSeconds())
+            throw new ServerException(ErrorKind.FutureRevision, $"that is in the future: the table is at revision {revision}; {Choose}");
+
+        KeyChange earlier = await FindAsync(history.KeyAsync(call, table, key), state, revision, plannedAt);
+        KeyDifference found = new(key, read.Page!.Records.FirstOrDefault(), earlier.Record);
+        if (found is { Differs: true, IsLeased: true })
+        {
+            throw new ServerException(ErrorKind.KeyLeased, found.Now is { Header.Lease: not 0 }
+                ? "the key has a lease, so it belongs to a running program; use `regatta kv put --lease` to change it"
+                : $"the key had a lease at revision {earlier.Revision}, and restoring it would make it permanent; {Choose}");
+        }
+
+        return (read.Header, new PastDifference(revision, earlier.Revision, found.Differs ? [found] : [], Skipped: 0));
+    }
+
+    /// <summary>Writes what <see cref="CompareAsync"/> finds, unless the key changes meanwhile.</summary>
+    public async Task<(ReplyHeader Header, PastDifference Reverted)> RevertAsync(
+        Call call, ByteString table, ReadOnlyMemory<byte> key, EarlierState? state, long? plannedAt)
+    {
+        access.Authorize(call, new RequiredAccess(AccessRights.Write, table.ToStringUtf8(), KeyRange.Single(key)));
+        (ReplyHeader Header, PastDifference Found) plan;
+        try
+        {
+            plan = await CompareAsync(call, table, key, state, plannedAt);
+        }
+        catch (ServerException e)
+        {
+            throw e.Error.ToException(WriteOutcome.NotApplied);
+        }
+
+        if (plan.Found.Keys.Count == 0)
+            return plan;
+        WriteResult written = await writes.ExecuteAsync(call, table, TableHistory.Command(plan.Found.Keys));
+        return written.Result is TxnResult { Succeeded: true }
+            ? (written.Header, plan.Found)
+            : throw Changed.ToException(WriteOutcome.NotApplied);
+    }
+
+    /// <summary>The change whose result the key had in that state. Ignores changes after <paramref name="revision"/>.</summary>
+    private static async Task<KeyChange> FindAsync(
+        IAsyncEnumerable<(KeyChange Change, DateTimeOffset? Time)[]> pages, EarlierState? state, long revision, long? plannedAt)
+    {
+        KeyChange? first = null, last = null, chosen = null;
+        bool isTimeKnown = true;
+        await foreach ((KeyChange change, DateTimeOffset? noted) in
+            pages.SelectMany(static page => page).TakeWhile(one => one.Change.Revision <= revision))
+        {
+            long? written = change.Origin?.Time ?? noted?.ToUnixTimeMilliseconds();
+            (chosen, isTimeKnown) = state switch
+            {
+                null => (last, true),
+                EarlierState.AtRevision at when change.Revision <= at.Revision => (change, true),
+                EarlierState.AtTime at when (written ?? 0) <= at.Milliseconds => (change, written > 0),
+                _ => (chosen, isTimeKnown),
+            };
+            (first, last) = (first ?? change, change);
+        }
+
+        if (first is not { Revision: var oldest })
+            throw new ServerException(ErrorKind.NoHistory, "the key has no history in this table");
+        if (last?.Revision > plannedAt)
+            throw Changed.ToException();
+        KeyChange found = chosen ?? throw ServerError.Precondition(
+            $"the key's history has no value before revision {oldest}; to remove the key, delete it; older values may be in a backup")
+            .ToException();
+        return isTimeKnown
+            ? found
+            : throw ServerError.Precondition($"the time of revision {found.Revision} is unknown; {Choose}").ToException();
+    }
+}
