@@ -209,7 +209,7 @@ const steps = {
 
   async overview() {
     await page.goto(url)
-    await see('All 2 sites are up to date')
+    await see('All 2 sites are healthy')
     await page.getByRole('list', { name: 'Leader site' }).getByText('north').waitFor()
     await page.getByRole('list', { name: 'Other sites' }).getByText(/lag ≤ \d/).waitFor()
     for (const title of ['Staleness', 'Reads per second', 'Writes per second', 'Write latency', 'CPU', 'Memory']) {
@@ -226,13 +226,14 @@ const steps = {
     const many = Array.from({ length: 500 }, (_, at) => {
       const [relay, edge] = [Math.floor(at / 50), at % 50]
       const name = edge ? `edge-${relay}-${edge}` : `relay-${relay}`
-      return { id: name, name, upstream: edge ? `relay-${relay}` : '', ageMs: relay === 3 ? 60_000 : 0, problems: at === 370 ? ['low'] : [] }
+      const verdict = [150, 370].includes(at) ? 'UNHEALTHY' : relay === 3 ? 'UNKNOWN' : 'HEALTHY'
+      return { id: name, name, upstream: edge ? `relay-${relay}` : '', ageMs: relay === 3 ? 60_000 : 0, verdict }
     })
-    await page.route('**/regatta.v1ext.Site/Sites', route =>
-      route.fulfill({ json: { sites: [{ id: 'hub', name: 'hub', leads: true, ageMs: 0 }, ...many] } }))
+    await page.route('**/regatta.v1ext.Site/Health', route =>
+      route.fulfill({ json: { verdict: 'UNHEALTHY', sites: [{ id: 'hub', name: 'hub', leads: true, ageMs: 0, verdict: 'HEALTHY' }, ...many] } }))
     await page.goto(url)
     const names = () => page.getByRole('list', { name: 'Other sites' }).getByRole('heading').allInnerTexts()
-    await see('488 more sites: 48 unknown, 440 up to date')
+    await see('488 more sites: 48 unknown, 440 healthy')
     assert.deepEqual((await names()).slice(0, 4), ['relay-3', 'edge-3-1', 'relay-7', 'edge-7-20'])
     await accessible('500 sites')
     await page.getByRole('searchbox').fill('edge-5-49')
@@ -330,20 +331,19 @@ const steps = {
     await see('is confirmed at 1 of 2 sites')
     await link('Sites').click()
     const site = (name, word) => page.getByRole('listitem').filter({ hasText: name }).getByText(word, { exact: true }).waitFor()
-    await site('south', 'Behind')
+    await site('south', 'Unhealthy')
     await see('The leader site north is down or unreachable')
     await see('Reads still work here, but writes fail')
-    await see('1 table is waiting for the leader site, which is not responding')
+    await see("Replication of table 'default' is interrupted")
     await accessible('a site that is behind')
 
-    // The node has lost contact with its own site. Then it hangs.
-    const sites = '**/regatta.v1ext.Site/Sites'
+    // Only the server's verdict counts, however old the reports are. Then the node hangs.
+    const sites = '**/regatta.v1ext.Site/Health'
     await page.route(sites, async route => {
       const json = await (await route.fetch()).json()
-      await route.fulfill({ json: { sites: json.sites.map(one => ({ ...one, ageMs: '60000' })) } })
+      await route.fulfill({ json: { sites: json.sites.map(one => ({ ...one, ageMs: '60000', verdict: 'HEALTHY' })) } })
     })
-    await site('south', 'No majority')
-    await site('north', 'Unknown')
+    await site('south', 'Healthy')
     await page.route(sites, () => {})
     await see('This node is not responding.')
     assert.equal(await page.locator('h1').isVisible(), false, 'nothing of the last answer is shown')

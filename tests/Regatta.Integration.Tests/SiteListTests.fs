@@ -41,8 +41,8 @@ let private problems =
                 File.WriteAllText(file, "damaged")
 
             site.Start 2
-            let isDamage (problem: string) = problem.StartsWith "node 3: table 'default' cannot be opened"
-            let! _ = until site.Clients[0] "node 3 is named" (List.exists (fun site -> Seq.exists isDamage site.Problems))
+            let isDamage (one: Regatta.Protocol.V1Ext.HealthFinding) = one.Message.StartsWith "node 3: table 'default' cannot be opened"
+            let! _ = until site.Clients[0] "node 3 is named" (List.exists (fun site -> Seq.exists isDamage site.Findings))
             ()
         })
 

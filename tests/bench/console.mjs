@@ -23,7 +23,7 @@ async function measure(name, action) {
 
 await measure('sites', async () => {
   await page.goto(url)
-  await page.getByText(`All ${sites} sites are up to date`).waitFor()
+  await page.getByText(`All ${sites} sites are healthy`).waitFor()
 })
 await measure('behind', async () => {
   process.kill(Number(pid), 'SIGSTOP')

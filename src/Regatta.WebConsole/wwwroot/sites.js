@@ -1,4 +1,4 @@
-// Which site is behind, and why?
+// The server's verdict about each site, and its reasons.
 
 import { call } from './api.js'
 import { graphs } from './graphs.js'
@@ -8,25 +8,16 @@ import { arrange, link, pathFrom, tally } from './tree.js'
 
 const pageSize = 12
 const overdueAfter = 5000
-const silentAfter = 10_000
 
-/** What replication does with a table, as the end of a sentence that begins with the number of tables. */
-const doing = {
-  CATCHING_UP: 'catching up',
-  SNAPSHOT: 'catching up from a snapshot, because the site was offline for too long',
-  LEADER_BEHIND: 'ahead of the leader site, which was restored from an older backup',
-  FENCED: 'not replicated any more: the leader site has another history. `regatta table adopt` takes its state',
-  LEADER_UNREACHABLE: 'waiting for the leader site, which is not responding',
-  REFUSED: 'refused by the leader site',
-  ELSEWHERE: 'waiting for a node that replicates them',
-  FOLLOWING: 'lagging, although replication works: the leader site or the link is slow',
+/** How each verdict is shown. Problems come first, but not their consequences. */
+const looks = {
+  HEALTHY: { word: 'Healthy', color: 'good', weight: 0 },
+  UNKNOWN: { word: 'Unknown', color: 'late', weight: 1 },
+  UNHEALTHY: { word: 'Unhealthy', color: 'bad', weight: 4 },
 }
 
-const isSilent = site => !(site.ageMs <= silentAfter)
-
-/** Whether a site reports that none of its tables can reach the leader site. */
-const lacksLeaderSite = site => !isSilent(site) && site.lateTables >= (site.tables ?? 0)
-  && site.stalest.every(table => table.following.state === 'LEADER_UNREACHABLE')
+const has = (site, ...kinds) => site.findings.some(one => kinds.includes(one.kind))
+const sentence = ({ message }) => `${message.replace(/^./, first => first.toUpperCase()).replace(/\.$/, '')}.`
 
 /** A site's late tables. The catalogue is replicated like a table, but users do not count it as one. */
 function lateTablesOf({ stalest = [], lateTables = 0 }) {
@@ -34,47 +25,11 @@ function lateTablesOf({ stalest = [], lateTables = 0 }) {
   return { listed, total: lateTables - (stalest.length - listed.length) }
 }
 
-/** How bad it is (0: good, 1: late, 2: broken), in a word, and why. `all` begins with the site of this node. */
-function judge(site, all, isPartial) {
-  const [own] = all
-  const silentRelayOf = below => all.find(one => one.id === below.upstream && !one.leads && isSilent(one))
-  if (site === own && site.ageMs === undefined) return { level: 1, word: 'Unknown', why: 'This site is starting, or has no majority.' }
-  if (site === own && site.ageMs > silentAfter) return { level: 2, word: 'No majority', why: `This node has had no contact with a majority of its site for ${duration(site.ageMs)}.` }
-  // Reports of other sites come through the leader site, and through the node that leads this one.
-  const isNear = () => site.leads ? !silentRelayOf(own) : site.id === own.upstream
-  const isCutOff = () => !own.leads && (isPartial || !all.some(one => one.leads && !isSilent(one)))
-  if (site !== own && isSilent(site) && (isSilent(own) || isCutOff() && !isNear())) {
-    return { level: 1, word: 'Unknown', why: 'No reports reach this node. Open the console of another site.' }
-  }
-  const relay = isSilent(site) && !isNear() && silentRelayOf(site)
-  if (relay) return { level: 1, word: 'Unknown', why: `Its upstream ${relay.name} is silent.`, isBehindSilentRelay: true }
-  if (site.ageMs === undefined) return { level: 2, word: 'Silent', why: 'It has not reported since the site of this node started: it is down, or cut off.' }
-  if (isSilent(site)) return { level: 2, word: 'Silent', why: `Its last report came ${duration(site.ageMs)} ago: it is down, or cut off.` }
-  if (site.leads && lacksLeaderSite(own)) return { level: 2, word: 'Unreachable', why: `It does not answer ${own.name}.`, isOutdated: true }
-  const missing = (site.nodes ?? 0) - (site.nodesConnected ?? 0)
-  const nodes = missing > 0 ? [`${count(missing, 'node')} of ${site.nodes} cannot be reached.`] : []
-  const problems = [...site.problems ?? [], ...nodes]
-  if (site.lateTables) {
-    const first = site.stalest[0]
-    const state = first.following.state ?? 'ELSEWHERE'
-    const { listed, total } = lateTablesOf(site)
-    const same = listed.filter(table => (table.following.state ?? 'ELSEWHERE') === state).length
-    const tables = same === listed.length ? total : same
-    const subject = tables ? count(tables, 'table is', 'tables are') : 'The list of tables is'
-    const reason = first.following.reason ? ` (${first.following.reason})` : ''
-    return { level: state === 'CATCHING_UP' || state === 'FOLLOWING' ? 1 : 2, word: 'Behind', why: [`${subject} ${doing[state]}${reason}.`, ...problems].join(' ') }
-  }
-  if (problems.length) return { level: site.problems?.length ? 2 : 1, word: site.problems?.length ? 'Has problems' : 'Node down', why: problems.join(' ') }
-  return { level: 0, word: site.leads ? 'Accepts writes' : 'Up to date', why: '' }
-}
-
 /** The staleness that the site has reported. The node adds the report's age, which counts as soon as the next report is overdue. */
 function lagOf(site) {
   if (site.stalenessMs === undefined) return 'lag unknown'
   return `lag ≤ ${duration(Math.max(0, site.stalenessMs - (site.ageMs > overdueAfter ? 0 : site.ageMs)))}`
 }
-
-const levels = ['good', 'late', 'bad']
 
 /** A site in the picture: its card, and its link to its upstream. */
 function card() {
@@ -88,18 +43,19 @@ function card() {
   const details = element('details', {}, summary, late)
   const node = element('li', {}, element('div', { class: 'wire' }, lag),
     element('div', { class: 'card' }, element('div', { class: 'bar apart' }, name, word), facts, why, details))
-  const update = ({ site, judgement, isOwn, relay, below }) => {
-    node.className = `site ${levels[judgement.level]}-site depth-${Math.min(pathFrom(relay).length, 3)}`
-    word.className = `badge ${levels[judgement.level]}`
+  const update = ({ site, look, isOwn, relay, below }) => {
+    node.className = `site ${look.color}-site depth-${Math.min(pathFrom(relay).length, 3)}`
+    word.className = `badge ${look.color}`
     write(name, site.name)
-    write(word, judgement.word)
-    write(why, judgement.why)
+    write(word, look.word)
+    write(why, site.findings.map(sentence).join(' '))
     write(lag, lagOf(site))
+    const isCurrent = !has(site, 'SITE_SILENT', 'NO_REPORT')
     write(facts, [
       site.ageMs !== undefined && (site.leads ? 'Leader site' : relay ? `Follows ${relay.site.name}` : 'Follower site'),
       below.length && `relay for ${count(below.length, 'site')}: ${tally(below)}`,
-      !isSilent(site) && !judgement.isOutdated && site.nodes && `${site.nodesConnected ?? 0} of ${count(site.nodes, 'node')} up`,
-      !isSilent(site) && site.lateTables && site.behindBytes && `${size(site.behindBytes)} behind`,
+      isCurrent && site.nodes && `${site.nodesConnected ?? 0} of ${count(site.nodes, 'node')} up`,
+      isCurrent && site.lateTables && site.behindBytes && `${size(site.behindBytes)} behind`,
       isOwn && 'you are here',
     ].filter(Boolean).join(' · '))
     const { listed, total } = lateTablesOf(site)
@@ -117,16 +73,16 @@ function lateTable() {
   return { node, update }
 }
 
-function verdict(all) {
-  const unwell = all.filter(one => one.judgement.level > 0)
-  if (all.length === 0) return 'No site has reported yet'
-  if (unwell.length === 0) return all.length === 1 ? 'The site is healthy' : `All ${all.length} sites are up to date`
+function summarize(verdict, all) {
+  if (verdict === 'HEALTHY') return all.length === 1 ? 'The site is healthy' : `All ${all.length} sites are healthy`
+  if (verdict !== 'UNHEALTHY') return 'No problem was found, but not everything could be checked'
+  const unwell = all.filter(one => one.site.verdict === 'UNHEALTHY')
   if (unwell.length > 1) return `${unwell.length} of ${all.length} sites need attention`
   return `${all.length > 1 ? `1 of ${all.length} sites` : 'The site'} needs attention: ${unwell[0].site.name}`
 }
 
-/** Problems first, but not their consequences. Then this site and the relays. */
-const weight = ({ judgement, isOwn, below }) => judgement.isBehindSilentRelay ? 1 : 4 * judgement.level + (isOwn || below.length ? 2 : 0)
+/** This site and the relays come right after the problems. */
+const weight = ({ look, isOwn, below }) => look.weight + (isOwn || below.length ? 2 : 0)
 
 const byName = new Intl.Collator('en', { numeric: true }).compare
 
@@ -150,7 +106,7 @@ export function sites() {
     most = limit
     const text = search.input.value.trim().toLowerCase().replace(/\*$/, '')
     const matching = others.filter(one =>
-      [one.judgement.word, ...pathFrom(one).map(({ site }) => site.name)].some(word => word.toLowerCase().includes(text)))
+      [one.look.word, ...pathFrom(one).map(({ site }) => site.name)].some(word => word.toLowerCase().includes(text)))
     const shown = arrange(matching.slice(0, most))
     const left = matching.filter(one => !shown.includes(one))
     list(followers, shown, one => one.site.id, card)
@@ -161,15 +117,15 @@ export function sites() {
   }
 
   const refresh = async signal => {
-    const [{ sites: reports = [], isPartial }] = await Promise.all([call('regatta.v1ext.Site/Sites', {}, signal), lastHour.refresh(signal)])
-    const known = reports.map(site => ({ ...site, ageMs: site.ageMs === undefined ? undefined : Number(site.ageMs) }))
-    const all = known.map((site, index) => ({ site, judgement: judge(site, known, isPartial), isOwn: index === 0 }))
+    const [{ sites: reports, verdict }] = await Promise.all([call('regatta.v1ext.Site/Health', {}, signal), lastHour.refresh(signal)])
+    const known = reports.map(site => ({ findings: [], ...site, ageMs: site.ageMs === undefined ? undefined : Number(site.ageMs) }))
+    const all = known.map((site, index) => ({ site, look: looks[site.verdict ?? 'UNKNOWN'], isOwn: index === 0 }))
     link(all)
     all.sort((a, b) => weight(b) - weight(a) || byName(a.site.name, b.site.name))
     const leading = all.filter(one => one.site.leads).slice(0, 1)
-    outage.hidden = !all.some(one => one.isOwn && lacksLeaderSite(one.site))
-    write(headline, outage.hidden ? verdict(all) : `The leader site ${leading[0]?.site.name ?? ''} is down or unreachable`)
-    write(more, `${count(known[0]?.tables ?? 0, 'table')}. Sites report every two seconds.${isPartial ? ' This list may be incomplete.' : ''}`)
+    outage.hidden = !has(known[0], 'LEADER_SITE_UNREACHABLE')
+    write(headline, outage.hidden ? summarize(verdict, all) : `The leader site ${leading[0]?.site.name ?? ''} is down or unreachable`)
+    write(more, `${count(known[0]?.tables ?? 0, 'table')}. Sites report every two seconds.`)
     list(leader, leading, one => one.site.id, card)
     others = all.filter(one => one !== leading[0])
     showFollowers(most)

@@ -1,4 +1,4 @@
-// Sites below their relays. An entry is `{ site, judgement }`.
+// Sites below their relays. An entry is `{ site, look }`.
 
 /** Gives each entry its `relay` and the entries `below` it. Reports differ in age, so they may form a cycle; it is cut at one site. */
 export function link(all) {
@@ -25,8 +25,8 @@ export function arrange(chosen) {
   return branch(undefined)
 }
 
-/** For example "2 silent, 47 up to date". */
+/** For example "2 unhealthy, 47 healthy". */
 export function tally(entries) {
-  const words = entries.map(one => one.judgement.word.toLowerCase())
+  const words = entries.map(one => one.look.word.toLowerCase())
   return [...new Set(words)].map(word => `${words.filter(other => other === word).length} ${word}`).join(', ')
 }

@@ -43,9 +43,6 @@ internal sealed class SiteCheck(
         List<HealthFinding> found = [.. OfSite(nodes, answers), .. OfNodes(answers), .. Findings.Of(Kind.DiskLow, readiness.LowDisks())];
         found.AddRange(releases.StuckReleases());
         found.AddRange(QuotaFindings.Of(sizes));
-        // The report has other fields for unreachable nodes and for replication.
-        report.Problems.AddRange(Findings.Ranked(found)
-            .Where(static one => one.Kind is < Kind.Unchecked and not Kind.NodeUnreachable).Select(static one => one.Message));
         if (tables.IsFollower)
         {
             ReplicationCheck lag = new(tables.Tables, options.ReplicationProbeInterval);

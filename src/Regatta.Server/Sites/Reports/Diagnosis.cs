@@ -49,14 +49,18 @@ internal static class Diagnosis
 
         if (isPartial && health.Sites.All(static site => site.Findings.All(static one => one.Kind == Kind.NotPermitted)))
             health.Sites[0].Findings.Add(Findings.Of(Kind.Unchecked, "the leader site's list of sites has not arrived"));
-        health.Verdict = health.Sites.SelectMany(static site => site.Findings).Min(static one => (Kind?)one.Kind) switch
-        {
-            null => Verdict.Healthy,
-            < Kind.Unchecked => Verdict.Unhealthy,
-            _ => Verdict.Unknown,
-        };
+        foreach (SiteReport site in health.Sites)
+            site.Verdict = VerdictOf(site.Findings);
+        health.Verdict = VerdictOf(health.Sites.SelectMany(static site => site.Findings));
         return health;
     }
+
+    private static Verdict VerdictOf(IEnumerable<HealthFinding> findings) => findings.Min(static one => (Kind?)one.Kind) switch
+    {
+        null => Verdict.Healthy,
+        < Kind.Unchecked => Verdict.Unhealthy,
+        _ => Verdict.Unknown,
+    };
 
     private static HealthFinding Silence(SiteReport site, SiteReport? silentRelay, bool isCutOff, TimeSpan uptime)
     {
