@@ -103,9 +103,10 @@ let private evidence =
     let eu name feedback = report name "europe" 2L feedback
     let world name feedback = [ healthy; eu "eu-1" (TableFeedback()); report name "world" 2L feedback ]
 
+    // A second group without trouble must not hide the first.
     let group (readers: ReaderGroup) =
         let feedback = TableFeedback()
-        feedback.Groups.Add readers
+        feedback.Groups.AddRange [ readers; ReaderGroup(Id = 1u) ]
         [ lab feedback ]
 
     let inCanary =
@@ -124,6 +125,7 @@ let private evidence =
           "readers that the site forgot", after [ lab (ofTen 0u 0u) ], [ healthy ], "10 of 10 readers of a changed key are missing."
           "excused readers", excused, [ lab (ofTen 3u 0u) ], "Pass: 7 reading changed keys."
           "a strict plan", limits (ReleaseThresholds(MaxLostWatchersPercent = 0u)), [ lab (ofTen 1u 0u) ], "Fail: 1 of 10 readers"
+          "one lost group of two", ignore, group (ReaderGroup(Before = 1u, Gone = 1u)), "Fail: 1 of 1 readers"
           "one reader that left early", ignore, group (ReaderGroup(LeftEarly = 1u)), "Pass: 0 reading"
           "two readers that left early", ignore, group (ReaderGroup(LeftEarly = 2u)), "are missing; new ones keep leaving"
           "awaited readers", ignore, group (ReaderGroup(Awaited = 2u, LeftEarly = 1u)), "for 2 of 2 readers of a changed key."
@@ -159,6 +161,10 @@ let private evidence =
                   let found = assess decision sites [] 0
                   let parts = [ for one in found.Evidence -> $""" {one.Ring} {one.Verdict}{note "pending" one.IsPending}: {one.Detail}.""" ]
                   Expect.stringContains (string found.Verdict + note "held" found.IsHeld + String.concat "" parts) expected "assessment") ]
+
+let private oldest =
+    testCase "a ring's evidence is as old as its oldest report" (fun () ->
+        Expect.equal (assess (baking "europe") (healthy :: List.mapi aged (europe 10)) [] 60).ProvenUntil (at 51) "proven until")
 
 let private reasons =
     testCase "the reason of a judgement is a failure, else unknown evidence, else pending evidence" (fun () ->
@@ -365,4 +371,4 @@ let private applications =
         tally.Describe feedback
         Expect.equal feedback (withRejection (TableFeedback(Accepted = 9_999u)) "1" "two lines") "feedback")
 
-let tests = testList "verdicts" (verdicts @ evidence @ bakes @ readers @ covers @ [ rollback; reasons; applications; unrelated ])
+let tests = testList "verdicts" (verdicts @ evidence @ bakes @ readers @ covers @ [ rollback; oldest; reasons; applications; unrelated ])
