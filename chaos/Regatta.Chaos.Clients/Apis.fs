@@ -27,8 +27,8 @@ type ITableClient =
 
 module Calls =
     let bytes (text: string) = ByteString.CopyFromUtf8 text
-    let first = bytes Layout.prefix
-    let afterLast = bytes (Layout.prefix.Replace('/', '0'))
+    let range (prefix: string) = bytes prefix, bytes (prefix[.. prefix.Length - 2] + string (Seq.last prefix + char 1))
+    let first, afterLast = range Layout.prefix
     let leaseSeconds = 10L
 
     let headers (token: string) =
@@ -68,7 +68,8 @@ module Calls =
             | :? OperationCanceledException -> return None
         }
 
-type V1Table(endpoint: Endpoint, table: string, token: string) =
+type V1Table(endpoint: Endpoint, table: string, token: string, ?prefix: string) =
+    let first, afterLast = Calls.range (defaultArg prefix Layout.prefix)
     let name = Calls.bytes table
     let kv = V1.KV.KVClient endpoint.V1
     let leases = V1Ext.Leases.LeasesClient endpoint.V1
@@ -79,7 +80,7 @@ type V1Table(endpoint: Endpoint, table: string, token: string) =
 
     member _.List(consistency: V1.Consistency) =
         task {
-            let request = V1.RangeRequest(Table = name, Key = Calls.first, RangeEnd = Calls.afterLast, Consistency = consistency)
+            let request = V1.RangeRequest(Table = name, Key = first, RangeEnd = afterLast, Consistency = consistency)
             let! reply = kv.RangeAsync(request, Calls.at endpoint token).ResponseAsync
             return Calls.listing reply
         }
@@ -103,8 +104,8 @@ type V1Table(endpoint: Endpoint, table: string, token: string) =
                     V1.CreateWatch(
                         WatchId = 1L,
                         Table = name,
-                        Key = Calls.first,
-                        RangeEnd = Calls.afterLast,
+                        Key = first,
+                        RangeEnd = afterLast,
                         StartRevision = uint64 after + 1UL
                     )
 
@@ -140,7 +141,8 @@ type V1Table(endpoint: Endpoint, table: string, token: string) =
                 return Some held.CreateRevision
             }
 
-type EtcdTable(endpoint: Endpoint, table: string, token: string) =
+type EtcdTable(endpoint: Endpoint, table: string, token: string, ?prefix: string) =
+    let first, afterLast = Calls.range (defaultArg prefix Layout.prefix)
     let invoker = endpoint.Etcd[table]
     let kv = Etcd.KV.KVClient invoker
     let leases = Etcd.Lease.LeaseClient invoker
@@ -160,7 +162,7 @@ type EtcdTable(endpoint: Endpoint, table: string, token: string) =
 
         member _.List() =
             task {
-                let request = Etcd.RangeRequest(Key = Calls.first, RangeEnd = Calls.afterLast, Serializable = true)
+                let request = Etcd.RangeRequest(Key = first, RangeEnd = afterLast, Serializable = true)
                 let! reply = kv.RangeAsync(request, Calls.at endpoint token).ResponseAsync
                 let content = Map [ for pair in reply.Kvs -> pair.Key.ToStringUtf8(), pair.Value.ToStringUtf8() ]
                 return { Revision = reply.Header.Revision; Content = content }
@@ -169,7 +171,7 @@ type EtcdTable(endpoint: Endpoint, table: string, token: string) =
         member _.Watch(after, apply, stop) =
             task {
                 use call = Etcd.Watch.WatchClient(invoker).Watch(Calls.headers token, cancellationToken = stop)
-                let create = Etcd.WatchCreateRequest(Key = Calls.first, RangeEnd = Calls.afterLast, StartRevision = after + 1L)
+                let create = Etcd.WatchCreateRequest(Key = first, RangeEnd = afterLast, StartRevision = after + 1L)
                 do! call.RequestStream.WriteAsync(Etcd.WatchRequest(CreateRequest = create))
                 let mutable ending = None
 

@@ -38,7 +38,8 @@ type private MissingTable(journal: Journal, node: Node) =
 type Fleet(world: World, plan: Plan, journal: Journal) =
     let sites = [ for site in plan.Sites -> world.AddSite(site.Name, site.Nodes, site.Upstreams.IsEmpty) ]
     let plans = readOnlyDict (List.zip sites plan.Sites)
-    let etcdPorts = Layout.tables |> List.mapi (fun index table -> table, 2379 + index)
+    let tables = Layout.tables @ [ if plan.HasReleases then Releases.Flags.table ]
+    let etcdPorts = tables |> List.mapi (fun index table -> table, 2379 + index)
     let mutable tokens = { Admin = ""; Guests = [] }
 
     let endpoint index (node: Node) =
@@ -58,6 +59,7 @@ type Fleet(world: World, plan: Plan, journal: Journal) =
     member _.Sites = sites
     member _.Endpoints = endpoints
     member _.Tokens = tokens
+    member _.EtcdPort(table: string) = (Map etcdPorts)[table]
     member _.PlanOf(site: Site) = plans[site]
     member _.EndpointOf(node: Node) = endpoints |> List.find (fun one -> one.Name = node.Name)
 
@@ -85,12 +87,12 @@ type Fleet(world: World, plan: Plan, journal: Journal) =
             return last
         }
 
-    /// Runs a command as the administrator. Its words contain no spaces.
-    member _.Run(site: Site, line: string) =
+    /// Runs a command, by default as the administrator. Its words contain no spaces.
+    member _.Run(site: Site, line: string, ?token: string) =
         task {
             use shell = site.NewClient $"operator at {site.Name}"
             let nodes = site.Nodes |> Seq.map _.Endpoint |> Seq.randomShuffleWith world.Scheduler.Random |> String.concat ","
-            let variables = readOnlyDict [ "REGATTA_ENDPOINTS", nodes; "REGATTA_TOKEN", tokens.Admin; "REGATTA_TIMEOUT", "20s" ]
+            let variables = readOnlyDict [ "REGATTA_ENDPOINTS", nodes; "REGATTA_TOKEN", defaultArg token tokens.Admin; "REGATTA_TIMEOUT", "20s" ]
             journal.Say $"{site.Name}$ regatta {line}"
             let! outcome = shell.RunAsync(line.Split ' ', variables)
             journal.Say($"{site.Name}$ regatta {line}: exit code {outcome.Code}\n{outcome.Errors}{outcome.Output}".TrimEnd())

@@ -9,7 +9,7 @@ open Regatta.Testing.Simulation
 open Regatta.Testing.Simulation.Networking
 
 /// Performs the steps of a plan. Commands and faults of a set duration run in the background, so later steps overlap with them.
-type Operator(fleet: Fleet, oracle: Oracle) =
+type Operator(fleet: Fleet, oracle: Oracle, team: Releases.Team option) =
     let world, journal = fleet.World, fleet.Journal
     let history = journal.History
     let backups = Path.Combine(world.Files, "backups")
@@ -196,6 +196,7 @@ type Operator(fleet: Fleet, oracle: Oracle) =
         | Recreate -> at Leader recreate
         | Revoke guest -> at Leader (fun _ -> revoke guest)
         | Inspect(target, command) -> at target (fun site -> run site command)
+        | Team(target, own) -> at target (fun site -> team.Value.Perform(site, own))
         | Settle -> at Leader (atOnce ignore)
 
     /// Whether a command may have given up writes during a period.
@@ -216,7 +217,7 @@ type Operator(fleet: Fleet, oracle: Oracle) =
 
         oracle.Look()
         // The operator watches these procedures to their end.
-        if step.IsFailover || step.IsRebuild then running else Task.FromResult(pending.Add running)
+        if step.IsFailover || step.IsRebuild || step = Team(Leader, Releases.Await) then running else Task.FromResult(pending.Add running)
 
     /// Waits for the steps under way, and ends all faults.
     member _.Heal() =

@@ -55,6 +55,7 @@ type Step =
     | Revoke of guest: int
     /// A command that changes nothing.
     | Inspect of Target * command: string
+    | Team of Target * Releases.TeamStep
     /// All faults end, and the sites must agree.
     | Settle
 
@@ -79,6 +80,8 @@ type Plan =
         UsesTls: bool
         /// Sites that lag need snapshots.
         HasShortChangelog: bool
+        /// There is a staged table, and a team that releases changes to it.
+        HasReleases: bool
         /// Each with its number in the seed's whole plan, and the milliseconds until the next one.
         Steps: (int * Step * int) list
     }
@@ -127,6 +130,31 @@ module Plan =
           [ (fun () -> Backup(site ())); (fun () -> Restore); (fun () -> Recreate); (fun () -> Revoke(any ())) ]
           [ (fun () -> oneOf draw [ RollBack(seconds ()); Settle ]); (fun () -> Inspect(site (), oneOf draw inspections)) ] ]
 
+    /// Adds a team's steps. The other steps begin at any point among them, so that some releases meet no fault.
+    let private withReleases (draw: Random) (plan: Plan) =
+        let standby = Standby(draw.Next 2)
+
+        let stepOf move =
+            match move with
+            | Releases.AtLeader step -> Team(Leader, step)
+            | Releases.AtStandby step -> Team(standby, step)
+            | Releases.Anywhere step -> Team(oneOf draw [ Leader; Former; Follower(draw.Next 12) ], step)
+            | Releases.KillStandby -> Lose(standby, Killed)
+            | Releases.CutOffStandby -> Lose(standby, CutOff LinkState.Refusing)
+            | Releases.ForceStandby -> Force standby
+            | Releases.ReturnStandby -> Return standby
+            | Releases.ReturnLeader -> Return Leader
+
+        let moves = Releases.Episodes(draw, plan.Sites |> List.map _.Name).Draw()
+        let first = draw.Next moves.Length
+
+        let placed =
+            [ for place, (move, pause) in List.indexed moves -> place, stepOf move, pause
+              for _, step, pause in plan.Steps -> draw.Next(first, moves.Length), step, pause ]
+
+        let steps = placed |> List.sortBy (fun (place, _, _) -> place) |> List.mapi (fun index (_, step, pause) -> index + 1, step, pause)
+        { plan with HasReleases = true; Steps = steps }
+
     let ofSeed (seed: int) =
         // Neighbouring seeds give Random similar first numbers.
         let draw = Random(BitConverter.ToInt32(Security.Cryptography.SHA256.HashData(BitConverter.GetBytes seed), 0))
@@ -136,7 +164,9 @@ module Plan =
           Sites = sites draw
           UsesTls = draw.Next 2 = 0
           HasShortChangelog = draw.Next 3 = 0
+          HasReleases = false
           Steps = [ for number in 1 .. draw.Next(4, 13) -> number, oneOf draw kinds (), draw.Next(oneOf draw [ 100; 2000; 8000 ]) ] }
+        |> if seed % 3 = 0 then withReleases draw else id
 
     let describe (plan: Plan) =
         [ for site in plan.Sites do

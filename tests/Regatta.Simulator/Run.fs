@@ -20,10 +20,12 @@ let private scenario (world: World) (plan: Plan) (journal: Journal) : Task =
     task {
         let fleet = Fleet(world, plan, journal)
         let oracle = Oracle fleet
-        let operator = Operator(fleet, oracle)
+        let team = if plan.HasReleases then Some(Releases.Team(fleet, oracle)) else None
+        let operator = Operator(fleet, oracle, team)
         do! fleet.Found()
+        if team.IsSome then do! team.Value.Begin()
         let! isFounded = Convergence.settle fleet oracle operator
-        let applications = new Applications(fleet.Endpoints, fleet.Tokens, journal.History, plan.Seed, slowdown = 8)
+        let applications = new Applications(fleet.Endpoints, fleet.Tokens, journal.History, plan.Seed, slowdown = if team.IsSome then 40 else 8)
         let timed = TimedClients fleet
         let mutable agrees = isFounded
 
@@ -37,6 +39,7 @@ let private scenario (world: World) (plan: Plan) (journal: Journal) : Task =
 
         do! Task.WhenAll(applications.StopWork(), timed.Stop())
         if agrees then do! Convergence.conclude fleet oracle operator applications.Caches
+        if agrees && team.IsSome then do! team.Value.Conclude()
         timed.Check operator.MayLoseWrites
 
         for check, found in HistoryChecks.findings journal.History.Entries do

@@ -58,7 +58,9 @@ public sealed class Site
     }
 
     /// <summary>Starts a process of an application or an operator in this site.</summary>
-    public ClientProcess NewClient(string name) => new(World.Network, new Machine(World.Scheduler, name, Name, $"{_subnet}.100"));
+    /// <param name="host">The last part of its IP address.</param>
+    public ClientProcess NewClient(string name, int host = 100) =>
+        new(World.Network, new Machine(World.Scheduler, name, Name, $"{_subnet}.{host}"));
 
     public Task StartAsync() => Task.WhenAll(Nodes.Select(static node => node.StartAsync()));
 
@@ -72,6 +74,10 @@ public sealed class Site
         foreach (SharedLog log in Cluster.Logs.Values.Where(static log => log.Works))
             log.ElectAnother();
     }
+
+    /// <summary>Stalls the group of a table, if it runs.</summary>
+    public void Stall(string table, GroupStall stall, TimeSpan duration) =>
+        Cluster.Logs.Values.LastOrDefault(log => log.Leader?.Replica.Spec.Name == table)?.BeginStall(stall, duration);
 
     /// <summary>Empties all disks.</summary>
     public void Wipe()

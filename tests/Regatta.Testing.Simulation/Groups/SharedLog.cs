@@ -29,6 +29,9 @@ internal sealed class SharedLog(Scheduler scheduler, int nodes, long first, long
 
     public long Term { get; private set; } = term;
 
+    /// <summary>Null: there is none.</summary>
+    public GroupStall? Stall { get; private set; }
+
     public long Commit => first + _committed.Count;
 
     public bool Works => Leader is { IsConnected: true } && HasQuorum;
@@ -65,6 +68,19 @@ internal sealed class SharedLog(Scheduler scheduler, int nodes, long first, long
         Elect(HasQuorum ? candidates[scheduler.Random.Next(candidates.Length)] : null, scheduler.Random.Next(_uncommitted.Count + 1));
     }
 
+    public void BeginStall(GroupStall stall, TimeSpan duration)
+    {
+        Stall = stall;
+        scheduler.After(duration, () =>
+        {
+            Stall = null;
+            if (stall == GroupStall.LosesEntries && Works)
+                Elect(Leader, surviving: 0);
+            else
+                Review();
+        });
+    }
+
     public void TransferTo(SimulatedGroup successor) => Elect(successor, _uncommitted.Count);
 
     private void Elect(SimulatedGroup? leader, int surviving)
@@ -81,7 +97,7 @@ internal sealed class SharedLog(Scheduler scheduler, int nodes, long first, long
 
     private void Sync()
     {
-        if (_isSyncing || _uncommitted.Count == 0 || !Works)
+        if (_isSyncing || _uncommitted.Count == 0 || !Works || Stall is GroupStall.CommitsLate or GroupStall.LosesEntries)
             return;
         _isSyncing = true;
         scheduler.After(scheduler.Milliseconds(0.5, 4), () =>

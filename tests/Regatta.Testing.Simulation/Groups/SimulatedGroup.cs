@@ -187,7 +187,7 @@ internal sealed class SimulatedGroup : ITableGroup
             return;
         (_silentSince, _commit) = (null, Log.Commit);
         Follow(Log.Leader!._host.NodeId, Log.Term);
-        if (_isApplying)
+        if (_isApplying || (Log.Stall == GroupStall.FollowersLag && !Leads))
             return;
         _isApplying = true;
         _host.Machine.After(_host.Disk.ApplyDelay + _host.Scheduler.Milliseconds(0.05, 1), () =>

@@ -33,6 +33,7 @@ internal sealed class Connection
         (_endpoint, _usesTls) = (settings.ConnectTo.GetValueOrDefault(named, named), address.Scheme == Uri.UriSchemeHttps);
         Machine server = network.Machines.GetValueOrDefault(_endpoint.Host, client);
         (_toServer, _toClient) = (new Pipe(network, client, server), new Pipe(network, server, client));
+        ClientPort = ++network.LastClientPort;
         network.Connections.Add(this);
         // TCP, TLS and the preface of HTTP/2.
         _roundTripsLeft = _usesTls ? 3 : 2;
@@ -40,6 +41,9 @@ internal sealed class Connection
     }
 
     public Machine Client { get; }
+
+    /// <summary>Nodes tell connections apart by it.</summary>
+    public int ClientPort { get; }
 
     public Scheduler Scheduler => _network.Scheduler;
 

@@ -28,6 +28,8 @@ public sealed class Network(Scheduler scheduler)
     /// <summary>A hash set enumerates in an order that depends only on its insertions and removals.</summary>
     internal HashSet<Connection> Connections { get; } = [];
 
+    internal int LastClientPort { get; set; }
+
     public void SetDelay(string from, string to, TimeSpan delay) => Between(from, to).Delay = delay;
 
     public void SetState(string from, string to, LinkState state)

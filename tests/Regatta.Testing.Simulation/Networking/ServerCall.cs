@@ -25,7 +25,7 @@ internal sealed class ServerCall : ServerCallContext
 
     protected override string HostCore => "";
 
-    protected override string PeerCore => $"ipv4:{_client.Connection.Client.Address}:1";
+    protected override string PeerCore => $"ipv4:{_client.Connection.Client.Address}:{_client.Connection.ClientPort}";
 
     protected override DateTime DeadlineCore { get; }
 

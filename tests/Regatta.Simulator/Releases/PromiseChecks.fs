@@ -1,0 +1,127 @@
+namespace Regatta.Simulator.Releases
+
+open System.Collections.Generic
+open Regatta.Protocol
+open Regatta.Simulator
+
+/// What has really happened to the release in progress, up to a step. Checks that step against "What a release catches".
+type private Trial(fleet: Fleet, ledger: Ledger, readers: Readers, monitoring: Monitoring, step: Transition) =
+    /// In seconds: by then a node knows a poller, and the leader site knows that a site is silent.
+    static let learning, silence = 4.0, 13.0
+
+    let journal, now = fleet.Journal, fleet.Journal.Seconds
+    let decision, plan, release = step.Before, step.Before.Plan, step.Before.Release
+    let start = ledger.StartOf release
+    let limits = if isNull plan.Thresholds then V1Ext.ReleaseThresholds() else plan.Thresholds
+    let index = plan.Rings |> Seq.findIndex (fun ring -> ring.Name = decision.Ring)
+    let ring, bake = decision.Ring, float plan.Rings[index].BakeMs / 1000.0
+    let arrival = defaultArg (ledger.Arrival(ring, release)) now
+    let reached = [ for one in Seq.take (index + 1) plan.Rings -> one.Name ]
+
+    /// The rings so far that need proof.
+    let proving = List.truncate (plan.Rings.Count - 1) reached
+
+    let hasEvent kind = decision.Log |> Seq.exists (fun event -> event.Release = release && event.Kind = kind)
+    let isConnected (site: string) = start.First.Served.GetValueOrDefault(site, infinity) < start.First.At + 0.5
+    let hasBaked (run: Process) = min run.Ended now - max run.Started arrival >= bake - 0.1
+    let isChanged (run: Process) = start.Changes |> List.exists (fun (key, _) -> key = run.Service.Key)
+    let processesOf name = [ for run in readers.Processes do if Rings.ofSite plan run.Service.Site = name then run ]
+    let canProve (run: Process) = isChanged run && run.Service.Style <> Answers false
+
+    /// No fault can have hidden or delayed evidence. Sites may have been lost well before the start.
+    let isCalm =
+        let isHarmless (other: Performed) =
+            match other.Kind with
+            | "Team" when not (other.Note.Contains "Stall") -> true
+            | "Limit" | "Retire" | "Distrust" | "Skew" | "RollBack" -> false
+            | "Lose" when other.Until = infinity -> other.From < start.First.At - silence
+            | _ -> other.Until < start.First.At - silence
+
+        journal.Steps.TrueForAll isHarmless && fleet.Sites |> List.forall (fun site -> fleet.PlanOf(site).Distance < 100)
+
+    let wrong check (reason: string) = journal.Finds(check, $"release {release} passes {ring}, although {reason}")
+
+    let checkProof () =
+        if plan.Checks.Count > 0 then
+            for name in proving do
+                if not (monitoring.Answers(name, release) |> List.exists (fun (at, health) -> health = Healthy && at >= arrival + bake)) then
+                    wrong "proof" $"the check of {name} has not passed after the bake time"
+        elif not limits.HasMinReaders && not (processesOf ring |> List.exists (fun run -> canProve run && hasBaked run)) then
+            wrong "proof" "no reader has lived with it"
+
+    let checkRejections name =
+        let rejecting = processesOf name |> List.filter _.Rejected.Contains(release) |> List.distinctBy _.Client.Name
+        if rejecting.Length > int limits.MaxRejections then wrong "rejections" $"{rejecting.Head.Client.Name} has rejected it"
+
+    let checkFailures name =
+        let count streak (at, health) = if health = Healthy then 0u elif health = Failing && at < now - 1.0 then streak + 1u else streak
+        let longest = monitoring.Answers(name, release) |> List.scan count 0u |> List.max
+        if longest > 0u && longest > plan.Checks[0].AllowedFailures then wrong "failed checks" $"that of {name} failed {longest} times in a row"
+
+    let checkReaders () =
+        let staged = (ledger.Find start.First.Position.Staging.Since).Value.At
+
+        for key, runs in processesOf ring |> List.filter (fun run -> isChanged run && isConnected run.Service.Site) |> List.groupBy _.Service.Key do
+            // A poller that ends just after the arrival has never read the change.
+            let hasReceived (run: Process) = run.Ended > arrival && run.Copy |> Option.exists (fun copy -> copy.Content.TryFind key = start.Content.TryFind key)
+            let before = runs |> List.filter (fun run -> max run.Started staged < arrival - learning && hasReceived run)
+            let left = List.filter hasBaked runs
+            if left.Length * 100 < before.Length * 80 then wrong "lost readers" $"{left.Length} of {before.Length} readers of {key} are left"
+
+    /// Nothing speaks against the release in a ring, and there is proof if it needs any.
+    let isFlawless name =
+        let runs = processesOf name |> List.filter (fun run -> run.Ended > start.First.At - silence)
+        let isSteady (run: Process) = run.Started < start.First.At && run.Ended = infinity && run.Objected < start.First.At
+        let hasSite = fleet.Sites |> List.exists (fun site -> Rings.ofSite plan site.Name = name && isConnected site.Name)
+        let hasProof = plan.Checks.Count > 0 || runs |> List.exists (fun run -> canProve run && isConnected run.Service.Site)
+
+        List.forall isSteady runs
+        && monitoring.Answers(name, release) |> List.forall (fun (_, health) -> health = Healthy)
+        && (not (List.contains name proving) || (hasSite && hasProof))
+
+    member _.Passed() =
+        // A forced promotion or a restore may lose a rejection, and a replaced leader site does not hear of it.
+        let isSameHistory (version: TableVersion) = version.Ring <> "" || version.At < start.First.At || version.Position.Break = start.First.Position.Break
+        if Seq.forall isSameHistory ledger.Versions then List.iter checkRejections reached
+        if isCalm then List.iter checkFailures reached
+
+        if decision.Phase = V1Ext.ReleasePhase.Baking && List.contains ring proving then
+            if now - arrival < bake then wrong "proof" $"it has baked for only %.1f{now - arrival} s"
+            checkProof ()
+            if isCalm && not (limits.HasMinReaders || hasEvent EventKind.Resumed) then checkReaders ()
+
+    /// Regatta has aborted the release, or reports it as stuck.
+    member _.Stopped(event: V1Ext.ReleaseEvent) =
+        if isCalm && decision.Phase = V1Ext.ReleasePhase.Baking && decision.Kept.Suspects.Count = 0 && List.forall isFlawless reached then
+            journal.Finds("good release", $"nothing is wrong with release {release}, but it is {event.Kind}: {event.Message}")
+
+module PromiseChecks =
+    /// The failed releases since the last one that passed all rings. Regatta forgets failed changes once they have passed.
+    let private failures (decision: Peer.Decision) =
+        let own = decision.Releases |> Seq.filter (fun one -> one.RollbackTo = 0L) |> List.ofSeq
+        let last = own |> List.tryFindIndexBack (fun one -> one.State = V1Ext.Release.Types.State.Completed)
+        own[defaultArg last 0 ..] |> List.filter (fun one -> one.IsRolledBack || one.State = V1Ext.Release.Types.State.Aborted)
+
+    let private started (journal: Journal) (ledger: Ledger) (before: Peer.Decision) (start: Start) =
+        let violates (_, value: string option) = value |> Option.exists _.Contains("malformed")
+
+        if not (isNull before.Plan.Guards) && start.Release.Overridden.Count = 0 && List.exists violates start.Changes then
+            journal.Finds("guards", $"release {start.Release.Id} does not match the schema")
+
+        for failed in failures before |> List.map (fun one -> ledger.StartOf one.Id) do
+            if failed.Changes = start.Changes && failed.First.Position.Break = start.First.Position.Break && not start.Release.IsInsisted then
+                journal.Finds("repeated failure", $"release {start.Release.Id} repeats {failed.Release.Id}, and nobody has insisted")
+
+    let check (fleet: Fleet) (ledger: Ledger) (readers: Readers) (monitoring: Monitoring) (step: Transition) =
+        let trial () = Trial(fleet, ledger, readers, monitoring, step)
+
+        for event in step.Events do
+            match event.Kind with
+            | EventKind.Aborted when event.RollbackTo > 0L && not event.HasAuthor ->
+                fleet.Journal.Finds("rollback", $"evidence has undone rollback {event.Release}: {event.Message}")
+            | _ when event.RollbackTo > 0L -> ()
+            | EventKind.Started -> started fleet.Journal ledger step.Before (ledger.StartOf event.Release)
+            | EventKind.Passed -> trial().Passed()
+            | EventKind.Aborted
+            | EventKind.Stuck when not event.HasAuthor && event.Ring <> "" -> trial().Stopped event
+            | _ -> ()
