@@ -75,9 +75,9 @@ let private announcements =
             Expect.equal (effects, List.ofSeq state.ToldAddresses) (expected, addresses) "effects and addresses"))
 
 let private tables =
-    let complete reached = TableProgress(reached, true, 0L)
-    let incomplete reached = TableProgress(reached, false, 0L)
-    let created = TableProgress(first, false, 1L)
+    let complete reached = TableProgress(reached, true, 0L, false)
+    let incomplete reached = TableProgress(reached, false, 0L, false)
+    let created = TableProgress(first, false, 1L, false)
     let accepts, begins, waits = (true, false), (false, true), (false, false)
 
     [ "the founder accepts writes", founder, [], complete first, accepts
@@ -90,6 +90,7 @@ let private tables =
       "a successor begins its new tables", follower, [ apply appointed ], created, begins
       "a site that hands over begins its tables", founder, [ apply handedOver ], complete first, begins
       "a site that hands over completes a recreated table", founder, [ apply handedOver ], incomplete handedOver, begins
+      "a site that has handed over leaves an erased table alone", founder, [ apply handedOver ], TableProgress(first, false, 0L, true), waits
       "a site that hands over leaves new tables alone", founder, [ apply handedOver ], created, waits
       "a forced epoch begins in a complete table", follower, [ apply forced ], complete first, begins
       "a forced epoch does not begin in a part of a table", follower, [ apply forced ], incomplete first, waits

@@ -59,7 +59,7 @@ internal sealed partial class SiteLeadership
     public bool HasBegun(ServedTable table, NextChange next) => HasBegun(table) || HasBegun(table.WatchedBy(next));
 
     /// <inheritdoc cref="SiteState.MustBegin"/>
-    public bool MustBegin(ServedTable table) => Current.MustBegin(ProgressOf(table));
+    public bool MustBegin(ServedTable table) => Current.MustBegin(ProgressOf(table) with { IsErased = table.Group.Reader.IsErased });
 
     /// <inheritdoc cref="SiteState.IsNew"/>
     public bool IsNew(ServedTable table) => Current.IsNew(ProgressOf(table));

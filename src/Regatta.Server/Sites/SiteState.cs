@@ -77,7 +77,8 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
     /// <summary>Whether this site has to begin the catalogue's epoch in the table now: the guard of the action Begin.</summary>
     public bool MustBegin(TableProgress table)
     {
-        if (HasBegun(table))
+        // A table that this site has erased may only be fetched again.
+        if (HasBegun(table) || table.IsErased)
             return false;
         if (Own.Number == 0)
             return Leads;
@@ -153,4 +154,4 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
 /// <param name="Epoch">The epoch that its history has reached.</param>
 /// <param name="HasArrived">The node has a complete state of it.</param>
 /// <param name="CreatedIn">Number of the epoch in which it was created.</param>
-internal readonly record struct TableProgress(SiteEpoch Epoch, bool HasArrived, long CreatedIn);
+internal readonly record struct TableProgress(SiteEpoch Epoch, bool HasArrived, long CreatedIn, bool IsErased = false);
