@@ -56,7 +56,12 @@ internal sealed partial class TableEpochs(SiteLeadership leadership, TableCatalo
     private long BreakOf(ServedTable table, SiteEpoch epoch) =>
         epoch.IsForced && !leadership.IsNew(table)
             ? catalogue.BreakAbove(Math.Max(table.Group.Reader.Revision, table.First) + catalogue.Bump)
+            : MayHaveBegunBefore(table) ? catalogue.BreakAbove(Math.Max(table.Group.Reader.Revision, table.First))
             : table.HasArrived ? 0 : table.First;
+
+    /// <summary>The site was restored from copies that were made just after the table's creation. Its first revisions may be in use.</summary>
+    private bool MayHaveBegunBefore(ServedTable table) =>
+        leadership.IsNew(table) && CatalogueKeys.RevisionOf(table.Incarnation.Number) < catalogue.RecoveryRevision;
 
     [LoggerMessage(LogLevel.Information, "Epoch {Epoch} of site {Site:N} begins in table {Table} at revision {Revision}")]
     private partial void LogBegun(long epoch, Guid site, string table, long revision);
