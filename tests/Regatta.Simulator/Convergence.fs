@@ -28,6 +28,14 @@ let private lag (positions: (string * AppliedState) list) (node: Node) =
     |> Option.orElseWith (fun () -> Seq.tryHead node.NotReadyReasons |> Option.map ((+) "is not ready: "))
     |> Option.map (fun text -> node.Site, $"{node.Name} {text}")
 
+/// A site must return to the relay that it prefers, unless that could close a cycle.
+let private detour (fleet: Fleet) (oracle: Oracle) (site: Site) =
+    match fleet.UpstreamsOf site with
+    | relay :: _ when oracle.Latest.Number = 0L && fleet.UpstreamsOf relay = oracle.Leaders && oracle.IsNear(site, relay) ->
+        let isConfigured = site.Options["replication.leader-address"].StartsWith relay.Addresses
+        if isConfigured && site.Nodes[0].Relay <> relay.Name then Some(site, $"{site.Name} has not returned to {relay.Name}") else None
+    | _ -> None
+
 /// Writes through every site, and waits until all nodes have that and the leader site hears from all sites.
 let private disagreement (fleet: Fleet) (oracle: Oracle) =
     task {
@@ -55,7 +63,7 @@ let private disagreement (fleet: Fleet) (oracle: Oracle) =
             let isHeard = listed |> Option.exists (fun all -> all.Sites |> Seq.exists (fun one -> one.Name = site.Name && one.AgeMs < 15_000UL))
             if isHeard then None else Some(site, $"{leader.Name} has no report of {site.Name}")
 
-        return List.tryPick id [ lagging; yield! refusals; List.tryPick unheard fleet.Sites ]
+        return List.tryPick id [ lagging; yield! refusals; List.tryPick unheard fleet.Sites; List.tryPick (detour fleet oracle) fleet.Sites ]
     }
 
 /// Ends all faults. Returns whether the sites then agree.
@@ -115,7 +123,8 @@ let conclude (fleet: Fleet) (oracle: Oracle) (operator: Operator) (caches: Cache
                 let! actual = V1Table(fleet.EndpointOf leader, cache.Table, fleet.Tokens.Admin).List V1.Consistency.Site
                 return if cache.Copy |> Option.exists (fun copy -> copy.Content = actual.Content) then None else Some(CacheAtEnd(cache.Table, cache.Copy, actual)) })
 
-        for owner, token in fleet.Tokens.Guests do
+        // Restoring copies gives up revocations, too.
+        for owner, token in (if fleet.Journal.Reached.Contains "rolled back" then [] else fleet.Tokens.Guests) do
             if history.Entries |> List.exists (fun entry -> entry.Event = Revoked owner) then
                 for node in fleet.Endpoints do
                     do! expect node.Name (fun () -> task {

@@ -8,8 +8,12 @@ open Regatta.Testing.Simulation
 
 /// A circumstance of a finding, by which known ones are told from new ones.
 type Circumstance =
-    /// The sites concerned are a second or more apart, the handshakes of a connection included.
+    /// A call to the leader site on a new connection takes a second.
+    | SlowHandshake
+    /// Even one round trip to the leader site or an upstream takes a second.
     | SlowLink
+    /// A site has promoted itself although it was forgotten, or had lost its rights.
+    | RefusalIgnored
     /// The leader site refuses the site: it was forgotten, or has lost its rights.
     | Refused
     /// The leader site's directories were restored from copies.

@@ -3,9 +3,9 @@ module Regatta.Simulator.KnownFindings
 
 /// Each with the checks that show it, and the circumstance without which a finding is a new one.
 let all =
-    [ "forgotten-leader-returns", [ "two leader sites" ], Refused
-      "recover-ignores-denial", [ "takeover" ], Refused
-      "healed-leader", [ "two leader sites"; "takeover" ], SlowLink
+    [ "recover-ignores-denial", [ "two leader sites"; "takeover"; "convergence" ], RefusalIgnored
+      "forgotten-leader-returns", [ "two leader sites" ], Refused
+      "healed-leader", [ "two leader sites"; "takeover" ], SlowHandshake
       "copy-restore-freezes-rules", [ "one history"; "convergence" ], RolledBack
       "slow-edge-orphaned", [ "convergence" ], SlowLink ]
 

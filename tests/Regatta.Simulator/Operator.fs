@@ -4,7 +4,9 @@ open System
 open System.Collections.Generic
 open System.IO
 open System.Threading.Tasks
+open Grpc.Core
 open Regatta.Chaos.Operators
+open Regatta.Protocol
 open Regatta.Testing.Simulation
 open Regatta.Testing.Simulation.Networking
 
@@ -82,15 +84,17 @@ type Operator(fleet: Fleet, oracle: Oracle, team: Releases.Team option) =
             let copies = [ for other in fleet.Sites do for table in Option.toList (fleet.Table(other.Nodes[0], Layout.kept)) -> other, table.Applied ]
             let! outcome = fleet.Run(site, "site promote --force --yes")
 
+            if outcome.Code <> 0 && journal.Seconds > began + 19.0 && oracle.Latest.Site = site.Id && oracle.CouldAsk(site, site, began) then
+                journal.Finds("forced promotion", $"at {site.Name} it does not complete: {outcome.Errors}")
+
             // It must have caught up with every trusted site that it could ask.
             match fleet.Table(site.Nodes[0], Layout.kept) with
             | Some own when outcome.Code = 0 && own.Epoch.IsForced && own.Epoch.Site = site.Id && own.Epoch.Number = before.Number + 1L ->
                 for other, copy in copies do
                     let isTrusted = fleet.PlanOf(other).MayLead && fleet.Refused.Count = 0 && limited.Count = 0
-                    let isNear = world.Network.RoundTrip(site.Name, other.Name).TotalSeconds < 0.5
                     let isNewer = copy.Incarnation = own.Applied.Incarnation && copy.Epoch = before && copy.Revision > own.Break.Previous
 
-                    if isTrusted && isNear && isNewer && oracle.CouldAsk(site, other, began) then
+                    if isTrusted && oracle.IsNear(site, other) && isNewer && oracle.CouldAsk(site, other, began) then
                         journal.Finds("catch-up", $"{site.Name} was promoted at revision {own.Break.Previous}, but {other.Name} had {copy.Revision}")
             | _ -> ()
         }
@@ -153,6 +157,30 @@ type Operator(fleet: Fleet, oracle: Oracle, team: Releases.Team option) =
             do! run site $"table create {Layout.recreated}"
         }
 
+    let create (site: Site) : Task =
+        task {
+            let name, began = $"new-{journal.Steps.Count}", history.Now
+            let table = Calls.bytes name
+
+            let useAt (node: Endpoint) : Task =
+                task {
+                    let kv, options = V1.KV.KVClient node.V1, Calls.at node fleet.Tokens.Admin
+                    let read consistency : Task = kv.RangeAsync(V1.RangeRequest(Table = table, Key = table, Consistency = consistency), options).ResponseAsync
+
+                    try
+                        match world.Scheduler.Random.Next 3 with
+                        | 0 -> do! read (if node.Name.StartsWith site.Name then V1.Consistency.Site else V1.Consistency.Global)
+                        | 1 -> do! read V1.Consistency.Global
+                        | _ -> do! kv.PutAsync(V1.PutRequest(Table = table, Key = table), options).ResponseAsync :> Task
+                    with :? RpcException as e ->
+                        if e.StatusCode = StatusCode.NotFound && not (HistoryChecks.isSplit history.Entries { Began = began; Ended = history.Now }) then
+                            journal.Finds("missing table", $"{node.Name} says of the new table {name}: {e.Status.Detail}")
+                }
+
+            let! outcome = fleet.Run(site, $"table create {name}")
+            if outcome.Code = 0 then do! Task.WhenAll(List.map useAt fleet.Endpoints)
+        }
+
     let revoke (guest: int) : Task =
         task {
             let (owner, _), began = fleet.Tokens.Guests[guest % fleet.Tokens.Guests.Length], history.Now
@@ -194,6 +222,7 @@ type Operator(fleet: Fleet, oracle: Oracle, team: Releases.Team option) =
         | Backup target -> at target (fun site -> run site $"backup create {backups}")
         | Restore -> at Leader (fun _ -> restore ())
         | Recreate -> at Leader recreate
+        | Create -> at Leader create
         | Revoke guest -> at Leader (fun _ -> revoke guest)
         | Inspect(target, command) -> at target (fun site -> run site command)
         | Team(target, own) -> at target (fun site -> team.Value.Perform(site, own))

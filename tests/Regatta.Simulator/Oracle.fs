@@ -15,6 +15,8 @@ type Oracle(fleet: Fleet) =
     let chains = Dictionary<struct (Incarnation * SiteEpoch * int64), ChainHash>()
     let owners = Dictionary<Guid, Site>()
     let upSince = Dictionary<Site, float>()
+    let knowsSince = Dictionary<Site, float>()
+    let seen = HashSet<struct (Guid * ChainHash)>()
     let bootedAt = Dictionary<Site, float>()
     let linkedSince = Dictionary<Site * Site, float>()
     let forcing = HashSet<Site>()
@@ -28,18 +30,26 @@ type Oracle(fleet: Fleet) =
 
     let look () =
         for site in fleet.Sites do
-            let isUp (node: Node) = node.IsServing && not (node.IsPaused || node.IsIsolated)
+            let isUp (node: Node) = node.IsServing && not (node.IsPaused || node.IsIsolated) && node.DiskDelay = TimeSpan.Zero
             owners[site.Id] <- site
+            keep knowsSince site (site.Nodes |> Seq.forall (fun node -> isUp node && node.Epoch = Nullable latest))
             keep upSince site (Seq.forall isUp site.Nodes)
             if not (site.Nodes |> Seq.exists _.IsRunning) then bootedAt[site] <- journal.Seconds
 
             for other in fleet.Sites do
                 keep linkedSince (site, other) (world.Network.Connects(site.Name, other.Name))
 
+    /// In seconds, with the most jitter.
+    let roundTrip (site: Site) (other: Site) = 1.1 * world.Network.RoundTrip(site.Name, other.Name).TotalSeconds
+
+    let isNear site other = 4.0 * roundTrip site other < 1.0
+
     let circumstances (site: Site) =
         [ if fleet.Refused.Contains site then Refused
           if journal.Reached.Contains "rolled back" then RolledBack
-          if world.Network.RoundTrip(site.Name, leaders.Head.Name).TotalSeconds * 4.4 >= 1.0 then SlowLink ]
+          if journal.Reached.Contains "refusal ignored" then RefusalIgnored
+          if not (isNear site leaders.Head) then SlowHandshake
+          if fleet.Sites |> List.exists (fun other -> (other = leaders.Head || List.contains other (fleet.UpstreamsOf site)) && roundTrip site other >= 1.0) then SlowLink ]
 
     /// Since when the site could have asked the leader site without a break.
     let couldAskSince (site: Site) =
@@ -51,6 +61,7 @@ type Oracle(fleet: Fleet) =
 
     let begins (site: Site) (epoch: SiteEpoch) =
         journal.Reaches(if epoch.IsForced then "forced epoch" else "planned epoch")
+        if epoch.IsForced && fleet.Refused.Contains site then journal.Reaches "refusal ignored"
         if epoch.Number <= latest.Number then journal.Reaches "rival epochs"
 
         if epoch.IsForced && not (forcing.Contains site) && site <> leaders.Head && couldKnow site then
@@ -59,6 +70,7 @@ type Oracle(fleet: Fleet) =
         if epoch.CompareTo latest > 0 then
             latest <- epoch
             latestSince <- infinity
+            knowsSince.Clear()
             leaders <- owners[epoch.Site] :: List.except [ owners[epoch.Site] ] leaders
 
     /// The first application of a revision, at any site.
@@ -72,16 +84,28 @@ type Oracle(fleet: Fleet) =
                 let text = $"{node.Name} writes to {entry.Table.Name} in epoch {epoch.Number}, although {leaders.Head.Name} leads and answers"
                 journal.Finds("two leader sites", text, circumstances node.Site)
 
+    /// A site that has heard of a forced epoch must not take writes that this epoch has given up.
+    let checkSpread (node: Node) (entry: AppliedEntry) =
+        let now, isNew = entry.Store.Applied, seen.Add(struct (node.Site.Id, entry.Store.Applied.Chain))
+
+        match fleet.Table(leaders.Head.Nodes[0], entry.Table.Name) with
+        | Some led when isNew && since knowsSince node.Site + 1.0 < journal.Seconds && not (forcing.Contains node.Site) ->
+            if led.Epoch = latest && now.Epoch <> latest && led.Applied.Incarnation = now.Incarnation && led.Break.Skips now.Revision then
+                journal.Finds("lost write spreads", $"{node.Name} takes revision {now.Revision} of {entry.Table.Name}, which it knows may be given up")
+        | _ -> ()
+
     let applied (node: Node) (entry: AppliedEntry) =
         let now = entry.Store.Applied
         let key = struct (now.Incarnation, now.Epoch, now.Revision)
+        if latest.IsForced then checkSpread node entry else seen.Add(struct (node.Site.Id, now.Chain)) |> ignore
         if entry.IsSnapshot then journal.Reaches "snapshot"
 
         if chains.TryAdd(key, now.Chain) then
             if not entry.IsSnapshot && now.Revision > entry.Before.Revision then originates node entry now.Epoch
         elif chains[key] <> now.Chain && now.Revision > 0L then
+            let isCatalogue = entry.Table.GroupId = 1L
             let text = $"revision {now.Revision} of {entry.Table.Name} has another history at {node.Name}, in epoch {now.Epoch.Number}"
-            journal.Finds("one history", text, circumstances node.Site)
+            journal.Finds("one history", text, [ if isCatalogue && journal.Reached.Contains "rolled back" then RolledBack ])
 
         if entry.Table.GroupId = 1L && now.Epoch = latest && node.Site.Id = latest.Site then
             latestSince <- min latestSince (journal.Seconds + 1.0)
@@ -100,6 +124,9 @@ type Oracle(fleet: Fleet) =
 
     /// Call this after each change of a link or a process.
     member _.Look() = look ()
+
+    /// Whether a call on a new connection takes less than a second.
+    member _.IsNear(site, other) = isNear site other
 
     member _.Circumstances site = circumstances site
 

@@ -52,6 +52,8 @@ type Step =
     | Backup of Target
     | Restore
     | Recreate
+    /// A new table, which clients use at once.
+    | Create
     | Revoke of guest: int
     /// A command that changes nothing.
     | Inspect of Target * command: string
@@ -91,15 +93,17 @@ module Plan =
 
     let private sites (draw: Random) =
         let names = List.take (draw.Next(3, 6)) [ "home"; "east"; "west"; "north"; "south" ]
-        let isTree, hasClusters = draw.Next 2 = 0, draw.Next 2 = 0
+        let isTree, hasClusters = draw.Next 3 > 0, draw.Next 2 = 0
+        let areMutual = isTree && draw.Next 4 = 0
 
         [ for index, name in List.indexed names do
-              let mayLead = index < 2 || (index = 2 && draw.Next 2 = 0)
+              let mayLead = index < 2 || (index = 2 && (areMutual || draw.Next 2 = 0))
 
               { Name = name
                 Nodes = if hasClusters && draw.Next 3 = 0 then 3 else 1
                 Upstreams =
                   if index = 0 then []
+                  elif areMutual && index <= 2 then [ names[3 - index]; names.Head ]
                   elif isTree then List.take index names |> List.randomShuffleWith draw |> List.truncate (draw.Next(1, 3))
                   else [ names.Head ]
                 MayLead = mayLead
@@ -123,7 +127,7 @@ module Plan =
           [ (fun () -> Pause(site (), any (), seconds ()))
             (fun () -> Isolate(site (), any (), seconds ()))
             (fun () -> SlowDisk(site (), any (), draw.Next(20, 500))) ]
-          [ (fun () -> Promote(standby ())); (fun () -> Promote(site ())) ]
+          [ (fun () -> Promote(standby ())); (fun () -> Promote(site ())); (fun () -> Create) ]
           [ (fun () -> Failover(loss (), standby ())); (fun () -> Failover(loss (), standby ())); (fun () -> Force(site ())) ]
           [ (fun () -> Recover(site (), any ())); (fun () -> Rebuild(Follower(any ()))) ]
           [ (fun () -> Retire(follower ())); (fun () -> Distrust(follower ())); (fun () -> Limit(Follower(any ()))) ]
@@ -160,12 +164,14 @@ module Plan =
         let draw = Random(BitConverter.ToInt32(Security.Cryptography.SHA256.HashData(BitConverter.GetBytes seed), 0))
         let kinds = families draw |> List.randomShuffleWith draw |> List.take (draw.Next(2, 6)) |> List.concat
 
+        let pause () = if draw.Next 15 = 0 then 18_000 else draw.Next(oneOf draw [ 100; 2000; 6000 ])
+
         { Seed = seed
           Sites = sites draw
           UsesTls = draw.Next 2 = 0
           HasShortChangelog = draw.Next 3 = 0
           HasReleases = false
-          Steps = [ for number in 1 .. draw.Next(4, 13) -> number, oneOf draw kinds (), draw.Next(oneOf draw [ 100; 2000; 8000 ]) ] }
+          Steps = [ for number in 1 .. draw.Next(4, 13) -> number, oneOf draw kinds (), pause () ] }
         |> if seed % 3 = 0 then withReleases draw else id
 
     let describe (plan: Plan) =

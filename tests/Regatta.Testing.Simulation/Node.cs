@@ -45,6 +45,12 @@ public sealed class Node
     /// <summary>The stores of the catalogue and of the tables that it serves.</summary>
     public IEnumerable<(string Name, ITableStore Store)> Tables => IsServing ? _process!.Tables : [];
 
+    /// <summary>The name of the relay that it pulls from; empty: none.</summary>
+    public string Relay => (IsServing ? _process!.State.Upstream.Relay?.Name : null) ?? "";
+
+    /// <summary>The latest epoch that it knows; null: it does not serve.</summary>
+    public SiteEpoch? Epoch => IsServing ? _process!.State.Latest : null;
+
     /// <summary>As by SIGSTOP.</summary>
     public bool IsPaused
     {

@@ -5,6 +5,7 @@ using Regatta.Node.Composition;
 using Regatta.Node.Options;
 using Regatta.Node.Startup;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Sites;
 using Regatta.Storage.DataDirectory;
 using Regatta.Tables.Hosting;
 using Regatta.Testing.Simulation.Groups;
@@ -41,6 +42,8 @@ internal sealed class NodeProcess
     public IEnumerable<(string Name, ITableStore Store)> Tables => _running!.Parts.Get<ServedTables>().Snapshot.Tables
         .Select(static table => (table.Name, table.Group)).Prepend((Name: "the catalogue", _running.Parts.Get<TableCatalogue>().Group))
         .Select(static table => (table.Name, (ITableStore)table.Group.Reader));
+
+    public SiteState State => _running!.Parts.Get<SiteLeadership>().Current;
 
     private NodeEnvironment Environment => new()
     {

@@ -1,0 +1,58 @@
+namespace Regatta.Simulator
+
+open System
+open System.Collections.Generic
+open Regatta.Chaos.Operators
+open Regatta.Core
+open Regatta.Replication.Pull
+open Regatta.Testing.Simulation
+
+/// Checks the ways by which changes travel, while the faults last: the rules for relays of docs/design/decisions/0054.
+type Routes(fleet: Fleet, oracle: Oracle) =
+    /// Seconds within which a site must have found a working upstream, or left a cycle.
+    static let bound = 15
+
+    let world, journal = fleet.World, fleet.Journal
+
+    /// The leader site's table at each second, the latest first.
+    let mutable positions: AppliedState option list = []
+
+    let cycleSeconds = Dictionary<Site, int>()
+
+    let relayOf (site: Site) = fleet.Sites |> List.tryFind (fun other -> site.Nodes |> Seq.forall (fun node -> node.Relay = other.Name))
+
+    let isInCycle (site: Site) (from: float) =
+        let next (one: Site) = relayOf one |> Option.filter (fun relay -> oracle.CouldAsk(one, relay, from) && oracle.IsNear(one, relay))
+        Seq.unfold (next >> Option.map (fun relay -> relay, relay)) site |> Seq.truncate fleet.Sites.Length |> Seq.contains site
+
+    /// A site that can reach the leader site must not stay with a relay that has failed.
+    let checkProgress (site: Site) (due: AppliedState) =
+        let leader = oracle.Leaders.Head
+
+        if oracle.CouldAsk(site, leader, journal.Seconds - float bound) && oracle.IsNear(site, leader) && (oracle.Circumstances site).IsEmpty then
+            match fleet.Table(site.Nodes[0], Layout.kept) with
+            | Some own when own.Applied.Incarnation = due.Incarnation && due.Epoch = oracle.Latest && own.Epoch = due.Epoch && own.Revision < due.Revision ->
+                journal.Finds("progress", $"{site.Name} lacks revision {due.Revision} after {bound} s, although {leader.Name} answers")
+            | _ -> ()
+
+    let look () =
+        positions <- (fleet.Table(oracle.Leaders.Head.Nodes[0], Layout.kept) |> Option.map _.Applied) :: List.truncate bound positions
+
+        for site in fleet.Sites do
+            List.tryItem bound positions |> Option.flatten |> Option.iter (checkProgress site)
+            cycleSeconds[site] <- if isInCycle site journal.Seconds then cycleSeconds.GetValueOrDefault(site, 0) + 1 else 0
+            if cycleSeconds[site] > bound then journal.Finds("cycle", $"{site.Name} has been in a cycle of relays for {bound} s")
+
+    let logged (message: LoggedMessage) =
+        let says (state: PullState) = message.Fields |> Seq.exists (fun field -> state.Equals field.Value)
+
+        if message.Name = "UpstreamSelector.LogMoved" && isInCycle message.Node.Site (journal.Seconds - 3.0) then
+            journal.Finds("cycle", $"{message.Node.Name} closes a cycle of relays that all answer")
+
+        // Only a loss of writes can make histories differ.
+        if (says PullState.Fenced || says PullState.LeaderBehind) && not (journal.History.Entries |> List.exists _.Event.IsSplit) then
+            journal.Finds("false alarm", $"{message.Node.Name} says: {message.Text}")
+
+    do
+        world.Logged.Add logged
+        world.Clock.CreateTimer((fun _ -> look ()), null, TimeSpan.Zero, TimeSpan.FromSeconds 1.0) |> ignore
