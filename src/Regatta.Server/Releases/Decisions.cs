@@ -13,7 +13,7 @@ namespace Regatta.Server.Releases;
 
 /// <summary>Commits the steps of releases, on any node of the leader site. Thread-safe.</summary>
 internal sealed partial class Decisions(
-    StagedTables staged, ServedTables served, SiteLeadership leadership, TableCatalogue catalogue, TableReconciler reconciler,
+    StagedTables staged, ServedTables served, SiteLeadership leadership, TableReconciler reconciler,
     TimeProvider time, ILogger<Decisions> logger)
 {
     /// <summary>Raised when this node has committed a decision.</summary>
@@ -63,8 +63,7 @@ internal sealed partial class Decisions(
     /// <summary>Waits until this node has opened all rings of the table that exist, and has their latest state.</summary>
     public async Task<ServedTable[]> CatchUpOnRingsAsync(ServedTable table, CallDeadline deadline)
     {
-        await catalogue.Group.BarrierBeforeWriteAsync(deadline);
-        await reconciler.WaitAsync(catalogue.Group.Reader.Revision, deadline.Token);
+        await reconciler.CatchUpAsync(deadline);
         ServedTable[] rings = [.. staged.NamedAfter(table)];
         foreach (ServedTable ring in rings)
             await leadership.Writable(ring).Group.BarrierBeforeWriteAsync(deadline);

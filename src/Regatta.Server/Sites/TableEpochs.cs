@@ -59,7 +59,7 @@ internal sealed partial class TableEpochs(SiteLeadership leadership, TableCatalo
             : MayHaveBegunBefore(table) ? catalogue.BreakAbove(Math.Max(table.Group.Reader.Revision, table.First))
             : table.HasArrived ? 0 : table.First;
 
-    /// <summary>The site was restored from copies that were made just after the table's creation. Its first revisions may be in use.</summary>
+    /// <summary>The site was restored from copies made just after the table's creation. Its first revisions may be in use.</summary>
     private bool MayHaveBegunBefore(ServedTable table) =>
         leadership.IsNew(table) && CatalogueKeys.RevisionOf(table.Incarnation.Number) < catalogue.RecoveryRevision;
 

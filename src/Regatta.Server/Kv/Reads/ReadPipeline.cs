@@ -129,6 +129,13 @@ internal sealed class ReadPipeline(
     private async ValueTask<(RingChoice?, Recency)> ChooseAsync(Call call, ByteString table, Query query, Recency recency)
     {
         ServedTable? found = tables.Find(table);
+        if (found is null && recency.Consistency != ReadConsistency.Local
+            && (leadership.Leads || recency.Consistency == ReadConsistency.Site))
+        {
+            using CallDeadline deadline = deadlines.Start(call);
+            found = await router.FindNewAsync(table, deadline);
+        }
+
         if (found?.Replaced is not null && tables.FindReplaced(table) is { } replaced && rings.Choose(call, replaced) is var former
             && IsRecentEnough(former?.Ring ?? replaced, query, recency) && !call.IsFromSite && sessions.Allows(call, table, replaced))
         {

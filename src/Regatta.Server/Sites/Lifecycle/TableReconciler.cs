@@ -4,6 +4,7 @@ using System.Runtime.CompilerServices;
 using Google.Protobuf;
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
+using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
 using Regatta.Storage;
@@ -53,6 +54,21 @@ internal sealed partial class TableReconciler(
     /// <summary>Completes after a pass that saw this catalogue revision.</summary>
     /// <exception cref="ObjectDisposedException">There will be none: the node stops.</exception>
     public Task WaitAsync(long revision, CancellationToken cancellationToken) => _reconciled.WaitAsync(revision, cancellationToken);
+
+    /// <summary>Waits until this node has opened every table that its site had before the call.</summary>
+    /// <exception cref="ServerException">The site has no majority, or the deadline has passed.</exception>
+    public async Task CatchUpAsync(CallDeadline deadline)
+    {
+        await catalogue.Group.BarrierBeforeWriteAsync(deadline);
+        try
+        {
+            await WaitAsync(catalogue.Group.Reader.Revision, deadline.Token);
+        }
+        catch (OperationCanceledException)
+        {
+            throw Failures.GivenUp(deadline);
+        }
+    }
 
     /// <summary>Waits until a table of the leader site is open here, unless it was deleted or cannot be served.</summary>
     /// <param name="number">The number of its incarnation. A later incarnation ends the wait, too.</param>

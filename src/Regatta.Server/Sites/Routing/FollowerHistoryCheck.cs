@@ -11,8 +11,7 @@ namespace Regatta.Server.Sites.Routing;
 /// was restored from an older backup. The check is exact while the changelog reaches back to the follower site's revision. If it does not,
 /// the follower site will catch up from a snapshot, which contains the write.
 /// </summary>
-internal sealed class FollowerHistoryCheck(
-    ServedTables tables, TableCatalogue catalogue, TableReconciler reconciler, SiteLeadership leadership)
+internal sealed class FollowerHistoryCheck(ServedTables tables, TableReconciler reconciler, SiteLeadership leadership)
 {
     private const string RolledBack = "the leader site was restored from an older backup";
 
@@ -21,18 +20,6 @@ internal sealed class FollowerHistoryCheck(
     /// <summary>Refuses the write if the table never had that state.</summary>
     /// <exception cref="ServerException">The histories differ, or the check did not finish in time.</exception>
     public async Task ThrowUnlessSharedAsync(ByteString name, FollowedState theirs, CallDeadline deadline)
-    {
-        try
-        {
-            await CompareAsync(name, theirs, deadline);
-        }
-        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
-        {
-            throw Failures.GivenUp(deadline);
-        }
-    }
-
-    private async Task CompareAsync(ByteString name, FollowedState theirs, CallDeadline deadline)
     {
         ServedTable table = await FindAsync(name, theirs.Incarnation, deadline);
         // The table was deleted and created again: the follower site will learn that and waits for the write.
@@ -59,8 +46,7 @@ internal sealed class FollowerHistoryCheck(
         if (table.Incarnation.Number >= incarnation)
             return table;
         // This node may not know the newer table yet.
-        await catalogue.Group.BarrierBeforeWriteAsync(deadline);
-        await reconciler.WaitAsync(catalogue.Group.Reader.Revision, deadline.Token);
+        await reconciler.CatchUpAsync(deadline);
         return leadership.Writable(tables.Get(name));
     }
 

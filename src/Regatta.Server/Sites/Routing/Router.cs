@@ -3,6 +3,7 @@ using Regatta.Replication.Freshness;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Sites.Lifecycle;
 
 namespace Regatta.Server.Sites.Routing;
 
@@ -12,7 +13,7 @@ namespace Regatta.Server.Sites.Routing;
 /// </summary>
 internal sealed class Router(
     SiteLeadership leadership, ServedTables tables, TableCatalogue catalogue, FollowerHistoryCheck historyCheck, Authorizer access,
-    CallDeadlines deadlines, TimeProvider time)
+    TableReconciler reconciler, CallDeadlines deadlines, TimeProvider time)
 {
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(20);
 
@@ -32,7 +33,7 @@ internal sealed class Router(
             {
                 if (Forwards(call))
                     return await there(deadline);
-                if (tables.Find(table) is { HasArrived: false } coming)
+                if ((tables.Find(table) ?? await FindNewAsync(table, deadline)) is { HasArrived: false } coming)
                     await coming.WaitForArrivalAsync(time, deadline.Token);
                 if (call.FollowedState is { } theirs)
                     await historyCheck.ThrowUnlessSharedAsync(table, theirs, deadline);
@@ -45,6 +46,18 @@ internal sealed class Router(
                     throw;
             }
         }
+    }
+
+    /// <summary>
+    /// Looks again for a table that this node lacks. Another node, or the former leader site, may have confirmed its creation already.
+    /// </summary>
+    /// <returns>Null: this site does not serve it.</returns>
+    public async Task<ServedTable?> FindNewAsync(ByteString table, CallDeadline deadline)
+    {
+        tables.ThrowIfClosed();
+        if (!table.IsEmpty)
+            await reconciler.CatchUpAsync(deadline);
+        return tables.Find(table);
     }
 
     /// <summary>Prepares a call for <see cref="IForwarder"/>.</summary>
