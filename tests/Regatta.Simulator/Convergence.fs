@@ -79,7 +79,10 @@ let settle (fleet: Fleet) (oracle: Oracle) (operator: Operator) =
                 })
 
         match problem with
-        | None -> operator.NoteAgreement()
+        | None ->
+            operator.NoteAgreement()
+            // The history must show that the next step came later.
+            do! fleet.Sleep 0.001
         | Some(site, text) ->
             let! _ = fleet.Run(site, "status --all")
             fleet.Journal.Finds("convergence", text, oracle.Circumstances site)

@@ -48,6 +48,10 @@ type Journal(world: World, isVerbose: bool) =
 
     member val History = History(fun () -> world.Scheduler.Now.Ticks / 10L)
     member val Steps = List<Performed>()
+
+    /// See EpochTrace.
+    member val Epochs = List<string>()
+
     member _.Seconds = seconds ()
 
     /// The first one of each check and circumstances.

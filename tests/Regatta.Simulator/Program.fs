@@ -42,22 +42,34 @@ let private one (plan: Plan) verbosity output =
 
     not (List.exists isNew run.Journal.Findings)
 
-let private many (seeds: int list) =
-    let runs =
-        [ for seed in seeds do
-              let run = Run.play Run.Quiet (Plan.ofSeed seed)
-              summarize run
-              run.Journal.Findings, List.ofSeq run.Journal.Reached, run.Journal.Seconds ]
+/// States that make the checks mean something. A run of at least `enoughSeeds` fails if it never reaches one of them.
+let private rareStates =
+    [ "planned epoch"; "forced epoch"; "rival epochs"; "write at a replaced leader site"; "recovered"; "rolled back"; "snapshot"
+      "PromotionCatchUp.LogCatchingUp"; "TableEraser.LogErased"; "TableReconciler.LogQuarantined"; "TablesStart.LogNoMajority"
+      "UpstreamSelector.LogCycle"; "UpstreamSelector.LogMoved" ]
 
-    let findings, reached, seconds = List.unzip3 runs
+let private enoughSeeds = 1000
 
-    for name, count in List.concat reached @ List.collect (List.map label >> List.distinct) findings |> List.countBy id |> List.sort do
-        printfn $"%6d{count} {name}"
+let private many (seeds: int list) (epochsFile: string) =
+    let states, epochs = ResizeArray<string>(), ResizeArray<string>()
+    let mutable seconds = 0.0
 
-    let failed = findings |> List.filter (List.exists isNew) |> List.length
-    printfn $"%.0f{List.sum seconds} virtual seconds, %.0f{List.sum seconds / Environment.CpuUsage.TotalTime.TotalSeconds} times real time"
+    for seed in seeds do
+        let run = Run.play Run.Quiet (Plan.ofSeed seed)
+        summarize run
+        seconds <- seconds + run.Journal.Seconds
+        states.AddRange(Seq.append run.Journal.Reached (run.Journal.Findings |> List.map label |> List.distinct))
+        epochs.AddRange run.Journal.Epochs
+
+    if epochsFile <> "" then EpochTrace.Write(epochsFile, epochs)
+    let counts = Map(Seq.countBy id states)
+    let unreached = rareStates |> List.filter (fun state -> seeds.Length >= enoughSeeds && not (counts.ContainsKey state))
+    let failed = defaultArg (counts.TryFind "FAILED") 0
+    counts |> Map.iter (fun state count -> printfn $"%6d{count} {state}")
+    unreached |> List.iter (printfn "FAILED: no seed has reached: %s")
+    printfn $"%.0f{seconds} virtual seconds, %.0f{seconds / Environment.CpuUsage.TotalTime.TotalSeconds} times real time"
     printfn $"{seeds.Length - failed} passed, {failed} failed"
-    failed = 0
+    failed = 0 && unreached.IsEmpty
 
 [<EntryPoint>]
 let main arguments =
@@ -74,6 +86,7 @@ let main arguments =
     let logs = add "--logs" "Print the steps, the commands and the nodes' logs." false
     let trace = add "--trace" "Also print every call and every applied entry." false
     let output = add "--output" "The directory for reports." "chaos-report/sim"
+    let epochs = add "--epochs" "With --seeds: a file NAME.tla for the changes of roles, which tla/SiteEpochsTrace checks." ""
     let tree = add "--tree" "Instead of seeds, measure a tree of so many sites." 0
 
     root.SetAction(fun (parsed: ParseResult) ->
@@ -83,7 +96,7 @@ let main arguments =
 
         let passes =
             if tree parsed > 0 then Scale.run (tree parsed); true
-            elif seeds parsed > 1 then many (List.init (seeds parsed) ((+) plan.Seed))
+            elif seeds parsed > 1 then many (List.init (seeds parsed) ((+) plan.Seed)) (epochs parsed)
             else one { plan with Steps = List.filter isChosen plan.Steps } verbosity (output parsed)
 
         if passes then 0 else 1)

@@ -23,6 +23,7 @@ let private scenario (world: World) (plan: Plan) (journal: Journal) : Task =
         let team = if plan.HasReleases then Some(Releases.Team(fleet, oracle)) else None
         let operator = Operator(fleet, oracle, team)
         Routes(fleet, oracle) |> ignore
+        EpochTrace(fleet, oracle) |> ignore
         do! fleet.Found()
         if team.IsSome then do! team.Value.Begin()
         let! isFounded = Convergence.settle fleet oracle operator

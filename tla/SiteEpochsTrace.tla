@@ -1,0 +1,44 @@
+-------------------------- MODULE SiteEpochsTrace --------------------------
+(* What the sites of simulated runs did is a behaviour of SiteEpochs. `tests/run sim --epochs` writes the module that defines Trace. TLC reports a
+   deadlock at the first event that the specification does not allow.
+
+   Write, Appoint, Promote and Begin are the specification's own actions. Two things are looser here. Changes also come through relays, and may still
+   be under way when their source is replaced, so a pull names the history that it got instead of a site. And each node hears by itself, so the
+   trace says before an action which of the epochs that the site's nodes have heard it relies on. *)
+EXTENDS SiteEpochs, Integers
+
+CONSTANT Trace
+VARIABLE line
+
+\* The founder is 0. The others are numbered in the order of their ids, which breaks ties between epochs.
+TraceSites == -4..4
+
+MayPull(s, ours, theirs) == IsPrefix(ours, theirs) \/ Pulled(s, ours, theirs) = theirs
+
+Happens(e) ==
+    CASE e.action = "Write" -> Write(e.site) /\ table'[e.site] = e.history
+      [] e.action = "Begin" -> Begin(e.site) /\ table'[e.site] = e.history
+      [] e.action = "Promote" -> Promote(e.site) /\ catalogue'[e.site] = e.history
+      [] e.action = "Appoint" -> Appoint(e.site, EpochOf(e.history).site) /\ catalogue'[e.site] = e.history
+      [] e.action = "Hear" ->
+            /\ heard' = [heard EXCEPT ![e.site] = EpochOf(e.history)]
+            /\ UNCHANGED <<catalogue, table, surplus, answered, disasters>>
+      [] e.action = "PullCatalogue" ->
+            /\ MayPull(e.site, catalogue[e.site], e.history)
+            /\ catalogue' = [catalogue EXCEPT ![e.site] = e.history]
+            /\ UNCHANGED <<table, heard, surplus, answered, disasters>>
+      [] e.action = "PullTable" ->
+            /\ MayPull(e.site, table[e.site], e.history)
+            /\ table' = [table EXCEPT ![e.site] = e.history]
+            /\ surplus' = [surplus EXCEPT ![e.site] = @ \union (Writes(table[e.site]) \ Writes(e.history))]
+            /\ UNCHANGED <<catalogue, heard, answered, disasters>>
+      [] e.action = "Init" ->
+            /\ catalogue' = [s \in Sites |-> <<>>] /\ table' = catalogue'
+            /\ heard' = [s \in Sites |-> First] /\ surplus' = [s \in Sites |-> {}]
+            /\ answered' = {} /\ disasters' = 0
+
+TraceInit == Init /\ line = 1
+TraceNext == IF line <= Len(Trace) THEN Happens(Trace[line]) /\ line' = line + 1 ELSE UNCHANGED <<vars, line>>
+
+NothingLostByHandover == disasters = 0 => \A s \in Sites : surplus[s] = {} /\ (Leads(s) /\ HasBegun(s) => answered \subseteq Writes(table[s]))
+=============================================================================
