@@ -10,8 +10,10 @@ open Regatta.Testing.Simulation
 type Circumstance =
     /// A call to the leader site on a new connection takes a second.
     | SlowHandshake
-    /// Even one round trip to the leader site or an upstream takes a second.
-    | SlowLink
+    /// Even one round trip to a new leader site takes a second.
+    | SlowSuccessor
+    /// One round trip to a configured relay takes a second.
+    | SlowRelay
     /// A site has promoted itself although it was forgotten, or had lost its rights.
     | RefusalIgnored
     /// The leader site refuses the site: it was forgotten, or has lost its rights.

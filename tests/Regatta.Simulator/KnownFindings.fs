@@ -7,7 +7,8 @@ let all =
       "forgotten-leader-returns", [ "two leader sites" ], Refused
       "healed-leader", [ "two leader sites"; "takeover" ], SlowHandshake
       "copy-restore-freezes-rules", [ "one history"; "convergence" ], RolledBack
-      "slow-edge-orphaned", [ "convergence" ], SlowLink ]
+      "slow-edge-orphaned", [ "convergence" ], SlowSuccessor
+      "slow-edge-below-relay", [ "convergence" ], SlowRelay ]
 
 let nameOf (finding: Finding) =
     all

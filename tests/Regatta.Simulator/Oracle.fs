@@ -49,7 +49,8 @@ type Oracle(fleet: Fleet) =
           if journal.Reached.Contains "rolled back" then RolledBack
           if journal.Reached.Contains "refusal ignored" then RefusalIgnored
           if not (isNear site leaders.Head) then SlowHandshake
-          if fleet.Sites |> List.exists (fun other -> (other = leaders.Head || List.contains other (fleet.UpstreamsOf site)) && roundTrip site other >= 1.0) then SlowLink ]
+          if latest.Number > 0L && roundTrip site leaders.Head >= 1.0 then SlowSuccessor
+          if fleet.UpstreamsOf site |> List.exists (fun relay -> relay <> leaders.Head && roundTrip site relay >= 1.0) then SlowRelay ]
 
     /// Since when the site could have asked the leader site without a break.
     let couldAskSince (site: Site) =

@@ -50,25 +50,29 @@ let private rareStates =
 
 let private enoughSeeds = 1000
 
-let private many (seeds: int list) (epochsFile: string) =
+let private many (seeds: int list) (until: string) (epochsFile: string) =
     let states, epochs = ResizeArray<string>(), ResizeArray<string>()
+    let hasFound = ref false
+    let mutable played = 0
     let mutable seconds = 0.0
 
-    for seed in seeds do
+    for seed in seeds |> Seq.takeWhile (fun _ -> not hasFound.Value) do
         let run = Run.play Run.Quiet (Plan.ofSeed seed)
         summarize run
+        hasFound.Value <- run.Journal.Findings |> List.exists (fun finding -> isNew finding && finding.Check = until)
+        played <- played + 1
         seconds <- seconds + run.Journal.Seconds
         states.AddRange(Seq.append run.Journal.Reached (run.Journal.Findings |> List.map label |> List.distinct))
         epochs.AddRange run.Journal.Epochs
 
     if epochsFile <> "" then EpochTrace.Write(epochsFile, epochs)
     let counts = Map(Seq.countBy id states)
-    let unreached = rareStates |> List.filter (fun state -> seeds.Length >= enoughSeeds && not (counts.ContainsKey state))
+    let unreached = rareStates |> List.filter (fun state -> played >= enoughSeeds && not (counts.ContainsKey state))
     let failed = defaultArg (counts.TryFind "FAILED") 0
     counts |> Map.iter (fun state count -> printfn $"%6d{count} {state}")
     unreached |> List.iter (printfn "FAILED: no seed has reached: %s")
     printfn $"%.0f{seconds} virtual seconds, %.0f{seconds / Environment.CpuUsage.TotalTime.TotalSeconds} times real time"
-    printfn $"{seeds.Length - failed} passed, {failed} failed"
+    printfn $"{played - failed} passed, {failed} failed"
     failed = 0 && unreached.IsEmpty
 
 [<EntryPoint>]
@@ -86,6 +90,7 @@ let main arguments =
     let logs = add "--logs" "Print the steps, the commands and the nodes' logs." false
     let trace = add "--trace" "Also print every call and every applied entry." false
     let output = add "--output" "The directory for reports." "chaos-report/sim"
+    let until = add "--until" "With --seeds: stop at the first new finding of this check." ""
     let epochs = add "--epochs" "With --seeds: a file NAME.tla for the changes of roles, which tla/SiteEpochsTrace checks." ""
     let tree = add "--tree" "Instead of seeds, measure a tree of so many sites." 0
 
@@ -96,7 +101,7 @@ let main arguments =
 
         let passes =
             if tree parsed > 0 then Scale.run (tree parsed); true
-            elif seeds parsed > 1 then many (List.init (seeds parsed) ((+) plan.Seed)) (epochs parsed)
+            elif seeds parsed > 1 then many (List.init (seeds parsed) ((+) plan.Seed)) (until parsed) (epochs parsed)
             else one { plan with Steps = List.filter isChosen plan.Steps } verbosity (output parsed)
 
         if passes then 0 else 1)

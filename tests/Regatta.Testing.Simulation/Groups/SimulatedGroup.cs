@@ -32,7 +32,7 @@ internal sealed class SimulatedGroup : ITableGroup
         // A single node knows that its whole log is committed.
         if (host.Nodes.Length == 1)
             ApplyUpTo(log.Commit);
-        else if (Reader.Revision > 0 && !replica.Spec.IsServedUncompared)
+        else if (host.Disk.Tables[GroupId].Logged.Position.Index > 0 && !replica.Spec.IsServedUncompared)
             Withheld = "its state has not been compared with the leader's yet";
     }
 
