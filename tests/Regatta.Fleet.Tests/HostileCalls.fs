@@ -9,7 +9,7 @@ open Google.Protobuf
 open Google.Protobuf.Reflection
 open Grpc.Core
 open Regatta.Protocol
-open Regatta.Recovery.Tests
+open Regatta.Testing.Sites
 
 /// The methods of all .proto files.
 let methods =
@@ -64,7 +64,7 @@ let call (port: CallInvoker) (headers: Metadata) (method: MethodDescriptor) (req
     task {
         let raw = Marshallers.Create<byte array>(id, id)
         let called = Method<byte array, byte array>(MethodType.DuplexStreaming, method.Service.FullName, method.Name, raw, raw)
-        let options = CallOptions(headers, Nullable(DateTime.UtcNow + patience))
+        let options = CallOptions(headers, deadlineIn patience)
         use running = port.AsyncDuplexStreamingCall(called, null, options)
 
         try

@@ -10,11 +10,10 @@ open Google.Protobuf
 open Grpc.Core
 open Microsoft.Extensions.Logging.Abstractions
 open Regatta.Protocol
-open Regatta.Recovery.Tests
 open Regatta.Security
 open Regatta.Server.Sites.Joining
 open Regatta.Testing
-open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 let fails (text: string) (running: Task<Outcome>) : Task =
     task {
@@ -40,30 +39,17 @@ let private copiedLog =
          copy)
 
 let prints (text: string) (command: unit -> Task<Outcome>) : Task =
-    until $"a command prints {text}" (fun () ->
-        task {
-            let! outcome = command ()
-            return outcome.Output.Contains text
-        })
-
-let statusOf (call: Task) =
-    task {
-        try
-            do! call
-            return Status.DefaultSuccess
-        with :? RpcException as error ->
-            return error.Status
-    }
+    eventually $"a command prints {text}" (fun outcome -> outcome.Output.Contains text) command
 
 let connect (port: int) (files: CertificateFiles) =
-    Channels.to' port (Some(CertificateStore(files, TimeProvider.System, NullLogger.Instance)))
+    dial port (Some(CertificateStore(files, TimeProvider.System, NullLogger.Instance)))
 
 /// The status of a request for the list of tables at a node's replication port.
 let listTables (node: Node) (files: CertificateFiles) =
     task {
         use channel = connect node.Ports.Replication files
         let client = Replication.Metadata.MetadataClient channel.Current.Invoker
-        return! statusOf (client.GetAsync(Replication.MetadataRequest(), patiently ()).ResponseAsync)
+        return! fullStatusOf (client.GetAsync(Replication.MetadataRequest(), patiently ()).ResponseAsync)
     }
 
 /// The certificate that a node got for its token.
@@ -142,5 +128,5 @@ type Secured(fleet: Fleet) =
             let publicKey = ByteString.CopyFrom(key.ExportSubjectPublicKeyInfo())
             let request = Replication.RedeemRequest(Secret = JoinTokenText.Parse(token).Secret, PublicKey = publicKey)
             let client = Replication.Invitations.InvitationsClient channel.Current.Invoker
-            return! statusOf (client.RedeemAsync(request, patiently ()).ResponseAsync)
+            return! fullStatusOf (client.RedeemAsync(request, patiently ()).ResponseAsync)
         }

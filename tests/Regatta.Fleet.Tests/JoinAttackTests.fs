@@ -8,9 +8,9 @@ open Expecto
 open Grpc.Core
 open Regatta.Fleet.Tests.Inviting
 open Regatta.Protocol
-open Regatta.Recovery.Tests
 open Regatta.Security
 open Regatta.Testing
+open Regatta.Testing.Sites
 
 /// Writes a node's certificate from one of the fleet's CAs.
 let private issue (tls: Secured) (authority: string) (site: string) =
@@ -38,7 +38,7 @@ let private strangers =
                 for method in service.Methods do
                     let called = Method<byte array, byte array>(MethodType.ServerStreaming, service.FullName, method.Name, raw, raw)
                     use call = stranger.Current.Invoker.AsyncServerStreamingCall(called, null, patiently (), [||])
-                    let! status = statusOf (call.ResponseStream.MoveNext CancellationToken.None)
+                    let! status = fullStatusOf (call.ResponseStream.MoveNext CancellationToken.None)
                     Expect.stringContains status.Detail "need a certificate" method.FullName
 
             let! edge = tls.Join(home, "edge")
@@ -46,7 +46,7 @@ let private strangers =
             for node in [ home; edge ] do
                 use client = connect node.Ports.Clients (joinedFiles edge)
                 let request = V1.RangeRequest(Table = bytes "default", Key = bytes "any")
-                let! status = statusOf (V1.KV.KVClient(client.Current.Invoker).RangeAsync(request, patiently ()).ResponseAsync)
+                let! status = fullStatusOf (V1.KV.KVClient(client.Current.Invoker).RangeAsync(request, patiently ()).ResponseAsync)
                 Expect.notEqual status.StatusCode StatusCode.OK "a joined node as a client"
 
             do! tls.Logs "is a joined node's"
@@ -68,7 +68,7 @@ let private impostor =
             let edge = tls.Site(1).Head
             edge.Launch [ "--join"; token ]
             do! tls.Logs "the certificate of 'hostile' is not signed by a trusted CA"
-            home.Link.LeadTo(Some home.Ports.Replication)
+            home.Reconnect()
             do! edge.Ready()
         })
 
@@ -102,18 +102,12 @@ let private restore =
             let! home = tls.Leader []
             let! token = tls.Invite(home, "edge")
             do! home.Stop()
-
-            for file in Directory.GetFiles(home.Data, "*", SearchOption.AllDirectories) do
-                let copy = FileInfo(file.Replace(home.Data, home.Data + "-copy"))
-                (nonNull copy.Directory).Create()
-                File.Copy(file, copy.FullName)
-
+            let restore = home.CopyDisk()
             do! home.Start()
             let! first = tls.Redeem(home, token)
             Expect.equal first.StatusCode StatusCode.OK "the first use"
             do! home.Stop()
-            Directory.Delete(home.Data, true)
-            Directory.Move(home.Data + "-copy", home.Data)
+            restore ()
             do! home.Start()
             do! refuses fleet "predates a restore" $"--join {token}"
         })

@@ -8,9 +8,9 @@ open System.Threading.Tasks
 open Expecto
 open Grpc.Core
 open Regatta.Fleet.Tests.Inviting
-open Regatta.Recovery.Tests
 open Regatta.Server.Sites.Joining
 open Regatta.Testing
+open Regatta.Testing.Sites
 
 let private twoCommands =
     drill "a token gives a site its name, rights and tables, also after a lost answer, and is never logged or stored" (fun fleet ->

@@ -4,38 +4,22 @@ module Regatta.Fleet.Tests.PlacementTests
 open System.Collections.Immutable
 open System.IO
 open System.Net
-open System.Net.Http
 open System.Threading
 open System.Threading.Tasks
 open Expecto
 open Grpc.Core
 open Regatta.Protocol
-open Regatta.Recovery.Tests
 open Regatta.Server.Access
 open Regatta.Server.Calls
 open Regatta.Server.Catalogue
 open Regatta.Testing
-
-let named name = [ "--memberlist.cluster-name"; name ]
+open Regatta.Testing.Sites
 
 let refusedWith (text: string) (running: Task<Outcome>) =
     task {
         let! outcome = running
         Expect.notEqual outcome.Code 0 $"exit code, with {outcome.Output}"
         Expect.stringContains (outcome.Errors + outcome.Output) text "error"
-    }
-
-let comesToSay (text: string) (run: unit -> Task<Outcome>) =
-    until $"a command says {text}" (fun () ->
-        task {
-            let! outcome = run ()
-            return (outcome.Output + outcome.Errors).Contains text
-        })
-
-let runAll (run: string -> Task<Outcome>) (lines: string list) =
-    task {
-        for line in lines do
-            do! run line |> succeeds
     }
 
 let private absent = "is not at this site"
@@ -92,8 +76,6 @@ let private limited =
             let range = Etcd.RangeRequest(Key = bytes "secret", Serializable = true)
             do! Etcd.KV.KVClient(edge.Etcd).RangeAsync(range, patiently ()).ResponseAsync |> failsAsAbsent "etcd's API"
 
-            use http = new HttpClient(new HttpClientHandler(UseProxy = false))
-
             for path in [ "kv/default/secret"; "kv/default"; "watch/default" ] do
                 use! reply = http.GetAsync $"http://127.0.0.1:{edge.Ports.Rest}/v1/{path}"
                 Expect.equal reply.StatusCode HttpStatusCode.Forbidden path
@@ -101,7 +83,7 @@ let private limited =
             for line in [ "site promote"; "site promote --force --yes --give-up-tables default" ] do
                 do! edge.Run line |> refusedWith "needs all tables"
 
-            do! comesToSay "eu-1 will stop serving" (fun () -> home.Run "site set eu-* --tables ue-* --dry-run")
+            do! untilPrints "eu-1 will stop serving" (fun () -> home.Run "site set eu-* --tables ue-* --dry-run")
             do! home.Run "site set eu-* --tables ue-*" |> refusedWith "'ue-*' matches no table"
             do! edge.Run $"backup create {backup} --tables eu-a" |> succeeds
             do! edge.Stop()
@@ -154,7 +136,7 @@ let private takenAndReturned =
         })
 
 let private releasesAndForget =
-    drill "a release waits only for sites with its table, and a site is forgotten only once it is silent" (fun fleet ->
+    simulated "a release waits only for sites with its table, and a site is forgotten only once it is silent" (fun fleet ->
         task {
             let! home = fleet.Leader(named "home")
             let plan = fleet.Path "plan.yaml"
@@ -162,7 +144,7 @@ let private releasesAndForget =
             File.WriteAllLines(plan, [ rings; "thresholds: { min-readers: 0 }" ])
             do! runAll home.Run [ "table create flags"; "site set eu-* --tables flags --yes"; "site set us-* --tables default --yes" ]
             let! gone = fleet.Follower(home, named "us-1")
-            do! comesToSay "still reports" (fun () -> home.Run "site forget us-1 --dry-run")
+            do! untilPrints "still reports" (fun () -> home.Run "site forget us-1 --dry-run")
             do! gone.Stop()
             let! edge = fleet.Follower(home, named "eu-1")
 
@@ -172,15 +154,15 @@ let private releasesAndForget =
                     [ $"release init flags --plan {plan}"; "kv put -t flags@draft limit released"; "release start flags --yes -m first" ]
 
             for site in [ edge; home ] do
-                do! comesToSay "released" (fun () -> site.Run "kv get -t flags limit")
+                do! untilPrints "released" (fun () -> site.Run "kv get -t flags limit")
 
             do! home.Run "site forget home --force --yes" |> refusedWith "is the leader site"
             do! home.Run "site forget su-1 --yes" |> refusedWith "no site of that name"
-            do! comesToSay "will leave" (fun () -> home.Run "site forget us-1 --dry-run")
+            do! untilPrints "will leave" (fun () -> home.Run "site forget us-1 --dry-run")
             do! home.Run "site forget us-1 --yes" |> succeeds
 
             for site in [ home; edge ] do
-                do! comesToSay "(forgotten)" (fun () -> site.Run "site tables")
+                do! untilPrints "(forgotten)" (fun () -> site.Run "site tables")
                 let! known = V1Ext.Site.SiteClient(site.V1).SitesAsync(V1Ext.SitesRequest(), patiently ())
                 Expect.equal (set [ for one in known.Sites -> one.Name ]) (set [ "home"; "eu-1" ]) "sites"
         })

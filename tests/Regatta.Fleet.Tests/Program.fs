@@ -23,5 +23,9 @@ let private reports: Test list = [ Regatta.Fleet.Tests.ReportDeltaTests.tests; R
 
 let private quotas: Test list = [ Regatta.Fleet.Tests.QuotaRuleTests.tests; Regatta.Fleet.Tests.QuotaTests.tests ]
 
+let private contracts: Test list =
+    List.map Tier.medium [ Regatta.Fleet.Tests.GroupContractTests.tests; Regatta.Fleet.Tests.ChannelContractTests.tests ]
+
 [<EntryPoint>]
-let main argv = TestEntry.run (testList "fleet" (stream @ relays @ simulation @ placement @ joining @ reports @ quotas)) argv
+let main argv =
+    Sites.Drills.runWithWorker (testList "fleet" (stream @ relays @ simulation @ placement @ joining @ reports @ quotas @ contracts)) argv

@@ -8,22 +8,16 @@ open System.Threading.Tasks
 open Expecto
 open Grpc.Core
 open Regatta.Protocol
-open Regatta.Recovery.Tests
 open Regatta.Testing
 open Regatta.Testing.Nodes
-
-let private http = new HttpClient(new HttpClientHandler(UseProxy = false))
+open Regatta.Testing.Sites
 
 /// With a key of two characters, a record counts for 100 bytes.
 let private value = String('v', 66)
 
 let private noSpace = "etcdserver: mvcc: database space exceeded"
 
-let private run (node: Node) (lines: string list) =
-    task {
-        for line in lines do
-            do! succeeds (node.Run line)
-    }
+let private run (node: Node) = runAll node.Run
 
 let private refused (node: Node) (line: string) (reason: string) =
     task {
@@ -72,7 +66,7 @@ let private full =
             do! refused node "kv put k3 v" "regatta table set default --max-bytes"
             do! refused node $"kv put k1 {value}v" "quota"
             do! refused node "status" "table 'default' uses at least 90% of its quota"
-            let! metrics = http.GetStringAsync $"http://127.0.0.1:{node.Ports.Rest}/metrics"
+            let! metrics = node.Metrics()
             Expect.isMatch metrics "regatta_table_quota_used_bytes{.*table=\"default\".*} 1000" "the use"
             Expect.isMatch metrics "regatta_quota_refusals_total{.*quota=\"size\".*} 94" "the refusals"
 
@@ -85,7 +79,7 @@ let private full =
         })
 
 let private sites =
-    drill "a size quota holds at three nodes, for forwarded writes, after a promotion and after a restart" (fun fleet ->
+    simulated "a size quota holds at three nodes, for forwarded writes, after a promotion and after a restart" (fun fleet ->
         task {
             let nodes = fleet.Site("leader", 3, [ "--tables.names"; "default" ])
             let! _ = Task.WhenAll [ for node in nodes -> node.Start() ]
@@ -110,7 +104,7 @@ let private sites =
         })
 
 let private rates =
-    drill "a write rate refuses only its identity, at any site, and never a delete" (fun fleet ->
+    simulated "a write rate refuses only its identity, at any site, and never a delete" (fun fleet ->
         task {
             let! leader = fleet.Leader()
             let! root = output (leader.Run "access token create root")
@@ -136,7 +130,7 @@ let private rates =
         })
 
 let private staged =
-    drill "the quota of a staged table limits its draft, and neither a release, an abort nor a hotfix" (fun fleet ->
+    simulated "the quota of a staged table limits its draft, and neither a release, an abort nor a hotfix" (fun fleet ->
         task {
             let! node = fleet.Leader [ "--memberlist.cluster-name"; "lab" ]
             let plan = fleet.Path "plan.yaml"
@@ -149,7 +143,7 @@ let private staged =
         })
 
 let private restored =
-    drill "a restore keeps a site's quotas, may exceed them, and gives a new site those of the backup" (fun fleet ->
+    simulated "a restore keeps a site's quotas, may exceed them, and gives a new site those of the backup" (fun fleet ->
         task {
             let! node = fleet.Leader()
             let backups = fleet.Path "backups"
@@ -164,7 +158,7 @@ let private restored =
         })
 
 let private guide =
-    drill "the commands of docs/how-to/quotas.md set and remove quotas" (fun fleet ->
+    simulated "the commands of docs/how-to/quotas.md set and remove quotas" (fun fleet ->
         task {
             let! node = fleet.Leader()
             let page = File.ReadAllLines(Path.Combine(Build.repository, "docs/how-to/quotas.md"))

@@ -8,14 +8,13 @@ open Expecto
 open Grpc.Core
 open Regatta.Fleet.Tests.Trees
 open Regatta.Protocol
-open Regatta.Recovery.Tests
 open Regatta.Testing
-open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 let private faults =
-    drill "a site leaves a relay that is cut off, stalled or stopped, and returns; watches and staleness below it hold" (fun fleet ->
+    simulated "a site leaves a relay that is cut off, stalled or stopped, and returns; watches and staleness below it hold" (fun fleet ->
         task {
-            use uplink = new Relay()
+            let uplink = fleet.Link()
             let! home = fleet.Leader()
             let! east = below fleet "east" [ home ] (by uplink home)
             let! west = below fleet "west" [ home ] []
@@ -26,10 +25,10 @@ let private faults =
                 task {
                     do! follows east city
                     do! spreads home [ shop ]
-                    let since = Diagnostics.Stopwatch.StartNew()
+                    let elapsed = stopwatch ()
                     fault ()
                     do! spreads home [ shop ]
-                    eprintfn $"relay {name}: changes arrive again after {since.ElapsedMilliseconds} ms"
+                    eprintfn $"relay {name}: changes arrive again after {elapsed ()}"
                     do! follows west city
                 }
 
@@ -46,10 +45,10 @@ let private faults =
         })
 
 let private behind =
-    drill "a site that is ahead of its only relay waits for it, and a new site gets the relay's complete state" (fun fleet ->
+    simulated "a site that is ahead of its only relay waits for it, and a new site gets the relay's complete state" (fun fleet ->
         task {
-            use uplink = new Relay()
-            use direct = new Relay()
+            let uplink = fleet.Link()
+            let direct = fleet.Link()
             let! home = fleet.Leader()
             let! relay = below fleet "relay" [ home ] (by uplink home)
             let! shop = below fleet "shop" [ home ] (by direct home)
@@ -72,7 +71,7 @@ let private behind =
         })
 
 let private cycle =
-    drill "sites that name each other refuse the cycle, and say so in status and readiness" (fun fleet ->
+    simulated "sites that name each other refuse the cycle, and say so in status and readiness" (fun fleet ->
         task {
             let! home = fleet.Leader()
             let! east = below fleet "east" [ home ] []
@@ -82,7 +81,7 @@ let private cycle =
             home.Link.Close()
             do! east.Start(upstreams [ west; home ])
             do! says "'east' follows 'west' follows 'east'" east.Run "status --all"
-            home.Link.LeadTo(Some home.Ports.Replication)
+            home.Reconnect()
             do! spreads home [ east; west ]
             do! east.Stop()
             do! west.Stop()
@@ -105,7 +104,7 @@ let private cycle =
         })
 
 let private fenced =
-    drill "no node of a relay serves a fenced table, and the site below adopts through it" (fun fleet ->
+    simulated "no node of a relay serves a fenced table, and the site below adopts through it" (fun fleet ->
         task {
             let! home = fleet.Leader()
             let relay = fleet.Site("follower", 3, [ "--memberlist.cluster-name"; "relay" ] @ upstreams [ home ])
@@ -115,17 +114,16 @@ let private fenced =
             do! knows relay.Head [ "shop" ]
             let! _ = home.Put("key", "copied")
             do! home.Stop()
-            Machine.must "cp" [ "-a"; home.Data; fleet.Path "copy" ] |> ignore
+            let restore = home.CopyDisk()
             do! home.Start()
             let! lost = home.Put("key", "lost")
             do! shop.Reaches lost
             do! home.Stop()
-            IO.Directory.Delete(home.Data, true)
-            IO.Directory.Move(fleet.Path "copy", home.Data)
+            restore ()
             do! home.Start()
 
             for node in relay do
-                use port = Channels.to' node.Ports.Replication None
+                use port = dial node.Ports.Replication None
                 let request = Replication.ReplicateRequest(Table = bytes "default", LeaderIndex = 1UL)
 
                 do!
@@ -147,7 +145,7 @@ let private fenced =
         })
 
 let private planned =
-    drill "the tree keeps its shape through planned promotions of a leaf and a relay, and a watch misses nothing" (fun fleet ->
+    simulated "the tree keeps its shape through planned promotions of a leaf and a relay, and a watch misses nothing" (fun fleet ->
         task {
             let! home = fleet.Leader()
             let! relay = below fleet "relay" [ home ] []
@@ -167,9 +165,9 @@ let private planned =
         })
 
 let private forced (promoted: string) =
-    drill $"after a forced promotion of the {promoted}, a branch that was cut off gives up its surplus through its relay" (fun fleet ->
+    simulated $"after a forced promotion of the {promoted}, a branch that was cut off gives up its surplus through its relay" (fun fleet ->
         task {
-            use uplink = new Relay()
+            let uplink = fleet.Link()
             let! home = fleet.Leader()
             let! relay = below fleet "relay" [ home ] (by uplink home)
             let! leaf = below fleet "leaf" [ relay ] (blindTo [ home ])
@@ -191,7 +189,7 @@ let private forced (promoted: string) =
             shop.Link.Close()
             let next = if promoted = "leaf" then leaf else relay
             do! next.Run "site promote --force --yes" |> succeeds
-            far.Link.LeadTo(Some far.Ports.Replication)
+            far.Reconnect()
             home.Launch()
             do! spreads next [ home; relay; leaf; far; shop ]
             let! value = shop.Run "kv get key" |> output

@@ -6,9 +6,8 @@ open Expecto
 open Grpc.Core
 open Regatta.Fleet.Tests.Trees
 open Regatta.Protocol
-open Regatta.Recovery.Tests
 open Regatta.Testing
-open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 /// The header that asks a relay to pass a call on, in epoch 0.
 let private order (relays: int) = $"{relays}.once.0.{Guid.Empty}.{Guid.Empty}"
@@ -16,7 +15,7 @@ let private order (relays: int) = $"{relays}.once.0.{Guid.Empty}.{Guid.Empty}"
 let private calls =
     drill "writes, leases and fresh reads pass two relays, and a write whose answer is lost is not sent again" (fun fleet ->
         task {
-            use uplink = new Relay()
+            let uplink = fleet.Link()
             let! home = fleet.Leader()
             let! relay = below fleet "relay" [ home ] []
             let! city = below fleet "city" [ relay; home ] (by uplink home)
@@ -43,7 +42,7 @@ let private calls =
                 let! value = shop.Run $"kv {read}" |> output
                 Expect.stringContains value $"value-{index}" read
 
-            use port = Channels.to' city.Ports.Replication None
+            use port = dial city.Ports.Replication None
             let circling = Metadata()
             circling.Add("regatta-relay", order 8)
 
@@ -55,9 +54,9 @@ let private calls =
         })
 
 let private rights =
-    drill "a call through a relay has the rights and tables of its first site, and a site leaves a relay that lacks a table" (fun fleet ->
+    simulated "a call through a relay has the rights and tables of its first site, and a site leaves a relay that lacks a table" (fun fleet ->
         task {
-            let issued = IssuedCertificates(fleet.Path "certificates")
+            let issued = fleet.Certificates "certificates"
             issued.Found "ca"
 
             let files name hosts =
@@ -90,7 +89,7 @@ let private rights =
             let! refused = root mirror "kv put key value"
             Expect.stringContains refused.Errors "lacks the right 'forward'" "a site that may only follow"
 
-            use stolen = Channels.to' relay.Ports.Replication (Some(issued.Store(Some "shop", "ca")))
+            use stolen = dial relay.Ports.Replication (Some(issued.Store(Some "shop", "ca")))
             let metadata = Replication.Metadata.MetadataClient stolen.Current.Invoker
 
             let headers (caller: string) =
@@ -121,7 +120,7 @@ let private rights =
         })
 
 let private releases =
-    drill "a site starts and aborts a release through a relay of another ring, and follows a restore" (fun fleet ->
+    simulated "a site starts and aborts a release through a relay of another ring, and follows a restore" (fun fleet ->
         task {
             let! home = fleet.Leader()
             let! relay = below fleet "relay" [ home ] []

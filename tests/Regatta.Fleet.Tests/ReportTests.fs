@@ -2,7 +2,6 @@
 module Regatta.Fleet.Tests.ReportTests
 
 open System.IO
-open System.Net.Http
 open System.Text.RegularExpressions
 open System.Threading.Tasks
 open Expecto
@@ -12,10 +11,7 @@ open Regatta.Fleet.Tests.ReportDeltaTests
 open Regatta.Protocol.Replication
 open Regatta.Protocol.V1Ext
 open Regatta.Testing
-open Regatta.Testing.Nodes
-open Regatta.Recovery.Tests
-
-let private named (name: string) = [ "--memberlist.cluster-name"; name ]
+open Regatta.Testing.Sites
 
 let private batchOf (reports: SiteReport list) =
     let batch = ReportBatch(Delta = ReportDelta())
@@ -24,7 +20,7 @@ let private batchOf (reports: SiteReport list) =
 
 let private push (node: Node) (reports: SiteReport list) : Task =
     task {
-        use port = Channels.to' node.Ports.Replication None
+        use port = dial node.Ports.Replication None
         return! Metadata.MetadataClient(port.Current.Invoker).SendReportsAsync(batchOf reports, patiently ())
     }
 
@@ -39,11 +35,7 @@ let private expect code (patterns: string list) (running: Task<Outcome>) =
     }
 
 let private shows (node: Node) (command: string) (pattern: string) =
-    until $"`{command}` shows {pattern}" (fun () ->
-        task {
-            let! outcome = node.Run command
-            return Regex.IsMatch(outcome.Output, pattern)
-        })
+    eventually $"`{command}` shows {pattern}" (fun outcome -> Regex.IsMatch(outcome.Output, pattern)) (fun () -> node.Run command)
 
 /// Ten relays with their sites. relay-3 and its sites are silent, and edge-7-20 is low on disk space.
 let private tree (size: int) =
@@ -58,7 +50,7 @@ let private tree (size: int) =
               edge ]
 
 let private many (size: int) =
-    drill $"status, site list and metrics of {size} sites fit on a screen, with the causes first" (fun fleet ->
+    simulated $"status, site list and metrics of {size} sites fit on a screen, with the causes first" (fun fleet ->
         task {
             let! hub = fleet.Leader(named "hub")
             let sites, below = tree size, size / 10 - 1
@@ -81,9 +73,10 @@ let private many (size: int) =
             Expect.equal (all.Split('\n').Length) (size + 1) "programs get all sites"
             Expect.isMatch all @"edge-7-20\t.*\trelay-7\n" "with their upstreams"
 
-            use http = new HttpClient(new HttpClientHandler(UseProxy = false))
-            let! metrics = http.GetStringAsync $"http://127.0.0.1:{hub.Ports.Rest}/metrics"
-            Expect.isMatch metrics @"regatta_sites\{.*state=.unhealthy.*\} 1\b" "sites by state"
+            // The hub's own first report says that it is starting.
+            let isCounted (metrics: string) = Regex.IsMatch(metrics, @"regatta_sites\{.*state=.unhealthy.*\} 1\b")
+            do! eventually "one site is unhealthy" isCounted hub.Metrics
+            let! metrics = hub.Metrics()
             Expect.isFalse (metrics.Contains "edge-") "no series names a site"
 
             let a, b = healthy "loop-a", healthy "loop-b"
@@ -96,14 +89,14 @@ let private receipts =
         task {
             let! hub = fleet.Leader(named "hub")
             do! push hub (tree 500)
-            use port = Channels.to' hub.Ports.Replication None
+            use port = dial hub.Ports.Replication None
             let client = Metadata.MetadataClient port.Current.Invoker
             let! receipt = client.SendReportsAsync(batchOf [ healthy "new" ], patiently ())
             Expect.isLessThan (receipt.CalculateSize()) 500 "bytes"
         })
 
 let private waits =
-    drill "--wait-for returns when the sites have the write, and otherwise names those that do not" (fun fleet ->
+    simulated "--wait-for returns when the sites have the write, and otherwise names those that do not" (fun fleet ->
         task {
             let hub = fleet.Site("leader", 3, named "hub" @ [ "--tables.names"; "default" ])
             do! Task.WhenAll [| for node in hub -> node.Start() :> Task |]
@@ -125,7 +118,7 @@ let private waits =
         })
 
 let private relayed =
-    drill "a site behind a relay is registered, listed and waited for, and its rejection aborts a release" (fun fleet ->
+    simulated "a site behind a relay is registered, listed and waited for, and its rejection aborts a release" (fun fleet ->
         task {
             let! hub = fleet.Leader(named "hub")
             let! relay = fleet.Follower(hub, named "relay")
@@ -157,9 +150,9 @@ let private relayed =
         })
 
 let private placed =
-    drill "a site neither gets nor gives hashes and feedback of a table that it may not have, and is not waited for" (fun fleet ->
+    simulated "a site neither gets nor gives hashes and feedback of a table that it may not have, and is not waited for" (fun fleet ->
         task {
-            let issued = IssuedCertificates(fleet.Path "certificates")
+            let issued = fleet.Certificates "certificates"
             issued.Found "ca"
 
             for name in [ "hub"; "eu-1" ] do
@@ -180,7 +173,7 @@ let private placed =
 
             let exchange (identity: string) (report: SiteReport) =
                 task {
-                    use port = Channels.to' hub.Ports.Replication (Some(issued.Store(Some identity, "ca")))
+                    use port = dial hub.Ports.Replication (Some(issued.Store(Some identity, "ca")))
                     let client = Metadata.MetadataClient port.Current.Invoker
                     let! _ = client.SendReportsAsync(batchOf [ report ], patiently ())
                     let! listed = client.ListReportsAsync(ReportQuery(), patiently ())
@@ -195,7 +188,7 @@ let private placed =
             Expect.equal (full.Contains "secret", full.Contains "forged") (true, false) "what the leader site keeps"
 
             for identity, lag in [ "eu-1", 0UL; "hub", 7UL ] do
-                use port = Channels.to' hub.Ports.Replication (Some(issued.Store(Some identity, "ca")))
+                use port = dial hub.Ports.Replication (Some(issued.Store(Some identity, "ca")))
                 let client, batch = Metadata.MetadataClient port.Current.Invoker, batchOf []
                 batch.Delta.Renewals.Add(ReportRenewal(Site = trusted.Id, Edition = 1UL, BehindBytes = 7UL))
                 let! _ = client.SendReportsAsync(batch, patiently ())

@@ -16,9 +16,8 @@ open Grpc.Core
 open Regatta.Fleet.Tests.HostileCalls
 open Regatta.Fleet.Tests.PlacementTests
 open Regatta.Protocol
-open Regatta.Recovery.Tests
 open Regatta.Testing
-open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 /// The methods that answer a limited site. What they tell is listed in docs/how-to/tables-per-site.md. All others must refuse it.
 let private answering =
@@ -40,7 +39,7 @@ let private secret = "top-secret"
 
 /// A CA with certificates for an administrator and some sites.
 type private Secured(fleet: Fleet) =
-    let issued = IssuedCertificates(fleet.Path "certificates")
+    let issued = fleet.Certificates "certificates"
 
     do
         issued.Found "ca"
@@ -51,7 +50,7 @@ type private Secured(fleet: Fleet) =
             issued.Issue("ca", name, [ "127.0.0.1" ])
 
     member _.Files(name: string) = issued.Files(Some name, "ca")
-    member _.Connect(name: string, port: int) = Channels.to' port (Some(issued.Store(Some name, "ca")))
+    member _.Connect(name: string, port: int) = dial port (Some(issued.Store(Some name, "ca")))
 
     member secured.Site(name: string) =
         let files = secured.Files name
@@ -144,7 +143,7 @@ let private everyCall =
             for node in [ home; relay ] do
                 do! node.Stop()
                 node.Launch strict
-                do! comesToSay secret (fun () -> secured.Root node "kv get key")
+                do! untilPrints secret (fun () -> secured.Root node "kv get key")
 
             use client = secured.Connect("root", home.Ports.Clients)
             let! status = V1.Cluster.ClusterClient(client.Current.Invoker).StatusAsync(V1.StatusRequest(), patiently ())
@@ -207,7 +206,7 @@ let private everyCall =
         })
 
 let private restored =
-    drill "a limit ends open streams, survives a restore, and a forgotten site is refused despite a wider rule" (fun fleet ->
+    simulated "a limit ends open streams, survives a restore, and a forgotten site is refused despite a wider rule" (fun fleet ->
         task {
             let secured = Secured fleet
             let! home = fleet.Leader(secured.Site "home")
@@ -230,7 +229,7 @@ let private restored =
             do! secured.Root edge "kv put -t eu-a key 1" |> succeeds
             do! secured.Root edge "kv get key" |> refusedWith "is not at this site"
             do! root "access grant eu-2 * forward,promote" |> succeeds
-            do! comesToSay secret (fun () -> secured.Root edge "kv get key")
+            do! untilPrints secret (fun () -> secured.Root edge "kv get key")
             do! root "site forget eu-2 --force --yes" |> succeeds
             let! rules = root "access list" |> output
             Expect.isFalse (rules.Contains "eu-2") "its rule remains"
@@ -289,7 +288,7 @@ let private borrowed =
         })
 
 let private promotion =
-    drill "a forced promotion that trusts a limited site takes its tables, but not its catalogue" (fun fleet ->
+    simulated "a forced promotion that trusts a limited site takes its tables, but not its catalogue" (fun fleet ->
         task {
             let secured = Secured fleet
             let! home = fleet.Leader(secured.Site "home")
@@ -297,11 +296,11 @@ let private promotion =
             do! runAll (secured.Root home) (rules @ [ "table create eu-a"; "site set eu-* --tables eu-* --yes" ])
             let! edge = fleet.Follower(home, secured.Site "eu-2")
             let! standby = fleet.Follower(home, secured.Site "relay")
-            do! comesToSay "eu-2" (fun () -> secured.Root standby "site promote --force --dry-run")
+            do! untilPrints "eu-2" (fun () -> secured.Root standby "site promote --force --dry-run")
             do! standby.Stop()
             do! runAll (secured.Root home) [ "access grant thief * admin"; "kv put -t eu-a key newest" ]
-            do! comesToSay "thief" (fun () -> secured.Root edge "access list")
-            do! comesToSay "newest" (fun () -> secured.Root edge "kv get -t eu-a key")
+            do! untilPrints "thief" (fun () -> secured.Root edge "access list")
+            do! untilPrints "newest" (fun () -> secured.Root edge "kv get -t eu-a key")
             do! home.Stop()
             do! standby.Start()
             do! secured.Root standby "site promote --force --yes --trust-sites eu-2" |> succeeds
@@ -320,7 +319,7 @@ let private limiting (fleet: Fleet) (secured: Secured) =
     }
 
 let private claims =
-    drill "a site can neither renew another site's report, nor register its address or any number of nodes" (fun fleet ->
+    simulated "a site can neither renew another site's report, nor register its address or any number of nodes" (fun fleet ->
         task {
             let secured = Secured fleet
             let! home = limiting fleet secured
@@ -362,7 +361,7 @@ let private claims =
         })
 
 let private forgottenRelay =
-    drill "a forced promotion takes nothing from a forgotten site whose address is still configured" (fun fleet ->
+    simulated "a forced promotion takes nothing from a forgotten site whose address is still configured" (fun fleet ->
         task {
             let secured = Secured fleet
             let! home = limiting fleet secured
@@ -371,18 +370,18 @@ let private forgottenRelay =
             let standby = fleet.Site("follower", 1, secured.Site "relay" @ upstreams).Head
             do! standby.Start()
             do! secured.Root home "site forget eu-2 --force --yes" |> succeeds
-            do! comesToSay "is not trusted" (fun () -> secured.Root standby "site promote --force --dry-run")
+            do! untilPrints "is not trusted" (fun () -> secured.Root standby "site promote --force --dry-run")
         })
 
 let private replaced =
-    drill "a replaced leader site that a placement matches keeps its surplus writes" (fun fleet ->
+    simulated "a replaced leader site that a placement matches keeps its surplus writes" (fun fleet ->
         task {
             let secured = Secured fleet
             let! home = limiting fleet secured
             let limit = [ "access grant home * promote"; "site set home --tables eu-* --yes"; "access grant home * follow" ]
             do! runAll (secured.Root home) limit
             let! standby = fleet.Follower(home, secured.Site "relay")
-            do! comesToSay "home" (fun () -> secured.Root standby "site promote --force --dry-run")
+            do! untilPrints "home" (fun () -> secured.Root standby "site promote --force --dry-run")
             do! standby.Stop()
             do! secured.Root home "kv put only-here 1" |> succeeds
             do! home.Stop()
@@ -390,19 +389,19 @@ let private replaced =
             do! secured.Root standby "site promote --force --yes" |> succeeds
             home.Launch()
             do! secured.Root standby "access grant marker * read" |> succeeds
-            do! comesToSay "marker" (fun () -> secured.Root home "access list")
+            do! untilPrints "marker" (fun () -> secured.Root home "access list")
             do! secured.Root home "kv get key" |> refusedWith "is not at this site"
             do! secured.Root standby "site unset home --yes" |> succeeds
-            do! comesToSay "only-here" (fun () -> secured.Root home "site surplus --table default")
+            do! untilPrints "only-here" (fun () -> secured.Root home "site surplus --table default")
         })
 
 let private unrecorded =
-    drill "a node warns if the leader site does not record its address" (fun fleet ->
+    simulated "a node warns if the leader site does not record its address" (fun fleet ->
         task {
             let secured = Secured fleet
             let! home = limiting fleet secured
             let! edge = fleet.Follower(home, named "eu-3" @ List.skip 2 (secured.Site "eu-2"))
-            do! comesToSay "has not recorded" (fun () -> secured.Root edge "status")
+            do! untilPrints "has not recorded" (fun () -> secured.Root edge "status")
         })
 
 /// The first frame that node 1 of the site `home` sends to node 2 if its disk is empty.

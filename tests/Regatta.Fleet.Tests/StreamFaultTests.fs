@@ -11,9 +11,8 @@ open Expecto
 open Regatta.Api.RemoteSites
 open Regatta.Fleet.Tests.StreamParts
 open Regatta.Protocol
-open Regatta.Recovery.Tests
 open Regatta.Testing
-open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 let private failure (running: Task) =
     task {
@@ -29,7 +28,7 @@ let private moves =
         task {
             let! leader = leaderWith 2 fleet
             let! first = beginnings leader
-            use port = Channels.to' leader.Ports.Replication None
+            use port = dial leader.Ports.Replication None
             use client = new FollowClient(port, TimeProvider.System)
             let direct, linked = port.Current.Address, Uri leader.Link.Address
             let pull () = pullUpTo client "t1" first["t1"] 1L
@@ -54,18 +53,18 @@ let private lateAnswer =
     drill "the late answer to an earlier probe does not count for a later one" (fun fleet ->
         task {
             let! leader = leaderWith 1 fleet
-            use port = Channels.to' (Uri leader.Link.Address).Port None
+            use port = dial (Uri leader.Link.Address).Port None
             use client = new FollowClient(port, TimeProvider.System)
             let! _ = client.ProbeAsync CancellationToken.None
             leader.Link.Delay(TimeSpan.FromMilliseconds 600.)
-            let before = leader.Link.Carried
+            let before = leader.Link.Relay.Carried
             let earlier = client.ProbeAsync CancellationToken.None
             // The frame of an answer has more bytes than that of a ping.
-            do! until "the answer is under way" (fun () -> Task.FromResult(leader.Link.Carried > before + 17L))
+            do! until "the answer is under way" (fun () -> Task.FromResult(leader.Link.Relay.Carried > before + 17L))
 
             let! revision = leader.Put("a", "1")
             let since = Stopwatch.StartNew()
-            do! Task.Delay(TimeSpan.FromMilliseconds 300., TimeProvider.System)
+            do! sleep 300.
             let leastAge = uint64 since.Elapsed.TotalMicroseconds
             let! later = client.ProbeAsync CancellationToken.None
             let! _ = earlier
@@ -82,7 +81,7 @@ let private slowLink =
             use listener = new Sockets.TcpListener(IPAddress.Loopback, 0)
             listener.Start()
             trickle listener leader |> ignore
-            use port = Channels.to' (listener.LocalEndpoint :?> IPEndPoint).Port None
+            use port = dial (listener.LocalEndpoint :?> IPEndPoint).Port None
             use client = new FollowClient(port, TimeProvider.System)
             let! revisions = pullUpTo client "t1" first["t1"] 1L
             Expect.equal revisions [ 1L ] "revisions"

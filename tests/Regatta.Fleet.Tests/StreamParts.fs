@@ -10,9 +10,8 @@ open Google.Protobuf
 open Regatta.Api.RemoteSites
 open Regatta.Protocol
 open Regatta.Protocol.Replication
-open Regatta.Recovery.Tests
 open Regatta.Replication.Feed
-open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 /// A leader site with the tables `default`, `t1`, `t2` and so on.
 let leaderWith (tables: int) (fleet: Fleet) =
@@ -32,7 +31,7 @@ let putBytes (node: Node) (table: string) (size: int) : Task =
 /// The position before the first revision of each table.
 let beginnings (node: Node) : Task<Map<string, FeedPosition>> =
     task {
-        use port = Channels.to' node.Ports.Replication None
+        use port = dial node.Ports.Replication None
         let client = Metadata.MetadataClient port.Current.Invoker
         let! listed = client.GetAsync(MetadataRequest(), patiently ())
         let! inventory = client.InventoryAsync(InventoryRequest(HistoryId = listed.HistoryId), patiently ())
@@ -46,7 +45,7 @@ let beginnings (node: Node) : Task<Map<string, FeedPosition>> =
 
 /// A call of Log.Follow that sends only what the test says.
 type RawStream(node: Node) =
-    let port = Channels.to' node.Ports.Replication None
+    let port = dial node.Ports.Replication None
     let call = Log.LogClient(port.Current.Invoker).Follow(patiently ())
 
     member _.Send(request: FollowRequest) : Task = call.RequestStream.WriteAsync request
@@ -104,5 +103,5 @@ let trickle (listener: Sockets.TcpListener) (node: Node) : Task =
         while not requests.IsCompleted do
             let! read = onwards.GetStream().ReadAsync(Memory buffer)
             do! client.GetStream().WriteAsync(ReadOnlyMemory(buffer, 0, read))
-            do! Task.Delay(TimeSpan.FromMilliseconds 100., TimeProvider.System)
+            do! sleep 100.
     }

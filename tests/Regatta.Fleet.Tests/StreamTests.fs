@@ -9,12 +9,11 @@ open Regatta.Api.RemoteSites
 open Regatta.Fleet.Tests.StreamParts
 open Regatta.Protocol
 open Regatta.Protocol.Replication
-open Regatta.Recovery.Tests
 open Regatta.Testing
-open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 let private tablesApart =
-    drill "a table without credit, with too large a revision, or that is deleted holds up no other" (fun fleet ->
+    simulated "a table without credit, with too large a revision, or that is deleted holds up no other" (fun fleet ->
         task {
             let! leader = leaderWith 4 fleet
             let! first = beginnings leader
@@ -43,7 +42,7 @@ let private tablesApart =
         })
 
 let private repeated =
-    drill "a stream cannot subscribe to one table a hundred times" (fun fleet ->
+    simulated "a stream cannot subscribe to one table a hundred times" (fun fleet ->
         task {
             let! leader = leaderWith 2 fleet
             let! first = beginnings leader
@@ -67,22 +66,22 @@ let private idle =
                 do! stream.Subscribe(id, $"t{id}", first[$"t{id}"], 1000u)
                 do! stream.Update() :> Task
 
-            let sizes, before, since = ResizeArray<int>(), leader.Link.Carried, Stopwatch.StartNew()
+            let sizes, before, since = ResizeArray<int>(), leader.Link.Relay.Carried, Stopwatch.StartNew()
 
             for probe in [ 1UL .. 20UL ] do
                 do! stream.Send(FollowRequest(Probe = probe))
                 let! answer = stream.Next()
                 Expect.equal (answer.Updates.Count, answer.Watermarks.Probe) (0, probe) "only the answer"
                 sizes.Add(answer.CalculateSize())
-                do! Task.Delay(TimeSpan.FromMilliseconds 200., TimeProvider.System)
+                do! sleep 200.
 
             Expect.isGreaterThan sizes[0] 1000 "bytes of the first answer"
             Expect.isLessThan (Seq.sort sizes |> Seq.item 10) 20 "median bytes of an answer"
-            Expect.isLessThan (float (leader.Link.Carried - before) / since.Elapsed.TotalSeconds) 1000. "bytes a second"
+            Expect.isLessThan (float (leader.Link.Relay.Carried - before) / since.Elapsed.TotalSeconds) 1000. "bytes a second"
         })
 
 let private compaction =
-    drill "compactions reach a follower site that is idle, and one that lags by more than its credit" (fun fleet ->
+    simulated "compactions reach a follower site that is idle, and one that lags by more than its credit" (fun fleet ->
         task {
             let! leader = fleet.Leader()
             let! follower = fleet.Follower leader
@@ -110,7 +109,7 @@ let private compaction =
             do! Task.WhenAll [| for _ in 1..12 -> putBytes leader "default" 500_000 |]
             let! later = leader.Put("a", "3")
             do! compact later
-            leader.Link.LeadTo(Some leader.Ports.Replication)
+            leader.Reconnect()
             do! until "the lagging follower has compacted" (isCompacted later)
         })
 
@@ -126,7 +125,7 @@ let private crowd =
 
             let follow () =
                 task {
-                    use port = Channels.to' leader.Ports.Replication None
+                    use port = dial leader.Ports.Replication None
                     use client = new FollowClient(port, TimeProvider.System)
                     return! Task.WhenAll [| for name in names -> pullUpTo client name first[name] 4L |]
                 }

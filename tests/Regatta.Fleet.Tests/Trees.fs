@@ -2,13 +2,12 @@
 module Regatta.Fleet.Tests.Trees
 
 open System
-open System.Diagnostics
 open System.Threading
 open System.Threading.Tasks
 open Expecto
 open Regatta.Protocol
-open Regatta.Recovery.Tests
 open Regatta.Testing
+open Regatta.Testing.Sites
 
 let upstreams (nodes: Node list) = [ "--replication.leader-address"; nodes |> List.map _.AddressForSites |> String.concat "," ]
 
@@ -21,7 +20,7 @@ let below (fleet: Fleet) (name: string) (above: Node list) (options: string list
     }
 
 /// Options with which a site reaches the target only by a link of its own.
-let by (link: Relay) (target: Node) =
+let by (link: Link) (target: Node) =
     link.LeadTo(Some target.Ports.Replication)
     [ "--replication.connect-to"; $"{Uri(target.AddressForSites).Authority}={Uri(link.Address).Authority}" ]
 
@@ -52,12 +51,7 @@ let waitsBecause (reason: string) (node: Node) =
             return following.Tables |> Seq.exists (fun table -> table.Following.Reason.Contains reason)
         })
 
-let says (text: string) (run: string -> Task<Outcome>) (line: string) =
-    until $"`{line}` says: {text}" (fun () ->
-        task {
-            let! outcome = run line
-            return (outcome.Output + outcome.Errors).Contains text
-        })
+let says (text: string) (run: string -> Task<Outcome>) (line: string) = untilPrints text (fun () -> run line)
 
 /// Waits until a node has the addresses of these sites.
 let knows (node: Node) (sites: string list) =
@@ -79,17 +73,17 @@ let spreads (source: Node) (others: Node list) =
 /// may lack a write that is older than its staleness.
 let observing (writer: Node) (reader: Node) (faults: unit -> Task<unit>) =
     task {
-        use watch = Etcd.Watch.WatchClient(reader.Etcd).Watch(deadline = Nullable(DateTime.UtcNow + 3.0 * patience))
+        use watch = Etcd.Watch.WatchClient(reader.Etcd).Watch(deadline = deadlineIn (3.0 * patience))
         do! watch.RequestStream.WriteAsync(Etcd.WatchRequest(CreateRequest = Etcd.WatchCreateRequest(Key = bytes "watched")))
         let! _ = watch.ResponseStream.MoveNext CancellationToken.None
-        let clock = Stopwatch.StartNew()
+        let elapsed = stopwatch ()
         let written = ResizeArray<int64 * int64>()
         let running = faults ()
         let mutable stalest = 0L
 
         while not running.IsCompleted do
             let! revision = writer.Put("watched", "")
-            let asked = clock.ElapsedMilliseconds
+            let asked = int64 (elapsed().TotalMilliseconds)
             written.Add((revision, asked))
 
             use read =
@@ -104,7 +98,7 @@ let observing (writer: Node) (reader: Node) (faults: unit -> Task<unit>) =
                 let due = written |> Seq.filter (fun (_, at) -> at < asked - int64 bound) |> Seq.map fst |> Seq.fold max 0L
                 Expect.isGreaterThanOrEqual (int64 reply.Header.Revision) due $"the revision of a read that is {bound} ms stale"
 
-            do! Task.Delay(TimeSpan.FromMilliseconds 50., TimeProvider.System)
+            do! sleep 50.
 
         do! running
         let seen = ResizeArray()

@@ -38,7 +38,6 @@ let main argv =
               RevisionSitesTests.tests
               MetricSamplesTests.tests
               FollowerTests.tests
-              Tier.medium PromotionTests.tests
               Tier.medium FollowerStateTests.tests
               Tier.medium WriteOutcomeTests.tests
               Tier.medium SessionTests.tests

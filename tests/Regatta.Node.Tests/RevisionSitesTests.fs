@@ -54,7 +54,7 @@ let private verdicts =
       "is at a compacted revision", 3UL, reportAt 4L ignore, Presence.Unknown ]
 
 /// Waits until a node says that so many sites have the revision.
-let untilPresent sites (node: RunningNode) table revision =
+let private untilPresent sites (node: RunningNode) table revision =
     until (fun () ->
         task {
             let! reply = node.Clients.Site.RevisionSitesAsync(RevisionSitesRequest(Table = Bytes.text table, Revision = revision))

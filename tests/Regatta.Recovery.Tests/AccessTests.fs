@@ -3,36 +3,13 @@ module Regatta.Recovery.Tests.AccessTests
 
 open System
 open System.IO
-open System.Net.Http
 open System.Threading
 open System.Threading.Tasks
 open Expecto
 open Grpc.Core
 open Regatta.Protocol
 open Regatta.Testing
-
-let statusOf (call: Task) =
-    task {
-        try
-            do! call
-            return StatusCode.OK
-        with :? RpcException as error ->
-            return error.StatusCode
-    }
-
-let expectStatus (expected: StatusCode) (why: string) (call: Task) =
-    task {
-        let! status = statusOf call
-        Expect.equal status expected why
-    }
-
-/// Waits until a command prints a text, whatever its exit code.
-let untilPrints (text: string) (command: unit -> Task<Outcome>) =
-    until $"a command prints {text}" (fun () ->
-        task {
-            let! outcome = command ()
-            return (outcome.Output + outcome.Errors).Contains text
-        })
+open Regatta.Testing.Sites
 
 /// Tokens in files, by name. The first one is that of the administrator `root`.
 type private Tokens(fleet: Fleet) =
@@ -43,7 +20,7 @@ type private Tokens(fleet: Fleet) =
     member _.Call(token: string) =
         let headers = Metadata()
         headers.Add("authorization", "Bearer " + File.ReadAllText(file token))
-        CallOptions(headers, Nullable(DateTime.UtcNow + patience))
+        CallOptions(headers, deadlineIn patience)
 
     member tokens.Create(node: Node, token: string, who: string) =
         task {
@@ -101,7 +78,7 @@ let private leaseCalls (node: Node) (api: string) (lease: int64) (key: string) (
           "revoke", (fun () -> leases.RevokeAsync(request, call).ResponseAsync) ]
 
 let private leases =
-    drill "a client with rights on a prefix can use and revoke its own lease, but no other, in both APIs at both sites" (fun fleet ->
+    simulated "a client with rights on a prefix can use and revoke its own lease, but no other, in both APIs at both sites" (fun fleet ->
         task {
             let tokens = Tokens fleet
             let! leader = fleet.Leader()
@@ -126,7 +103,7 @@ let private leases =
         })
 
 let private renewals =
-    drill "renewals before a forbidden lease on the same stream are answered" (fun fleet ->
+    simulated "renewals before a forbidden lease on the same stream are answered" (fun fleet ->
         task {
             let tokens = Tokens fleet
             let! leader = fleet.Leader()
@@ -159,13 +136,12 @@ let private renewals =
 
 let private pendingRevocations (node: Node) =
     task {
-        use http = new HttpClient(new SocketsHttpHandler(UseProxy = false))
-        let! metrics = http.GetStringAsync $"http://127.0.0.1:{node.Ports.Rest}/metrics"
+        let! metrics = node.Metrics()
         return int (Text.RegularExpressions.Regex.Match(metrics, @"\nregatta_revocations_pending\S* (\d+)").Groups[1].Value)
     }
 
 let private revocations =
-    drill
+    simulated
         "revocations that a forced promotion gave up are listed and repeated, unless granted again or of the last administrator"
         (fun fleet ->
             task {
@@ -233,7 +209,7 @@ let private revocations =
                 leader.Launch()
                 do! untilPrints "no node of the leader site answers" (fun () -> tokens.Run(leader, "rotated", "status --all"))
                 do! leader.Stop()
-                next.Link.LeadTo(Some next.Ports.Replication)
+                next.Reconnect()
                 leader.Launch()
 
                 do!
@@ -278,7 +254,7 @@ let private revocations =
             })
 
 let private firstRules =
-    drill "a deposed leader site keeps its access rules until the new leader site has some" (fun fleet ->
+    simulated "a deposed leader site keeps its access rules until the new leader site has some" (fun fleet ->
         task {
             let tokens = Tokens fleet
             let! leader = fleet.Leader()

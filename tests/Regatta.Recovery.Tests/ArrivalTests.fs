@@ -2,13 +2,13 @@
 module Regatta.Recovery.Tests.ArrivalTests
 
 open System
-open System.Net.Http
 open System.Threading
 open System.Threading.Tasks
 open Expecto
 open Grpc.Core
 open Regatta.Protocol
 open Regatta.Testing
+open Regatta.Testing.Sites
 
 let private notArrived = "has not arrived at this node yet"
 
@@ -23,10 +23,10 @@ let smallMessages = [ "--replication.max-send-message-size-bytes"; "65536" ]
 
 /// From now on the link breaks each connection before a large value has passed.
 let thin (node: Node) =
-    node.Link.CutAfter(Some(fun () -> 300_000))
+    node.Link.Relay.CutAfter(Some(fun () -> 300_000))
     node.Link.Break()
 
-let private widen (node: Node) = node.Link.CutAfter None
+let private widen (node: Node) = node.Link.Relay.CutAfter None
 
 /// The values of a key through etcd's API, from the node's own state.
 let private etcdRead (node: Node) (key: string) =
@@ -72,18 +72,7 @@ let private isRefused (node: Node) (line: string) =
     }
 
 /// Waits until a command prints a text, whether it succeeds or not.
-let says (node: Node) (line: string) (text: string) =
-    until $"`{line}` prints `{text}`" (fun () ->
-        task {
-            let! outcome = node.Run $"{line} --timeout 2s"
-            return (outcome.Output + outcome.Errors).Contains text
-        })
-
-let private metrics (node: Node) =
-    task {
-        use http = new HttpClient(new SocketsHttpHandler(UseProxy = false))
-        return! http.GetStringAsync $"http://127.0.0.1:{node.Ports.Rest}/metrics"
-    }
+let says (node: Node) (line: string) (text: string) = untilPrints text (fun () -> node.Run $"{line} --timeout 2s")
 
 let private firstFetch =
     drill "during the first fetch no node of a follower site shows a part of a table, also after a restart" (fun fleet ->
@@ -112,7 +101,7 @@ let private firstFetch =
             do! isUnavailable "a watch" (etcdWatch node 0L)
             do! isRefused node "kv dump"
             do! isRefused node $"""backup create {fleet.Path "backups"}"""
-            let! shown = metrics node
+            let! shown = node.Metrics()
             Expect.isMatch shown """regatta_table_missing\{[^}]*table="default"[^}]*\} 1""" "the metric of the alert"
 
             leader.Link.Close()
@@ -121,7 +110,7 @@ let private firstFetch =
             do! says node "kv get always" notArrived
 
             widen leader
-            leader.Link.LeadTo(Some leader.Ports.Replication)
+            leader.Reconnect()
 
             for node in site do
                 do! node.Ready()

@@ -3,7 +3,6 @@ module Regatta.Recovery.Tests.BackupTests
 
 open System
 open System.IO
-open System.Net.Http
 open System.Security.Cryptography
 open System.Text.RegularExpressions
 open System.Threading
@@ -14,6 +13,7 @@ open Regatta.Cli.Running
 open Regatta.Protocol
 open Regatta.Testing
 open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 /// Makes a backup, and returns its id.
 let private create (node: Node) (arguments: string) =
@@ -174,7 +174,7 @@ let private choice =
         })
 
 let private deposed =
-    drill "after a forced promotion the new leader site makes the newest backups, and reverts across the history break" (fun fleet ->
+    simulated "after a forced promotion the new leader site makes the newest backups, and reverts across the history break" (fun fleet ->
         task {
             let place = fleet.Path "backups"
             let options = [ "--backup.storage"; place; "--backup.interval"; "1s"; "--backup.keep"; "0" ]
@@ -208,7 +208,7 @@ let private deposed =
         })
 
 let private stale =
-    drill "backups of a follower site that is cut off do not become the newest, and the age metric grows" (fun fleet ->
+    simulated "backups of a follower site that is cut off do not become the newest, and the age metric grows" (fun fleet ->
         task {
             let place = fleet.Path "backups"
             let! leader = fleet.Leader()
@@ -239,8 +239,7 @@ let private stale =
 
             // The backups are a second apart, so the data is older than that, however fast this machine is.
             do! more 2
-            use http = new HttpClient(new SocketsHttpHandler(UseProxy = false))
-            let! metrics = http.GetStringAsync $"http://127.0.0.1:{follower.Ports.Rest}/metrics"
+            let! metrics = follower.Metrics()
             let age = Regex.Match(metrics, @"^regatta_backup_age_seconds\S* (\d+)", RegexOptions.Multiline).Groups[1].Value
             Expect.isGreaterThanOrEqual (int64 age) 2L "the age of the data, and not of the last backup"
 
@@ -259,7 +258,7 @@ let private stale =
         })
 
 let private partial =
-    drill "a backup of some tables is not restored as a whole one, and pruning keeps the last copy of each table" (fun fleet ->
+    simulated "a backup of some tables is not restored as a whole one, and pruning keeps the last copy of each table" (fun fleet ->
         task {
             let place = fleet.Path "backups"
             let! node = fleet.Leader()
@@ -328,7 +327,7 @@ let private slowReader =
                 task {
                     // Each is of another revision, so they share no snapshot.
                     let! _ = node.Put("a", string held.Count)
-                    let connection = Channels.to' node.Ports.Clients None
+                    let connection = dial node.Ports.Clients None
                     let copy = V1Ext.Backup.BackupClient(connection.Current.Invoker).Copy()
                     held.AddRange [ copy :> IDisposable; connection ]
 
@@ -382,7 +381,7 @@ let private slowReader =
         })
 
 let private rules =
-    drill "a restore gives a site without rules those of the newest backup, and leaves the rules of other sites alone" (fun fleet ->
+    simulated "a restore gives a site without rules those of the newest backup, and leaves the rules of other sites alone" (fun fleet ->
         task {
             let place = fleet.Path "backups"
             let! lost = fleet.Leader()
@@ -417,22 +416,13 @@ let private rules =
             do! built.Run $"kv get a --token={planted}" |> refused "the token is unknown"
 
             let read (headers: Metadata) =
-                try
-                    let request = Etcd.RangeRequest(Key = bytes "a")
-
-                    Ok(
-                        Etcd.KV
-                            .KVClient(built.Etcd)
-                            .Range(request, CallOptions(headers, Nullable(DateTime.UtcNow + patience)))
-                            .Kvs[0].Value
-                    )
-                with :? RpcException as e ->
-                    Error e.StatusCode
+                Etcd.KV.KVClient(built.Etcd).RangeAsync(Etcd.RangeRequest(Key = bytes "a"), headers, deadlineIn patience).ResponseAsync
 
             let ofJob = Metadata()
             ofJob.Add("authorization", $"Bearer {job}")
-            Expect.equal (read ofJob) (Ok(bytes "secret")) "the job reads through etcd's API"
-            Expect.equal (read (Metadata())) (Error StatusCode.InvalidArgument) "a stranger reads through etcd's API"
+            let! found = read ofJob
+            Expect.equal found.Kvs[0].Value (bytes "secret") "the job reads through etcd's API"
+            do! read (Metadata()) |> expectStatus StatusCode.InvalidArgument "a stranger reads through etcd's API"
 
             do! built.Run $"access revoke job * --token={root}" |> succeeds
             do! built.Run $"access grant job copy admin --token={root}" |> succeeds

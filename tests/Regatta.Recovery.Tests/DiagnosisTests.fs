@@ -8,6 +8,7 @@ open Regatta.Protocol.V1
 open Regatta.Protocol.V1Ext
 open Regatta.Server.Operations.Health
 open Regatta.Server.Sites.Reports
+open Regatta.Testing.Sites
 
 type private Kind = HealthFinding.Types.Kind
 type private Verdict = HealthResponse.Types.Verdict

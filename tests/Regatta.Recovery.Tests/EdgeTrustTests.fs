@@ -3,15 +3,12 @@ module Regatta.Recovery.Tests.EdgeTrustTests
 
 open System.Text.RegularExpressions
 open Expecto
-open Regatta.Recovery.Tests.AccessTests
 open Regatta.Recovery.Tests.SiteRightsTests
 open Regatta.Testing
-open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 /// A CA with certificates for an administrator and three sites.
-type private Authority(directory: string) =
-    let issued = IssuedCertificates directory
-
+type private Authority(issued: IssuedCertificates) =
     do
         issued.Found "ca"
         issued.Issue("ca", "root", [])
@@ -22,14 +19,12 @@ type private Authority(directory: string) =
     member _.Tls(name: string) = tls (issued.Files(Some name, "ca"))
     member _.Root (node: Node) (line: string) = runAs (issued.Files(Some "root", "ca")) node line
 
-let private named name = [ "--memberlist.cluster-name"; name ]
-
 let private limit = [ "site set edge --tables default --yes" ]
 
 /// A leader site, a standby site and an edge site, which all have tea=3.
 let private threeSites (fleet: Fleet) (edgeName: string) (setUp: string list) =
     task {
-        let ca = Authority(fleet.Path "certificates")
+        let ca = Authority(fleet.Certificates "certificates")
         let! home = fleet.Leader(named "home" @ ca.Tls "home")
 
         for rule in [ "root * admin"; "home * follow,forward,promote"; "standby * follow,forward,promote"; "edge * follow" ] do
@@ -48,7 +43,7 @@ let private threeSites (fleet: Fleet) (edgeName: string) (setUp: string list) =
 /// The holder of the edge's disk promotes it under a CA of their own, and then returns with the real certificate.
 let private forge (fleet: Fleet) (ca: Authority) (edge: Node) =
     task {
-        let own = Authority(fleet.Path "forged")
+        let own = Authority(fleet.Certificates "forged")
         do! edge.Stop()
         do! edge.Start(own.Tls "standby")
 
@@ -71,7 +66,7 @@ let private expectHonest (ca: Authority) (leader: Node) =
     }
 
 let private promoted (site: string, setUp) =
-    drill $"a forced promotion takes no forged data from {site}, and the status suggests no grant for it" (fun fleet ->
+    simulated $"a forced promotion takes no forged data from {site}, and the status suggests no grant for it" (fun fleet ->
         task {
             let! ca, home, standby, edge = threeSites fleet "edge" setUp
             do! forge fleet ca edge
@@ -87,12 +82,12 @@ let private promoted (site: string, setUp) =
         })
 
 let private recovered (site: string, setUp) =
-    drill $"a recovered leader site takes no forged data from {site}" (fun fleet ->
+    simulated $"a recovered leader site takes no forged data from {site}" (fun fleet ->
         task {
             let! ca, home, _, edge = threeSites fleet "edge" setUp
             do! forge fleet ca edge
             do! home.Stop()
-            do! regatta $"site recover --data-dir {home.Data} --yes" |> succeeds
+            do! home.Recover()
             do! home.Start()
             do! expectHonest ca home
         })
@@ -110,7 +105,7 @@ let private edgeIsAhead (fleet: Fleet) =
     }
 
 let private surplus =
-    drill "writes that only an edge has appear in the plan of a forced promotion, and become surplus" (fun fleet ->
+    simulated "writes that only an edge has appear in the plan of a forced promotion, and become surplus" (fun fleet ->
         task {
             let! ca, standby, edge = edgeIsAhead fleet
             let! plan = ca.Root standby "site promote --force --dry-run" |> output
@@ -121,7 +116,7 @@ let private surplus =
         })
 
 let private trusted =
-    drill "a forced promotion catches up from an edge that the operator trusts by the name in its certificate" (fun fleet ->
+    simulated "a forced promotion catches up from an edge that the operator trusts by the name in its certificate" (fun fleet ->
         task {
             let! ca, standby, _ = edgeIsAhead fleet
             let! refused = ca.Root standby "site promote --force --yes --trust-sites vault"
@@ -132,7 +127,7 @@ let private trusted =
         })
 
 let private hint =
-    drill "the grant that a refused write suggests lets a limited edge write, and keeps its limit" (fun fleet ->
+    simulated "the grant that a refused write suggests lets a limited edge write, and keeps its limit" (fun fleet ->
         task {
             let! ca, home, _, edge = threeSites fleet "edge" ("table create secret" :: limit)
             let! refused = ca.Root edge "kv put tea 4"

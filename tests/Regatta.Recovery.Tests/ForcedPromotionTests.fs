@@ -5,8 +5,7 @@ open Expecto
 open Regatta.Protocol
 open Regatta.Recovery.Tests.ArrivalTests
 open Regatta.Testing
-
-let private named (name: string) = [ "--memberlist.cluster-name"; name ]
+open Regatta.Testing.Sites
 
 let private knows (node: Node) (site: string) = says node "site promote --force --dry-run" $"site {site} answers"
 
@@ -19,11 +18,11 @@ let private isFollower (node: Node) =
     }
 
 let private ahead =
-    drill "a forced promotion prints a plan, and loses no revision or table of a third site that is ahead" (fun fleet ->
+    simulated "a forced promotion prints a plan, and loses no revision or table of a third site that is ahead" (fun fleet ->
         task {
             let! leader = fleet.Leader(named "lost")
             let! third = fleet.Follower(leader, named "third")
-            use way = new Relay()
+            let way = fleet.Link()
             way.LeadTo(Some leader.Ports.Replication)
             let site = fleet.Site("follower", 3, [ "--replication.leader-address"; way.Address ])
             site |> List.iter _.Launch()
@@ -70,7 +69,7 @@ let private ahead =
             with :? Grpc.Core.RpcException as e ->
                 Expect.stringContains e.Status.Detail "as the plan said" "the refusal"
 
-            third.Link.LeadTo(Some third.Ports.Replication)
+            third.Reconnect()
             let! follows = isFollower next
             Expect.isTrue follows "nothing has changed so far"
             do! knows next "third"
@@ -161,7 +160,7 @@ let private replaced =
         })
 
 let private deposed =
-    drill "a deposed leader site does not give up its catalogue for that of a third site" (fun fleet ->
+    simulated "a deposed leader site does not give up its catalogue for that of a third site" (fun fleet ->
         task {
             let! leader = fleet.Leader()
             let! third = fleet.Follower(leader, named "third")

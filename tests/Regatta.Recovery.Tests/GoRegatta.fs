@@ -10,6 +10,7 @@ open Regatta.Protocol
 open Regatta.Security
 open Regatta.Testing
 open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 [<Literal>]
 let private Variable = "REGATTA_TEST_GO_REGATTA"

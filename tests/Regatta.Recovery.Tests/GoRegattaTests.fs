@@ -17,6 +17,7 @@ open Regatta.Protocol.V1
 open Regatta.Recovery.Tests.GoRegatta
 open Regatta.Testing
 open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 let private shortLog = [ "--raft.snapshot-entries=200"; "--raft.compaction-overhead=100" ]
 
@@ -54,7 +55,7 @@ let private untilEqual (why: string) (leader: CallInvoker) (follower: CallInvoke
 let private untilGone (follower: CallInvoker) (table: string) =
     until $"{table} is gone" (fun () ->
         task {
-            let! status = AccessTests.statusOf (content follower table)
+            let! status = statusOf (content follower table)
             return status = StatusCode.NotFound
         })
 
@@ -197,7 +198,7 @@ let private itFollows =
             for number in 1..90 do
                 do! put leader.V1 "other" $"new/{number}" (bytes "v")
 
-            leader.Link.LeadTo(Some leader.Ports.Replication)
+            leader.Reconnect()
             do! untilEqual "after it was created again" leader.V1 follower.V1 "other"
             do! leader.Run "table delete other --yes" |> succeeds
             do! untilGone follower.V1 "other"

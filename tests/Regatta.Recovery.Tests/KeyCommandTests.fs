@@ -3,21 +3,23 @@ module Regatta.Recovery.Tests.KeyCommandTests
 
 open System
 open System.IO
+open System.Threading.Tasks
 open Expecto
 open Grpc.Core
 open Regatta.Protocol
 open Regatta.Testing
 open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 let private history =
-    drill "times, authors and messages are the same at a follower site, and after its promotion" (fun fleet ->
+    simulated "times, authors and messages are the same at a follower site, and after its promotion" (fun fleet ->
         task {
             let! leader = fleet.Leader()
             let! follower = fleet.Follower leader
             let headers = Metadata()
             headers.Add("regatta-message", "through%20etcd")
             let put = Etcd.PutRequest(Key = bytes "a", Value = bytes "1")
-            let! _ = Etcd.KV.KVClient(follower.Etcd).PutAsync(put, headers, DateTime.UtcNow + patience)
+            let! _ = Etcd.KV.KVClient(follower.Etcd).PutAsync(put, headers, deadlineIn patience)
             let! token = output (leader.Run "access token create alice")
             do! succeeds (leader.Run $"access grant * * admin --token {token}")
             do! succeeds (leader.Run $"kv put a 2 -m 100%%41,größer --token {token}")
@@ -40,30 +42,29 @@ let private history =
         })
 
 let private reverting =
-    drill "a key's revert at a follower site respects leases, later changes, staged tables and access rules" (fun fleet ->
+    simulated "a key's revert at a follower site respects leases, later changes, staged tables and access rules" (fun fleet ->
         task {
             let! leader = fleet.Leader()
-            let! follower = fleet.Follower(leader, [ "--memberlist.cluster-name"; "edge" ])
+            let! follower = fleet.Follower(leader, named "edge")
             let client = V1Ext.History.HistoryClient follower.V1
             let past table key = V1Ext.PastState(Table = bytes table, Key = bytes key)
 
             let revert (state: V1Ext.PastState) =
-                try
-                    $"changed {client.Revert(state, deadline = DateTime.UtcNow + patience).Changed}"
-                with :? RpcException as e ->
-                    Channels.ErrorDetails.Of(e).Reason
-
-            let run (lines: string list) =
                 task {
-                    for line in lines do
-                        do! succeeds (leader.Run line)
+                    try
+                        let! reply = client.RevertAsync(state, patiently ())
+                        return $"changed {reply.Changed}"
+                    with :? RpcException as e ->
+                        return Channels.ErrorDetails.Of(e).Reason
                 }
 
+            let run = runAll leader.Run
             do! run [ "kv put a 1"; "kv put a 2"; "kv put b 1"; "kv put b 2 --ttl 1h"; "kv put c 1 --ttl 1h"; "kv put c 2" ]
-            let results = [ for key in [ "a"; "b"; "c"; "d"; "" ] -> revert (past "default" key) ]
-            Expect.equal results [ "changed 1"; "KEY_LEASED"; "KEY_LEASED"; "NO_HISTORY"; "KEY_MISSING" ] "by key"
+            let! results = Task.WhenAll [ for key in [ "a"; "b"; "c"; "d"; "" ] -> revert (past "default" key) ]
+            Expect.sequenceEqual results [ "changed 1"; "KEY_LEASED"; "KEY_LEASED"; "NO_HISTORY"; "KEY_MISSING" ] "by key"
             do! succeeds (leader.Run "kv del a")
-            Expect.equal (revert (V1Ext.PastState(past "default" "a", PlannedAt = 7UL))) "CONDITION_FAILED" "deleted after the plan"
+            let! late = revert (V1Ext.PastState(past "default" "a", PlannedAt = 7UL))
+            Expect.equal late "CONDITION_FAILED" "deleted after the plan"
             use plan = client.Compare(past "default" "a")
             let! _ = plan.ResponseStream.MoveNext()
             Expect.equal [ for one in plan.ResponseStream.Current.Differences -> one.Then.Value ] [ bytes "1" ] "the plan"
@@ -75,8 +76,8 @@ let private reverting =
             Expect.stringContains refused.Errors "plan.yaml, line 2: a plan needs" "the metadata of an error"
             File.AppendAllText(file, "  - name: rest\n")
             do! run [ $"release init flags --plan {file}"; "kv put -t flags@draft a 2"; "kv put -t flags@draft a 3" ]
-            do! until "the staged table is refused" (fun () -> task { return revert (past "flags" "a") = "TABLE_STAGED" })
-            do! until "its draft is reverted" (fun () -> task { return revert (past "flags@draft" "a") = "changed 1" })
+            do! eventually "the staged table is refused" ((=) "TABLE_STAGED") (fun () -> revert (past "flags" "a"))
+            do! eventually "its draft is reverted" ((=) "changed 1") (fun () -> revert (past "flags@draft" "a"))
 
             let! root = output (leader.Run "access token create root")
             do! succeeds (leader.Run $"access grant root * admin --token {root}")
@@ -87,7 +88,8 @@ let private reverting =
 
             let reverts () = task { let! result = follower.Run $"kv revert a --token {alice}" in return result.Code = 0 }
             do! until "the right to the key has arrived, and is enough" reverts
-            Expect.equal (revert (past "default" "a")) "IDENTITY_MISSING" "without a token"
+            let! anonymous = revert (past "default" "a")
+            Expect.equal anonymous "IDENTITY_MISSING" "without a token"
             let! denied = follower.Run $"kv revert c --to 6 --token {alice}"
             Expect.stringContains denied.Errors "alice" "no right to write, although nothing would change"
         })

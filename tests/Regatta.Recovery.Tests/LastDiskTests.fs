@@ -8,7 +8,7 @@ open Grpc.Core
 open Regatta.Protocol
 open Regatta.Storage.DataDirectory
 open Regatta.Testing
-open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 let private withDefault = [ "--tables.names"; "default" ]
 
@@ -52,11 +52,7 @@ let private prints (expected: string) (running: Task<Outcome>) =
     }
 
 let private shows (node: Node) (key: string) (value: string) =
-    until $"{key} is {value}" (fun () ->
-        task {
-            let! outcome = node.Run $"kv get {key}"
-            return outcome.Output.TrimEnd() = value
-        })
+    eventually $"{key} is {value}" (fun outcome -> outcome.Output.TrimEnd() = value) (fun () -> node.Run $"kv get {key}")
 
 let private logs (node: Node) (words: string) = until $"the log has: {words}" (fun () -> Task.FromResult(node.Log.Contains words))
 

@@ -3,6 +3,7 @@ module Regatta.Recovery.Tests.NodeRemovalTests
 
 open Expecto
 open Regatta.Testing
+open Regatta.Testing.Sites
 
 let private itself =
     drill "a node that is asked to remove itself succeeds, and lists the remaining nodes" (fun fleet ->

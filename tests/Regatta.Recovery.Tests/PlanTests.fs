@@ -5,9 +5,10 @@ open Expecto
 open Regatta.Cli.Running
 open Regatta.Protocol
 open Regatta.Testing
+open Regatta.Testing.Sites
 
 let private plans =
-    drill "commands that can lose data print a plan, and change nothing with --dry-run or without --yes" (fun fleet ->
+    simulated "commands that can lose data print a plan, and change nothing with --dry-run or without --yes" (fun fleet ->
         task {
             let! node = fleet.Leader()
             let! _ = node.Put("a", "1")
@@ -43,7 +44,7 @@ let private plans =
         })
 
 let private leases =
-    drill "a revert skips keys that have or had a lease, and keys that were changed after its plan" (fun fleet ->
+    simulated "a revert skips keys that have or had a lease, and keys that were changed after its plan" (fun fleet ->
         task {
             let! node = fleet.Leader()
             let client = Etcd.Lease.LeaseClient node.Etcd

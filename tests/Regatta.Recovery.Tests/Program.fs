@@ -6,7 +6,7 @@ open Regatta.Testing
 
 let private revisions = [ RevisionTests.tests ]
 
-let private missingData = [ ArrivalTests.tests; ForcedPromotionTests.tests ]
+let private missingData = [ ArrivalTests.tests; Tier.medium PromotionTests.tests; ForcedPromotionTests.tests ]
 
 let private commands =
     [ PlanTests.tests; BackupTests.tests; KeyCommandTests.tests; NodeRemovalTests.tests; UpgradeTests.tests ]
@@ -20,4 +20,4 @@ let private health = [ DiagnosisTests.tests; StatusTests.tests ]
 let private goRegatta = [ Tier.long GoRegattaTests.tests ]
 
 [<EntryPoint>]
-let main argv = TestEntry.run (testList "recovery" (revisions @ missingData @ commands @ access @ lastDisk @ health @ goRegatta)) argv
+let main argv = Sites.Drills.runWithWorker (testList "recovery" (revisions @ missingData @ commands @ access @ lastDisk @ health @ goRegatta)) argv

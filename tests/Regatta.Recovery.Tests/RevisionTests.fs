@@ -8,6 +8,7 @@ open Expecto
 open Grpc.Core
 open Regatta.Protocol
 open Regatta.Testing
+open Regatta.Testing.Sites
 
 let private margin = 100_000_000L
 
@@ -178,7 +179,7 @@ let private forcedPromotion =
         })
 
 let private surplusOfRestored =
-    drill "surplus writes of a restored table are listed under the table's name" (fun fleet ->
+    simulated "surplus writes of a restored table are listed under the table's name" (fun fleet ->
         task {
             let! leader = fleet.Leader()
             let! _ = leader.Put("key", "saved")
@@ -194,7 +195,7 @@ let private surplusOfRestored =
             let! next = follower.Put("key", "new")
 
             for site in [ leader; follower ] do
-                site.Link.LeadTo(Some site.Ports.Replication)
+                site.Reconnect()
 
             do! leader.Reaches next
 
@@ -207,14 +208,14 @@ let private surplusOfRestored =
         })
 
 let private library =
-    drill "the client library starts a new session after a history break, and tells the application" (fun fleet ->
+    simulated "the client library starts a new session after a history break, and tells the application" (fun fleet ->
         task {
             let! leader = fleet.Leader()
             let! follower = fleet.Follower leader
             let! shared = leader.Put("key", "kept")
             do! follower.Reaches shared
             leader.Link.Close()
-            use front = new Relay()
+            let front = fleet.Link()
             front.LeadTo(Some leader.Ports.Clients)
             let reasons = ResizeArray<string>()
             let endpoints = Regatta.Client.ClientOptions.Of(front.Address).Endpoints
@@ -222,7 +223,7 @@ let private library =
             let options =
                 Regatta.Client.ClientOptions(Endpoints = endpoints, Timeout = patience, SessionRestarted = Action<string> reasons.Add)
 
-            use client = new Regatta.Client.RegattaClient(options)
+            use client = newClient options
             let put = V1.PutRequest(Table = bytes "default", Key = bytes "key", Value = bytes "lost")
             let! _ = client.Kv.PutAsync(put, CancellationToken.None)
             do! leader.Stop()
@@ -234,7 +235,7 @@ let private library =
         })
 
 let private twoLeaders =
-    drill "two sites that were promoted at once continue above the revisions of both" (fun fleet ->
+    simulated "two sites that were promoted at once continue above the revisions of both" (fun fleet ->
         task {
             let! leader = fleet.Leader()
             let! first = fleet.Follower leader
@@ -264,7 +265,7 @@ let private twoLeaders =
             Expect.isLessThan lower highest "the sites know nothing of each other"
 
             for site in [ first; second ] do
-                site.Link.LeadTo(Some site.Ports.Replication)
+                site.Reconnect()
 
             do! loser.Reaches(highest + 1L)
 
@@ -281,13 +282,12 @@ let private copied =
             let! follower = fleet.Follower leader
             let! _ = leader.Put("key", "copied")
             do! leader.Stop()
-            Nodes.Machine.must "cp" [ "-a"; leader.Data; fleet.Path "copy" ] |> ignore
+            let restore = leader.CopyDisk()
             do! leader.Start()
             let! lost = putMany leader 5
             do! follower.Reaches lost
             do! leader.Stop()
-            IO.Directory.Delete(leader.Data, true)
-            IO.Directory.Move(fleet.Path "copy", leader.Data)
+            restore ()
             do! leader.Start()
             let! next = leader.Put("other", "1")
             Expect.isGreaterThan next (lost + margin) "the next revision"
@@ -308,7 +308,7 @@ let private copied =
         })
 
 let private restoredUnnoticed =
-    drill "a table that a replaced leader site has restored continues above its revisions when the sites meet" (fun fleet ->
+    simulated "a table that a replaced leader site has restored continues above its revisions when the sites meet" (fun fleet ->
         task {
             let! leader = fleet.Leader()
             let! follower = fleet.Follower leader
@@ -325,14 +325,14 @@ let private restoredUnnoticed =
             do! promoteByForce follower ""
             do! leader.Run $"""backup restore --replace --yes {fleet.Path "backups"}""" |> succeeds
             let! highest = leader.Put("key", "lost")
-            follower.Link.LeadTo(Some follower.Ports.Replication)
+            follower.Reconnect()
             do! leader.Reaches(highest + 1L)
             let! next = follower.Put("key", "new")
             Expect.isGreaterThan next highest "the new leader site's revisions"
         })
 
 let private waiter =
-    drill "a lock that was awaited across a history break is not granted with its old fencing number" (fun fleet ->
+    simulated "a lock that was awaited across a history break is not granted with its old fencing number" (fun fleet ->
         task {
             let! leader = fleet.Leader()
             let! follower = fleet.Follower leader
@@ -352,7 +352,7 @@ let private waiter =
         })
 
 let private fencing =
-    drill "fencing numbers rise across a forced promotion, and a lock from before it ends with its lease" (fun fleet ->
+    simulated "fencing numbers rise across a forced promotion, and a lock from before it ends with its lease" (fun fleet ->
         task {
             let! leader = fleet.Leader()
             let! follower = fleet.Follower leader
@@ -406,7 +406,7 @@ let private margins =
         Expect.equal revision (Regatta.Core.RevisionClock.At now) "the last break")
 
 let private repeated =
-    drill "a table that is recreated in quick succession does not outrun the clock" (fun fleet ->
+    simulated "a table that is recreated in quick succession does not outrun the clock" (fun fleet ->
         task {
             let! leader = fleet.Leader()
             let tables = V1.Tables.TablesClient leader.V1
@@ -415,11 +415,11 @@ let private repeated =
                 let! _ = tables.DeleteAsync(V1.DeleteTableRequest(Name = "default"), patiently ())
                 let! _ = tables.CreateAsync(V1.CreateTableRequest(Name = "default"), patiently ())
                 let! revision = leader.Put("key", "value")
-                Expect.isLessThan revision (Regatta.Core.RevisionClock.At(DateTimeOffset.UtcNow.AddSeconds 0.1)) "the revision"
+                Expect.isLessThan revision (Regatta.Core.RevisionClock.At(now().AddSeconds 0.1)) "the revision"
         })
 
 let private imported =
-    drill "an import whose revision is ahead of the clock is refused" (fun fleet ->
+    simulated "an import whose revision is ahead of the clock is refused" (fun fleet ->
         task {
             let! leader = fleet.Leader()
             use call = V1Ext.Import.ImportClient(leader.V1).Load(patiently ())
@@ -433,7 +433,7 @@ let private imported =
         })
 
 let private unsetClock =
-    drill "a forced promotion and a restore are refused under a clock before 2026, unless the operator bumps revisions" (fun fleet ->
+    simulated "a forced promotion and a restore are refused under a clock before 2026, unless the operator bumps revisions" (fun fleet ->
         task {
             let! leader = fleet.Leader()
             let! follower = fleet.Follower leader
@@ -441,11 +441,7 @@ let private unsetClock =
             do! leader.Run $"backup create {backups}" |> succeeds
             do! leader.Stop()
             do! follower.Stop()
-
-            follower.Clock <-
-                { new TimeProvider() with
-                    override _.GetUtcNow() = DateTimeOffset.UtcNow.AddYears(2025 - DateTimeOffset.UtcNow.Year) }
-
+            follower.ClockSkew <- now().AddYears(2025 - now().Year) - now ()
             do! follower.Start()
 
             for line in [ "site promote --force --yes"; $"backup restore --replace --yes {backups}" ] do

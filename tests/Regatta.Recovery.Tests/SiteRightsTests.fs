@@ -11,11 +11,10 @@ open Google.Protobuf
 open Grpc.Core
 open Regatta.Protocol
 open Regatta.Protocol.Replication
-open Regatta.Recovery.Tests.AccessTests
 open Regatta.Security
 open Regatta.Server.Sites
 open Regatta.Testing
-open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 let tls (files: CertificateFiles) = [ "--tls.cert"; files.Certificate; "--tls.key"; files.Key; "--tls.ca"; files.Authorities ]
 
@@ -48,7 +47,7 @@ let private callAll (port: CallInvoker) =
 let private rights =
     drill "a site needs rights to follow, forward and be promoted, and forged announcements of an epoch stop nothing" (fun fleet ->
         task {
-            let issued = IssuedCertificates(fleet.Path "certificates")
+            let issued = fleet.Certificates "certificates"
             issued.Found "ca"
             issued.Issue("ca", "root", [])
 
@@ -66,7 +65,7 @@ let private rights =
             let! standby = fleet.Follower(home, tls (files "standby"))
             let! edge = fleet.Follower(home, tls (files "edge"))
 
-            use web = Channels.to' home.Ports.Replication (Some(issued.Store(Some "web", "ca")))
+            use web = dial home.Ports.Replication (Some(issued.Store(Some "web", "ca")))
             let! statuses = callAll web.Current.Invoker
             Expect.isEmpty (statuses |> List.filter (snd >> (<>) StatusCode.PermissionDenied)) "calls that a web server may make"
 
@@ -86,7 +85,7 @@ let private rights =
                 do! untilPrints "marker" (fun () -> root site "access list")
 
             // A site that may only follow tries to stop the leader site.
-            use hostile = Channels.to' home.Ports.Replication (Some(issued.Store(Some "edge", "ca")))
+            use hostile = dial home.Ports.Replication (Some(issued.Store(Some "edge", "ca")))
             let metadata = Replication.Metadata.MetadataClient hostile.Current.Invoker
             let! tables = metadata.GetAsync(MetadataRequest(), patiently ())
             let stranger = ByteString.CopyFrom(Guid.NewGuid().ToByteArray())
@@ -97,7 +96,7 @@ let private rights =
             do! metadata.AppointAsync(appoint, patiently ()).ResponseAsync |> expectStatus StatusCode.PermissionDenied "a handover"
             let farAhead = BreakRequest(HistoryId = tables.HistoryId, Table = bytes "default", Above = 4_000_000_000_000_000UL)
             do! metadata.BreakAsync(farAhead, patiently ()).ResponseAsync |> expectStatus StatusCode.PermissionDenied "a large jump"
-            let impostor = IssuedCertificates(fleet.Path "impostor")
+            let impostor = fleet.Certificates "impostor"
             impostor.Found "ca"
             impostor.Issue("ca", "standby", [ "127.0.0.1" ])
 
@@ -137,12 +136,7 @@ let private rights =
             do! root standby "site promote --force --yes" |> succeeds
             do! root standby "kv put a 4" |> succeeds
 
-            do!
-                until "the third site follows" (fun () ->
-                    task {
-                        let! read = root edge "kv get a"
-                        return read.Output.Trim() = "4"
-                    })
+            do! eventually "the third site follows" (fun read -> read.Output.Trim() = "4") (fun () -> root edge "kv get a")
 
             standby.Link.Close()
             home.Launch()
@@ -153,7 +147,7 @@ let private rights =
 let private authorities =
     drill "connections of clients, nodes and sites are closed when their CA is removed" (fun fleet ->
         task {
-            let issued = IssuedCertificates(fleet.Path "certificates")
+            let issued = fleet.Certificates "certificates"
             issued.Found "leaked"
             issued.Found "next"
             issued.Issue("leaked", "thief", [ "127.0.0.1" ])
@@ -176,9 +170,9 @@ let private authorities =
 
             let! follower = fleet.Follower(nodes[2], options "node" "follower")
             let thief = Some(issued.Store(Some "thief", "both"))
-            use client = Channels.to' nodes[0].Ports.Etcd thief
-            use site = Channels.to' nodes[0].Ports.Replication thief
-            use honest = Channels.to' nodes[0].Ports.Etcd (Some(issued.Store(Some "node", "both")))
+            use client = dial nodes[0].Ports.Etcd thief
+            use site = dial nodes[0].Ports.Replication thief
+            use honest = dial nodes[0].Ports.Etcd (Some(issued.Store(Some "node", "both")))
 
             let watch (port: CallInvoker) =
                 task {
@@ -224,12 +218,7 @@ let private authorities =
 
             do! nodes[0].Ready()
 
-            do!
-                until "the other nodes accept writes" (fun () ->
-                    task {
-                        let! put = run nodes[0] "kv put a 1"
-                        return put.Code = 0
-                    })
+            do! eventually "the other nodes accept writes" (fun put -> put.Code = 0) (fun () -> run nodes[0] "kv put a 1")
 
             let! _ = allowed.ResponseStream.MoveNext CancellationToken.None
             Expect.isNonEmpty allowed.ResponseStream.Current.Events "a connection with the other CA goes on"

@@ -6,10 +6,8 @@ open System.Text.RegularExpressions
 open Expecto
 open Regatta.Cli.Running
 open Regatta.Protocol
-open Regatta.Recovery.Tests.AccessTests
 open Regatta.Testing
-
-let private named name = [ "--memberlist.cluster-name"; name ]
+open Regatta.Testing.Sites
 
 let private shows (node: Node) text = untilPrints text (fun () -> node.Run "status")
 
@@ -46,7 +44,7 @@ let private nodes =
         })
 
 let private sites =
-    drill "leads from a dead leader site through a promotion to the writes that were given up" (fun fleet ->
+    simulated "leads from a dead leader site through a promotion to the writes that were given up" (fun fleet ->
         task {
             let! eu = fleet.Leader(named "eu")
             let! us = fleet.Follower(eu, named "us")
@@ -72,7 +70,7 @@ let private sites =
         })
 
 let private rights =
-    drill "is unknown for a caller with few rights, who sees the figures of its own tables only" (fun fleet ->
+    simulated "is unknown for a caller with few rights, who sees the figures of its own tables only" (fun fleet ->
         task {
             let! node = fleet.Leader()
             do! node.Run "table create secret" |> succeeds
@@ -88,7 +86,7 @@ let private rights =
         })
 
 let private backups =
-    drill "shows the age of the newest backup, and a backup that fails" (fun fleet ->
+    simulated "shows the age of the newest backup, and a backup that fails" (fun fleet ->
         task {
             let storage = fleet.Path "backups"
             let! node = fleet.Leader [ "--backup.storage"; storage ]
@@ -104,7 +102,7 @@ let private backups =
 let private certificates =
     drill "names a certificate that expires within a week" (fun fleet ->
         task {
-            let issued = IssuedCertificates(fleet.Path "certificates")
+            let issued = fleet.Certificates "certificates"
             issued.Found "ca"
             issued.Issue("ca", "node", [ "127.0.0.1" ])
             issued.Trust("trusted", [ "ca" ])

@@ -13,6 +13,7 @@ open Regatta.Cli.Running
 open Regatta.Protocol
 open Regatta.Testing
 open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 let private current = Regatta.Core.FormatVersion.Current
 let private others = [ current - 1, "older"; current + 1, "newer" ]
@@ -87,7 +88,7 @@ let private sites =
             let stating (version: int) =
                 let headers = Metadata()
                 headers.Add("regatta-format-version", string version)
-                CallOptions(headers, Nullable(DateTime.UtcNow + patience))
+                CallOptions(headers, deadlineIn patience)
 
             let refused (reason: string) (call: Task) =
                 task {

@@ -8,9 +8,7 @@ open System.Text.RegularExpressions
 open System.Threading
 open System.Threading.Tasks
 open Expecto
-open Regatta.Recovery.Tests
-
-let private http = new HttpClient(new SocketsHttpHandler(UseProxy = false, MaxResponseDrainSize = 0))
+open Regatta.Testing.Sites
 
 let private get (node: Node) (path: string) =
     http.GetAsync($"http://127.0.0.1:{node.Ports.Rest}/v1/{path}", HttpCompletionOption.ResponseHeadersRead)
@@ -54,7 +52,7 @@ let labWith (fleet: Fleet) (plan: string) =
 let job (fleet: Fleet) (node: Node) (files: (string * string) list) =
     let directory = Directory.CreateDirectory(fleet.Path(Path.GetRandomFileName())).FullName
     files |> List.iter (fun (name, value) -> File.WriteAllText(Path.Combine(directory, name), value))
-    (node.Run $"apply {directory} --release --wait --yes").WaitAsync patience
+    (node.Run $"apply {directory} --release --wait --yes").WaitAsync(patience, clock ())
 
 let exits (code: int) (pattern: string) (running: Task<Outcome>) : Task =
     task {
@@ -65,23 +63,8 @@ let exits (code: int) (pattern: string) (running: Task<Outcome>) : Task =
 
 /// Repeats a command until its output matches.
 let prints (pattern: string) (node: Node) (command: string) : Task =
-    task {
-        let last = ref ""
-
-        let matches () =
-            task {
-                let! outcome = node.Run command
-                last.Value <- outcome.Errors + outcome.Output
-                let isMatch = Regex.IsMatch(last.Value, pattern, RegexOptions.Singleline)
-                if not isMatch then do! Task.Delay(TimeSpan.FromMilliseconds 200., TimeProvider.System)
-                return isMatch
-            }
-
-        try
-            do! until $"`{command}` prints /{pattern}/" matches
-        with :? AssertException as e ->
-            failtest $"{e.Message}: {last.Value}"
-    }
+    let matches outcome = Regex.IsMatch(outcome.Errors + outcome.Output, pattern, RegexOptions.Singleline)
+    eventually $"`{command}` prints /{pattern}/" matches (fun () -> node.Run command)
 
 let statusSays pattern node = prints pattern node "release status default"
 

@@ -8,11 +8,11 @@ open System.Threading
 open Expecto
 open Regatta.Protocol.Peer
 open Regatta.Protocol.V1Ext
-open Regatta.Recovery.Tests
 open Regatta.Server.Releases.Guards
 open Regatta.Server.Releases.Judging
 open Regatta.Testing
 open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 let private pass, fail, unknown = ReleaseVerdict.Pass, ReleaseVerdict.Fail, ReleaseVerdict.Unknown
 

@@ -10,8 +10,8 @@ open System.Threading.Tasks
 open Expecto
 open Regatta.Cli.Running
 open Regatta.Protocol.V1Ext
-open Regatta.Recovery.Tests
 open Regatta.Testing
+open Regatta.Testing.Sites
 
 let private wait (running: Task<'a>) = running.WaitAsync(patience).GetAwaiter().GetResult()
 
@@ -147,17 +147,13 @@ let private guarded =
         user.Finds("default", "b=1"))
 
 let private cutOff =
-    drill "a release can be started at a follower site, and status names a site that missed the abort" (fun fleet ->
+    simulated "a release can be started at a follower site, and status names a site that missed the abort" (fun fleet ->
         task {
             let! node = fleet.Leader(named "eu")
             let! lab = fleet.Follower(node, named "lab")
 
             let shows (command: string) (text: string) =
-                until $"{command} shows '{text}'" (fun () ->
-                    task {
-                        let! status = node.Run command
-                        return status.Output.Contains text
-                    })
+                eventually $"{command} shows '{text}'" (fun status -> status.Output.Contains text) (fun () -> node.Run command)
 
             do! shows "status -o json" "\"lab\""
             do! node.Init(ReleasePlan(twoRings (), Thresholds = ReleaseThresholds(MinReaders = 0u)))

@@ -14,26 +14,12 @@ open Regatta.Client
 open Regatta.Client.Configuration
 open Regatta.Protocol
 open Regatta.Protocol.V1Ext
-open Regatta.Recovery.Tests
 open Regatta.Testing
 open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 /// Waits for a status, and shows the last one if it never comes.
-let untilStatus (node: Node) (what: string) (holds: ReleaseStatus -> bool) : Task =
-    task {
-        let last = ref (ReleaseStatus())
-
-        try
-            do!
-                until what (fun () ->
-                    task {
-                        let! status = node.Status()
-                        last.Value <- status
-                        return holds status
-                    })
-        with :? AssertException as e ->
-            failtest $"{e.Message}: {last.Value.Judgement} {Seq.last last.Value.Log}"
-    }
+let untilStatus (node: Node) (what: string) (holds: ReleaseStatus -> bool) : Task = eventually what holds node.Status
 
 /// Waits until the release has ended, and expects that Regatta aborted it in the ring `canary`.
 let abortedFor (reason: string) (node: Node) : Task =
@@ -59,26 +45,32 @@ let private rejection (revision: int64) =
     AcknowledgeRequest(Table = "default", Revision = revision, Application = "shop", Rejected = true, Reason = "no")
 
 let private attribution =
-    drill "an answer counts only for the release that its revision shows, and rejecting needs a right" (fun fleet ->
+    simulated "an answer counts only for the release that its revision shows, and rejecting needs a right" (fun fleet ->
         task {
             let! node = fleet.Leader(named "lab")
 
             let ignored (what: string) (revision: int64) =
-                Expect.equal (node.Releases.Acknowledge(rejection revision, patiently ()).Release) 0L what
+                task {
+                    let! answer = node.Releases.AcknowledgeAsync(rejection revision, patiently ())
+                    Expect.equal answer.Release 0L what
+                }
 
             let! plain = node.Put("a", "1")
-            ignored "a table that is not staged" plain
+            do! ignored "a table that is not staged" plain
             do! node.Init(twoRings ())
             do! node.Release("a", "2")
             let! aborted = revision node "default"
             do! node.Abort()
             let! stable = revision node "default"
-            ignored "no release in progress" stable
+            do! ignored "no release in progress" stable
             do! node.Release("a", "3")
             let! released = revision node "default"
             do! node.Hotfix("kill/x", "on")
             let! other = revision node "default@world"
-            List.iter (ignored "other content") [ plain; aborted; stable; other; released + 2L ]
+
+            for revision in [ plain; aborted; stable; other; released + 2L ] do
+                do! ignored "other content" revision
+
             do! refused "revision must be set" (node.Releases.AcknowledgeAsync(rejection 0L).ResponseAsync)
 
             let! status = node.Status()
@@ -147,7 +139,7 @@ let private applications =
             let! status = leader.Status()
             Expect.sequenceEqual status.Rings[0].Sites [ RingSite(Name = "lab", Release = status.Release, IsSilent = true) ] "sites"
             Expect.isFalse rejecting.IsCompleted "the rejection is not acknowledged before the leader site has it"
-            leader.Link.LeadTo(Some leader.Ports.Replication)
+            leader.Reconnect()
             do! leader |> abortedFor "shop: no"
             let! answer = rejecting
             Expect.equal answer.Release status.Release "the rejected release"
@@ -186,7 +178,6 @@ let private watchers =
         task {
             let site = fleet.Site("leader", 3, [ "--tables.names"; "default" ] @ named "lab")
             let! _ = Task.WhenAll [| for node in site -> node.Start() |]
-            use http = new HttpClient(new SocketsHttpHandler(UseProxy = false, MaxResponseDrainSize = 0))
 
             let get (node: Node) (path: string) (isObserver: bool) =
                 let request = new HttpRequestMessage(HttpMethod.Get, $"http://127.0.0.1:{node.Ports.Rest}/v1/{path}")

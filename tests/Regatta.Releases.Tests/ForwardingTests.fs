@@ -4,12 +4,12 @@ module Regatta.Releases.Tests.ForwardingTests
 open Expecto
 open Regatta.Protocol
 open Regatta.Protocol.V1Ext
-open Regatta.Recovery.Tests
 open Regatta.Releases.Tests.RightsTests
 open Regatta.Testing
+open Regatta.Testing.Sites
 
 let private everyStep =
-    drill "a follower site that has just joined forwards every step, and shows it when the call returns" (fun fleet ->
+    simulated "a follower site that has just joined forwards every step, and shows it when the call returns" (fun fleet ->
         task {
             let! leader = fleet.Leader(named "home" @ [ "--tables.token"; "key" ])
             let! _ = leader.Put("a", "1")
@@ -36,7 +36,7 @@ let private everyStep =
         })
 
 let private cutOff =
-    drill "a site that is cut off shows the status and past releases, but not the draft's changes" (fun fleet ->
+    simulated "a site that is cut off shows the status and past releases, but not the draft's changes" (fun fleet ->
         task {
             let! leader = StepTests.staged fleet
             let! node = fleet.Follower leader

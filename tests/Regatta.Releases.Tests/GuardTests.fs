@@ -4,10 +4,10 @@ module Regatta.Releases.Tests.GuardTests
 open System.Threading
 open Expecto
 open Regatta.Protocol.V1Ext
-open Regatta.Recovery.Tests
 open Regatta.Server
 open Regatta.Server.Releases.Guards
 open Regatta.Testing
+open Regatta.Testing.Sites
 
 let private violations (plan: ReleasePlan) (keys: int64, size: int64) (changes: ValueChange list) =
     GuardRules.Limited(GuardRules.Violations(plan, Array.ofList changes, struct (keys, size), CancellationToken.None))

@@ -7,16 +7,15 @@ open System.Threading.Tasks
 open Expecto
 open Grpc.Core
 open Regatta.Protocol
-open Regatta.Recovery.Tests
 open Regatta.Releases.Tests.Reading
 open Regatta.Testing
+open Regatta.Testing.Sites
 
 let private bothInCanary () = planOf [ "canary", [ "lab"; "edge" ]; "world", [] ]
 
-let private reconnect (leader: Node) = leader.Link.LeadTo(Some leader.Ports.Replication)
 
 let private lateNews =
-    drill "a site that has not heard of init waits for revisions of its own ring, and then refuses those of another" (fun fleet ->
+    simulated "a site that has not heard of init waits for revisions of its own ring, and then refuses those of another" (fun fleet ->
         task {
             let! lab, edge = twoSites fleet
             lab.Link.Close()
@@ -29,7 +28,7 @@ let private lateNews =
             use! own = watch edge (released + 1L)
             // The next ring's revisions are two higher.
             use! foreign = watch edge (released + 2L)
-            reconnect lab
+            lab.Reconnect()
             do! reading
             let! _ = foreign.IsCompacted()
             do! lab.Hotfix("kill/x", "on")
@@ -67,7 +66,7 @@ let private missingRing =
         })
 
 let private missedRelease (megabytes: int) (needsSnapshot: bool) =
-    drill $"a site that is cut off during an aborted release of {megabytes} MiB never shows it" (fun fleet ->
+    simulated $"a site that is cut off during an aborted release of {megabytes} MiB never shows it" (fun fleet ->
         task {
             let! lab, edge = twoSites fleet
             do! lab.Init(bothInCanary ())
@@ -84,7 +83,7 @@ let private missedRelease (megabytes: int) (needsSnapshot: bool) =
             do! edge.Has("default", "a=1 kill/x=on")
             let! retraction = revisionAt lab
             let first = Session().Reads(edge, "1", V1.RangeRequest(MinRevision = uint64 retraction - 64UL))
-            reconnect lab
+            lab.Reconnect()
             do! first
 
             // A snapshot ends the stream, as it does for any table.

@@ -7,10 +7,10 @@ open System.IO
 open System.Threading.Tasks
 open Expecto
 open Regatta.Protocol.V1Ext
-open Regatta.Recovery.Tests
 open Regatta.Releases.Tests.EvidenceTests
 open Regatta.Testing
 open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 let private policy (owner: string) (rules: string) = sprintf """{"owner":"%s","rules":"%s"}""" owner rules
 let private first = policy "ops" (String('f', 200))

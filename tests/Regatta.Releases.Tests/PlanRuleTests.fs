@@ -5,10 +5,10 @@ open System.IO
 open Expecto
 open Regatta.Cli.Commands.Releases
 open Regatta.Protocol.V1Ext
-open Regatta.Recovery.Tests
 open Regatta.Server.Releases.Guards
 open Regatta.Testing
 open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 /// Each ring is on the line with its number.
 let private numbered rings =
@@ -95,7 +95,7 @@ let private documented =
         Expect.isNull (PlanRules.Problem("flags", PlanFile.Read(scratch.Sub "plan.yaml"))) "the problem")
 
 let private nothingStarted =
-    drill "a refused plan leaves the table as it was" (fun fleet ->
+    simulated "a refused plan leaves the table as it was" (fun fleet ->
         task {
             let! node = fleet.Leader(named "lab" @ [ "--limits.max-tables"; "4" ])
             do! refused "at least two rings" (node.Init(ringsOf 1))

@@ -20,4 +20,4 @@ let private promise = [ ProofTests.tests; RollbackTests.tests; TeamTests.tests; 
 let private simulation = [ Simulation.SimulationTests.tests ]
 
 [<EntryPoint>]
-let main argv = TestEntry.run (testList "releases" (steps @ readers @ evidence @ guards @ commands @ promise @ simulation)) argv
+let main argv = Sites.Drills.runWithWorker (testList "releases" (steps @ readers @ evidence @ guards @ commands @ promise @ simulation)) argv

@@ -2,13 +2,12 @@
 module Regatta.Releases.Tests.ProgressTests
 
 open System
-open System.Net.Http
 open Expecto
 open Regatta.Protocol.Peer
 open Regatta.Protocol.V1Ext
-open Regatta.Recovery.Tests
 open Regatta.Server.Releases.Steps
 open Regatta.Testing
+open Regatta.Testing.Sites
 
 /// Some minutes after the latest step.
 let private progress (decision: Decision) (lateRing: string option) (minutes: int) =
@@ -39,13 +38,12 @@ let private abortNotice =
 
 let hasMetric (node: Node) (pattern: string) =
     task {
-        use http = new HttpClient(new HttpClientHandler(UseProxy = false))
-        let! text = http.GetStringAsync $"http://127.0.0.1:{node.Ports.Rest}/metrics"
+        let! text = node.Metrics()
         Expect.isMatch text $"(?m)^regatta_release_{pattern}" "the metrics"
     }
 
 let private observed =
-    drill "metrics show an aborted and an interrupted release, and regatta status asks for a person" (fun fleet ->
+    simulated "metrics show an aborted and an interrupted release, and regatta status asks for a person" (fun fleet ->
         task {
             let! leader = StepTests.staged fleet
             let! node = fleet.Follower(leader, named "standby")

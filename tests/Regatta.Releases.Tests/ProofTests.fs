@@ -2,20 +2,19 @@
 module Regatta.Releases.Tests.ProofTests
 
 open System
-open System.Net.Http
 open System.Threading.Tasks
 open Expecto
 open Regatta.Protocol
 open Regatta.Protocol.V1Ext
-open Regatta.Recovery.Tests
 open Regatta.Releases.Tests.Canary
 open Regatta.Testing
+open Regatta.Testing.Sites
 
 /// A watcher is lost after seven seconds.
 let private baking = "rings: [{ name: canary, sites: [lab], bake: 28s }, { name: world }]"
 
 let private retry =
-    drill "a change that killed the only reader is refused again, gets stuck if insisted on, and its revert is green" (fun fleet ->
+    simulated "a change that killed the only reader is refused again, gets stuck if insisted on, and its revert is green" (fun fleet ->
         task {
             let! node = labWith fleet baking
             let! reader = watcher node ""
@@ -45,7 +44,7 @@ let private retry =
         })
 
 let private diluted =
-    drill "readers of another changed key do not outvote those that crash, and start names keys that nobody reads" (fun fleet ->
+    simulated "readers of another changed key do not outvote those that crash, and start names keys that nobody reads" (fun fleet ->
         task {
             let! node = labWith fleet baking
             let! pay = watcher node "pay"
@@ -62,17 +61,16 @@ let private diluted =
         })
 
 let private poller =
-    drill "a poller is proof, and holds the release if it stops" (fun fleet ->
+    simulated "a poller is proof, and holds the release if it stops" (fun fleet ->
         task {
             let! node = labWith fleet "rings: [{ name: canary, sites: [lab] }, { name: world, bake: 1h }]"
-            use http = new HttpClient(new SocketsHttpHandler(UseProxy = false))
 
             use polling =
                 background (fun stop ->
                     task {
                         while not stop.IsCancellationRequested do
                             let! _ = http.GetStringAsync $"http://127.0.0.1:{node.Ports.Rest}/v1/kv/default/pay"
-                            do! Task.Delay(TimeSpan.FromMilliseconds 500., TimeProvider.System)
+                            do! sleep 500.
                     })
 
             do! node.Release("pay", "200")
@@ -105,7 +103,7 @@ let private denied =
         })
 
 let private durable =
-    drill "a site that is cut off acknowledges no rejection, and an acknowledged one survives its node" (fun fleet ->
+    simulated "a site that is cut off acknowledges no rejection, and an acknowledged one survives its node" (fun fleet ->
         task {
             let! leader = fleet.Leader(named "hq")
             let! lab = fleet.Follower(leader, named "lab")
@@ -119,11 +117,11 @@ let private durable =
             let reject name (limit: TimeSpan) : Task =
                 let answer = AcknowledgeRequest(Table = "default", Application = name, Rejected = true, Reason = "no")
                 answer.Revision <- int64 read.Header.Revision
-                lab.Releases.AcknowledgeAsync(answer, deadline = Nullable(DateTime.UtcNow + limit)).ResponseAsync
+                lab.Releases.AcknowledgeAsync(answer, deadline = deadlineIn limit).ResponseAsync
 
             leader.Link.Close()
             do! refused "" (reject "first" (TimeSpan.FromSeconds 2.))
-            leader.Link.LeadTo(Some leader.Ports.Replication)
+            leader.Reconnect()
             do! reject "first" patience
             do! Task.WhenAll(lab.Stop(), leader.Stop()) :> Task
             do! leader.Start()
@@ -134,14 +132,14 @@ let private durable =
         })
 
 let private deadCheck =
-    drill "a check of an earlier ring that cannot be reached holds the release, and the status shows it" (fun fleet ->
+    simulated "a check of an earlier ring that cannot be reached holds the release, and the status shows it" (fun fleet ->
         task {
             let! node = fleet.Leader(named "lab")
             // The console's page stands for the service's health check.
-            use service = new Relay()
+            let service = fleet.Link()
             service.LeadTo(Some node.Ports.Rest)
             let rings = "rings: [{ name: canary, sites: [lab] }, { name: world, bake: 1h }]"
-            do! init fleet node $"{rings}\nchecks: [{{ http: '{service.Address}/' }}]"
+            do! init fleet node $"{rings}\nchecks: [{{ http: '{service.Address}/readyz' }}]"
             do! node.Release("pay", "200")
             do! node |> statusSays "is baking in ring world"
             service.Close()
@@ -149,7 +147,7 @@ let private deadCheck =
         })
 
 let private siteDown =
-    drill "a site that was down before the start is not waited for, and a later scale-down only holds the release" (fun fleet ->
+    simulated "a site that was down before the start is not waited for, and a later scale-down only holds the release" (fun fleet ->
         task {
             let! node = labWith fleet "rings: [{ name: canary, sites: [lab] }, { name: world, approve: true }]"
             let! edge = fleet.Follower(node, named "edge")

@@ -10,13 +10,13 @@ open System.Threading
 open System.Threading.Tasks
 open Expecto
 open Regatta.Protocol
-open Regatta.Recovery.Tests
 open Regatta.Releases.Tests.Reading
 open Regatta.Testing
 open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 let private inUse =
-    drill "watches and sessions from before init continue, and each site sees only its ring" (fun fleet ->
+    simulated "watches and sessions from before init continue, and each site sees only its ring" (fun fleet ->
         task {
             let! lab, edge = twoSites fleet
             let! before = etcdGet edge 0L
@@ -50,7 +50,7 @@ let private inUse =
         })
 
 let private otherRing =
-    drill "a revision of another ring is refused in sessions, reads and watches, and the client can start again" (fun fleet ->
+    simulated "a revision of another ring is refused in sessions, reads and watches, and the client can start again" (fun fleet ->
         task {
             let! lab, edge = twoSites fleet
             do! lab.Init(twoRings ())
@@ -81,7 +81,7 @@ let private otherRing =
         })
 
 let private contained =
-    drill "a watch does not replay an aborted release, but one that has seen it gets the retraction" (fun fleet ->
+    simulated "a watch does not replay an aborted release, but one that has seen it gets the retraction" (fun fleet ->
         task {
             let! node = StepTests.staged fleet
             let! good = revisionAt node
@@ -101,7 +101,7 @@ let private contained =
         })
 
 let private resumed =
-    drill "a watch of regatta.v1 resumes with its incarnation and chain hash after init and after each release" (fun fleet ->
+    simulated "a watch of regatta.v1 resumes with its incarnation and chain hash after init and after each release" (fun fleet ->
         task {
             let! node = fleet.Leader(named "lab")
             let! first = node.Put("a", "1")
@@ -130,7 +130,7 @@ let private resumed =
         })
 
 let private underLoad =
-    drill "watches at three nodes lose and repeat nothing when a table is staged during writes" (fun fleet ->
+    simulated "watches at three nodes lose and repeat nothing when a table is staged during writes" (fun fleet ->
         task {
             let nodes = fleet.Site("leader", 3, [ "--tables.names"; "default" ] @ named "lab")
             do! Task.WhenAll [| for node in nodes -> node.Start() :> Task |]
@@ -158,7 +158,7 @@ let private underLoad =
 
 /// The change ends the follower site's watch. After a relist, it sees the write of a=2.
 let private endsWatches (name: string) (change: Fleet -> Node -> Task) (write: Node -> Task) =
-    drill $"after {name}, a watch ends as compacted and a relist works" (fun fleet ->
+    simulated $"after {name}, a watch ends as compacted and a relist works" (fun fleet ->
         task {
             let! lab, edge = twoSites fleet
             do! lab.Init(twoRings ())

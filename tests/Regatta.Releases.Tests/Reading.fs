@@ -2,16 +2,13 @@
 module Regatta.Releases.Tests.Reading
 
 open System
-open System.Net.Http
 open System.Threading
 open System.Threading.Tasks
 open Expecto
 open Grpc.Core
 open Regatta.Protocol
 open Regatta.Protocol.Sessions
-open Regatta.Recovery.Tests
-
-let http = new HttpClient(new HttpClientHandler(UseProxy = false))
+open Regatta.Testing.Sites
 
 let url (node: Node) (path: string) = $"http://127.0.0.1:{node.Ports.Rest}/v1/{path}"
 
@@ -44,7 +41,7 @@ type Session() =
             let request = V1.RangeRequest(defaultArg request (V1.RangeRequest()), Table = bytes "default", Key = bytes "a")
             let headers = Metadata()
             headers.Add(SessionToken.MetadataName, token)
-            use call = V1.KV.KVClient(node.V1).RangeAsync(request, headers, Nullable(DateTime.UtcNow + defaultArg within patience))
+            use call = V1.KV.KVClient(node.V1).RangeAsync(request, headers, deadlineIn (defaultArg within patience))
 
             try
                 let! reply = call.ResponseAsync

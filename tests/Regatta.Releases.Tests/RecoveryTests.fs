@@ -4,8 +4,8 @@ module Regatta.Releases.Tests.RecoveryTests
 open System.Threading.Tasks
 open Expecto
 open Regatta.Protocol.V1Ext
-open Regatta.Recovery.Tests
 open Regatta.Releases.Tests.StepTests
+open Regatta.Testing.Sites
 
 let private inCanary, elsewhere = "a=2 kill/x=on", "a=1 kill/x=on"
 
@@ -63,7 +63,7 @@ let private newSite =
         })
 
 let private sameSite =
-    drill "a restore over later releases brings back the state of the backup at every site" (fun fleet ->
+    simulated "a restore over later releases brings back the state of the backup at every site" (fun fleet ->
         task {
             let! node = midRelease fleet
             let! follower = successor fleet node
@@ -76,7 +76,7 @@ let private sameSite =
         })
 
 let private aborted =
-    drill "a restore does not bring back a release that the site has aborted since" (fun fleet ->
+    simulated "a restore does not bring back a release that the site has aborted since" (fun fleet ->
         task {
             let! node = midRelease fleet
             do! node.Abort()
@@ -86,7 +86,7 @@ let private aborted =
         })
 
 let private renamed =
-    drill "a staged table or a ring that is restored under another name is an ordinary table" (fun fleet ->
+    simulated "a staged table or a ring that is restored under another name is an ordinary table" (fun fleet ->
         task {
             let! node = midRelease fleet
             do! succeeds (node.Run $"""backup create {fleet.Path "backups"} --tables default@canary""")
@@ -94,12 +94,7 @@ let private renamed =
             for table, name, content in [ "default", "stable", elsewhere; "default@canary", "early", inCanary ] do
                 do! restore fleet node $"--tables {table} --as {name}"
 
-                do!
-                    until $"{name} accepts writes" (fun () ->
-                        task {
-                            let! put = node.Run $"kv put z 1 --table {name}"
-                            return put.Code = 0
-                        })
+                do! eventually $"{name} accepts writes" (fun put -> put.Code = 0) (fun () -> node.Run $"kv put z 1 --table {name}")
 
                 do! node.Has(name, content + " z=1")
 
@@ -107,7 +102,7 @@ let private renamed =
         })
 
 let private oldDraft =
-    drill "a draft that is restored from before a hotfix cannot undo it by accident" (fun fleet ->
+    simulated "a draft that is restored from before a hotfix cannot undo it by accident" (fun fleet ->
         task {
             let! node = midRelease fleet
             do! node.Complete()
@@ -130,7 +125,7 @@ let private oldDraft =
         })
 
 let private promotion (name: string) (isForced: bool) =
-    drill $"a {name} promotion keeps the release, which waits for a person" (fun fleet ->
+    simulated $"a {name} promotion keeps the release, which waits for a person" (fun fleet ->
         task {
             let! former = midRelease fleet
             let! next = successor fleet former
@@ -142,7 +137,7 @@ let private promotion (name: string) (isForced: bool) =
         })
 
 let private lostSteps =
-    drill "a former leader site gives up the steps that a forced promotion has lost" (fun fleet ->
+    simulated "a former leader site gives up the steps that a forced promotion has lost" (fun fleet ->
         task {
             let! former = midRelease fleet
             let! next = successor fleet former

@@ -9,17 +9,13 @@ open Grpc.Core
 open Regatta.Cli.Running
 open Regatta.Client
 open Regatta.Protocol
-open Regatta.Recovery.Tests
 open Regatta.Releases.Tests.StepTests
 open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 let private turnsOff = "would turn off its staged releases"
 
-let private run (node: Node) (lines: string list) =
-    task {
-        for line in lines do
-            do! succeeds (node.Run line)
-    }
+let private run (node: Node) = runAll node.Run
 
 /// Expects that a restore and its dry run fail without a change.
 let private refuses (node: Node) (text: string) (arguments: string) =
@@ -33,7 +29,7 @@ let private refuses (node: Node) (text: string) (arguments: string) =
 let private isStaged (node: Node) = refused "uses staged releases" (node.Put("a", "direct"))
 
 let private beforeInit =
-    drill "a backup from before init changes no table, and both ways in the error work" (fun fleet ->
+    simulated "a backup from before init changes no table, and both ways in the error work" (fun fleet ->
         task {
             let place = fleet.Path "backups"
             let! node = fleet.Leader(named "lab")
@@ -71,7 +67,7 @@ let private restoreAsGoRegatta (node: Node) : Task =
     }
 
 let private otherSources =
-    drill "a draft, a ring, another staged table and a backup of Go Regatta cannot replace a staged table" (fun fleet ->
+    simulated "a draft, a ring, another staged table and a backup of Go Regatta cannot replace a staged table" (fun fleet ->
         task {
             let place = fleet.Path "backups"
             let! node = staged fleet
@@ -87,7 +83,7 @@ let private otherSources =
         })
 
 let private olderDecision =
-    drill "a backup of a staged table is refused if it lacks a hotfix or has another plan" (fun fleet ->
+    simulated "a backup of a staged table is refused if it lacks a hotfix or has another plan" (fun fleet ->
         task {
             let place = fleet.Path "backups"
             let! node = staged fleet
@@ -112,7 +108,7 @@ let private olderDecision =
 /// Restores a copy of the table, and takes a step when the node asks for the first file. Returns the restore's error.
 let private interrupted (node: Node) (step: unit -> Task) =
     task {
-        use client = new RegattaClient(Patient.options $"127.0.0.1:{node.Ports.Clients}")
+        use client = newClient (Patient.options $"127.0.0.1:{node.Ports.Clients}")
         use! copy = client.Backups.CopyAsync("default", CancellationToken.None)
         let once = lazy (step ())
 
@@ -131,7 +127,7 @@ let private interrupted (node: Node) (step: unit -> Task) =
     }
 
 let private races =
-    drill "a restore fails if the table is staged or hotfixed while it runs" (fun fleet ->
+    simulated "a restore fails if the table is staged or hotfixed while it runs" (fun fleet ->
         task {
             let! node = fleet.Leader(named "lab")
             let! _ = node.Put("a", "1")

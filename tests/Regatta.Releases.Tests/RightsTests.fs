@@ -8,8 +8,8 @@ open Grpc.Core
 open Grpc.Core.Interceptors
 open Regatta.Protocol
 open Regatta.Protocol.V1Ext
-open Regatta.Recovery.Tests
 open Regatta.Testing
+open Regatta.Testing.Sites
 
 /// Calls a node with a token, and with the message "for a reason".
 type User(node: Node, token: string) =
@@ -67,7 +67,7 @@ let private users (fleet: Fleet) =
     }
 
 let private separate =
-    drill "reading, editing, releasing and hotfixing each need their own right" (fun fleet ->
+    simulated "reading, editing, releasing and hotfixing each need their own right" (fun fleet ->
         task {
             let! user = users fleet
             do! user["app"].Read "default@canary"
@@ -92,7 +92,7 @@ let private separate =
         })
 
 let private secrets =
-    drill "an override is audited, and values reach neither the audit log nor a caller who may not read them" (fun fleet ->
+    simulated "an override is audited, and values reach neither the audit log nor a caller who may not read them" (fun fleet ->
         task {
             let! user = users fleet
             let! _ = user["root"].Hotfix("kill/other", "\"secret\"")

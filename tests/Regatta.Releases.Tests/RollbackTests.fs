@@ -4,14 +4,14 @@ module Regatta.Releases.Tests.RollbackTests
 open System.IO
 open System.Threading.Tasks
 open Expecto
-open Regatta.Recovery.Tests
 open Regatta.Releases.Tests.Canary
 open Regatta.Testing
+open Regatta.Testing.Sites
 
 let private rollBack (node: Node) (options: string) = node.Run $"release rollback default --yes {options}"
 
 let private twice =
-    drill "a rollback replaces a release in progress, and no repetition or restore brings the bad release back" (fun fleet ->
+    simulated "a rollback replaces a release in progress, and no repetition or restore brings the bad release back" (fun fleet ->
         task {
             let! node = StepTests.staged fleet
 
@@ -72,7 +72,7 @@ let private held =
             })
 
 let private killSwitch =
-    drill "no CI run switches a kill switch off until the hotfix is lifted" (fun fleet ->
+    simulated "no CI run switches a kill switch off until the hotfix is lifted" (fun fleet ->
         task {
             let! node =
                 labWith fleet "{ rings: [{ name: a, sites: [lab] }, { name: b }], thresholds: { min-readers: 0 }, hotfix-keys: [kill] }"

@@ -7,7 +7,7 @@ open Expecto
 open Grpc.Core
 open Regatta.Protocol
 open Regatta.Protocol.V1Ext
-open Regatta.Recovery.Tests
+open Regatta.Testing.Sites
 
 /// The rings bake for an hour, so only a person moves a release. Keys under `kill/` can be hotfixed.
 let planOf (rings: (string * string list) list) =
@@ -23,8 +23,6 @@ let planOf (rings: (string * string list) list) =
 
 /// The site `lab` is in the ring `canary`, and all others are in `world`.
 let twoRings () = planOf [ "canary", [ "lab" ]; "world", [] ]
-
-let named (site: string) = [ "--memberlist.cluster-name"; site ]
 
 /// Expects a call to fail with a message that contains the text.
 let refused (text: string) (call: Task) =

@@ -5,8 +5,8 @@ open System.Threading.Tasks
 open Expecto
 open Regatta.Protocol
 open Regatta.Protocol.V1Ext
-open Regatta.Recovery.Tests
 open Regatta.Testing
+open Regatta.Testing.Sites
 
 let rings (node: Node) (canary: string) (world: string) = Task.WhenAll(node.Has("default@canary", canary), node.Has("default@world", world))
 
@@ -46,7 +46,7 @@ let private ringByRing =
         })
 
 let private hotfixes =
-    drill "a hotfix survives later steps, aborts and rollbacks, until it is lifted and a release changes its key" (fun fleet ->
+    simulated "a hotfix survives later steps, aborts and rollbacks, until it is lifted and a release changes its key" (fun fleet ->
         task {
             let! node = staged fleet
             let! first = node.Status()
@@ -73,7 +73,7 @@ let private hotfixes =
         })
 
 let private tenReleases =
-    drill "the last ten releases can be rolled back to, even after a restart" (fun fleet ->
+    simulated "the last ten releases can be rolled back to, even after a restart" (fun fleet ->
         task {
             let! node = staged fleet
             let! first = node.Status()
@@ -91,7 +91,7 @@ let private tenReleases =
         })
 
 let private undo =
-    drill "a plan can be replaced, removed and set up again" (fun fleet ->
+    simulated "a plan can be replaced, removed and set up again" (fun fleet ->
         task {
             let! node = staged fleet
             do! node.Release("a", "2")
@@ -115,7 +115,7 @@ let private undo =
         })
 
 let private repeated =
-    drill "init with an unchanged plan commits nothing" (fun fleet ->
+    simulated "init with an unchanged plan commits nothing" (fun fleet ->
         task {
             let! node = staged fleet
             do! node.Init(twoRings ())
@@ -124,7 +124,7 @@ let private repeated =
         })
 
 let private leases =
-    drill "a table with a lease is not staged, and a draft grants none" (fun fleet ->
+    simulated "a table with a lease is not staged, and a draft grants none" (fun fleet ->
         task {
             let! node = fleet.Leader(named "lab")
             let etcd = Etcd.Lease.LeaseClient node.Etcd
@@ -139,7 +139,7 @@ let private leases =
         })
 
 let private busy =
-    drill "init on a table that is being written keeps every acknowledged write, and no refused one" (fun fleet ->
+    simulated "init on a table that is being written keeps every acknowledged write, and no refused one" (fun fleet ->
         task {
             let! node = fleet.Leader(named "lab")
             let last = Array.zeroCreate<int> 8

@@ -2,14 +2,14 @@
 module Regatta.Releases.Tests.TeamTests
 
 open Expecto
-open Regatta.Recovery.Tests
 open Regatta.Releases.Tests.Canary
 open Regatta.Testing
+open Regatta.Testing.Sites
 
 let private rings = "rings: [{ name: canary, sites: [lab], bake: 1h }, { name: world, bake: 1h, approve: true }]\n"
 
 let private apart =
-    drill "an approval does not end a bake, and a promotion does not approve" (fun fleet ->
+    simulated "an approval does not end a bake, and a promotion does not approve" (fun fleet ->
         task {
             let! node = labWith fleet (rings + "thresholds: { min-readers: 0 }")
             do! node.Release("pay", "200")
@@ -26,7 +26,7 @@ let private apart =
         })
 
 let private secondPerson =
-    drill "with second-person, the author alone cannot override a guard, skip a bake or approve, but can roll back" (fun fleet ->
+    simulated "with second-person, the author alone cannot override a guard, skip a bake or approve, but can roll back" (fun fleet ->
         task {
             let! node = labWith fleet rings
             let plan = planFile fleet (rings + "second-person: true\nguards: { max-deleted: 0% }")

@@ -10,12 +10,11 @@ open System.Threading.Tasks
 open Expecto
 open Regatta.Protocol.Peer
 open Regatta.Protocol.V1Ext
-open Regatta.Recovery.Tests
 open Regatta.Releases.Tests.EvidenceTests
 open Regatta.Server.Releases.Steps
 open Regatta.Server.Releases.Webhooks
 open Regatta.Testing
-open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 /// From the published example of Standard Webhooks.
 let private secret = "MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"

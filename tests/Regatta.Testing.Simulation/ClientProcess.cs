@@ -30,7 +30,9 @@ public sealed class ClientProcess : IDisposable
     public CallInvoker Dial(Node node, int port) => Dial($"http://{node.Machine.Address}:{port}", CertificateStore.OfSystem);
 
     /// <summary>Connects to any port, as a node of another site would.</summary>
-    public CallInvoker Dial(string url, CertificateStore certificates)
+    public CallInvoker Dial(string url, CertificateStore certificates) => Open(url, certificates).Current.Invoker;
+
+    public ChannelSet Open(string url, CertificateStore certificates)
     {
         ChannelSettings settings = new()
         {
@@ -41,8 +43,9 @@ public sealed class ClientProcess : IDisposable
             Clock = _sockets.Machine,
             Certificates = certificates,
             FormatVersion = FormatVersion.Current,
+            OpenChannel = _sockets.OpenChannel,
         };
-        return _sockets.OpenChannel(new Uri(url), settings, new ReadActivity()).CreateCallInvoker();
+        return new ChannelSet([new Uri(url)], settings);
     }
 
     /// <summary>Runs <c>regatta</c> without a terminal. Commands that start nodes or other programs are not simulated.</summary>
@@ -50,6 +53,14 @@ public sealed class ClientProcess : IDisposable
     {
         using MemoryStream output = new();
         using StringWriter errors = new();
+        int code = await RunAsync(arguments, environment, output, errors, Ended);
+        return new CommandOutcome(code, Encoding.UTF8.GetString(output.ToArray()), errors.ToString());
+    }
+
+    /// <returns>The exit code.</returns>
+    public Task<int> RunAsync(
+        string[] arguments, IReadOnlyDictionary<string, string> environment, Stream output, TextWriter errors, CancellationToken token)
+    {
         CommandContext context = new()
         {
             Input = Stream.Null,
@@ -62,8 +73,7 @@ public sealed class ClientProcess : IDisposable
             Clock = _sockets.Machine,
             OpenChannel = _sockets.OpenChannel,
         };
-        int code = await CommandLine.RunAsync(arguments, context, Ended);
-        return new CommandOutcome(code, Encoding.UTF8.GetString(output.ToArray()), errors.ToString());
+        return CommandLine.RunAsync(arguments, context, token);
     }
 
     public void Dispose() => _sockets.CloseAll();

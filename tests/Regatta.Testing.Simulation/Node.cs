@@ -1,7 +1,11 @@
+using System.CommandLine;
+using Regatta.Cli.Nodes;
 using Regatta.Core;
 using Regatta.Node.Options;
 using Regatta.Storage;
 using Regatta.Storage.DataDirectory;
+using Regatta.Tables.Hosting;
+using Regatta.Testing.Simulation.Groups;
 using Regatta.Testing.Simulation.Scheduling;
 
 namespace Regatta.Testing.Simulation;
@@ -18,7 +22,8 @@ public sealed class Node
     internal Node(Site site, long id, Machine machine)
     {
         (Site, Id, Machine) = (site, id, machine);
-        site.World.Network.Machines.Add(machine.Address, machine);
+        if (machine.Address != World.Loopback)
+            site.World.Network.Machines.Add(machine.Address, machine);
     }
 
     public Site Site { get; }
@@ -79,6 +84,10 @@ public sealed class Node
     /// <summary>Added to each use of the disk, and so to applying what is committed.</summary>
     public TimeSpan DiskDelay { get => Site.Cluster.Disks[Id].ApplyDelay; set => Site.Cluster.Disks[Id].ApplyDelay = value; }
 
+    public string Data => Path.Combine(Site.World.Files, Name);
+
+    internal NodeProcess? Process => _process;
+
     internal NodeIdentity Identity
     {
         get => NodeIdentityFile.Decode(IdentityFile, File.ReadAllBytes(Path.Combine(Data, IdentityFile)));
@@ -97,8 +106,6 @@ public sealed class Node
         }
     }
 
-    private string Data => Path.Combine(Site.World.Files, Name);
-
     /// <summary>Starts a process unless one runs.</summary>
     /// <returns>Completes when it serves calls, or has ended.</returns>
     public Task StartAsync()
@@ -109,6 +116,27 @@ public sealed class Node
             _process = new NodeProcess(this, Options());
         }
         return _process!.Started;
+    }
+
+    /// <summary>Runs a process with these flags instead of its site's options, until it is interrupted or has failed.</summary>
+    public async Task RunAsync(string[] flags, CancellationToken interrupted)
+    {
+        Command command = new("node");
+        NodeFlags known = new(command);
+        ParseResult parsed = command.Parse(flags);
+        if (parsed.Errors is [var error, ..])
+            throw new ArgumentException(error.Message, nameof(flags));
+        _process = new NodeProcess(this, OptionsOf(known.Read(parsed).Settings.Select(one => KeyValuePair.Create(one.Name, one.Text))));
+        using (interrupted.Register(() => _ = StopAsync()))
+            await _process.Ended;
+    }
+
+    /// <summary>Opens the groups on its disk, for a process or for a test of the groups alone.</summary>
+    public IGroupHost OpenGroups(GroupHostOptions options)
+    {
+        SimulatedHost host = new(Site.Cluster, Id, Site.Id, Machine, options, entry => Site.World.OnApplied(this, entry));
+        Site.Cluster.Hosts.Add(Id, host);
+        return host;
     }
 
     /// <summary>As by SIGTERM.</summary>
@@ -151,12 +179,16 @@ public sealed class Node
             ["raft.node-id"] = $"{Id}",
             ["raft.address"] = $"{Machine.Address}:8445",
             ["raft.initial-members"] = string.Join(',', Site.Nodes.Select(static node => $"{node.Id}={node.Machine.Address}:8445")),
-            ["limits.max-call-bytes"] = "256MiB",
         };
         if (Site.HasAddress)
             own["replication.address"] = AddressForSites;
-        NodeOptions defaults = new() { Role = Site.Role, OpenFiles = new OpenFileLimit(65_536) };
-        OptionsOutcome outcome = OptionCatalog.Apply(defaults, own.Concat(Site.Options));
+        return OptionsOf(own.Concat(Site.Options));
+    }
+
+    private NodeOptions OptionsOf(IEnumerable<KeyValuePair<string, string>> settings)
+    {
+        NodeOptions defaults = new() { Role = Site.Role, MaxCallBytes = 256 << 20, OpenFiles = new OpenFileLimit(65_536) };
+        OptionsOutcome outcome = OptionCatalog.Apply(defaults, settings);
         return outcome.Options ?? throw new InvalidOperationException(string.Join("; ", outcome.Errors));
     }
 }

@@ -1,7 +1,11 @@
+using Microsoft.AspNetCore.Http;
 using Microsoft.Extensions.Logging;
+using Regatta.Api.Http;
+using Regatta.Api.Http.Kv;
 using Regatta.Core;
 using Regatta.Node;
 using Regatta.Node.Composition;
+using Regatta.Node.Metrics;
 using Regatta.Node.Options;
 using Regatta.Node.Startup;
 using Regatta.Server.Catalogue;
@@ -10,6 +14,7 @@ using Regatta.Storage.DataDirectory;
 using Regatta.Tables.Hosting;
 using Regatta.Testing.Simulation.Groups;
 using Regatta.Testing.Simulation.Networking;
+using Regatta.Testing.Simulation.Scheduling;
 
 namespace Regatta.Testing.Simulation;
 
@@ -23,6 +28,7 @@ internal sealed class NodeProcess
     private readonly Sockets _sockets;
     private readonly CancellationTokenSource _terminated = new();
     private readonly TaskCompletionSource _started = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly HashSet<int> _httpPorts = [];
     private RegattaNode? _running;
 
     public NodeProcess(Node node, NodeOptions options)
@@ -45,6 +51,8 @@ internal sealed class NodeProcess
 
     public SiteState State => _running!.Parts.Get<SiteLeadership>().Current;
 
+    public int? RestPort => IsServing ? _running!.RestAddress.Port : null;
+
     private NodeEnvironment Environment => new()
     {
         OpenGroups = (directory, options, _, _, token) => OpenGroupsAsync(directory, options, token),
@@ -54,6 +62,18 @@ internal sealed class NodeProcess
         ServesHttp = false,
         NewHttpHandler = () => new InternetHandler(_node.Site.World, _sockets.Died),
     };
+
+    public Task<HttpResponseMessage> SendAsync(HttpRequestMessage request, CancellationToken token)
+    {
+        IServiceProvider parts = _running!.Parts;
+        RequestDelegate serve = request.RequestUri!.AbsolutePath switch
+        {
+            "/readyz" => http => HttpBodies.WriteAsync(http, NotReadyReasons.Count == 0 ? 200 : 503, HttpBodies.Text, ""),
+            "/metrics" => http => CapturedRuntime.RunAlone(() => parts.Get<MetricsEndpoint>().ServeAsync(http)),
+            _ => parts.Create<KvApi>(parts.Get<GrpcPorts>().V1, false, new AllowedHosts([])).Handler(),
+        };
+        return new HttpCall(_httpPorts).SendAsync(request, serve, parts.Get<PortFactory>().ForTools(), token);
+    }
 
     public void Kill() => _sockets.CloseAll();
 
@@ -87,11 +107,10 @@ internal sealed class NodeProcess
         Site site = _node.Site;
         if (directory.Identity.State == NodeState.New)
             directory.Join(await options.Site!.NewHistory!(token), site.Founders);
-        SimulatedHost host = new(site.Cluster, _node.Id, site.Id, _node.Machine, options, entry => site.World.OnApplied(_node, entry));
+        SimulatedHost host = (SimulatedHost)_node.OpenGroups(options);
         if (host.Disk.IsCopy)
             directory.SetMayLackWrites(true);
         host.Disk.IsCopy = false;
-        site.Cluster.Hosts.Add(_node.Id, host);
         _sockets.Died.Register(host.Crash);
         return host;
     }

@@ -12,13 +12,14 @@ namespace Regatta.Testing.Simulation;
 /// <summary>The machines of one site, and what an operator can do with their disks while no node runs.</summary>
 public sealed class Site
 {
-    private readonly string _subnet;
+    private readonly string? _subnet;
     private ImmutableArray<Guid> _stores;
 
-    internal Site(World world, string name, int number, int nodes, bool isLeader)
+    /// <param name="subnet">Null: all its machines are at 127.0.0.1.</param>
+    internal Site(World world, string name, string? subnet, int nodes, bool isLeader)
     {
-        (World, Name, Role, _subnet) = (world, name, isLeader ? NodeRole.Leader : NodeRole.Follower, $"10.{number / 256}.{number % 256}");
-        Nodes = [.. Enumerable.Range(1, nodes).Select(id => new Node(this, id, new Machine(world.Scheduler, $"{name}-{id}", name, $"{_subnet}.{id}")))];
+        (World, Name, Role, _subnet) = (world, name, isLeader ? NodeRole.Leader : NodeRole.Follower, subnet);
+        Nodes = [.. Enumerable.Range(1, nodes).Select(id => new Node(this, id, new Machine(world.Scheduler, $"{name}-{id}", name, AddressOf(id))))];
         Wipe();
     }
 
@@ -60,7 +61,7 @@ public sealed class Site
     /// <summary>Starts a process of an application or an operator in this site.</summary>
     /// <param name="host">The last part of its IP address.</param>
     public ClientProcess NewClient(string name, int host = 100) =>
-        new(World.Network, new Machine(World.Scheduler, name, Name, $"{_subnet}.{host}"));
+        new(World.Network, new Machine(World.Scheduler, name, Name, AddressOf(host)));
 
     public Task StartAsync() => Task.WhenAll(Nodes.Select(static node => node.StartAsync()));
 
@@ -126,6 +127,8 @@ public sealed class Site
     private static Dictionary<long, MemoryState> NewestOf(IEnumerable<Disk> disks) => disks.SelectMany(static disk => disk.Tables)
         .GroupBy(static table => table.Key, static table => table.Value.Logged)
         .ToDictionary(static copies => copies.Key, static copies => copies.MaxBy(static state => state.Position.Index)!);
+
+    private string AddressOf(int host) => _subnet is null ? World.Loopback : $"{_subnet}.{host}";
 
     private void Load(Dictionary<long, MemoryState> tables)
     {

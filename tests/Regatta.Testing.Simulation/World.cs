@@ -10,6 +10,8 @@ namespace Regatta.Testing.Simulation;
 /// </summary>
 public sealed class World
 {
+    internal const string Loopback = "127.0.0.1";
+
     private static readonly TimeSpan StopLimit = TimeSpan.FromMinutes(1);
 
     private readonly List<Site> _sites = [];
@@ -50,8 +52,28 @@ public sealed class World
     /// <param name="isLeader">It is started by <c>regatta leader</c>.</param>
     public Site AddSite(string name, int nodes, bool isLeader)
     {
-        _sites.Add(new Site(this, name, _sites.Count, nodes, isLeader));
+        _sites.Add(new Site(this, name, $"10.{_sites.Count / 256}.{_sites.Count % 256}", nodes, isLeader));
         return _sites[^1];
+    }
+
+    /// <summary>Adds a site whose nodes differ by their ports only. Start them by <see cref="Node.RunAsync"/>.</summary>
+    public Site AddLoopbackSite(int nodes, bool isLeader)
+    {
+        _sites.Add(new Site(this, $"site{_sites.Count + 1}", subnet: null, nodes, isLeader));
+        return _sites[^1];
+    }
+
+    public ClientProcess NewLoopbackClient() => new(Network, new Machine(Scheduler, "client", "", Loopback));
+
+    /// <summary>Sends a request to the rest.address of a node on loopback, which has only /readyz, /metrics and /v1/.</summary>
+    public async Task<HttpResponseMessage> SendOnLoopbackAsync(HttpRequestMessage request, CancellationToken token)
+    {
+        await Task.Delay(TimeSpan.FromMilliseconds(1), Clock, token);
+        int port = Network.Proxies.GetValueOrDefault(request.RequestUri!.Port)?.Target ?? request.RequestUri.Port;
+        NodeProcess? serving = _sites.SelectMany(static site => site.Nodes).Select(static node => node.Process)
+            .FirstOrDefault(process => process?.RestPort == port);
+        return await (serving?.SendAsync(request, token)
+            ?? throw new HttpRequestException(HttpRequestError.ConnectionError, "Connection refused"));
     }
 
     /// <summary>Runs a scenario, throws its exception, and ends all nodes. Call it once.</summary>

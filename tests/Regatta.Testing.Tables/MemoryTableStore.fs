@@ -5,6 +5,7 @@ open System.Runtime.InteropServices
 open System.Threading
 open Regatta.Core
 open Regatta.Core.Changes
+open Regatta.Core.Queries
 
 /// All that a store holds, at one moment: kept, it is a snapshot; put back, it is a restore.
 [<NoComparison>]
@@ -13,6 +14,8 @@ type MemoryState =
         { Rows: Row array
           Changes: Map<struct (int64 * int), byte array>
           Hidden: Map<int64, byte array>
+          /// Key, the revision that has replaced its record, and that record's header; newest first.
+          Replaced: (byte array * int64 * RecordHeader) list
           /// TTL and granting index by id.
           Leases: Map<int64, int64 * int64>
           /// The changelog was compacted below this revision.
@@ -30,6 +33,7 @@ type private Write =
     | DeleteRow of byte array
     | DeleteRows of first: byte array * last: byte array
     | AppendChange of struct (int64 * int) * byte array
+    | Replace of key: byte array * revision: int64 * RecordHeader
     | SetHidden of id: int64 * byte array
     | SetLease of id: int64 * ttl: int64 * granted: int64
 
@@ -48,6 +52,7 @@ type private MemoryBatch(handles: Handles, growth: SizeCounter | null) =
 
     interface ITableBatch with
         member _.Put(key, header, value) = add (PutRow { Key = key.ToArray(); Header = header; Value = value.ToArray() })
+        member _.Replace(key, revision, replaced) = add (Replace(key.ToArray(), revision, replaced))
         member _.Growth = growth
         member _.SetLease(id, ttl, granted) = add (SetLease(id, ttl, granted))
         member _.Delete key = add (DeleteRow(key.ToArray()))
@@ -70,6 +75,7 @@ type MemoryTableStore(incarnation: Incarnation) =
         { Rows = [||]
           Changes = Map.empty
           Hidden = Map.empty
+          Replaced = []
           Leases = Map.empty
           Floor = 1L
           Applied = AppliedState(0L, 0L, 0L, incarnation, ChainHash()) }
@@ -95,6 +101,7 @@ type MemoryTableStore(incarnation: Incarnation) =
             if Map.containsKey position changes then invalidOp $"revision and part {position} are in the changelog already"
 
             Map.add position record changes
+        | Replace _
         | SetHidden _
         | SetLease _ -> changes
         | PutRow row ->
@@ -125,6 +132,11 @@ type MemoryTableStore(incarnation: Incarnation) =
         | SetHidden(id, value) -> Map.add id value hidden
         | _ -> hidden
 
+    let writeReplaced replaced write =
+        match write with
+        | Replace(key, revision, header) -> (key, revision, header) :: replaced
+        | _ -> replaced
+
     let writeLease leases write =
         match write with
         | SetLease(id, 0L, _) -> Map.remove id leases
@@ -150,6 +162,9 @@ type MemoryTableStore(incarnation: Incarnation) =
             if revision > first || (revision = first && part >= firstPart) then (at, record) :: later else later
 
         if first > state.Applied.Revision then [] else Map.foldBack keep state.Changes []
+
+    /// Whether earlier revisions can be read.
+    member val KeepsHistory = false with get, set
 
     /// All of the store as it stands; setting it is what a crash or a restore does.
     member _.State
@@ -212,6 +227,7 @@ type MemoryTableStore(incarnation: Incarnation) =
 
     interface ITableStore with
         member _.Applied = state.Applied
+        member store.KeepsHistory = store.KeepsHistory
         member _.Latest = latest.Value
         member _.NewBatch() = new MemoryBatch(handles, size)
 
@@ -231,6 +247,7 @@ type MemoryTableStore(incarnation: Incarnation) =
                 state <-
                     { Rows = rows.ToArray()
                       Leases = Seq.fold writeLease state.Leases batch.Writes
+                      Replaced = Seq.fold writeReplaced state.Replaced batch.Writes
                       Floor = state.Floor
                       Changes = changes
                       Hidden = Seq.fold writeHidden state.Hidden batch.Writes
@@ -256,6 +273,25 @@ type MemoryTableStore(incarnation: Incarnation) =
         member _.OpenView() =
             let seen = current ()
             new MemoryView((fun () -> seen.Rows), (fun () -> seen.Applied.Revision), seen.Hidden, handles, true, ending.Token)
+
+        member store.OpenPast(revision) : ITableView | null =
+            let seen = current ()
+            let oldest = max seen.Applied.Compacted (if seen.Floor > 1L then max seen.Floor savesBefore else 0L)
+
+            if not store.KeepsHistory || seen.Applied.Staging.Stored revision < oldest then
+                null
+            else
+                let values = PastValues(fun from parts -> (store :> ITableReader).OpenChanges(from, parts))
+                let rows = ResizeArray(seen.Rows |> Array.filter (fun row -> row.Header.ModRevision <= revision))
+
+                for key, replaced, header in seen.Replaced do
+                    if header.ModRevision <= revision && revision < replaced then
+                        match values.Find(ReadOnlyMemory key, header.ModRevision, replaced) with
+                        | null -> raise (RevisionCompactedException $"the changelog has lost a value of revision {header.ModRevision}")
+                        | found -> write rows Map.empty (PutRow { Key = key; Header = header; Value = found.Value.ToArray() }) |> ignore
+
+                let past = rows.ToArray()
+                new MemoryView((fun () -> past), (fun () -> revision), seen.Hidden, handles, true, ending.Token)
 
         member _.ReadLeases withKeys =
             let seen = current ()

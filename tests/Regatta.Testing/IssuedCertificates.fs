@@ -7,8 +7,10 @@ open Microsoft.Extensions.Logging.Abstractions
 open Regatta.Security
 
 /// CAs and the certificates that they issue, as files of a directory: NAME.crt and NAME.key.
-type IssuedCertificates(directory: string) =
-    let now = DateTimeOffset.UtcNow
+/// Their validity begins earlier by `backdated`, so that it also covers the time of a simulation.
+type IssuedCertificates(directory: string, ?backdated: TimeSpan) =
+    let backdated = defaultArg backdated TimeSpan.Zero
+    let issued = DateTimeOffset.UtcNow - backdated
     let day = TimeSpan.FromDays 1.0
     let authorities = Dictionary<string, CertificateAuthority>()
     let file name = Path.Combine(directory, name)
@@ -21,7 +23,7 @@ type IssuedCertificates(directory: string) =
 
     /// Creates a CA, old enough to have issued certificates that have expired.
     member _.Found(authority: string) =
-        let created = CertificateAuthority.Create(authority, now - 3.0 * day, 30.0 * day)
+        let created = CertificateAuthority.Create(authority, issued - 3.0 * day, backdated + 30.0 * day)
         authorities[authority] <- created
         write authority (struct (created.Certificate, created.Key))
 
@@ -34,7 +36,7 @@ type IssuedCertificates(directory: string) =
 
     /// Issues a certificate for these hosts, or a client's if there are none. It is valid for a day, which began so many days ago.
     member _.Issue(authority: string, name: string, hosts: string list, ?age: float) =
-        write name (authorities[authority].Issue(name, Array.ofList hosts, now - (defaultArg age 0.0) * day, day))
+        write name (authorities[authority].Issue(name, Array.ofList hosts, issued - (defaultArg age 0.0) * day, backdated + day))
 
     /// The paths of a certificate and its key, if there is one, and of the CAs to trust.
     member _.Files(name: string option, trusted: string) =

@@ -8,7 +8,7 @@ open System.Net.Sockets
 /// Five consecutive free ports, as one node of `regatta dev` takes from its base port on. They lie below the range from which the system takes
 /// the ports of outgoing connections and of those that `regatta dev` probes, and a lock file keeps other test processes of this machine from
 /// choosing the same ones.
-type Ports private (basePort: int, reservation: FileStream) =
+type Ports private (basePort: int, reservation: Stream) =
     static let count = 5
     // One for each user: nobody else may create files in it.
     static let directory = Path.Combine(Path.GetTempPath(), $"regatta-test-ports-{Environment.UserName}")
@@ -43,6 +43,9 @@ type Ports private (basePort: int, reservation: FileStream) =
     member _.Raft = basePort + 2
     member _.Rest = basePort + 3
     member _.Etcd = basePort + 4
+
+    /// For a simulated network, which needs no reservation.
+    static member Simulated(basePort: int) = new Ports(basePort, Stream.Null)
 
     static member Take() =
         Directory.CreateDirectory directory |> ignore

@@ -8,7 +8,6 @@ open Regatta.Core.Apply
 open Regatta.Core.Codecs
 open Regatta.Protocol.Peer
 open Regatta.Protocol.V1Ext
-open Regatta.Recovery.Tests
 open Regatta.Releases.Tests
 open Regatta.Releases.Tests.Promise.Scenario
 open Regatta.Server.Releases
@@ -16,6 +15,7 @@ open Regatta.Server.Kv.Readers
 open Regatta.Server.Releases.Judging
 open Regatta.Server.Catalogue
 open Regatta.Server.Releases.Steps
+open Regatta.Testing.Sites
 open Regatta.Testing.Tables
 
 /// One run of an instance, and what has really happened to it.

@@ -67,7 +67,8 @@ internal sealed class AcceptedConnection(Listener port, Connection client, ITlsC
     private async Task RunAsync(ServerCall call, HttpContext http)
     {
         Task handled = Task.CompletedTask;
-        await CallMemory.Counting(_ => Task.WhenAny([handled = port.HandleAsync(call)]), (_, why) => handled = Task.FromException(why))(http)
+        Task HandleAsync(HttpContext _) => Task.WhenAny([handled = port.HandleAsync(call)]);
+        await CallMemory.Counting(HandleAsync, (_, why) => handled = Task.FromException(why))(http)
             .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         // The node's guard lets no other exception through.
         RpcException? failure = (RpcException?)handled.Exception?.InnerException;

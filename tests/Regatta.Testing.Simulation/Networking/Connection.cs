@@ -9,7 +9,7 @@ namespace Regatta.Testing.Simulation.Networking;
 
 /// <summary>
 /// The client's end of an HTTP/2 connection. It fails calls with the exceptions that <see cref="BrokenCall"/> expects of the real one. With
-/// TLS the server learns the client's certificate, but neither side verifies the other's.
+/// TLS the server learns the client's certificate, but the only check is that both sides have the same CAs.
 /// </summary>
 internal sealed class Connection
 {
@@ -32,7 +32,8 @@ internal sealed class Connection
         (_network, Client, Settings, _activity) = (network, client, settings, activity);
         (_endpoint, _usesTls) = (settings.ConnectTo.GetValueOrDefault(named, named), address.Scheme == Uri.UriSchemeHttps);
         Machine server = network.Machines.GetValueOrDefault(_endpoint.Host, client);
-        (_toServer, _toClient) = (new Pipe(network, client, server), new Pipe(network, server, client));
+        Proxy = network.Proxies.GetValueOrDefault(_endpoint.Port);
+        (_toServer, _toClient) = (new Pipe(network, client, server, Proxy), new Pipe(network, server, client, Proxy));
         ClientPort = ++network.LastClientPort;
         network.Connections.Add(this);
         // TCP, TLS and the preface of HTTP/2.
@@ -44,6 +45,8 @@ internal sealed class Connection
 
     /// <summary>Nodes tell connections apart by it.</summary>
     public int ClientPort { get; }
+
+    public Proxy? Proxy { get; }
 
     public Scheduler Scheduler => _network.Scheduler;
 
@@ -143,10 +146,11 @@ internal sealed class Connection
     /// <returns>Why the connection is refused; null: it is accepted.</returns>
     private Exception? Accept()
     {
-        if (_toServer.Link.State == LinkState.Refusing || !_network.Listeners.TryGetValue((_endpoint.Host, _endpoint.Port), out var port))
+        if (_toServer.Link.State == LinkState.Refusing
+            || !_network.Listeners.TryGetValue((_endpoint.Host, Proxy?.Target ?? _endpoint.Port), out var port))
             return new SocketException((int)SocketError.ConnectionRefused);
         var certificate = _usesTls ? Settings.Certificates.Current.Certificate : null;
-        if (_usesTls != port.Address.UsesTls || (port.NeedsClientCertificate && certificate is null))
+        if (_usesTls != port.Address.UsesTls || !port.Trusts(Settings.Certificates))
             return new AuthenticationException("the TLS handshake failed");
         Server = port.Accept(this, certificate);
         return null;

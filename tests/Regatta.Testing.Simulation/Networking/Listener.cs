@@ -2,6 +2,7 @@ using System.Security.Cryptography.X509Certificates;
 using Grpc.Core;
 using Microsoft.AspNetCore.Http.Features;
 using Regatta.Api.Transport;
+using Regatta.Security;
 using Regatta.Server.Options;
 using Regatta.Testing.Simulation.Scheduling;
 
@@ -17,7 +18,9 @@ internal sealed class Listener(Sockets sockets, ListenAddress address, TlsPort? 
 
     public Machine Machine => sockets.Machine;
 
-    public bool NeedsClientCertificate => tls is { Security.NeedsClientCertificate: true };
+    public bool Trusts(CertificateStore client) => tls?.Security is not { } own || (client.Current.Certificate is null
+        ? !own.NeedsClientCertificate
+        : client.Current.Authorities == own.Certificates.Current.Authorities);
 
     public Listener With(Port port, Action<IServicePort> addServices)
     {

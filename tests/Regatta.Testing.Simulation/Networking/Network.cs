@@ -23,6 +23,9 @@ public sealed class Network(Scheduler scheduler)
 
     internal Dictionary<string, Machine> Machines { get; } = [];
 
+    /// <summary>By port.</summary>
+    internal Dictionary<int, Proxy> Proxies { get; } = [];
+
     internal Dictionary<(string Address, int Port), Listener> Listeners { get; } = [];
 
     /// <summary>A hash set enumerates in an order that depends only on its insertions and removals.</summary>

@@ -3,12 +3,12 @@ using Regatta.Testing.Simulation.Scheduling;
 namespace Regatta.Testing.Simulation.Networking;
 
 /// <summary>One direction of a connection. As in TCP, nothing is lost or reordered.</summary>
-internal sealed class Pipe(Network network, Machine from, Machine to)
+internal sealed class Pipe(Network network, Machine from, Machine to, Proxy? proxy)
 {
     private readonly Queue<Action> _underWay = [];
     private int _held;
 
-    public Link Link { get; } = network.Between(from.Site, to.Site);
+    public Link Link { get; } = proxy?.Link ?? network.Between(from.Site, to.Site);
 
     public bool IsBlocked => Link.State == LinkState.Stalled || to.IsPaused || to.IsOff || from.IsOff;
 

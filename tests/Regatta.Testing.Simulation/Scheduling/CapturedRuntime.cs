@@ -46,6 +46,34 @@ internal static class CapturedRuntime
             Field(Generator.FieldType, $"_s{word}").SetValue(Generator.GetValue(null), (ulong)source.NextInt64());
     }
 
+    /// <summary>Runs work that uses threads and timers of its own, such as OpenTelemetry's exporter, while the simulation waits.</summary>
+    public static Task RunAlone(Func<Task> work)
+    {
+        object[] waiting = [.. Queue];
+        Queue.Clear();
+        Task running = work();
+        while (!running.IsCompleted || !Queue.IsEmpty)
+        {
+            if (Queue.TryDequeue(out object? item))
+                Execute(item);
+            else
+                Thread.Yield();
+        }
+        StopRealTimers();
+        Array.ForEach(waiting, Queue.Enqueue);
+        return running;
+    }
+
+    private static void StopRealTimers()
+    {
+        Type queues = Type.GetType("System.Threading.TimerQueue", throwOnError: true)!;
+        foreach (object queue in (Array)Field(queues, "<Instances>k__BackingField").GetValue(null)!)
+        {
+            while ((Field(queues, "_longTimers").GetValue(queue) ?? Field(queues, "_shortTimers").GetValue(queue)) is ITimer timer)
+                timer.Dispose();
+        }
+    }
+
     private static FieldInfo Field(Type type, string name) => type.GetField(name, Private) ?? throw Missing(name);
 
     private static NotSupportedException Missing(string name) => new($"this version of .NET has no '{name}': update CapturedRuntime");

@@ -1,45 +1,36 @@
-/// Real nodes within this process, with links between sites that tests can cut.
-[<AutoOpen>]
-module Regatta.Recovery.Tests.Sites
+namespace Regatta.Testing.Sites
 
 open System
+open System.Collections.Concurrent
+open System.Collections.Immutable
 open System.IO
 open System.Net.Http
 open System.Threading
 open System.Threading.Tasks
 open Expecto
-open Google.Protobuf
 open Grpc.Core
 open Regatta.Protocol
+open Regatta.Tables.Hosting
+open Regatta.Tables.Site
 open Regatta.Testing
-open Regatta.Testing.Nodes
-
-let private http =
-    new HttpClient(new HttpClientHandler(UseProxy = false, ServerCertificateCustomValidationCallback = fun _ _ _ _ -> true))
-
-let bytes (text: string) = ByteString.CopyFromUtf8 text
-
-let patiently () = CallOptions(deadline = Nullable(DateTime.UtcNow + patience))
 
 /// One node. It serves the table `default` through both APIs. Other sites reach it through `Link`.
-type Node(command: string, options: string list, ports: Ports) =
-    let scratch = new Scratch()
-    let link = new Relay()
+type Node internal (machine: IMachine, options: string list, ports: Ports, link: Link) =
     let log = new Printed()
-    let mutable running: (CancellationTokenSource * Task<int>) option = None
+    let mutable running: (CancellationTokenSource * Task) option = None
     let mutable clients = None
 
     let mutable scheme = "http"
 
-    let connect () = clients <- Some(Channels.to' ports.Clients None, Channels.to' ports.Etcd None)
+    let connect () = clients <- Some(dial ports.Clients None, dial ports.Etcd None)
 
     /// Applies from the next start.
-    member val Clock = TimeProvider.System with get, set
+    member val ClockSkew = TimeSpan.Zero with get, set
 
     member _.Ports = ports
     member _.Link = link
     member _.AddressForSites = link.Address.Replace("http", scheme)
-    member _.Data = scratch.Sub "data"
+    member _.Data = machine.Data
     member _.Log = log.ToString()
     member _.V1 = (fst clients.Value).Current.Invoker
     member _.Etcd = (snd clients.Value).Current.Invoker
@@ -49,6 +40,17 @@ type Node(command: string, options: string list, ports: Ports) =
 
     /// Runs a command with this node as its endpoint.
     member _.Run(line: string) = regatta $"{line} --endpoints 127.0.0.1:{ports.Clients}"
+
+    /// Undoes `Link.Close`.
+    member _.Reconnect() = link.LeadTo(Some ports.Replication)
+
+    member _.Metrics() = http.GetStringAsync $"{scheme}://127.0.0.1:{ports.Rest}/metrics"
+
+    /// Copies the disk of a site's only node, which is stopped. Returns a function that puts the copy back.
+    member _.CopyDisk() = machine.CopyDisk()
+
+    /// `regatta site recover` on the stopped node.
+    member _.Recover() = machine.Recover()
 
     /// Puts a key through etcd's API, and returns the revision.
     member node.Put(key: string, value: string, ?lease: int64) =
@@ -87,15 +89,21 @@ type Node(command: string, options: string list, ports: Ports) =
     member node.Launch(?more: string list) =
         if List.contains "--tls.cert" (options @ defaultArg more []) then scheme <- "https"
 
+        let forSites =
+            if options |> List.exists (fun one -> one = "--replication.address" || one = "--replication.enabled=false") then
+                ""
+            else
+                $"--replication.address http://127.0.0.1:{ports.Replication} --replication.advertise-address {node.AddressForSites} "
+
         let addresses =
             $"--api.address http://127.0.0.1:{ports.Clients} --rest.address http://127.0.0.1:{ports.Rest} "
-            + $"--replication.address http://127.0.0.1:{ports.Replication} --replication.advertise-address {node.AddressForSites} "
+            + forSites
             + $"--raft.address 127.0.0.1:{ports.Raft} --etcd.listen {ports.Etcd}=default"
 
-        let arguments = [ command; "--data-dir"; node.Data; yield! addresses.Split ' '; yield! options; yield! defaultArg more [] ]
+        let arguments = [ "--data-dir"; node.Data; yield! addresses.Split ' '; yield! options; yield! defaultArg more [] ]
         let interrupt = new CancellationTokenSource()
-        running <- Some(interrupt, startAt node.Clock arguments Stream.Null log interrupt.Token)
-        link.LeadTo(Some ports.Replication)
+        running <- Some(interrupt, machine.Run(arguments, node.ClockSkew, log, interrupt.Token))
+        node.Reconnect()
         connect ()
 
     member node.Start(?more: string list) =
@@ -113,50 +121,60 @@ type Node(command: string, options: string list, ports: Ports) =
 
             for interrupt, ended in Option.toList running do
                 do! interrupt.CancelAsync()
-                let! _ = ended
+                do! ended
                 interrupt.Dispose()
 
             running <- None
             clients <- None
         }
 
-    interface IAsyncDisposable with
-        member node.DisposeAsync() =
-            ValueTask(
-                task {
-                    do! node.Stop()
-                    do! (link :> IAsyncDisposable).DisposeAsync()
-                    (ports :> IDisposable).Dispose()
-                    (scratch :> IDisposable).Dispose()
-                }
-            )
-
 /// Owns the nodes of one test.
-type Fleet() =
+type Fleet internal (directory: string) =
     let nodes = ResizeArray<Node>()
-    let scratch = new Scratch()
+    let running = ConcurrentBag<IAsyncDisposable>()
+    let held = ConcurrentBag<IDisposable>()
+
+    let add machine ports options =
+        let node = Node(machine, options, ports, backend.NewLink running.Add)
+        nodes.Add node
+        held.Add ports
+        node
 
     /// A path for backups and other files.
-    member _.Path(name: string) = scratch.Sub name
+    member _.Path(name: string) = Path.Combine(directory, name)
+
+    /// A link that leads nowhere yet.
+    member _.Link() = backend.NewLink running.Add
+
+    member fleet.Certificates(name: string) = IssuedCertificates(fleet.Path name, backdated = DateTimeOffset.UtcNow - now ())
 
     /// The nodes of a site, not started yet. `command` is leader or follower.
     member _.Site(command: string, size: int, options: string list) =
-        let ports = [ for _ in 1..size -> Ports.Take() ]
+        let ports = [ for _ in 1..size -> backend.TakePorts() ]
         let members = ports |> List.mapi (fun index node -> $"{index + 1}=127.0.0.1:{node.Raft}") |> String.concat ","
 
-        let site =
-            ports
-            |> List.mapi (fun index own ->
-                new Node(command, [ "--raft.node-id"; string (index + 1); "--raft.initial-members"; members ] @ options, own))
-
-        nodes.AddRange site
-        site
+        [ for index, machine in List.indexed (backend.NewSite(command, size, directory)) ->
+              add machine ports[index] ([ "--raft.node-id"; string (index + 1); "--raft.initial-members"; members ] @ options) ]
 
     /// A node that is not started yet, with all its options but those for addresses.
-    member _.Node(command: string, ports: Ports, options: string list) =
-        let node = new Node(command, options, ports)
-        nodes.Add node
-        node
+    member _.Node(command: string, ports: Ports, options: string list) = add (backend.NewSite(command, 1, directory).Head) ports options
+
+    /// For each node of a site, a function that opens its Raft groups without a server.
+    member _.Hosts(size: int, changelog) =
+        let ports = [ for _ in 1..size -> backend.TakePorts() ]
+        ports |> List.iter (fun taken -> held.Add taken)
+        let members = ImmutableDictionary.CreateRange(dict [ for id in 1..size -> int64 id, $"127.0.0.1:{ports[id - 1].Raft}" ])
+
+        let openHost (index: int) (machine: IMachine) () =
+            task {
+                let site = SiteOptions(Name = "site", Members = members, ListenAddress = members[int64 index + 1L])
+                let options = GroupHostOptions(Changelog = changelog, Site = Option.toObj (if size > 1 then Some site else None))
+                let! host = machine.OpenGroups(options, held.Add)
+                running.Add host
+                return host
+            }
+
+        List.mapi openHost (backend.NewSite("leader", size, directory))
 
     /// A leader site of one node that is ready.
     member fleet.Leader(?options: string list) =
@@ -180,16 +198,8 @@ type Fleet() =
         member _.DisposeAsync() =
             ValueTask(
                 task {
-                    do! Task.WhenAll [| for node in nodes -> (node :> IAsyncDisposable).DisposeAsync().AsTask() |]
-                    (scratch :> IDisposable).Dispose()
+                    do! Task.WhenAll [| for node in nodes -> node.Stop() :> Task |]
+                    do! Task.WhenAll [| for one in running -> one.DisposeAsync().AsTask() |]
+                    held |> Seq.iter _.Dispose()
                 }
             )
-
-/// A test with nodes of its own.
-let drill (name: string) (body: Fleet -> Task<unit>) =
-    testCaseTask name (fun () ->
-        AsyncDisposal.run (fun () ->
-            task {
-                use fleet = new Fleet()
-                do! body fleet
-            }))

@@ -1,0 +1,134 @@
+/// The clock, the network and the command of the running test. A simulated test must use no others.
+[<AutoOpen>]
+module Regatta.Testing.Sites.Commands
+
+open System
+open System.IO
+open System.Net.Http
+open System.Text
+open System.Threading
+open System.Threading.Tasks
+open Expecto
+open Google.Protobuf
+open Grpc.Core
+
+type Outcome = { Code: int; Output: string; Errors: string }
+
+/// Time limit for everything that should happen soon.
+let patience = TimeSpan.FromSeconds 90.
+
+/// Collects what a command prints. Thread-safe.
+type Printed() =
+    inherit TextWriter()
+    let text = StringBuilder()
+    override _.Encoding = Encoding.UTF8
+    override _.Write(character: char) = lock text (fun () -> text.Append character |> ignore)
+    override _.Write(part: string | null) = lock text (fun () -> text.Append part |> ignore)
+    override _.ToString() = lock text (fun () -> text.ToString())
+
+/// Only the worker changes it, before each test.
+let mutable internal backend = RealBackend.create ()
+
+let clock () = backend.Clock
+let now () = backend.Clock.GetUtcNow()
+let sleep (milliseconds: float) = Task.Delay(TimeSpan.FromMilliseconds milliseconds, backend.Clock)
+let deadlineIn (time: TimeSpan) = Nullable((now () + time).UtcDateTime)
+let patiently () = CallOptions(deadline = deadlineIn patience)
+let bytes (text: string) = ByteString.CopyFromUtf8 text
+
+/// Returns a function for the time since this call.
+let stopwatch () =
+    let began = backend.Clock.GetTimestamp()
+    fun () -> backend.Clock.GetElapsedTime began
+
+/// A gRPC channel to a port.
+let dial (port: int) certificates = backend.Dial(port, certificates)
+
+let newClient options = backend.Connect options
+
+/// Trusts every server.
+let http =
+    let handler =
+        { new HttpMessageHandler() with
+            member _.SendAsync(request, token) = backend.Send(request, token) }
+
+    new HttpClient(handler, Timeout = Timeout.InfiniteTimeSpan)
+
+/// Runs `regatta` within this process, as an operator without a terminal would.
+let start arguments (output: Stream) (errors: TextWriter) interrupted = backend.Run(arguments, output, errors, interrupted)
+
+/// Runs a command line whose arguments contain no spaces.
+let regatta (line: string) =
+    task {
+        use output = new MemoryStream()
+        use errors = new Printed()
+
+        let! code =
+            start (List.ofArray (line.Split(' ', StringSplitOptions.RemoveEmptyEntries))) output errors CancellationToken.None
+
+        return
+            { Code = code
+              Output = Encoding.UTF8.GetString(output.ToArray())
+              Errors = errors.ToString() }
+    }
+
+/// The output of a command that must succeed.
+let output (running: Task<Outcome>) =
+    task {
+        let! outcome = running
+        if outcome.Code <> 0 then failtest $"exit code {outcome.Code}: {outcome.Errors}{outcome.Output}"
+        return outcome.Output.TrimEnd()
+    }
+
+let succeeds (running: Task<Outcome>) : Task = output running
+
+/// Repeats a question until its answer is the expected one. A failure shows the last answer.
+let eventually (what: string) (isExpected: 'answer -> bool) (question: unit -> Task<'answer>) =
+    task {
+        let elapsed = stopwatch ()
+        let! first = question ()
+        let mutable answer = first
+
+        while not (isExpected answer) do
+            if elapsed () > patience then failtest $"waited {patience} until {what}: %A{answer}"
+            do! sleep (Math.Clamp(elapsed().TotalMilliseconds / 10., 20., 500.))
+            let! next = question ()
+            answer <- next
+    }
+
+let until (what: string) (question: unit -> Task<bool>) = eventually what id question
+
+/// Repeats a command until it prints the text, as output or as an error.
+let untilPrints (text: string) (command: unit -> Task<Outcome>) =
+    eventually $"a command prints {text}" (fun outcome -> (outcome.Output + outcome.Errors).Contains text) command
+
+let fullStatusOf (call: Task) =
+    task {
+        try
+            do! call
+            return Status.DefaultSuccess
+        with :? RpcException as error ->
+            return error.Status
+    }
+
+let statusOf (call: Task) =
+    task {
+        let! status = fullStatusOf call
+        return status.StatusCode
+    }
+
+let expectStatus (expected: StatusCode) (why: string) (call: Task) =
+    task {
+        let! status = statusOf call
+        Expect.equal status expected why
+    }
+
+/// Each line must succeed.
+let runAll (run: string -> Task<Outcome>) (lines: string list) =
+    task {
+        for line in lines do
+            do! run line |> succeeds
+    }
+
+/// The option for a site's name.
+let named (site: string) = [ "--memberlist.cluster-name"; site ]

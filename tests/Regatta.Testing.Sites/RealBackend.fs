@@ -1,0 +1,100 @@
+/// Nodes within this process, with sockets, Raft, RocksDB and the system's clock.
+module internal Regatta.Testing.Sites.RealBackend
+
+open System
+open System.IO
+open System.Net.Http
+open System.Threading
+open System.Threading.Tasks
+open Expecto
+open Microsoft.Extensions.Logging.Abstractions
+open Regatta.Cli
+open Regatta.Cli.Running
+open Regatta.Client
+open Regatta.Storage.DataDirectory
+open Regatta.Tables.Hosting
+open Regatta.Testing
+open Regatta.Testing.Nodes
+
+let private run (clock: TimeProvider) (arguments: string list) (output: Stream) (errors: TextWriter) (interrupted: CancellationToken) =
+    let context =
+        CommandContext(
+            Input = Stream.Null,
+            InputIsTerminal = false,
+            Output = output,
+            OutputIsTerminal = false,
+            Error = errors,
+            ErrorIsTerminal = false,
+            Clock = clock,
+            Environment = readOnlyDict [ "REGATTA_TIMEOUT", "60s"; "XDG_CONFIG_HOME", "/nowhere" ]
+        )
+
+    Task.Run<int>(fun () -> CommandLine.RunAsync(Array.ofList arguments, context, interrupted))
+
+let private skewed (skew: TimeSpan) =
+    if skew = TimeSpan.Zero then
+        TimeProvider.System
+    else
+        { new TimeProvider() with
+            member _.GetUtcNow() = DateTimeOffset.UtcNow + skew }
+
+let private recover (data: string) =
+    task {
+        use errors = new StringWriter()
+        let! code = run TimeProvider.System [ "site"; "recover"; "--data-dir"; data; "--yes" ] Stream.Null errors CancellationToken.None
+        Expect.equal code 0 (string errors)
+    }
+
+let private openGroups (directory: NodeDirectory) (options: GroupHostOptions) =
+    task {
+        if isNull options.Site && directory.Identity.State = NodeState.New then directory.Found(Guid.NewGuid())
+        let! host = GroupHost.OpenAsync(directory, options, NullLoggerFactory.Instance, TimeProvider.System)
+        return host :> IGroupHost
+    }
+
+let private machine (command: string) (id: int) (data: string) =
+    let directory = lazy (NodeDirectory.OpenInSite(data, NodeRole.Leader, int64 id))
+
+    { new IMachine with
+        member _.Data = data
+        member _.Run(options, skew, log, interrupted) = run (skewed skew) (command :: options) Stream.Null log interrupted
+        member _.Recover() = recover data
+
+        member _.OpenGroups(options, own) =
+            if not directory.IsValueCreated then own directory.Value
+            openGroups directory.Value options
+
+        member _.CopyDisk() =
+            Machine.must "cp" [ "-a"; data; data + "-copy" ] |> ignore
+
+            fun () ->
+                Directory.Delete(data, true)
+                Directory.Move(data + "-copy", data) }
+
+let create () =
+    // Disposing a response closes its connection at once.
+    let handler = new SocketsHttpHandler(UseProxy = false, MaxResponseDrainSize = 0)
+    handler.SslOptions.RemoteCertificateValidationCallback <- Net.Security.RemoteCertificateValidationCallback(fun _ _ _ _ -> true)
+    let http = new HttpMessageInvoker(handler)
+
+    { new IBackend with
+        member _.Clock = TimeProvider.System
+        member _.Run(arguments, output, errors, interrupted) = run TimeProvider.System arguments output errors interrupted
+        member _.Dial(port, certificates) = Channels.to' port certificates
+        member _.Connect options = new RegattaClient(options)
+        member _.Send(request, token) = http.SendAsync(request, token)
+        member _.TakePorts() = Ports.Take()
+
+        member _.NewSite(command, size, directory) =
+            [ for id in 1..size -> machine command id (Path.Combine(directory, $"data-{Guid.NewGuid():N}")) ]
+
+        member _.NewLink own =
+            let relay = new Relay()
+            own relay
+
+            { new Link() with
+                member _.Address = relay.Address
+                member _.LeadTo port = relay.LeadTo port
+                member _.Delay oneWay = relay.Delay oneWay
+                member _.Break() = relay.Break()
+                member _.Relay = relay } }
