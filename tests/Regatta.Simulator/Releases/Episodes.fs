@@ -143,7 +143,9 @@ type Episodes(draw: Random, sites: string list) =
         | 0 -> (Anywhere(good ()), 1500) :: anySteps 4 @ briskly [ Colleague "resume" ] @ toItsEnd
         | 1 -> briskly [ anyChange () ] @ toItsEnd @ anySteps 6
         | 2
-        | 3 -> briskly [ Ship([ Flags.pay, Bad; Flags.web, Good ], ""); Await; Ship([], oneOf [ ""; "--insist" ]) ] @ anySteps 2
+        | 3 ->
+            let retry = oneOf [ Ship([], ""); Ship([], "--insist"); Ship([ Flags.web, Good ], "") ]
+            briskly [ Ship([ Flags.pay, Bad; Flags.web, Good ], ""); Await; retry; Await ] @ anySteps 2
         | 4 ->
             briskly [ good (); promote; Colleague "approve"; promote; promote; Command "rollback --yes" ]
             @ anySteps 1

@@ -129,6 +129,12 @@ type Ledger(fleet: Fleet) =
     member _.Find revision = find revision
     member _.StartOf(release: int64) = starts[release]
 
+    /// The failed releases since the last one that passed all rings. Regatta forgets failed changes once they have passed.
+    member _.Failures(decision: Peer.Decision) =
+        let own = decision.Releases |> Seq.filter (fun one -> one.RollbackTo = 0L) |> List.ofSeq
+        let last = own |> List.tryFindIndexBack (fun one -> one.State = V1Ext.Release.Types.State.Completed)
+        own[defaultArg last 0 ..] |> List.filter (fun one -> one.IsRolledBack || one.State = V1Ext.Release.Types.State.Aborted) |> List.map (fun one -> starts[one.Id])
+
     /// When a ring first had a release.
     member _.Arrival(ring: string, release: int64) =
         versions.Values |> Seq.tryFind (fun version -> version.Ring = ring && version.Holds release) |> Option.map _.At

@@ -16,6 +16,7 @@ type private Trial(fleet: Fleet, ledger: Ledger, readers: Readers, monitoring: M
     let index = plan.Rings |> Seq.findIndex (fun ring -> ring.Name = decision.Ring)
     let ring, bake = decision.Ring, float plan.Rings[index].BakeMs / 1000.0
     let arrival = defaultArg (ledger.Arrival(ring, release)) now
+    let planned = (ledger.Find decision.Planned).Value.At
     let reached = [ for one in Seq.take (index + 1) plan.Rings -> one.Name ]
 
     /// The rings so far that need proof.
@@ -28,8 +29,8 @@ type private Trial(fleet: Fleet, ledger: Ledger, readers: Readers, monitoring: M
     let processesOf name = [ for run in readers.Processes do if Rings.ofSite plan run.Service.Site = name then run ]
     let canProve (run: Process) = isChanged run && run.Service.Style <> Answers false
 
-    /// No fault can have hidden or delayed evidence. Sites may have been lost well before the start.
-    let isCalm =
+    /// No fault can have hidden or delayed evidence. Sites may have been lost well before the release.
+    let isCalmSince (start: Start) =
         let isHarmless (other: Performed) =
             match other.Kind with
             | "Team" when not (other.Note.Contains "Stall") -> true
@@ -39,6 +40,7 @@ type private Trial(fleet: Fleet, ledger: Ledger, readers: Readers, monitoring: M
 
         journal.Steps.TrueForAll isHarmless && fleet.Sites |> List.forall (fun site -> fleet.PlanOf(site).Distance < 100)
 
+    let isCalm = isCalmSince start
     let wrong check (reason: string) = journal.Finds(check, $"release {release} passes {ring}, although {reason}")
 
     let checkProof () =
@@ -59,25 +61,36 @@ type private Trial(fleet: Fleet, ledger: Ledger, readers: Readers, monitoring: M
         if longest > 0u && longest > plan.Checks[0].AllowedFailures then wrong "failed checks" $"that of {name} failed {longest} times in a row"
 
     let checkReaders () =
-        let staged = (ledger.Find start.First.Position.Staging.Since).Value.At
-
         for key, runs in processesOf ring |> List.filter (fun run -> isChanged run && isConnected run.Service.Site) |> List.groupBy _.Service.Key do
             // A poller that ends just after the arrival has never read the change.
             let hasReceived (run: Process) = run.Ended > arrival && run.Copy |> Option.exists (fun copy -> copy.Content.TryFind key = start.Content.TryFind key)
-            let before = runs |> List.filter (fun run -> max run.Started staged < arrival - learning && hasReceived run)
+            let before = runs |> List.filter (fun run -> max run.Started planned < arrival - learning && hasReceived run)
             let left = List.filter hasBaked runs
             if left.Length * 100 < before.Length * 80 then wrong "lost readers" $"{left.Length} of {before.Length} readers of {key} are left"
 
-    /// Nothing speaks against the release in a ring, and there is proof if it needs any.
+    /// A change may have killed its readers in an earlier release, so that it has none to lose in this one.
+    let checkEarlierVictims (failed: Start) =
+        for key, _ in Set.intersect (set failed.Changes) (set start.Changes) do
+            let runs = processesOf ring |> List.filter (fun run -> run.Service.Key = key)
+            let wasKnown (run: Process) = max run.Started planned < failed.First.At - 2.0 * learning && run.Ended > failed.First.At
+            let hadReader = runs |> List.exists (fun run -> wasKnown run && isConnected run.Service.Site)
+
+            if hadReader && decision.Aborted.Contains failed.Release.Id && runs |> List.forall (fun run -> run.Ended < arrival - 2.0) then
+                wrong "lost readers" $"{key} has had no reader since release {failed.Release.Id} made the same change"
+
+    /// Nothing speaks against the release in a ring, and there is proof if it needs any. Only a rejection may hold a rollback.
     let isFlawless name =
         let runs = processesOf name |> List.filter (fun run -> run.Ended > start.First.At - silence)
         let isSteady (run: Process) = run.Started < start.First.At && run.Ended = infinity && run.Objected < start.First.At
         let hasSite = fleet.Sites |> List.exists (fun site -> Rings.ofSite plan site.Name = name && isConnected site.Name)
         let hasProof = plan.Checks.Count > 0 || runs |> List.exists (fun run -> canProve run && isConnected run.Service.Site)
 
-        List.forall isSteady runs
-        && monitoring.Answers(name, release) |> List.forall (fun (_, health) -> health = Healthy)
-        && (not (List.contains name proving) || (hasSite && hasProof))
+        if start.Release.RollbackTo > 0L then
+            runs |> List.forall (fun run -> run.Objected < start.First.At)
+        else
+            List.forall isSteady runs
+            && monitoring.Answers(name, release) |> List.forall (fun (_, health) -> health = Healthy)
+            && (not (List.contains name proving) || (hasSite && hasProof))
 
     member _.Passed() =
         // A forced promotion or a restore may lose a rejection, and a replaced leader site does not hear of it.
@@ -89,6 +102,7 @@ type private Trial(fleet: Fleet, ledger: Ledger, readers: Readers, monitoring: M
             if now - arrival < bake then wrong "proof" $"it has baked for only %.1f{now - arrival} s"
             checkProof ()
             if isCalm && not (limits.HasMinReaders || hasEvent EventKind.Resumed) then checkReaders ()
+            if index = 0 && not limits.HasMinReaders then ledger.Failures decision |> List.filter isCalmSince |> List.iter checkEarlierVictims
 
     /// Regatta has aborted the release, or reports it as stuck.
     member _.Stopped(event: V1Ext.ReleaseEvent) =
@@ -96,19 +110,13 @@ type private Trial(fleet: Fleet, ledger: Ledger, readers: Readers, monitoring: M
             journal.Finds("good release", $"nothing is wrong with release {release}, but it is {event.Kind}: {event.Message}")
 
 module PromiseChecks =
-    /// The failed releases since the last one that passed all rings. Regatta forgets failed changes once they have passed.
-    let private failures (decision: Peer.Decision) =
-        let own = decision.Releases |> Seq.filter (fun one -> one.RollbackTo = 0L) |> List.ofSeq
-        let last = own |> List.tryFindIndexBack (fun one -> one.State = V1Ext.Release.Types.State.Completed)
-        own[defaultArg last 0 ..] |> List.filter (fun one -> one.IsRolledBack || one.State = V1Ext.Release.Types.State.Aborted)
-
     let private started (journal: Journal) (ledger: Ledger) (before: Peer.Decision) (start: Start) =
         let violates (_, value: string option) = value |> Option.exists _.Contains("malformed")
 
         if not (isNull before.Plan.Guards) && start.Release.Overridden.Count = 0 && List.exists violates start.Changes then
             journal.Finds("guards", $"release {start.Release.Id} does not match the schema")
 
-        for failed in failures before |> List.map (fun one -> ledger.StartOf one.Id) do
+        for failed in ledger.Failures before do
             if failed.Changes = start.Changes && failed.First.Position.Break = start.First.Position.Break && not start.Release.IsInsisted then
                 journal.Finds("repeated failure", $"release {start.Release.Id} repeats {failed.Release.Id}, and nobody has insisted")
 
@@ -119,9 +127,8 @@ module PromiseChecks =
             match event.Kind with
             | EventKind.Aborted when event.RollbackTo > 0L && not event.HasAuthor ->
                 fleet.Journal.Finds("rollback", $"evidence has undone rollback {event.Release}: {event.Message}")
-            | _ when event.RollbackTo > 0L -> ()
-            | EventKind.Started -> started fleet.Journal ledger step.Before (ledger.StartOf event.Release)
-            | EventKind.Passed -> trial().Passed()
+            | EventKind.Started when event.RollbackTo = 0L -> started fleet.Journal ledger step.Before (ledger.StartOf event.Release)
+            | EventKind.Passed when event.RollbackTo = 0L -> trial().Passed()
             | EventKind.Aborted
             | EventKind.Stuck when not event.HasAuthor && event.Ring <> "" -> trial().Stopped event
             | _ -> ()

@@ -53,6 +53,9 @@ type RingChecks(fleet: Fleet, ledger: Ledger) =
         for decision in Option.toList (decisionOf version |> Option.bind _.Decision) do
             keepsHotfixes version decision.Stable before.Hotfixes after.Hotfixes
 
+            for aborted in Seq.except after.Aborted before.Aborted do
+                if aborted > decision.Stable then journal.Finds("contained", $"{name version} has forgotten the abort of release {aborted}")
+
             if not (decision.Rings |> Seq.exists (fun ring -> ring.Name = version.Ring && ring.Release = release)) then
                 journal.Finds("in order", $"{name version} has release {release}, which decision {after.Mark} does not give it")
 
