@@ -40,8 +40,10 @@ type RingChecks(fleet: Fleet, ledger: Ledger) =
     let obeysAborts (version: TableVersion) =
         for release, abort in aborts do
             let isSameTable = decisionOf version |> Option.exists (fun decision -> decision.Position.Break = abort.Position.Break)
+            let epoch = version.Position.Epoch
+            let isHandedOver = not epoch.IsForced && epoch.Number = abort.Position.Epoch.Number + 1L
 
-            if version.Holds release && version.Position.Epoch = abort.Position.Epoch && isSameTable then
+            if version.Holds release && isSameTable && (epoch = abort.Position.Epoch || isHandedOver) then
                 journal.Finds("contained", $"{name version} has release {release} after its abort was acknowledged")
 
     let ringWritten (version: TableVersion) (before: Peer.RingState) (after: Peer.RingState) =
@@ -109,7 +111,7 @@ type RingChecks(fleet: Fleet, ledger: Ledger) =
     member _.Acknowledged(message: string) =
         for step in ledger.Transitions |> Seq.filter (fun step -> step.Events |> List.exists (fun event -> event.Message = message)) do
             aborts.AddRange [ for release in Seq.except step.Before.Aborted step.After.Aborted -> release, step.Version ]
-            ledger.Versions |> Seq.rev |> Seq.distinctBy (fun one -> one.Ring, one.Position.Epoch) |> Seq.iter obeysAborts
+            ledger.Versions |> Seq.rev |> Seq.distinctBy (fun one -> one.Ring, one.Position.Break) |> Seq.iter obeysAborts
 
     /// A client has this copy of the keys with a prefix, from a read or a watch. `had`: what the node had before that call.
     member _.Saw(node: Node, had: TableVersion list, prefix: string, copy: Listing) =
