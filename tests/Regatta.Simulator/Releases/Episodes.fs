@@ -35,7 +35,13 @@ type Reaction =
     | RejectsOlder
 
 /// An application at one site. `Restart`: after how many seconds its supervisor restarts it.
-type Service = { Site: string; Key: string; UsesEtcd: bool; Style: Style; Reaction: Reaction; Restart: int option }
+type Service =
+    { Site: string
+      Key: string
+      UsesEtcd: bool
+      Style: Style
+      Reaction: Reaction
+      Restart: int option }
 
 /// How the monitoring system and the webhook's receiver answer.
 type Health =
@@ -155,7 +161,9 @@ type Episodes(draw: Random, sites: string list) =
         | 7 ->
             // Steps overtake each other.
             let stall = Stall(oneOf [ Flags.table; anyRing () ], oneOf [ GroupStall.CommitsLate; GroupStall.FollowersLag ], 5)
-            briskly (List.randomShuffleWith draw [ stall; good () ] @ [ promote; oneOf [ abort; hotfix () ] ]) @ [ AtLeader abort, 5000 ]
+
+            briskly (List.randomShuffleWith draw [ stall; good () ] @ [ promote; oneOf [ abort; hotfix () ] ])
+            @ [ AtLeader abort, 5000 ]
         | 8 ->
             // A site is promoted that has a step in only some of its tables.
             briskly [ good () ]
@@ -172,7 +180,8 @@ type Episodes(draw: Random, sites: string list) =
 
     /// Each with the milliseconds until the next one.
     member _.Draw() =
-        [ for service in services do AtLeader(Scale(service, if service.Key = Flags.web then oneOf [ 1; 5 ] else 1)), 0
+        [ for service in services do
+              AtLeader(Scale(service, if service.Key = Flags.web then oneOf [ 1; 5 ] else 1)), 0
           AtLeader(Init(plan rings)), oneOf [ 500; 6000; 6000 ]
           for _ in 1 .. draw.Next(3, 7) do
               yield! episode ()

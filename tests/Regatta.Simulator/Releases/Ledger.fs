@@ -37,15 +37,25 @@ type TableVersion =
 
 /// A decision with the one before it, and what it has added to the log.
 [<NoComparison; NoEquality>]
-type Transition = { Before: Peer.Decision; After: Peer.Decision; Events: V1Ext.ReleaseEvent list; Version: TableVersion }
+type Transition =
+    { Before: Peer.Decision
+      After: Peer.Decision
+      Events: V1Ext.ReleaseEvent list
+      Version: TableVersion }
 
 /// How a release began. `Content` follows from the draft or from the target of a rollback, not from what the server has computed.
 [<NoComparison; NoEquality>]
-type Start = { Release: V1Ext.Release; Content: Content; Changes: (string * string option) list; First: TableVersion }
+type Start =
+    { Release: V1Ext.Release
+      Content: Content
+      Changes: (string * string option) list
+      First: TableVersion }
 
 module Rings =
     let ofSite (plan: V1Ext.ReleasePlan) (site: string) =
-        let names (ring: V1Ext.RingPlan) = ring.Sites |> Seq.exists (fun name -> site.StartsWith(name.TrimEnd '*', StringComparison.Ordinal))
+        let names (ring: V1Ext.RingPlan) =
+            ring.Sites |> Seq.exists (fun name -> site.StartsWith(name.TrimEnd '*', StringComparison.Ordinal))
+
         (plan.Rings |> Seq.tryFind names |> Option.defaultValue (Seq.last plan.Rings)).Name
 
 /// Records every revision of the staged table and its rings, at all sites and in all histories.
@@ -54,14 +64,19 @@ type Ledger(fleet: Fleet) =
     let drafts = Dictionary<Site * int64, Content>()
     let starts = Dictionary<int64, Start>()
     let transitions = List<Transition>()
-    let written, decided, served = Event<TableVersion option * TableVersion>(), Event<Transition>(), Event<Site * TableVersion>()
+
+    let written, decided, served =
+        Event<TableVersion option * TableVersion>(), Event<Transition>(), Event<Site * TableVersion>()
 
     let find revision = if versions.ContainsKey revision then Some versions[revision] else None
 
     let contentOf (store: ITableStore) =
         use view = store.OpenView()
         use cursor = view.Scan(KeyRange.From ReadOnlyMemory.Empty)
-        Map [ while cursor.MoveNext() do Encoding.UTF8.GetString cursor.Key, Encoding.UTF8.GetString cursor.Value ]
+
+        Map
+            [ while cursor.MoveNext() do
+                  Encoding.UTF8.GetString cursor.Key, Encoding.UTF8.GetString cursor.Value ]
 
     let read (entry: AppliedEntry) =
         use view = entry.Store.OpenView()
@@ -84,7 +99,11 @@ type Ledger(fleet: Fleet) =
             else version.Content
 
         let isFixed key = decision.Hotfixes |> Seq.exists (fun fix -> fix.Key.ToStringUtf8() = key && (isRollback || not fix.IsLifted))
-        let changes = [ for key in Flags.keys do if source.TryFind key <> version.Content.TryFind key && not (isFixed key) then key, source.TryFind key ]
+
+        let changes =
+            [ for key in Flags.keys do
+                  if source.TryFind key <> version.Content.TryFind key && not (isFixed key) then key, source.TryFind key ]
+
         let content = (version.Content, changes) ||> List.fold (fun content (key, value) -> content.Change(key, fun _ -> value))
         { Release = release; Content = content; Changes = changes; First = version }
 
@@ -96,7 +115,10 @@ type Ledger(fleet: Fleet) =
                 if not (starts.ContainsKey release.Id) then starts[release.Id] <- start site version after release
 
             for before in Option.toList (Option.bind _.Decision parent) do
-                let events = [ for event in after.Log do if event.Sequence > (Seq.last before.Log).Sequence then event ]
+                let events =
+                    [ for event in after.Log do
+                          if event.Sequence > (Seq.last before.Log).Sequence then event ]
+
                 events |> List.iter (fun event -> fleet.Journal.Reaches $"release {event.Kind}")
                 transitions.Add { Before = before; After = after; Events = events; Version = version }
                 decided.Trigger(Seq.last transitions)
@@ -109,7 +131,9 @@ type Ledger(fleet: Fleet) =
         if entry.Table.Name = Flags.draft then
             drafts[(site, revision)] <- contentOf entry.Store
         elif entry.Table.Name = Flags.table || entry.Store.Staging.IsRing then
-            if not (versions.ContainsKey revision) then add site (if entry.IsSnapshot then None else find entry.Before.Revision) (read entry)
+            if not (versions.ContainsKey revision) then
+                add site (if entry.IsSnapshot then None else find entry.Before.Revision) (read entry)
+
             if versions[revision].Served.TryAdd(site.Name, fleet.Journal.Seconds) then served.Trigger(site, versions[revision])
 
     do fleet.World.Applied.Add(fun (struct (node, entry)) -> applied node.Site entry)
@@ -133,7 +157,10 @@ type Ledger(fleet: Fleet) =
     member _.Failures(decision: Peer.Decision) =
         let own = decision.Releases |> Seq.filter (fun one -> one.RollbackTo = 0L) |> List.ofSeq
         let last = own |> List.tryFindIndexBack (fun one -> one.State = V1Ext.Release.Types.State.Completed)
-        own[defaultArg last 0 ..] |> List.filter (fun one -> one.IsRolledBack || one.State = V1Ext.Release.Types.State.Aborted) |> List.map (fun one -> starts[one.Id])
+
+        own[defaultArg last 0 ..]
+        |> List.filter (fun one -> one.IsRolledBack || one.State = V1Ext.Release.Types.State.Aborted)
+        |> List.map (fun one -> starts[one.Id])
 
     /// When a ring first had a release.
     member _.Arrival(ring: string, release: int64) =

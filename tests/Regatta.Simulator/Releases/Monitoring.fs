@@ -25,7 +25,8 @@ type Monitoring(fleet: Fleet, ledger: Ledger) =
             match health with
             | Healthy -> HttpStatusCode.OK
             | Failing -> HttpStatusCode.ServiceUnavailable
-            | _ -> HttpStatusCode.NotFound)
+            | _ -> HttpStatusCode.NotFound
+        )
 
     let queryResult health =
         let result (kind: string) (value: string) = $""" "data": {{ "resultType": "{kind}", "result": {value} }} """
@@ -36,15 +37,25 @@ type Monitoring(fleet: Fleet, ledger: Ledger) =
             | Healthy -> [ vector "0.5"; result "scalar" """[0, "1"]""" ]
             | Failing -> [ vector "+Inf"; vector "-1" ]
             | _ ->
-                [ vector "NaN"; result "vector" "[]"; result "matrix" "[]"; """ "error": "overloaded" """; "<html>"
-                  vector "0" + """, "warnings": ["a store is down"]"""; vector "0" + """, "isPartial": true""" ]
+                [ vector "NaN"
+                  result "vector" "[]"
+                  result "matrix" "[]"
+                  """ "error": "overloaded" """
+                  "<html>"
+                  vector "0" + """, "warnings": ["a store is down"]"""
+                  vector "0" + """, "isPartial": true""" ]
 
         new HttpResponseMessage(Content = new StringContent("{" + List.randomChoiceWith world.Scheduler.Random choices + "}"))
 
     let receive (request: HttpRequestMessage) (body: string) =
         let header (name: string) = Seq.exactlyOne (request.Headers.GetValues $"webhook-{name}")
-        let signature = HMACSHA256.HashData(secret, Encoding.UTF8.GetBytes(String.concat "." [ header "id"; header "timestamp"; body ]))
-        if header "signature" <> "v1," + Convert.ToBase64String signature then journal.Finds("webhook", $"{body} has a wrong signature")
+
+        let signature =
+            HMACSHA256.HashData(secret, Encoding.UTF8.GetBytes(String.concat "." [ header "id"; header "timestamp"; body ]))
+
+        if header "signature" <> "v1," + Convert.ToBase64String signature then
+            journal.Finds("webhook", $"{body} has a wrong signature")
+
         let event = JsonElement.Parse body
         let time = event.GetProperty("timestamp").GetDateTimeOffset().ToUnixTimeMilliseconds()
         delivered.Add((event.GetProperty("data").GetProperty("sequence").GetInt64(), time)) |> ignore
@@ -69,7 +80,9 @@ type Monitoring(fleet: Fleet, ledger: Ledger) =
         if not (isNull before.Webhook || isNull after.Webhook) then
             for event in after.Log do
                 let isDone = before.Webhook.Done < event.Sequence && event.Sequence <= after.Webhook.Done
-                if isDone && not (delivered.Contains((event.Sequence, event.TimeMs))) then journal.Finds("webhook", $"{event} was skipped")
+
+                if isDone && not (delivered.Contains((event.Sequence, event.TimeMs))) then
+                    journal.Finds("webhook", $"{event} was skipped")
 
     do
         File.WriteAllText(Path.Combine(world.Files, Flags.table), "whsec_" + Convert.ToBase64String secret)
@@ -80,4 +93,6 @@ type Monitoring(fleet: Fleet, ledger: Ledger) =
     member _.Set(health: Health, seconds: int) = trouble <- health, journal.Seconds + float seconds
 
     /// When the check of a ring was asked about a release, and how it answered.
-    member _.Answers(ring: string, release: int64) = [ for subject, answer in answers do if subject = (ring, release) then answer ]
+    member _.Answers(ring: string, release: int64) =
+        [ for subject, answer in answers do
+              if subject = (ring, release) then answer ]

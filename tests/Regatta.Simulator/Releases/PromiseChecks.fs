@@ -26,7 +26,11 @@ type private Trial(fleet: Fleet, ledger: Ledger, readers: Readers, monitoring: M
     let isConnected (site: string) = start.First.Served.GetValueOrDefault(site, infinity) < start.First.At + 0.5
     let hasBaked (run: Process) = min run.Ended now - max run.Started arrival >= bake - 0.1
     let isChanged (run: Process) = start.Changes |> List.exists (fun (key, _) -> key = run.Service.Key)
-    let processesOf name = [ for run in readers.Processes do if Rings.ofSite plan run.Service.Site = name then run ]
+
+    let processesOf name =
+        [ for run in readers.Processes do
+              if Rings.ofSite plan run.Service.Site = name then run ]
+
     let canProve (run: Process) = isChanged run && run.Service.Style <> Answers false
 
     /// No fault can have hidden or delayed evidence. Sites may have been lost well before the release.
@@ -34,7 +38,11 @@ type private Trial(fleet: Fleet, ledger: Ledger, readers: Readers, monitoring: M
         let isHarmless (other: Performed) =
             match other.Kind with
             | "Team" when not (other.Note.Contains "Stall") -> true
-            | "Limit" | "Retire" | "Distrust" | "Skew" | "RollBack" -> false
+            | "Limit"
+            | "Retire"
+            | "Distrust"
+            | "Skew"
+            | "RollBack" -> false
             | "Lose" when other.Until = infinity -> other.From < start.First.At - silence
             | _ -> other.Until < start.First.At - silence
 
@@ -46,7 +54,9 @@ type private Trial(fleet: Fleet, ledger: Ledger, readers: Readers, monitoring: M
     let checkProof () =
         if plan.Checks.Count > 0 then
             for name in proving do
-                if not (monitoring.Answers(name, release) |> List.exists (fun (at, health) -> health = Healthy && at >= arrival + bake)) then
+                if
+                    not (monitoring.Answers(name, release) |> List.exists (fun (at, health) -> health = Healthy && at >= arrival + bake))
+                then
                     wrong "proof" $"the check of {name} has not passed after the bake time"
         elif not limits.HasMinReaders && not (processesOf ring |> List.exists (fun run -> canProve run && hasBaked run)) then
             wrong "proof" "no reader has lived with it"
@@ -56,17 +66,28 @@ type private Trial(fleet: Fleet, ledger: Ledger, readers: Readers, monitoring: M
         if rejecting.Length > int limits.MaxRejections then wrong "rejections" $"{rejecting.Head.Client.Name} has rejected it"
 
     let checkFailures name =
-        let count streak (at, health) = if health = Healthy then 0u elif health = Failing && at < now - 1.0 then streak + 1u else streak
+        let count streak (at, health) =
+            if health = Healthy then 0u
+            elif health = Failing && at < now - 1.0 then streak + 1u
+            else streak
+
         let longest = monitoring.Answers(name, release) |> List.scan count 0u |> List.max
-        if longest > 0u && longest > plan.Checks[0].AllowedFailures then wrong "failed checks" $"that of {name} failed {longest} times in a row"
+
+        if longest > 0u && longest > plan.Checks[0].AllowedFailures then
+            wrong "failed checks" $"that of {name} failed {longest} times in a row"
 
     let checkReaders () =
-        for key, runs in processesOf ring |> List.filter (fun run -> isChanged run && isConnected run.Service.Site) |> List.groupBy _.Service.Key do
+        for key, runs in
+            processesOf ring |> List.filter (fun run -> isChanged run && isConnected run.Service.Site) |> List.groupBy _.Service.Key do
             // A poller that ends just after the arrival has never read the change.
-            let hasReceived (run: Process) = run.Ended > arrival && run.Copy |> Option.exists (fun copy -> copy.Content.TryFind key = start.Content.TryFind key)
+            let hasReceived (run: Process) =
+                run.Ended > arrival && run.Copy |> Option.exists (fun copy -> copy.Content.TryFind key = start.Content.TryFind key)
+
             let before = runs |> List.filter (fun run -> max run.Started planned < arrival - learning && hasReceived run)
             let left = List.filter hasBaked runs
-            if left.Length * 100 < before.Length * 80 then wrong "lost readers" $"{left.Length} of {before.Length} readers of {key} are left"
+
+            if left.Length * 100 < before.Length * 80 then
+                wrong "lost readers" $"{left.Length} of {before.Length} readers of {key} are left"
 
     /// A change may have killed its readers in an earlier release, so that it has none to lose in this one.
     let checkEarlierVictims (failed: Start) =
@@ -94,7 +115,9 @@ type private Trial(fleet: Fleet, ledger: Ledger, readers: Readers, monitoring: M
 
     member _.Passed() =
         // A forced promotion or a restore may lose a rejection, and a replaced leader site does not hear of it.
-        let isSameHistory (version: TableVersion) = version.Ring <> "" || version.At < start.First.At || version.Position.Break = start.First.Position.Break
+        let isSameHistory (version: TableVersion) =
+            version.Ring <> "" || version.At < start.First.At || version.Position.Break = start.First.Position.Break
+
         if Seq.forall isSameHistory ledger.Versions then List.iter checkRejections reached
         if isCalm then List.iter checkFailures reached
 
@@ -102,11 +125,18 @@ type private Trial(fleet: Fleet, ledger: Ledger, readers: Readers, monitoring: M
             if now - arrival < bake then wrong "proof" $"it has baked for only %.1f{now - arrival} s"
             checkProof ()
             if isCalm && not (limits.HasMinReaders || hasEvent EventKind.Resumed) then checkReaders ()
-            if index = 0 && not limits.HasMinReaders then ledger.Failures decision |> List.filter isCalmSince |> List.iter checkEarlierVictims
+
+            if index = 0 && not limits.HasMinReaders then
+                ledger.Failures decision |> List.filter isCalmSince |> List.iter checkEarlierVictims
 
     /// Regatta has aborted the release, or reports it as stuck.
     member _.Stopped(event: V1Ext.ReleaseEvent) =
-        if isCalm && decision.Phase = V1Ext.ReleasePhase.Baking && decision.Kept.Suspects.Count = 0 && List.forall isFlawless reached then
+        if
+            isCalm
+            && decision.Phase = V1Ext.ReleasePhase.Baking
+            && decision.Kept.Suspects.Count = 0
+            && List.forall isFlawless reached
+        then
             journal.Finds("good release", $"nothing is wrong with release {release}, but it is {event.Kind}: {event.Message}")
 
 module PromiseChecks =
@@ -117,7 +147,11 @@ module PromiseChecks =
             journal.Finds("guards", $"release {start.Release.Id} does not match the schema")
 
         for failed in ledger.Failures before do
-            if failed.Changes = start.Changes && failed.First.Position.Break = start.First.Position.Break && not start.Release.IsInsisted then
+            if
+                failed.Changes = start.Changes
+                && failed.First.Position.Break = start.First.Position.Break
+                && not start.Release.IsInsisted
+            then
                 journal.Finds("repeated failure", $"release {start.Release.Id} repeats {failed.Release.Id}, and nobody has insisted")
 
     let check (fleet: Fleet) (ledger: Ledger) (readers: Readers) (monitoring: Monitoring) (step: Transition) =

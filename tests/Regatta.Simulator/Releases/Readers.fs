@@ -36,8 +36,16 @@ type Readers(fleet: Fleet, ledger: Ledger, checks: RingChecks) =
     let running = List<Task>()
 
     let connect (client: ClientProcess) (node: Node) (header: string, value: string) =
-        let dial (port: int) = client.Dial(node, port).Intercept(fun (headers: Metadata) -> headers.Add(header, value); headers)
-        { fleet.EndpointOf node with V1 = dial Node.ApiPort; Etcd = Map [ Flags.table, dial (fleet.EtcdPort Flags.table) ] }
+        let dial (port: int) =
+            client
+                .Dial(node, port)
+                .Intercept(fun (headers: Metadata) ->
+                    headers.Add(header, value)
+                    headers)
+
+        { fleet.EndpointOf node with
+            V1 = dial Node.ApiPort
+            Etcd = Map [ Flags.table, dial (fleet.EtcdPort Flags.table) ] }
 
     let tableAt endpoint usesEtcd token (prefix: string) : ITableClient =
         if usesEtcd then EtcdTable(endpoint, Flags.table, token, prefix) else V1Table(endpoint, Flags.table, token, prefix)
@@ -71,8 +79,19 @@ type Readers(fleet: Fleet, ledger: Ledger, checks: RingChecks) =
     let answer (run: Process) (endpoint: Endpoint) token (copy: Listing) rejects : Task =
         task {
             let reason = if rejects then "cannot use it" else ""
-            let request = V1Ext.AcknowledgeRequest(Table = Flags.table, Revision = copy.Revision, Application = run.Client.Name, Rejected = rejects, Reason = reason)
-            let send () = V1Ext.Releases.ReleasesClient(endpoint.V1).AcknowledgeAsync(request, Calls.timed endpoint.Clock 10.0 token).ResponseAsync
+
+            let request =
+                V1Ext.AcknowledgeRequest(
+                    Table = Flags.table,
+                    Revision = copy.Revision,
+                    Application = run.Client.Name,
+                    Rejected = rejects,
+                    Reason = reason
+                )
+
+            let send () =
+                V1Ext.Releases.ReleasesClient(endpoint.V1).AcknowledgeAsync(request, Calls.timed endpoint.Clock 10.0 token).ResponseAsync
+
             let mutable isDue = true
 
             while isDue && run.Ended = infinity && run.Copy |> Option.exists (LanguagePrimitives.PhysicalEquality copy) do
@@ -115,7 +134,17 @@ type Readers(fleet: Fleet, ledger: Ledger, checks: RingChecks) =
         task {
             let site = fleet.Sites |> List.find (fun site -> site.Name = service.Site)
             let client = site.NewClient($"{service.Key[2..]}-{host}@{site.Name}", host)
-            let run = { Service = service; Client = client; Started = journal.Seconds; Ended = infinity; Copy = None; Newest = ""; Objected = 0.0; Rejected = HashSet() }
+
+            let run =
+                { Service = service
+                  Client = client
+                  Started = journal.Seconds
+                  Ended = infinity
+                  Copy = None
+                  Newest = ""
+                  Objected = 0.0
+                  Rejected = HashSet() }
+
             let name = "regatta-application", (if service.Style.IsAnswers then client.Name else "")
             let nodes = [ for node in site.Nodes -> node, connect client node name ]
             processes.Add run
@@ -144,7 +173,10 @@ type Readers(fleet: Fleet, ledger: Ledger, checks: RingChecks) =
 
     /// Starts a tool that gives no evidence. It reads at any node, and resumes watches there from what it has read at any other.
     member _.Roam() =
-        let nodes = [ for site in fleet.Sites do for node in site.Nodes -> node, connect (site.NewClient "dashboard") node ("regatta-observer", "true") ]
+        let nodes =
+            [ for site in fleet.Sites do
+                  for node in site.Nodes -> node, connect (site.NewClient "dashboard") node ("regatta-observer", "true") ]
+
         let copies = Dictionary<int64, Listing>()
 
         let visit (node: Node, endpoint) =
@@ -161,7 +193,8 @@ type Readers(fleet: Fleet, ledger: Ledger, checks: RingChecks) =
                 while true do
                     let! _ = Calls.attempt (fun () -> visit (List.randomChoiceWith draw nodes))
                     do! fleet.Sleep 0.5
-            })
+            }
+        )
 
     /// Throws what any of them has thrown. They run until the world ends.
     member _.Failures = Task.WhenAll(running.FindAll _.IsFaulted)

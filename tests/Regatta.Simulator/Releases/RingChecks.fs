@@ -28,7 +28,10 @@ type RingChecks(fleet: Fleet, ledger: Ledger) =
         let expected = hotfixes |> Seq.filter (fun fix -> fix.Id > release) |> Seq.fold apply (ledger.StartOf release).Content
 
         if version.Content <> expected then
-            journal.Finds("confined", $"{name version} has {shown version.Content}, but release {release} with hotfixes is {shown expected}")
+            journal.Finds(
+                "confined",
+                $"{name version} has {shown version.Content}, but release {release} with hotfixes is {shown expected}"
+            )
 
     /// Only a later hotfix, or the completion of a later release, ends a hotfix.
     let keepsHotfixes (version: TableVersion) (stable: int64) (before: V1Ext.Hotfix seq) (after: V1Ext.Hotfix seq) =
@@ -48,15 +51,21 @@ type RingChecks(fleet: Fleet, ledger: Ledger) =
 
     let ringWritten (version: TableVersion) (before: Peer.RingState) (after: Peer.RingState) =
         let release = after.Release.Id
-        if after.Mark < before.Mark then journal.Finds("in order", $"{name version} goes back from decision {before.Mark} to {after.Mark}")
-        if before.Aborted.Contains release then journal.Finds("contained", $"{name version} has release {release} after recording its abort")
+
+        if after.Mark < before.Mark then
+            journal.Finds("in order", $"{name version} goes back from decision {before.Mark} to {after.Mark}")
+
+        if before.Aborted.Contains release then
+            journal.Finds("contained", $"{name version} has release {release} after recording its abort")
+
         obeysAborts version
 
         for decision in Option.toList (decisionOf version |> Option.bind _.Decision) do
             keepsHotfixes version decision.Stable before.Hotfixes after.Hotfixes
 
             for aborted in Seq.except after.Aborted before.Aborted do
-                if aborted > decision.Stable then journal.Finds("contained", $"{name version} has forgotten the abort of release {aborted}")
+                if aborted > decision.Stable then
+                    journal.Finds("contained", $"{name version} has forgotten the abort of release {aborted}")
 
             if not (decision.Rings |> Seq.exists (fun ring -> ring.Name = version.Ring && ring.Release = release)) then
                 journal.Finds("in order", $"{name version} has release {release}, which decision {after.Mark} does not give it")
@@ -77,12 +86,16 @@ type RingChecks(fleet: Fleet, ledger: Ledger) =
 
     let decided ({ Before = before; After = after } as step) =
         keepsHotfixes step.Version after.Stable before.Hotfixes after.Hotfixes
-        if not (after.Log.Contains(Seq.last before.Log)) then journal.Finds("lost step", $"{name step.Version} lacks {Seq.last before.Log}")
+
+        if not (after.Log.Contains(Seq.last before.Log)) then
+            journal.Finds("lost step", $"{name step.Version} lacks {Seq.last before.Log}")
 
         // After a recovery no ring is judged, and each keeps the release that it has.
         if after.Ring <> "" && ledger.StartOf(after.Release).Release.RollbackTo = 0L then
             for previous, ring in Seq.pairwise after.Plan.Rings do
-                let gives (decision: Peer.Decision) = decision.Rings |> Seq.exists (fun one -> one.Name = ring.Name && one.Release = after.Release)
+                let gives (decision: Peer.Decision) =
+                    decision.Rings |> Seq.exists (fun one -> one.Name = ring.Name && one.Release = after.Release)
+
                 if gives after && not (gives before) then enters step previous.Name ring
 
     /// A release may appear after its abort only if it was on its way. It was not if it came and went while the site was down.
@@ -90,7 +103,8 @@ type RingChecks(fleet: Fleet, ledger: Ledger) =
         let from, until = outages.GetValueOrDefault(site, (infinity, 0.0))
 
         let hadRetracted (other: string) =
-            ledger.Versions |> Seq.exists (fun later -> later.Retracts version && later.Served.GetValueOrDefault(other, infinity) < until)
+            ledger.Versions
+            |> Seq.exists (fun later -> later.Retracts version && later.Served.GetValueOrDefault(other, infinity) < until)
 
         if from < version.At && version.At < until && version.Served.Keys |> Seq.except [ site.Name ] |> Seq.forall hadRetracted then
             journal.Finds("contained", $"{site.Name} serves {name version}, whose release was aborted while the site was down")

@@ -40,14 +40,25 @@ type Team(fleet: Fleet, oracle: Oracle) =
 
     let write (site: Site) (table: string) (key: string, value) : Task =
         let client: ITableClient = V1Table(fleet.EndpointOf site.Nodes[0], table, fleet.Tokens.Admin)
-        if value = Deleted then fleet.Run(site, $"kv delete {key} --table {table}") else Calls.attempt (fun () -> client.Put(key, textOf value))
+
+        if value = Deleted then
+            fleet.Run(site, $"kv delete {key} --table {table}")
+        else
+            Calls.attempt (fun () -> client.Put(key, textOf value))
 
     let run (site: Site) (token: string) (command: string) : Task =
         task {
             let id pick = decision () |> Option.fold (fun _ known -> string (pick known.Releases: V1Ext.Release).Id) "1"
             let words = command.Replace("$latest", id Seq.last).Replace("$oldest", id Seq.head).TrimEnd().Split ' '
             let message = $"command-{unique ()}"
-            let line = [ "release"; words[0]; Flags.table; yield! words[1..]; if words[0] = "abort" || words[0] = "rollback" then $"--message {message}" ]
+
+            let line =
+                [ "release"
+                  words[0]
+                  Flags.table
+                  yield! words[1..]
+                  if words[0] = "abort" || words[0] = "rollback" then $"--message {message}" ]
+
             let! outcome = fleet.Run(site, String.concat " " line, token)
 
             if outcome.Code = 0 then
@@ -56,7 +67,9 @@ type Team(fleet: Fleet, oracle: Oracle) =
         }
 
     let needsNobody (decision: Peer.Decision) =
-        decision.Release <> 0L && not decision.IsReportedStuck && (decision.Phase = V1Ext.ReleasePhase.Baking || decision.IsApproved)
+        decision.Release <> 0L
+        && not decision.IsReportedStuck
+        && (decision.Phase = V1Ext.ReleasePhase.Baking || decision.IsApproved)
 
     let expect check (problem: unit -> Task<string option>) : Task =
         task {
@@ -80,7 +93,12 @@ type Team(fleet: Fleet, oracle: Oracle) =
         [ for table in Option.toList (current ()) do
               for node in Seq.collect (fun (site: Site) -> site.Nodes) fleet.Sites do
                   let own = ledger.At node |> List.filter (fun one -> one.Content = table.Content) |> List.map _.Ring
-                  let planned = "" :: [ for known in Option.toList table.Decision do for ring in known.Rings -> ring.Name ]
+
+                  let planned =
+                      ""
+                      :: [ for known in Option.toList table.Decision do
+                               for ring in known.Rings -> ring.Name ]
+
                   if set own <> set planned then $"{node.Name} has the stable content in %A{own}, not in %A{planned}"
 
               for { Service = { Key = key } } as run in readers.Processes do
