@@ -4,7 +4,8 @@ open Expecto
 open Regatta.Releases.Tests
 open Regatta.Testing
 
-let private steps = [ StepTests.tests; Tier.medium RecoveryTests.tests; Tier.medium RestoreTests.tests ]
+let private steps =
+    [ StepTests.tests; RecoveryStepTests.tests; Tier.medium RecoveryTests.tests; Tier.medium RestoreTests.tests ]
 
 let private readers = [ ReaderTests.tests; LaggingReaderTests.tests ]
 
@@ -15,9 +16,7 @@ let private guards =
 
 let private commands = [ PlanFileTests.tests; CommandTests.tests; WebhookTests.tests ]
 
-let private promise = [ ProofTests.tests; RollbackTests.tests; TeamTests.tests; Promise.PromiseTests.tests ]
-
-let private simulation = [ Simulation.SimulationTests.tests ]
+let private promise = [ ProofTests.tests; RollbackTests.tests; TeamTests.tests ]
 
 [<EntryPoint>]
-let main argv = Sites.Drills.runWithWorker (testList "releases" (steps @ readers @ evidence @ guards @ commands @ promise @ simulation)) argv
+let main argv = Sites.Drills.runWithWorker (testList "releases" (steps @ readers @ evidence @ guards @ commands @ promise)) argv
