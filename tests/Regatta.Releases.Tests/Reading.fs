@@ -35,6 +35,7 @@ let revisionAt (node: Node) =
 /// Reads the key `a` in one session.
 type Session() =
     let mutable token = ""
+    let remember (trailers: Metadata) = token <- trailers.GetValue SessionToken.MetadataName |> Option.ofObj |> Option.defaultValue token
 
     member _.Reads(node: Node, expected: string, ?request: V1.RangeRequest, ?within: TimeSpan) : Task =
         task {
@@ -46,8 +47,10 @@ type Session() =
             try
                 let! reply = call.ResponseAsync
                 Expect.equal (reply.Kvs[0].Value.ToStringUtf8()) expected "the value"
-            finally
-                token <- call.GetTrailers().GetValue SessionToken.MetadataName |> Option.ofObj |> Option.defaultValue token
+                remember (call.GetTrailers())
+            with :? RpcException as e ->
+                remember e.Trailers
+                raise e
         }
 
 let globally () = V1.RangeRequest(Consistency = V1.Consistency.Global)
