@@ -40,7 +40,7 @@ public interface ITableReader
     /// <summary>A consistent view of the newest state; holds resources until disposed.</summary>
     ITableView OpenView();
 
-    /// <summary>A view at a revision; null if that revision is compacted, or if this table keeps no history.</summary>
+    /// <summary>A view at a revision; null if the table keeps no history of it. The caller checks <see cref="Compacted"/>.</summary>
     /// <param name="revision">From 1 to <see cref="Revision"/>.</param>
     ITableView? OpenPast(long revision) => null;
 

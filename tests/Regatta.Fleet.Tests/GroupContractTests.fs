@@ -112,14 +112,14 @@ let private compacted =
         })
 
 let private history =
-    contract "a table with history shows earlier revisions until they are compacted" (fun fleet ->
+    contract "a table with history shows the revision up to which it is compacted" (fun fleet ->
         task {
             let! _, group = startAs (GroupSpec(7L, "table", (specOf 1L).Incarnation, KeepsHistory = true)) (alone fleet)
 
             for command in ([ put "1"; put "2"; put "3"; CompactCommand 2L ]: TableCommand list) do
                 do! applied group command :> Task
 
-            Expect.isTrue (isNull (group.Reader.OpenPast 1L)) "the first revision is compacted"
+            Expect.equal group.Reader.Compacted 2L "the revision before which the server refuses reads"
             use past = nonNull (group.Reader.OpenPast 2L)
             use records = past.Scan(KeyRange.Single((bytes "key").Memory))
             Expect.isTrue (records.MoveNext()) "the key at the second revision"

@@ -276,7 +276,7 @@ type MemoryTableStore(incarnation: Incarnation) =
 
         member store.OpenPast(revision) : ITableView | null =
             let seen = current ()
-            let oldest = max seen.Applied.Compacted (if seen.Floor > 1L then max seen.Floor savesBefore else 0L)
+            let oldest = if seen.Floor > 1L then max seen.Floor savesBefore else 0L
 
             if not store.KeepsHistory || seen.Applied.Staging.Stored revision < oldest then
                 null
