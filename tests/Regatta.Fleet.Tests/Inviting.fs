@@ -22,22 +22,6 @@ let fails (text: string) (running: Task<Outcome>) : Task =
         Expect.stringContains outcome.Errors text "the error"
     }
 
-/// A copy of this process's standard error. All nodes that start after its first use log to it.
-let private copiedLog =
-    lazy
-        (let original, copy = Console.Error, new Printed()
-
-         Console.SetError
-             { new TextWriter() with
-                 member _.Encoding = original.Encoding
-                 member this.Write(character: char) = this.Write([| character |], 0, 1)
-
-                 member _.Write(characters: char array, index: int, count: int) =
-                     original.Write(characters, index, count)
-                     copy.Write(String(characters, index, count)) }
-
-         copy)
-
 let prints (text: string) (command: unit -> Task<Outcome>) : Task =
     eventually $"a command prints {text}" (fun outcome -> outcome.Output.Contains text) command
 
@@ -62,12 +46,6 @@ let refuses (fleet: Fleet) (text: string) (options: string) =
 /// A fleet with TLS and a join CA. Its leader site is called home, and the client root is its administrator.
 type Secured(fleet: Fleet) =
     let file name = Path.Combine(fleet.Path "certs", name)
-    let log = copiedLog.Value
-
-    /// Includes the lines of other tests' nodes.
-    member _.Log = log.ToString()
-
-    member this.Logs(text: string) : Task = until $"the log says {text}" (fun () -> Task.FromResult(this.Log.Contains text))
 
     member _.File name = file name
 

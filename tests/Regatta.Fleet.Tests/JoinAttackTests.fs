@@ -49,10 +49,10 @@ let private strangers =
                 let! status = fullStatusOf (V1.KV.KVClient(client.Current.Invoker).RangeAsync(request, patiently ()).ResponseAsync)
                 Expect.notEqual status.StatusCode StatusCode.OK "a joined node as a client"
 
-            do! tls.Logs "is a joined node's"
+            do! fleet.Logs "is a joined node's"
             let! forged = listTables home (issue tls "join-ca" "home")
             Expect.notEqual forged.StatusCode StatusCode.OK "a certificate that a thief of the join CA's key has made"
-            do! tls.Logs "from the join CA, but not for a joined node"
+            do! fleet.Logs "from the join CA, but not for a joined node"
         })
 
 let private impostor =
@@ -67,7 +67,7 @@ let private impostor =
             home.Link.LeadTo(Some hostile.Ports.Replication)
             let edge = tls.Site(1).Head
             edge.Launch [ "--join"; token ]
-            do! tls.Logs "the certificate of 'hostile' is not signed by a trusted CA"
+            do! fleet.Logs "the certificate of 'hostile' is not signed by a trusted CA"
             home.Reconnect()
             do! edge.Ready()
         })

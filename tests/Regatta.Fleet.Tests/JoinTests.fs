@@ -41,14 +41,14 @@ let private twoCommands =
                 edge.Launch options
                 do! prints "hello" (fun () -> tls.Run(edge, "kv get greeting"))
 
-            do! tls.Logs "this node belongs to the site eu-7"
+            do! fleet.Logs "this node belongs to the site eu-7"
             let audit = File.ReadAllText(tls.File "audit")
             Expect.isMatch audit "root.*Access.Invite.*OK.*eu-7" "the invitation"
             Expect.isMatch audit "Invitations.Redeem.*OK.*eu-7" "the first use"
             Expect.isMatch audit "Invitations.Redeem.*PermissionDenied.*eu-7" "the second use"
             let stored = [ for file in Directory.GetFiles(home.Data, "*", SearchOption.AllDirectories) -> File.ReadAllText file ]
 
-            for text in [ audit; config; tls.Log; edge.Log ] @ stored do
+            for text in [ audit; config; fleet.Log; edge.Log ] @ stored do
                 Expect.isFalse (text.Contains token || text.Contains(JoinTokenText.Parse(token).Secret)) "the token is shown or stored"
         })
 
@@ -119,7 +119,7 @@ let private threeNodes =
                 }
 
             do! replace "intruder --nodes 127.0.0.1"
-            do! tls.Logs "the certificate of 'intruder' is for another site"
+            do! fleet.Logs "the certificate of 'intruder' is for another site"
             do! replace "eu --add --nodes 127.0.0.1"
             do! third.Ready()
             do! prints "hello" (fun () -> tls.Run(third, "kv get greeting"))

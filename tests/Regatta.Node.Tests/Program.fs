@@ -47,7 +47,6 @@ let main argv =
               Tier.medium StalenessTests.tests
               JsonApiTests.tests
               HotKeysTests.tests
-              Tier.medium (testSequenced FencingTests.tests)
               GoWireTests.tests
               Tier.medium GoLeaderTests.tests
               Tier.medium GoMoveTests.tests

@@ -97,8 +97,9 @@ public sealed class Site
     }
 
     /// <summary>Copies all data directories.</summary>
+    /// <param name="isImage">The nodes cannot tell the copies from the originals.</param>
     /// <returns>Puts the copies back.</returns>
-    public Action CopyDisks()
+    public Action CopyDisks(bool isImage = false)
     {
         var (nodes, stores, tables, files) = (Nodes, _stores, NewestOf(Cluster.Disks.Values), Nodes.Select(one => one.SmallFiles).ToArray());
         return () =>
@@ -106,7 +107,7 @@ public sealed class Site
             (Nodes, _stores) = (nodes, stores);
             Load(tables);
             foreach ((Node node, Dictionary<string, byte[]> own) in Nodes.Zip(files))
-                (node.SmallFiles, Cluster.Disks[node.Id].IsCopy) = (own, true);
+                (node.SmallFiles, Cluster.Disks[node.Id].IsCopy) = (own, !isImage);
         };
     }
 

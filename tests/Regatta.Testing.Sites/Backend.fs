@@ -35,7 +35,7 @@ type internal IMachine =
     /// Runs `regatta leader` or `regatta follower` with these options until it is interrupted.
     abstract Run: options: string list * clockSkew: TimeSpan * log: TextWriter * CancellationToken -> Task
     /// Returns a function that puts the copy back.
-    abstract CopyDisk: unit -> (unit -> unit)
+    abstract CopyDisk: isImage: bool -> (unit -> unit)
     abstract Recover: unit -> Task
     /// Only the Raft groups of a node. `own` gets what must be disposed after them.
     abstract OpenGroups: GroupHostOptions * own: (IDisposable -> unit) -> Task<IGroupHost>
@@ -47,6 +47,8 @@ type internal IBackend =
     abstract Dial: port: int * CertificateStore option -> ChannelSet
     abstract Connect: ClientOptions -> RegattaClient
     abstract Send: HttpRequestMessage * CancellationToken -> Task<HttpResponseMessage>
+    /// Starts to record the log of the nodes that start from now on, possibly also those of other tests.
+    abstract RecordLog: TextWriter -> IDisposable
     abstract TakePorts: unit -> Ports
     /// `own` gets what must be disposed after the test.
     abstract NewLink: own: (IAsyncDisposable -> unit) -> Link

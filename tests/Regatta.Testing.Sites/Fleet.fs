@@ -47,7 +47,10 @@ type Node internal (machine: IMachine, options: string list, ports: Ports, link:
     member _.Metrics() = http.GetStringAsync $"{scheme}://127.0.0.1:{ports.Rest}/metrics"
 
     /// Copies the disk of a site's only node, which is stopped. Returns a function that puts the copy back.
-    member _.CopyDisk() = machine.CopyDisk()
+    member _.CopyDisk() = machine.CopyDisk false
+
+    /// The same, but the node cannot tell that it starts from a copy.
+    member _.ImageDisk() = machine.CopyDisk true
 
     /// `regatta site recover` on the stopped node.
     member _.Recover() = machine.Recover()
@@ -98,7 +101,8 @@ type Node internal (machine: IMachine, options: string list, ports: Ports, link:
         let addresses =
             $"--api.address http://127.0.0.1:{ports.Clients} --rest.address http://127.0.0.1:{ports.Rest} "
             + forSites
-            + $"--raft.address 127.0.0.1:{ports.Raft} --etcd.listen {ports.Etcd}=default"
+            + $"--raft.address 127.0.0.1:{ports.Raft}"
+            + (if List.contains "--etcd.listen" options then "" else $" --etcd.listen {ports.Etcd}=default")
 
         let arguments = [ "--data-dir"; node.Data; yield! addresses.Split ' '; yield! options; yield! defaultArg more [] ]
         let interrupt = new CancellationTokenSource()
@@ -134,6 +138,9 @@ type Fleet internal (directory: string) =
     let running = ConcurrentBag<IAsyncDisposable>()
     let held = ConcurrentBag<IDisposable>()
 
+    let log = new Printed()
+    do held.Add(backend.RecordLog log)
+
     let add machine ports options =
         let node = Node(machine, options, ports, backend.NewLink running.Add)
         nodes.Add node
@@ -142,6 +149,11 @@ type Fleet internal (directory: string) =
 
     /// A path for backups and other files.
     member _.Path(name: string) = Path.Combine(directory, name)
+
+    /// What the nodes have logged. On real nodes it includes lines of other tests.
+    member _.Log = log.ToString()
+
+    member fleet.Logs(text: string) : Task = until $"the log says {text}" (fun () -> Task.FromResult(fleet.Log.Contains text))
 
     /// A link that leads nowhere yet.
     member _.Link() = backend.NewLink running.Add

@@ -64,12 +64,31 @@ let private machine (command: string) (id: int) (data: string) =
             if not directory.IsValueCreated then own directory.Value
             openGroups directory.Value options
 
-        member _.CopyDisk() =
-            Machine.must "cp" [ "-a"; data; data + "-copy" ] |> ignore
+        member _.CopyDisk isImage =
+            let copy = $"{data}-{Guid.NewGuid():N}"
+            Machine.must "cp" [ "-a"; data; copy ] |> ignore
+            if isImage then File.Delete(Path.Combine(copy, "place"))
 
             fun () ->
-                Directory.Delete(data, true)
-                Directory.Move(data + "-copy", data) }
+                // The former directory stays, so that its inodes are not reused.
+                Directory.Move(data, $"{data}-{Guid.NewGuid():N}")
+                Machine.must "cp" [ "-a"; copy; data ] |> ignore }
+
+/// Nodes log to the standard error that the process has when they start.
+let private standardError =
+    lazy
+        (let original, written = Console.Error, Event<string>()
+
+         Console.SetError
+             { new TextWriter() with
+                 member _.Encoding = original.Encoding
+                 member this.Write(character: char) = this.Write([| character |], 0, 1)
+
+                 member _.Write(characters: char array, index: int, count: int) =
+                     original.Write(characters, index, count)
+                     written.Trigger(String(characters, index, count)) }
+
+         written.Publish)
 
 let create () =
     // Disposing a response closes its connection at once.
@@ -83,6 +102,7 @@ let create () =
         member _.Dial(port, certificates) = Channels.to' port certificates
         member _.Connect options = new RegattaClient(options)
         member _.Send(request, token) = http.SendAsync(request, token)
+        member _.RecordLog copy = standardError.Value.Subscribe(fun (text: string) -> copy.Write text)
         member _.TakePorts() = Ports.Take()
 
         member _.NewSite(command, size, directory) =

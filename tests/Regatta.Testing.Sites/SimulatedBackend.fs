@@ -30,8 +30,8 @@ let private machine (node: Node) =
             Expect.isTrue (node.Site.Recover node) "the node has tables to recover"
             Task.CompletedTask
 
-        member _.CopyDisk() =
-            let restore = node.Site.CopyDisks()
+        member _.CopyDisk isImage =
+            let restore = node.Site.CopyDisks isImage
             restore.Invoke }
 
 let create (world: World) =
@@ -52,6 +52,7 @@ let create (world: World) =
 
         member _.Connect options = client.Connect options
         member _.Send(request, token) = world.SendOnLoopbackAsync(request, token)
+        member _.RecordLog copy = world.Logged.Subscribe(fun message -> copy.WriteLine message.Text)
         member _.TakePorts() = Ports.Simulated(takePort ())
         member _.NewSite(command, size, _) = [ for node in world.AddLoopbackSite(size, (command = "leader")).Nodes -> machine node ]
 
