@@ -37,8 +37,11 @@ Happens(e) ==
             /\ heard' = [s \in Sites |-> First] /\ surplus' = [s \in Sites |-> {}]
             /\ answered' = {} /\ disasters' = 0
 
+\* TLC evaluates this definition once, but the constant at every use.
+Events == Trace
+
 TraceInit == Init /\ line = 1
-TraceNext == IF line <= Len(Trace) THEN Happens(Trace[line]) /\ line' = line + 1 ELSE UNCHANGED <<vars, line>>
+TraceNext == IF line <= Len(Events) THEN Happens(Events[line]) /\ line' = line + 1 ELSE UNCHANGED <<vars, line>>
 
 NothingLostByHandover == disasters = 0 => \A s \in Sites : surplus[s] = {} /\ (Leads(s) /\ HasBegun(s) => answered \subseteq Writes(table[s]))
 =============================================================================

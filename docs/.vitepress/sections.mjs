@@ -45,6 +45,7 @@ export const sections = {
     'docs/how-to/backup-by-copy.md': 'Copy data directories',
     'docs/how-to/undo.md': 'Undo a mistake',
     'docs/how-to/testing.md': 'Testing',
+    'docs/how-to/simulator.md': 'Simulator',
     'CONTRIBUTING.md': 'Contributing',
   },
   'Reference': {

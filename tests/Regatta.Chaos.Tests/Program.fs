@@ -8,7 +8,8 @@ let main argv =
     TestEntry.run
         (testList
             "Chaos"
-            [ Regatta.Chaos.Tests.ReportTests.tests
+            [ Regatta.Chaos.Tests.SimulatorTests.tests
+              Regatta.Chaos.Tests.ReportTests.tests
               Regatta.Chaos.Tests.FaultTests.tests
               Regatta.Chaos.Tests.CheckTests.tests
               Regatta.Chaos.Tests.OperatorTests.tests

@@ -204,6 +204,10 @@ type Operator(fleet: Fleet, oracle: Oracle, team: Releases.Team option) =
         | Restart(target, index) -> on target index (fun node -> interrupt node (node.StopAsync()) 0)
         | Pause(target, index, seconds) -> on target index (fun node -> lasting seconds node.set_IsPaused)
         | Isolate(target, index, seconds) -> on target index (fun node -> lasting seconds node.set_IsIsolated)
+        | StallTable(target, seconds) ->
+            at target (fun site ->
+                site.Stall(Layout.kept, Groups.GroupStall.CommitsLate, TimeSpan.FromSeconds(float seconds))
+                fleet.Sleep(float seconds))
         | SlowDisk(target, index, delay) -> on target index (atOnce (fun node -> node.DiskDelay <- TimeSpan.FromMilliseconds(float delay)))
         | Elections target -> at target (atOnce _.ForceElections())
         | Skew(target, index, seconds) -> on target index (atOnce (fun node -> node.Machine.Skew <- TimeSpan.FromSeconds(float seconds)))

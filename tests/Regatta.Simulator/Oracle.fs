@@ -32,8 +32,8 @@ type Oracle(fleet: Fleet) =
         for site in fleet.Sites do
             let isUp (node: Node) = node.IsServing && not (node.IsPaused || node.IsIsolated) && node.DiskDelay = TimeSpan.Zero
             owners[site.Id] <- site
-            keep knowsSince site (site.Nodes |> Seq.forall (fun node -> isUp node && node.Epoch = Nullable latest))
-            keep upSince site (Seq.forall isUp site.Nodes)
+            keep knowsSince site (site.Nodes |> Seq.forall (fun node -> isUp node && not site.HasStalledTable && node.Epoch = Nullable latest))
+            keep upSince site (Seq.forall isUp site.Nodes && not site.HasStalledTable)
             if not (site.Nodes |> Seq.exists _.IsRunning) then bootedAt[site] <- journal.Seconds
 
             for other in fleet.Sites do

@@ -30,6 +30,8 @@ type Step =
     | Restart of Target * node: int
     | Pause of Target * node: int * seconds: int
     | Isolate of Target * node: int * seconds: int
+    /// One table of the site commits nothing.
+    | StallTable of Target * seconds: int
     | SlowDisk of Target * node: int * milliseconds: int
     | Elections of Target
     | Skew of Target * node: int * seconds: int
@@ -119,13 +121,14 @@ module Plan =
         let state () = oneOf draw [ LinkState.Stalled; LinkState.Refusing ]
         let loss () = oneOf draw [ Killed; PoweredOff; CutOff(state ()) ]
         let seconds () = oneOf draw [ 1; 3; 12 ]
+        let isolation target node seconds = if node < 6 then Isolate(target, node, seconds) else StallTable(target, seconds)
         let inspections = [ "status --all"; "site list"; "site surplus"; "table hash kept"; "site promote --force --dry-run" ]
 
         [ [ (fun () -> Lose(site (), loss ())); (fun () -> Cut(site (), site (), state ())); (fun () -> Return(site ())) ]
           [ (fun () -> Slow(site (), draw.Next(100, 1000))); (fun () -> Skew(site (), any (), draw.Next(-20, 20))) ]
           [ (fun () -> Crash(site (), any (), seconds ())); (fun () -> Restart(site (), any ())); (fun () -> Elections(site ())) ]
           [ (fun () -> Pause(site (), any (), seconds ()))
-            (fun () -> Isolate(site (), any (), seconds ()))
+            (fun () -> isolation (site ()) (any ()) (seconds ()))
             (fun () -> SlowDisk(site (), any (), draw.Next(20, 500))) ]
           [ (fun () -> Promote(standby ())); (fun () -> Promote(site ())); (fun () -> Create) ]
           [ (fun () -> Failover(loss (), standby ())); (fun () -> Failover(loss (), standby ())); (fun () -> Force(site ())) ]

@@ -2,7 +2,6 @@
 module Regatta.Tables.Tests.TlcTraceTests
 
 open System
-open System.Diagnostics
 open System.IO
 open System.Threading.Tasks
 open Expecto
@@ -13,13 +12,6 @@ open Regatta.Tables.Tests.GroupCalls
 open Regatta.Tables.Tests.InMemorySite
 
 let private group = 7L
-let private specifications = Path.Combine(__SOURCE_DIRECTORY__, "..", "..", "tla")
-
-let private jar =
-    match Environment.GetEnvironmentVariable "TLA2TOOLS_JAR" with
-    | null
-    | "" -> Path.Combine(Environment.GetFolderPath Environment.SpecialFolder.UserProfile, ".tlaplus", "tla2tools-1.7.4.jar")
-    | path -> path
 
 /// What TLC prints.
 let private run (directory: string) (events: RaftTrace.Event list) =
@@ -27,35 +19,13 @@ let private run (directory: string) (events: RaftTrace.Event list) =
     Expect.isLessThan data.Actions 1_500 "a trace that TLC reads in good time"
     File.WriteAllText(Path.Combine(directory, "TraceData.tla"), data.Text)
 
-    for name in [ "TableRaft.tla"; "TableRaftTrace.tla" ] do
-        File.Copy(Path.Combine(specifications, name), Path.Combine(directory, name), true)
-
     File.WriteAllText(
         Path.Combine(directory, "trace.cfg"),
         $"CONSTANTS\n Nodes = {{1, 2, 3}}\n MaxTerm = {data.MaxTerm}\n MaxLog = {data.MaxLog}\n MaxWipes = 0\n First = 0\n Broken = \"nothing\"\n"
         + "SPECIFICATION TraceSpec\nINVARIANTS Unfinished\nCHECK_DEADLOCK FALSE\n"
     )
 
-    let start =
-        ProcessStartInfo(
-            "java",
-            [ $"-Djava.io.tmpdir={directory}"
-              "-cp"
-              jar
-              "tlc2.TLC"
-              "-workers"
-              "1"
-              "-config"
-              "trace.cfg"
-              "TableRaftTrace.tla" ],
-            WorkingDirectory = directory,
-            RedirectStandardOutput = true
-        )
-
-    use tlc = nonNull (Process.Start start)
-    let output = tlc.StandardOutput.ReadToEnd()
-    tlc.WaitForExit()
-    output
+    Tlc.run directory [ "TableRaft.tla"; "TableRaftTrace.tla" ] "trace.cfg" "TableRaftTrace.tla"
 
 let private isBehaviour (output: string) =
     if output.Contains "Invariant Unfinished is violated" then true
@@ -120,15 +90,12 @@ let private hurried (events: RaftTrace.Event list) =
     List.insertAt (written + 1) said rest
 
 let tests =
-    let leftOut =
-        testCase "a run of three nodes" (fun () ->
-            skiptest $"left out: TLC is not here; TLA2TOOLS_JAR does not name it, and there is no {jar}")
-
     let behaviour =
         taskCase
-            "a trace of three nodes with an election is a behaviour of TableRaft, and is refused without one of its lines or with an acknowledgement before its sync"
+            "a run of three nodes is a behaviour of TableRaft, and forged ones are not"
         <| fun () ->
             task {
+                Tlc.skipIfMissing ()
                 use directory = new TemporaryDirectory()
                 let! events = record (directory.Sub "site")
                 Expect.isTrue (isBehaviour (run directory.Path events)) "as it was"
@@ -137,4 +104,4 @@ let tests =
                 Expect.isFalse (isBehaviour (run directory.Path (hurried events))) "acknowledged before it was on disk"
             }
 
-    testList "Traces checked by TLC" [ Tier.medium (if File.Exists jar then behaviour else leftOut) ]
+    testList "Traces checked by TLC" [ Tier.medium behaviour ]

@@ -41,6 +41,8 @@ public sealed class Site
     /// <summary>For <c>replication.leader-address</c> of other sites.</summary>
     public string Addresses => string.Join(',', Nodes.Select(static node => node.AddressForSites));
 
+    public bool HasStalledTable => Cluster.Logs.Values.Any(static log => log.Stall is not null);
+
     internal NodeRole Role { get; }
 
     internal Cluster Cluster { get; private set; } = null!;

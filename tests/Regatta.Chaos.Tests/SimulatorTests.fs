@@ -1,0 +1,53 @@
+/// The simulator takes over the thread pool, so these tests start it as a process.
+module Regatta.Chaos.Tests.SimulatorTests
+
+open System
+open System.IO
+open System.Text.RegularExpressions
+open Expecto
+open Regatta.Testing
+open Regatta.Testing.Nodes
+
+let private limit = TimeSpan.FromMinutes 9.0
+
+/// The output of a run that has only known findings.
+let private simulate (arguments: string list) =
+    let build = Path.GetRelativePath(Path.Combine(Build.repository, "tests/Regatta.Chaos.Tests"), AppContext.BaseDirectory)
+    let run = Machine.run limit "dotnet" (Path.Combine(Build.repository, "tests/Regatta.Simulator", build, "Regatta.Simulator.dll") :: arguments)
+    let failures = run.Out.Split '\n' |> Array.filter _.Contains("FAILED") |> String.concat "\n"
+    Expect.equal run.ExitCode 0 $"replay a seed with `tests/run sim --seed N`:\n{failures}{run.Error}"
+    run.Out
+
+let private seeds (first: int) (count: int) more = simulate ([ "--seed"; string first; "--seeds"; string count ] @ more)
+
+let private traces (output: string) = [ for found in Regex.Matches(output, @"seed \d+: .* trace \w+") -> found.Value ]
+
+let private repeats () =
+    let all = traces (seeds 1 8 [])
+    Expect.hasLength all 8 "runs"
+    Expect.equal (traces (seeds 6 3 [])) all[5..] "the traces, without the seeds before them"
+
+let private followsSpecification () =
+    Tlc.skipIfMissing ()
+    use scratch = new Scratch()
+    let observed = scratch.Sub "Runs.tla"
+    seeds 9 20 [ "--epochs"; observed ] |> ignore
+    let check () = Tlc.run scratch.Path [ "SiteEpochs.tla"; "SiteEpochsTrace.tla"; "SiteEpochsTrace.cfg" ] "SiteEpochsTrace.cfg" "Runs.tla"
+    Expect.stringContains (check ()) "No error has been found" "the trace"
+    File.WriteAllText(observed, File.ReadAllText(observed).Replace("\"Promote\"", "\"Appoint\""))
+    Expect.stringContains (check ()) "Deadlock reached" "a trace in which a follower site appoints itself"
+
+let private shrinks () =
+    use scratch = new Scratch()
+    let output = simulate [ "--seed"; "41"; "--output"; scratch.Path ]
+    Expect.isMatch output @"shrunk from \d+ steps to [1-3]:" "the steps; if this seed has no finding any more, choose another"
+    Expect.stringContains (File.ReadAllText(scratch.Sub "seed-41.html")) "RollBack" "the report"
+    let replayed = simulate (List.ofArray (Regex.Match(output, "--seed .* --logs").Value.Split ' '))
+    Expect.equal (traces replayed) (traces output).Tail "the printed command repeats the shrunk run"
+
+let tests =
+    testList
+        "simulator"
+        [ testCase "random seeds have only known findings, and the same traces in another process" repeats
+          Tier.medium (testCase "a finding is shrunk to a few steps, and shown in a report" shrinks)
+          Tier.medium (testCase "the changes of roles are a behaviour of tla/SiteEpochs" followsSpecification) ]
