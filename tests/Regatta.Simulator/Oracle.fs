@@ -13,6 +13,7 @@ type Oracle(fleet: Fleet) =
 
     let world, journal = fleet.World, fleet.Journal
     let chains = Dictionary<struct (Incarnation * SiteEpoch * int64), ChainHash>()
+    let continuedAt = Dictionary<struct (Incarnation * ChainHash), float>()
     let owners = Dictionary<Guid, Site>()
     let upSince = Dictionary<Site, float>()
     let knowsSince = Dictionary<Site, float>()
@@ -28,8 +29,18 @@ type Oracle(fleet: Fleet) =
 
     let keep (times: Dictionary<_, float>) key holds = (if holds then times.TryAdd(key, journal.Seconds) else times.Remove key) |> ignore
 
+    /// The revision after a node's own must have been written within the staleness that the node reports.
+    let checkStaleness (node: Node) =
+        for struct (name, store) in node.Tables do
+            for bound in Option.toList (Option.ofNullable (node.StalenessOf name)) do
+                let missed = journal.Seconds - since continuedAt (struct (store.Applied.Incarnation, store.Applied.Chain))
+
+                if missed > bound.TotalSeconds && not (journal.Reached.Contains "rolled back") then
+                    journal.Finds("staleness", $"{node.Name} says that {name} is %.3f{bound.TotalSeconds} s stale, but lacks a write of %.3f{missed} s ago")
+
     let look () =
         for site in fleet.Sites do
+            Seq.iter checkStaleness site.Nodes
             let isUp (node: Node) = node.IsServing && not (node.IsPaused || node.IsIsolated) && node.DiskDelay = TimeSpan.Zero
             owners[site.Id] <- site
             keep knowsSince site (site.Nodes |> Seq.forall (fun node -> isUp node && not site.HasStalledTable && node.Epoch = Nullable latest))
@@ -76,6 +87,8 @@ type Oracle(fleet: Fleet) =
 
     /// The first application of a revision, at any site.
     let originates (node: Node) (entry: AppliedEntry) (epoch: SiteEpoch) =
+        if epoch = entry.Before.Epoch && epoch = latest then continuedAt[struct (entry.Before.Incarnation, entry.Before.Chain)] <- journal.Seconds
+
         if entry.Table.GroupId = 1L then
             if epoch <> entry.Before.Epoch then begins node.Site epoch
         elif epoch = entry.Before.Epoch && epoch.CompareTo latest < 0 && node.Site <> leaders.Head && latest.By <> node.Site.Id then

@@ -2,6 +2,7 @@ using System.CommandLine;
 using Regatta.Cli.Nodes;
 using Regatta.Core;
 using Regatta.Node.Options;
+using Regatta.Replication.Freshness;
 using Regatta.Storage;
 using Regatta.Storage.DataDirectory;
 using Regatta.Tables.Hosting;
@@ -105,6 +106,10 @@ public sealed class Node
                 File.WriteAllBytes(path, content);
         }
     }
+
+    /// <summary>The staleness that a read of a table would report now; null: unknown.</summary>
+    public TimeSpan? StalenessOf(string table) =>
+        IsServing && _process!.WatermarkOf(table) is { } time and not TableFreshness.Unknown ? Machine.GetElapsedTime(time) : null;
 
     /// <summary>Starts a process unless one runs.</summary>
     /// <returns>Completes when it serves calls, or has ended.</returns>

@@ -75,6 +75,8 @@ internal sealed class NodeProcess
         return new HttpCall(_httpPorts).SendAsync(request, serve, parts.Get<PortFactory>().ForTools(), token);
     }
 
+    public long? WatermarkOf(string table) => _running!.Parts.Get<ServedTables>().Snapshot.Find(table)?.Freshness.Timestamp;
+
     public void Kill() => _sockets.CloseAll();
 
     public Task StopAsync()
