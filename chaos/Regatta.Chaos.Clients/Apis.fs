@@ -9,7 +9,13 @@ open Regatta.Protocol
 
 /// Connections to one node. etcd's API has a port for each table.
 [<NoComparison; NoEquality>]
-type Endpoint = { Site: int; Name: string; Port: int; V1: CallInvoker; Etcd: Map<string, CallInvoker>; Clock: TimeProvider }
+type Endpoint =
+    { Site: int
+      Name: string
+      Port: int
+      V1: CallInvoker
+      Etcd: Map<string, CallInvoker>
+      Clock: TimeProvider }
 
 /// One change of a watch: revision, key, and the value unless the key was deleted.
 type Change = int64 * string * string option
@@ -101,13 +107,7 @@ type V1Table(endpoint: Endpoint, table: string, token: string, ?prefix: string) 
                 use call = kv.Watch(Calls.headers token, cancellationToken = stop)
 
                 let create =
-                    V1.CreateWatch(
-                        WatchId = 1L,
-                        Table = name,
-                        Key = first,
-                        RangeEnd = afterLast,
-                        StartRevision = uint64 after + 1UL
-                    )
+                    V1.CreateWatch(WatchId = 1L, Table = name, Key = first, RangeEnd = afterLast, StartRevision = uint64 after + 1UL)
 
                 do! call.RequestStream.WriteAsync(V1.WatchRequest(Create = create))
                 let mutable pending = []

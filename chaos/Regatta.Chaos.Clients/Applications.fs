@@ -110,12 +110,16 @@ type Applications(sites: Endpoint list, tokens: Tokens, history: History, seed: 
                     match own.Value with
                     | Some(key, written) when draw.Next 4 > 0 ->
                         let! reply =
-                            send site (fun options -> kv.RangeAsync(V1.RangeRequest(Table = Calls.bytes table, Key = Calls.bytes key), options))
+                            send site (fun options ->
+                                kv.RangeAsync(V1.RangeRequest(Table = Calls.bytes table, Key = Calls.bytes key), options))
 
                         history.Add(by, began, SessionRead(table, written, reply.Kvs.Count > 0))
                     | _ ->
                         let key = $"session/{unique ()}"
-                        let! _ = send site (fun options -> kv.PutAsync(V1.PutRequest(Table = Calls.bytes table, Key = Calls.bytes key), options))
+
+                        let! _ =
+                            send site (fun options -> kv.PutAsync(V1.PutRequest(Table = Calls.bytes table, Key = Calls.bytes key), options))
+
                         own.Value <- Some(key, began)
                 with :? RpcException as e when e.StatusCode = StatusCode.FailedPrecondition ->
                     token.Value <- ""

@@ -139,4 +139,7 @@ let private cycleFinder =
         Expect.equal (onCycles (beside @ cycle)) cycle "on the cycle")
 
 let all =
-    testList "architecture" (cycles @ [ cycleFinder; folders; lineLength; server; serverAreas; releases; api; protocols; nativeCalls; systems; errorTexts ])
+    testList
+        "architecture"
+        (cycles
+         @ [ cycleFinder; folders; lineLength; server; serverAreas; releases; api; protocols; nativeCalls; systems; errorTexts ])

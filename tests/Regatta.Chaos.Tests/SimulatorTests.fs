@@ -13,7 +13,10 @@ let private limit = TimeSpan.FromMinutes 9.0
 /// The output of a run that has only known findings.
 let private simulate (arguments: string list) =
     let build = Path.GetRelativePath(Path.Combine(Build.repository, "tests/Regatta.Chaos.Tests"), AppContext.BaseDirectory)
-    let run = Machine.run limit "dotnet" (Path.Combine(Build.repository, "tests/Regatta.Simulator", build, "Regatta.Simulator.dll") :: arguments)
+
+    let run =
+        Machine.run limit "dotnet" (Path.Combine(Build.repository, "tests/Regatta.Simulator", build, "Regatta.Simulator.dll") :: arguments)
+
     let failures = run.Out.Split '\n' |> Array.filter _.Contains("FAILED") |> String.concat "\n"
     Expect.equal run.ExitCode 0 $"replay a seed with `tests/run sim --seed N`:\n{failures}{run.Error}"
     run.Out
@@ -32,7 +35,10 @@ let private followsSpecification () =
     use scratch = new Scratch()
     let observed = scratch.Sub "Runs.tla"
     seeds 9 20 [ "--epochs"; observed ] |> ignore
-    let check () = Tlc.run scratch.Path [ "SiteEpochs.tla"; "SiteEpochsTrace.tla"; "SiteEpochsTrace.cfg" ] "SiteEpochsTrace.cfg" "Runs.tla"
+
+    let check () =
+        Tlc.run scratch.Path [ "SiteEpochs.tla"; "SiteEpochsTrace.tla"; "SiteEpochsTrace.cfg" ] "SiteEpochsTrace.cfg" "Runs.tla"
+
     Expect.stringContains (check ()) "No error has been found" "the trace"
     File.WriteAllText(observed, File.ReadAllText(observed).Replace("\"Promote\"", "\"Appoint\""))
     Expect.stringContains (check ()) "Deadlock reached" "a trace in which a follower site appoints itself"

@@ -21,7 +21,11 @@ let private failureOf (call: Task) =
             do! call
             return failtest "the call has succeeded"
         with :? RpcException as e ->
-            return e.StatusCode, (if BrokenCall.NeverSent e then "never sent" elif BrokenCall.Broke e then "broke" else "intact")
+            return
+                e.StatusCode,
+                (if BrokenCall.NeverSent e then "never sent"
+                 elif BrokenCall.Broke e then "broke"
+                 else "intact")
     }
 
 let private watch (port: CallInvoker) (options: CallOptions) =

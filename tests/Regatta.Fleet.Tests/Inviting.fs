@@ -25,8 +25,7 @@ let fails (text: string) (running: Task<Outcome>) : Task =
 let prints (text: string) (command: unit -> Task<Outcome>) : Task =
     eventually $"a command prints {text}" (fun outcome -> outcome.Output.Contains text) command
 
-let connect (port: int) (files: CertificateFiles) =
-    dial port (Some(CertificateStore(files, TimeProvider.System, NullLogger.Instance)))
+let connect (port: int) (files: CertificateFiles) = dial port (Some(CertificateStore(files, TimeProvider.System, NullLogger.Instance)))
 
 /// The status of a request for the list of tables at a node's replication port.
 let listTables (node: Node) (files: CertificateFiles) =

@@ -54,70 +54,72 @@ let private calls =
         })
 
 let private rights =
-    simulated "a call through a relay has the rights and tables of its first site, and a site leaves a relay that lacks a table" (fun fleet ->
-        task {
-            let issued = fleet.Certificates "certificates"
-            issued.Found "ca"
+    simulated
+        "a call through a relay has the rights and tables of its first site, and a site leaves a relay that lacks a table"
+        (fun fleet ->
+            task {
+                let issued = fleet.Certificates "certificates"
+                issued.Found "ca"
 
-            let files name hosts =
-                issued.Issue("ca", name, hosts)
-                issued.Files(Some name, "ca")
+                let files name hosts =
+                    issued.Issue("ca", name, hosts)
+                    issued.Files(Some name, "ca")
 
-            let tls name =
-                let own = files name [ "127.0.0.1" ]
-                [ "--tls.cert"; own.Certificate; "--tls.key"; own.Key; "--tls.ca"; own.Authorities ]
+                let tls name =
+                    let own = files name [ "127.0.0.1" ]
+                    [ "--tls.cert"; own.Certificate; "--tls.key"; own.Key; "--tls.ca"; own.Authorities ]
 
-            let admin = files "root" []
-            let root (node: Node) line = node.Run $"{line} --cacert {admin.Authorities} --cert {admin.Certificate} --key {admin.Key}"
-            let! home = fleet.Leader(tls "home")
+                let admin = files "root" []
+                let root (node: Node) line = node.Run $"{line} --cacert {admin.Authorities} --cert {admin.Certificate} --key {admin.Key}"
+                let! home = fleet.Leader(tls "home")
 
-            for line in
-                [ "access grant root * admin"
-                  "access grant relay * follow,forward,promote"
-                  "access grant shop * follow,forward"
-                  "access grant mirror * follow"
-                  "table create secret"
-                  "kv put -t secret key hidden"
-                  "site set shop --tables default --yes" ] do
-                do! root home line |> succeeds
+                for line in
+                    [ "access grant root * admin"
+                      "access grant relay * follow,forward,promote"
+                      "access grant shop * follow,forward"
+                      "access grant mirror * follow"
+                      "table create secret"
+                      "kv put -t secret key hidden"
+                      "site set shop --tables default --yes" ] do
+                    do! root home line |> succeeds
 
-            let! relay = below fleet "relay" [ home ] (tls "relay")
-            let! shop = below fleet "shop" [ relay ] (tls "shop" @ blindTo [ home ])
-            do! root shop "kv put key value" |> succeeds
-            let! mirror = below fleet "mirror" [ shop; relay ] (tls "mirror" @ blindTo [ home ])
-            do! says "hidden" (root mirror) "kv get -t secret key"
-            let! refused = root mirror "kv put key value"
-            Expect.stringContains refused.Errors "lacks the right 'forward'" "a site that may only follow"
+                let! relay = below fleet "relay" [ home ] (tls "relay")
+                let! shop = below fleet "shop" [ relay ] (tls "shop" @ blindTo [ home ])
+                do! root shop "kv put key value" |> succeeds
+                let! mirror = below fleet "mirror" [ shop; relay ] (tls "mirror" @ blindTo [ home ])
+                do! says "hidden" (root mirror) "kv get -t secret key"
+                let! refused = root mirror "kv put key value"
+                Expect.stringContains refused.Errors "lacks the right 'forward'" "a site that may only follow"
 
-            use stolen = dial relay.Ports.Replication (Some(issued.Store(Some "shop", "ca")))
-            let metadata = Replication.Metadata.MetadataClient stolen.Current.Invoker
+                use stolen = dial relay.Ports.Replication (Some(issued.Store(Some "shop", "ca")))
+                let metadata = Replication.Metadata.MetadataClient stolen.Current.Invoker
 
-            let headers (caller: string) =
-                let all = Metadata()
-                all.Add("regatta-relay", order 0)
-                all.Add("regatta-caller-bin", (bytes caller).ToByteArray())
-                all.Add("regatta-sites-bin", (bytes "relay\n").ToByteArray())
-                all
+                let headers (caller: string) =
+                    let all = Metadata()
+                    all.Add("regatta-relay", order 0)
+                    all.Add("regatta-caller-bin", (bytes caller).ToByteArray())
+                    all.Add("regatta-sites-bin", (bytes "relay\n").ToByteArray())
+                    all
 
-            let read caller table : Threading.Tasks.Task =
-                let request = V1.RangeRequest(Table = bytes table, Key = bytes "key")
-                V1.KV.KVClient(stolen.Current.Invoker).RangeAsync(request, headers caller).ResponseAsync
+                let read caller table : Threading.Tasks.Task =
+                    let request = V1.RangeRequest(Table = bytes table, Key = bytes "key")
+                    V1.KV.KVClient(stolen.Current.Invoker).RangeAsync(request, headers caller).ResponseAsync
 
-            do! read "root" "default"
-            let! tables = metadata.GetAsync(Replication.MetadataRequest(), patiently ())
-            let jump = Replication.BreakRequest(HistoryId = tables.HistoryId, Table = bytes "default", Above = 4_000_000_000_000_000UL)
+                do! read "root" "default"
+                let! tables = metadata.GetAsync(Replication.MetadataRequest(), patiently ())
+                let jump = Replication.BreakRequest(HistoryId = tables.HistoryId, Table = bytes "default", Above = 4_000_000_000_000_000UL)
 
-            for what, call in
-                [ "another table", read "root" "secret"
-                  "a client without rights", read "nobody" "default"
-                  "a probe", metadata.ProbeAsync(Replication.ProbeRequest(Table = bytes "secret"), headers "").ResponseAsync :> _
-                  "the relay's right promote", metadata.BreakAsync(jump, headers "").ResponseAsync :> _ ] do
-                try
-                    do! call
-                    failtest $"{what} was allowed"
-                with :? RpcException as e ->
-                    Expect.equal e.StatusCode StatusCode.PermissionDenied what
-        })
+                for what, call in
+                    [ "another table", read "root" "secret"
+                      "a client without rights", read "nobody" "default"
+                      "a probe", metadata.ProbeAsync(Replication.ProbeRequest(Table = bytes "secret"), headers "").ResponseAsync :> _
+                      "the relay's right promote", metadata.BreakAsync(jump, headers "").ResponseAsync :> _ ] do
+                    try
+                        do! call
+                        failtest $"{what} was allowed"
+                    with :? RpcException as e ->
+                        Expect.equal e.StatusCode StatusCode.PermissionDenied what
+            })
 
 let private releases =
     simulated "a site starts and aborts a release through a relay of another ring, and follows a restore" (fun fleet ->

@@ -13,7 +13,8 @@ open Regatta.Testing.Sites
 let private t = bytes "default"
 type private State = Following.Types.State
 
-let private put (node: Node) key value = KV.KVClient(node.V1).PutAsync(PutRequest(Table = t, Key = bytes key, Value = bytes value)).ResponseAsync
+let private put (node: Node) key value =
+    KV.KVClient(node.V1).PutAsync(PutRequest(Table = t, Key = bytes key, Value = bytes value)).ResponseAsync
 
 /// The value of the key `k`, at this revision or later.
 let private read (node: Node) (revision: int64) =
@@ -128,18 +129,20 @@ let private fencing =
               Expect.equal [ for table in listed.Tables -> table.Name ] [ "default" ] "its own tables"
           })
 
-      afterwards "waits for a leader site that was restored from an older backup, and fences the table after a different write" (fun _ back follower ->
-          task {
-              do! back.Start()
-              let! behind = untilState follower "default" State.LeaderBehind
-              Expect.stringContains behind.Reason "this site has revision 3, but the leader site only 2" "says where both stand"
-              do! stillHere follower
-              let! _ = back.Put("k", "other")
-              let! fenced = untilState follower "default" State.Fenced
-              Expect.stringContains fenced.Reason "restored from an older backup and has accepted writes since" "says why"
-              let! _ = back.Put("k", "and on")
-              do! stillHere follower
-          })
+      afterwards
+          "waits for a leader site that was restored from an older backup, and fences the table after a different write"
+          (fun _ back follower ->
+              task {
+                  do! back.Start()
+                  let! behind = untilState follower "default" State.LeaderBehind
+                  Expect.stringContains behind.Reason "this site has revision 3, but the leader site only 2" "says where both stand"
+                  do! stillHere follower
+                  let! _ = back.Put("k", "other")
+                  let! fenced = untilState follower "default" State.Fenced
+                  Expect.stringContains fenced.Reason "restored from an older backup and has accepted writes since" "says why"
+                  let! _ = back.Put("k", "and on")
+                  do! stillHere follower
+              })
 
       afterwards "a forwarded write to a leader site that was rolled back is refused, and nothing is written" (fun _ back follower ->
           task {
@@ -151,38 +154,42 @@ let private fencing =
               do! stillHere follower
           })
 
-      afterwards "a forwarded write to a leader site with another history is refused at once, and nothing is written" (fun _ back follower ->
-          task {
-              do! back.Start()
-              do! fencedBy back follower
-              // Further than the follower site: its revision says nothing then.
-              let! revision = back.Put("k", "and on")
+      afterwards
+          "a forwarded write to a leader site with another history is refused at once, and nothing is written"
+          (fun _ back follower ->
+              task {
+                  do! back.Start()
+                  do! fencedBy back follower
+                  // Further than the follower site: its revision says nothing then.
+                  let! revision = back.Put("k", "and on")
 
-              let deletion = DeleteRangeRequest(Table = t, Key = bytes "k")
-              let txn = TxnRequest(Table = t)
-              txn.Success.Add(RequestOp(RequestPut = RequestOp.Types.Put(Key = bytes "k", Value = bytes "not written")))
+                  let deletion = DeleteRangeRequest(Table = t, Key = bytes "k")
+                  let txn = TxnRequest(Table = t)
+                  txn.Success.Add(RequestOp(RequestPut = RequestOp.Types.Put(Key = bytes "k", Value = bytes "not written")))
 
-              for write in
-                  [ fun () -> put follower "k" "not written" :> Task
-                    fun () -> KV.KVClient(follower.V1).DeleteRangeAsync(deletion).ResponseAsync
-                    fun () -> KV.KVClient(follower.V1).TxnAsync(txn).ResponseAsync ] do
-                  do! refusedBecause "the leader site's table has other changes up to revision 3 than this site's" (write ())
+                  for write in
+                      [ fun () -> put follower "k" "not written" :> Task
+                        fun () -> KV.KVClient(follower.V1).DeleteRangeAsync(deletion).ResponseAsync
+                        fun () -> KV.KVClient(follower.V1).TxnAsync(txn).ResponseAsync ] do
+                      do! refusedBecause "the leader site's table has other changes up to revision 3 than this site's" (write ())
 
-              let! next = back.Put("l", "next")
-              Expect.equal next (revision + 1L) "nothing was written"
-              do! stillHere follower
-          })
+                  let! next = back.Put("l", "next")
+                  Expect.equal next (revision + 1L) "nothing was written"
+                  do! stillHere follower
+              })
 
-      recreated "a forwarded write that a rolled-back leader site would apply to an earlier table of that name is refused" (fun _ back follower ->
-          task {
-              do! back.Start()
-              let! _ = untilState follower LeaderSiteTables.Catalogue State.LeaderBehind
-              // That table has come further than the new one here, which says nothing.
-              let! revision = back.Put("k", "old")
-              do! refusedBecause "the leader site has an earlier table of that name than this site" (put follower "k" "not written")
-              let! next = back.Put("l", "next")
-              Expect.equal next (revision + 1L) "nothing was written"
-          })
+      recreated
+          "a forwarded write that a rolled-back leader site would apply to an earlier table of that name is refused"
+          (fun _ back follower ->
+              task {
+                  do! back.Start()
+                  let! _ = untilState follower LeaderSiteTables.Catalogue State.LeaderBehind
+                  // That table has come further than the new one here, which says nothing.
+                  let! revision = back.Put("k", "old")
+                  do! refusedBecause "the leader site has an earlier table of that name than this site" (put follower "k" "not written")
+                  let! next = back.Put("l", "next")
+                  Expect.equal next (revision + 1L) "nothing was written"
+              })
 
       simulated "a forwarded write with malformed state metadata is refused" (fun fleet ->
           task {
@@ -226,33 +233,35 @@ let private fencing =
               do! stillHere follower
           })
 
-      afterwards "a fenced table adopts the leader site's state after regatta table adopt, once, and continues to follow" (fun _ back follower ->
-          task {
-              let! early = refusal (adopt follower)
-              Expect.equal early (StatusCode.FailedPrecondition, "the table is not fenced: there is nothing to adopt") "no reason yet"
-              do! back.Start()
-              do! fencedBy back follower
-              let! stream = watch follower (CreateWatch())
-              let watched = stream.Current
-              let! reply = adopt follower
-              Expect.equal reply.Header.Revision 3UL "what is given up"
-              // Both are at revision 3. The leader site makes a history break above it.
-              let! value = readAfterBreak follower
-              Expect.equal value "other" "of the other history"
-              let! here = hash follower
-              let! there = hash back
-              Expect.equal here there "the same"
-              let! revision = back.Put("k", "and on")
-              let! value = read follower revision
-              Expect.equal value "and on" "followed"
-              let! elsewhere = watch back (CreateWatch(StartRevision = watched.Header.Revision + 1UL, ChainHash = watched.ChainHash))
-              Expect.isTrue elsewhere.Current.Created "it begins"
-              let! _ = elsewhere.MoveNext()
-              let ended = elsewhere.Current
-              Expect.isGreaterThan ended.End.OldestRevision 3UL "a watch ends as compacted, and does not go on in the other history"
-              let! again = refusal (adopt follower)
-              Expect.equal (fst again) StatusCode.FailedPrecondition "nothing is fenced"
-          })
+      afterwards
+          "a fenced table adopts the leader site's state after regatta table adopt, once, and continues to follow"
+          (fun _ back follower ->
+              task {
+                  let! early = refusal (adopt follower)
+                  Expect.equal early (StatusCode.FailedPrecondition, "the table is not fenced: there is nothing to adopt") "no reason yet"
+                  do! back.Start()
+                  do! fencedBy back follower
+                  let! stream = watch follower (CreateWatch())
+                  let watched = stream.Current
+                  let! reply = adopt follower
+                  Expect.equal reply.Header.Revision 3UL "what is given up"
+                  // Both are at revision 3. The leader site makes a history break above it.
+                  let! value = readAfterBreak follower
+                  Expect.equal value "other" "of the other history"
+                  let! here = hash follower
+                  let! there = hash back
+                  Expect.equal here there "the same"
+                  let! revision = back.Put("k", "and on")
+                  let! value = read follower revision
+                  Expect.equal value "and on" "followed"
+                  let! elsewhere = watch back (CreateWatch(StartRevision = watched.Header.Revision + 1UL, ChainHash = watched.ChainHash))
+                  Expect.isTrue elsewhere.Current.Created "it begins"
+                  let! _ = elsewhere.MoveNext()
+                  let ended = elsewhere.Current
+                  Expect.isGreaterThan ended.End.OldestRevision 3UL "a watch ends as compacted, and does not go on in the other history"
+                  let! again = refusal (adopt follower)
+                  Expect.equal (fst again) StatusCode.FailedPrecondition "nothing is fenced"
+              })
 
       afterwards "a fenced table can be told to adopt while the leader site is down" (fun _ back follower ->
           task {
@@ -267,26 +276,28 @@ let private fencing =
               Expect.equal value "other" "of the other history"
           })
 
-      afterwards "a fenced table adopts a snapshot, and reports it, if the changelog is too short to compare histories" (fun fleet back follower ->
-          task {
-              do! back.Start [ "--changelog.max-count"; "3" ]
-              do! fencedBy back follower
-              back.Link.Close()
+      afterwards
+          "a fenced table adopts a snapshot, and reports it, if the changelog is too short to compare histories"
+          (fun fleet back follower ->
+              task {
+                  do! back.Start [ "--changelog.max-count"; "3" ]
+                  do! fencedBy back follower
+                  back.Link.Close()
 
-              for number in 1..20 do
-                  let! _ = back.Put("l", string number)
-                  ()
+                  for number in 1..20 do
+                      let! _ = back.Put("l", string number)
+                      ()
 
-              let status () = Cluster.ClusterClient(back.V1).StatusAsync(StatusRequest()).ResponseAsync
-              do! eventually "it is compacted" (fun (now: StatusResponse) -> now.Tables["default"].OldestRevision > 10UL) status
-              back.Reconnect()
-              let! value = readAfterBreak follower
-              Expect.equal value "other" "of the other history"
-              let! here = hash follower
-              let! there = hash back
-              Expect.equal here there "the same"
-              do! fleet.Logs "a snapshot replaces this site's table"
-          })
+                  let status () = Cluster.ClusterClient(back.V1).StatusAsync(StatusRequest()).ResponseAsync
+                  do! eventually "it is compacted" (fun (now: StatusResponse) -> now.Tables["default"].OldestRevision > 10UL) status
+                  back.Reconnect()
+                  let! value = readAfterBreak follower
+                  Expect.equal value "other" "of the other history"
+                  let! here = hash follower
+                  let! there = hash back
+                  Expect.equal here there "the same"
+                  do! fleet.Logs "a snapshot replaces this site's table"
+              })
 
       afterwards "a pending adopt is dropped when the original leader site is back" (fun _ back follower ->
           task {

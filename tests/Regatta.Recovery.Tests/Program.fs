@@ -20,4 +20,5 @@ let private health = [ DiagnosisTests.tests; StatusTests.tests ]
 let private goRegatta = [ Tier.long GoRegattaTests.tests ]
 
 [<EntryPoint>]
-let main argv = Sites.Drills.runWithWorker (testList "recovery" (revisions @ missingData @ commands @ access @ lastDisk @ health @ goRegatta)) argv
+let main argv =
+    Sites.Drills.runWithWorker (testList "recovery" (revisions @ missingData @ commands @ access @ lastDisk @ health @ goRegatta)) argv

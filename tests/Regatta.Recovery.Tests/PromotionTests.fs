@@ -15,14 +15,18 @@ let private promote node force = (site node).PromoteAsync(PromoteRequest(Force =
 
 let private put (node: Node) (table: string, key: string, value: string) =
     task {
-        let! reply = KV.KVClient(node.V1).PutAsync(PutRequest(Table = bytes table, Key = bytes key, Value = bytes value), patiently ())
+        let! reply =
+            KV.KVClient(node.V1).PutAsync(PutRequest(Table = bytes table, Key = bytes key, Value = bytes value), patiently ())
+
         return reply.Header.Revision
     }
 
 /// Waits for the revision.
 let private read (node: Node) (table: string) (key: string) (revision: uint64) =
     task {
-        let! reply = KV.KVClient(node.V1).RangeAsync(RangeRequest(Table = bytes table, Key = bytes key, MinRevision = revision), patiently ())
+        let! reply =
+            KV.KVClient(node.V1).RangeAsync(RangeRequest(Table = bytes table, Key = bytes key, MinRevision = revision), patiently ())
+
         return reply.Kvs |> Seq.tryHead |> Option.map _.Value.ToStringUtf8()
     }
 
@@ -50,7 +54,11 @@ let private converge (nodes: Node list) =
         task {
             let request = TableHashRequest(Table = bytes "default")
             let! replies = Task.WhenAll [ for node in nodes -> (site node).TableHashAsync(request).ResponseAsync ]
-            return replies |> Array.map (fun reply -> Seq.exactlyOne reply.Nodes) |> Array.map (fun it -> it.Revision, it.Hash, it.ChainHash)
+
+            return
+                replies
+                |> Array.map (fun reply -> Seq.exactlyOne reply.Nodes)
+                |> Array.map (fun it -> it.Revision, it.Hash, it.ChainHash)
         })
 
 /// A leader site and two follower sites.
@@ -237,7 +245,9 @@ let private forced =
 
               Expect.sequenceEqual
                   given
-                  [ [ "also-alone", 2UL, "k"; "default", ahead, "ahead"; "default", ahead + 1UL, "alone" ]; []; [ "default", ahead, "ahead" ] ]
+                  [ [ "also-alone", 2UL, "k"; "default", ahead, "ahead"; "default", ahead + 1UL, "alone" ]
+                    []
+                    [ "default", ahead, "ahead" ] ]
                   "what each site has given up"
           })
 

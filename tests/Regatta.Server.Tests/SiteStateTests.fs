@@ -90,7 +90,11 @@ let private tables =
       "a successor begins its new tables", follower, [ apply appointed ], created, begins
       "a site that hands over begins its tables", founder, [ apply handedOver ], complete first, begins
       "a site that hands over completes a recreated table", founder, [ apply handedOver ], incomplete handedOver, begins
-      "a site that has handed over leaves an erased table alone", founder, [ apply handedOver ], TableProgress(first, false, 0L, true), waits
+      "a site that has handed over leaves an erased table alone",
+      founder,
+      [ apply handedOver ],
+      TableProgress(first, false, 0L, true),
+      waits
       "a site that hands over leaves new tables alone", founder, [ apply handedOver ], created, waits
       "a forced epoch begins in a complete table", follower, [ apply forced ], complete first, begins
       "a forced epoch does not begin in a part of a table", follower, [ apply forced ], incomplete first, waits

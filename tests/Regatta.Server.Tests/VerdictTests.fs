@@ -159,7 +159,10 @@ let private evidence =
                   let decision = Decision(baking ring, Kept = KeptEvidence(Release = 2L))
                   change decision
                   let found = assess decision sites [] 0
-                  let parts = [ for one in found.Evidence -> $""" {one.Ring} {one.Verdict}{note "pending" one.IsPending}: {one.Detail}.""" ]
+
+                  let parts =
+                      [ for one in found.Evidence -> $""" {one.Ring} {one.Verdict}{note "pending" one.IsPending}: {one.Detail}.""" ]
+
                   Expect.stringContains (string found.Verdict + note "held" found.IsHeld + String.concat "" parts) expected "assessment") ]
 
 let private oldest =
@@ -371,4 +374,5 @@ let private applications =
         tally.Describe feedback
         Expect.equal feedback (withRejection (TableFeedback(Accepted = 9_999u)) "1" "two lines") "feedback")
 
-let tests = testList "verdicts" (verdicts @ evidence @ bakes @ readers @ covers @ [ rollback; oldest; reasons; applications; unrelated ])
+let tests =
+    testList "verdicts" (verdicts @ evidence @ bakes @ readers @ covers @ [ rollback; oldest; reasons; applications; unrelated ])

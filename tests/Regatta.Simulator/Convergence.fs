@@ -22,7 +22,11 @@ let private lag (positions: (string * AppliedState) list) (node: Node) =
         | Some store when store.Revision < wanted.Revision -> Some $"has revision {store.Revision} of {name}, not {wanted.Revision}"
         | Some store ->
             let chain = store.ReadChain wanted.Revision
-            if wanted.Revision > 0L && chain.Found && chain.Chain <> wanted.Chain then Some $"has another history of {name}" else None
+
+            if wanted.Revision > 0L && chain.Found && chain.Chain <> wanted.Chain then
+                Some $"has another history of {name}"
+            else
+                None
 
     List.tryPick lacks positions
     |> Option.orElseWith (fun () -> Seq.tryHead node.NotReadyReasons |> Option.map ((+) "is not ready: "))
@@ -33,7 +37,11 @@ let private detour (fleet: Fleet) (oracle: Oracle) (site: Site) =
     match fleet.UpstreamsOf site with
     | relay :: _ when oracle.Latest.Number = 0L && fleet.UpstreamsOf relay = oracle.Leaders && oracle.IsNear(site, relay) ->
         let isConfigured = site.Options["replication.leader-address"].StartsWith relay.Addresses
-        if isConfigured && site.Nodes[0].Relay <> relay.Name then Some(site, $"{site.Name} has not returned to {relay.Name}") else None
+
+        if isConfigured && site.Nodes[0].Relay <> relay.Name then
+            Some(site, $"{site.Name} has not returned to {relay.Name}")
+        else
+            None
     | _ -> None
 
 /// Writes through every site, and waits until all nodes have that and the leader site hears from all sites.
@@ -60,10 +68,13 @@ let private disagreement (fleet: Fleet) (oracle: Oracle) =
         let! listed = Calls.attempt (fun () -> listing.SitesAsync(V1Ext.SitesRequest(), options ()).ResponseAsync)
 
         let unheard (site: Site) =
-            let isHeard = listed |> Option.exists (fun all -> all.Sites |> Seq.exists (fun one -> one.Name = site.Name && one.AgeMs < 15_000UL))
+            let isHeard =
+                listed |> Option.exists (fun all -> all.Sites |> Seq.exists (fun one -> one.Name = site.Name && one.AgeMs < 15_000UL))
+
             if isHeard then None else Some(site, $"{leader.Name} has no report of {site.Name}")
 
-        return List.tryPick id [ lagging; yield! refusals; List.tryPick unheard fleet.Sites; List.tryPick (detour fleet oracle) fleet.Sites ]
+        return
+            List.tryPick id [ lagging; yield! refusals; List.tryPick unheard fleet.Sites; List.tryPick (detour fleet oracle) fleet.Sites ]
     }
 
 /// Ends all faults. Returns whether the sites then agree.
@@ -72,11 +83,14 @@ let settle (fleet: Fleet) (oracle: Oracle) (operator: Operator) =
         do! operator.Heal()
 
         let! problem =
-            fleet.Await(bound, fun () ->
-                task {
-                    do! operator.Repair()
-                    return! disagreement fleet oracle
-                })
+            fleet.Await(
+                bound,
+                fun () ->
+                    task {
+                        do! operator.Repair()
+                        return! disagreement fleet oracle
+                    }
+            )
 
         match problem with
         | None ->
@@ -108,29 +122,49 @@ let conclude (fleet: Fleet) (oracle: Oracle) (operator: Operator) (caches: Cache
         let history, leader = fleet.Journal.History, oracle.Leaders.Head.Nodes[0]
         let kept = fleet.Table(leader, Layout.kept).Value
         let! lease = fleet.Await(bound, fun () -> Task.FromResult(Seq.tryHead (kept.ReadLeases false)))
-        lease |> Option.iter (fun lease -> fleet.Journal.Finds("leases", $"a lease of {lease.Ttl} s has not expired in the end"))
+
+        lease
+        |> Option.iter (fun lease -> fleet.Journal.Finds("leases", $"a lease of {lease.Ttl} s has not expired in the end"))
+
         lostWrites fleet operator kept
 
         /// Records what is still wrong when the time is up.
         let expect (by: string) (wrong: unit -> Task<Event option>) =
             task {
-                let! event = fleet.Await(bound, fun () -> task {
-                    let! answer = Calls.attempt wrong
-                    return Option.flatten answer })
+                let! event =
+                    fleet.Await(
+                        bound,
+                        fun () ->
+                            task {
+                                let! answer = Calls.attempt wrong
+                                return Option.flatten answer
+                            }
+                    )
 
                 event |> Option.iter (fun event -> history.Add(by, history.Now, event))
             }
 
         for cache in caches do
-            do! expect cache.Name (fun () -> task {
-                let! actual = V1Table(fleet.EndpointOf leader, cache.Table, fleet.Tokens.Admin).List V1.Consistency.Site
-                return if cache.Copy |> Option.exists (fun copy -> copy.Content = actual.Content) then None else Some(CacheAtEnd(cache.Table, cache.Copy, actual)) })
+            do!
+                expect cache.Name (fun () ->
+                    task {
+                        let! actual = V1Table(fleet.EndpointOf leader, cache.Table, fleet.Tokens.Admin).List V1.Consistency.Site
+
+                        return
+                            if cache.Copy |> Option.exists (fun copy -> copy.Content = actual.Content) then
+                                None
+                            else
+                                Some(CacheAtEnd(cache.Table, cache.Copy, actual))
+                    })
 
         // Restoring copies gives up revocations, too.
         for owner, token in (if fleet.Journal.Reached.Contains "rolled back" then [] else fleet.Tokens.Guests) do
             if history.Entries |> List.exists (fun entry -> entry.Event = Revoked owner) then
                 for node in fleet.Endpoints do
-                    do! expect node.Name (fun () -> task {
-                        let! isAccepted = Tokens.isAccepted node token
-                        return if isAccepted then Some(TokenAtEnd(node.Site, owner, true)) else None })
+                    do!
+                        expect node.Name (fun () ->
+                            task {
+                                let! isAccepted = Tokens.isAccepted node token
+                                return if isAccepted then Some(TokenAtEnd(node.Site, owner, true)) else None
+                            })
     }

@@ -25,7 +25,10 @@ type EpochTrace(fleet: Fleet, oracle: Oracle) =
         fleet.Journal.Epochs.Add $"""[action |-> "{action}", site |-> {numberOf site.Id}, history |-> <<{String.concat ", " history}>>]"""
 
     let relyOn (site: Site) (isUsable: SiteEpoch -> bool) =
-        let known = [ for listener, epoch in heard do if listener = site && isUsable epoch then epoch ]
+        let known =
+            [ for listener, epoch in heard do
+                  if listener = site && isUsable epoch then epoch ]
+
         add "Hear" site (known |> List.sortWith (fun a b -> b.CompareTo a) |> List.truncate 1 |> List.map show)
 
     let record (site: Site) (entry: AppliedEntry) =

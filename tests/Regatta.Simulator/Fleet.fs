@@ -92,7 +92,10 @@ type Fleet(world: World, plan: Plan, journal: Journal) =
         task {
             use shell = site.NewClient $"operator at {site.Name}"
             let nodes = site.Nodes |> Seq.map _.Endpoint |> Seq.randomShuffleWith world.Scheduler.Random |> String.concat ","
-            let variables = readOnlyDict [ "REGATTA_ENDPOINTS", nodes; "REGATTA_TOKEN", defaultArg token tokens.Admin; "REGATTA_TIMEOUT", "20s" ]
+
+            let variables =
+                readOnlyDict [ "REGATTA_ENDPOINTS", nodes; "REGATTA_TOKEN", defaultArg token tokens.Admin; "REGATTA_TIMEOUT", "20s" ]
+
             journal.Say $"{site.Name}$ regatta {line}"
             let! outcome = shell.RunAsync(line.Split ' ', variables)
             journal.Say($"{site.Name}$ regatta {line}: exit code {outcome.Code}\n{outcome.Errors}{outcome.Output}".TrimEnd())
@@ -103,7 +106,12 @@ type Fleet(world: World, plan: Plan, journal: Journal) =
     member _.SetLinks(site: Site, state: LinkState, slower: int) =
         for other in List.except [ site ] sites do
             for from, target in [ site.Name, other.Name; other.Name, site.Name ] do
-                world.Network.SetDelay(from, target, TimeSpan.FromMilliseconds(float (plans[site].Distance + plans[other].Distance + slower)))
+                world.Network.SetDelay(
+                    from,
+                    target,
+                    TimeSpan.FromMilliseconds(float (plans[site].Distance + plans[other].Distance + slower))
+                )
+
                 world.Network.SetState(from, target, state)
 
     member _.Configure(site: Site, upstreams: Site list) =

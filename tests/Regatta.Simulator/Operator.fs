@@ -81,10 +81,19 @@ type Operator(fleet: Fleet, oracle: Oracle, team: Releases.Team option) =
             note Split
             oracle.Forcing.Add site |> ignore
             let began, before = journal.Seconds, oracle.Latest
-            let copies = [ for other in fleet.Sites do for table in Option.toList (fleet.Table(other.Nodes[0], Layout.kept)) -> other, table.Applied ]
+
+            let copies =
+                [ for other in fleet.Sites do
+                      for table in Option.toList (fleet.Table(other.Nodes[0], Layout.kept)) -> other, table.Applied ]
+
             let! outcome = fleet.Run(site, "site promote --force --yes")
 
-            if outcome.Code <> 0 && journal.Seconds > began + 19.0 && oracle.Latest.Site = site.Id && oracle.CouldAsk(site, site, began) then
+            if
+                outcome.Code <> 0
+                && journal.Seconds > began + 19.0
+                && oracle.Latest.Site = site.Id
+                && oracle.CouldAsk(site, site, began)
+            then
                 journal.Finds("forced promotion", $"at {site.Name} it does not complete: {outcome.Errors}")
 
             // It must have caught up with every trusted site that it could ask.
@@ -95,7 +104,10 @@ type Operator(fleet: Fleet, oracle: Oracle, team: Releases.Team option) =
                     let isNewer = copy.Incarnation = own.Applied.Incarnation && copy.Epoch = before && copy.Revision > own.Break.Previous
 
                     if isTrusted && oracle.IsNear(site, other) && isNewer && oracle.CouldAsk(site, other, began) then
-                        journal.Finds("catch-up", $"{site.Name} was promoted at revision {own.Break.Previous}, but {other.Name} had {copy.Revision}")
+                        journal.Finds(
+                            "catch-up",
+                            $"{site.Name} was promoted at revision {own.Break.Previous}, but {other.Name} had {copy.Revision}"
+                        )
             | _ -> ()
         }
 
@@ -110,7 +122,11 @@ type Operator(fleet: Fleet, oracle: Oracle, team: Releases.Team option) =
             for other in fleet.Sites do
                 if outcome.Code = 0 && List.contains site (fleet.UpstreamsOf other) then
                     fleet.Configure(other, List.except [ site ] (fleet.UpstreamsOf other) @ [ leader () ])
-                    do! Task.WhenAll [ for node in other.Nodes do if node.IsRunning then interrupt node (node.StopAsync()) 0 ]
+
+                    do!
+                        Task.WhenAll
+                            [ for node in other.Nodes do
+                                  if node.IsRunning then interrupt node (node.StopAsync()) 0 ]
         }
 
     let rollBack (site: Site) (seconds: int) : Task =
@@ -165,7 +181,9 @@ type Operator(fleet: Fleet, oracle: Oracle, team: Releases.Team option) =
             let useAt (node: Endpoint) : Task =
                 task {
                     let kv, options = V1.KV.KVClient node.V1, Calls.at node fleet.Tokens.Admin
-                    let read consistency : Task = kv.RangeAsync(V1.RangeRequest(Table = table, Key = table, Consistency = consistency), options).ResponseAsync
+
+                    let read consistency : Task =
+                        kv.RangeAsync(V1.RangeRequest(Table = table, Key = table, Consistency = consistency), options).ResponseAsync
 
                     try
                         match world.Scheduler.Random.Next 3 with
@@ -173,7 +191,10 @@ type Operator(fleet: Fleet, oracle: Oracle, team: Releases.Team option) =
                         | 1 -> do! read V1.Consistency.Global
                         | _ -> do! kv.PutAsync(V1.PutRequest(Table = table, Key = table), options).ResponseAsync :> Task
                     with :? RpcException as e ->
-                        if e.StatusCode = StatusCode.NotFound && not (HistoryChecks.isSplit history.Entries { Began = began; Ended = history.Now }) then
+                        if
+                            e.StatusCode = StatusCode.NotFound
+                            && not (HistoryChecks.isSplit history.Entries { Began = began; Ended = history.Now })
+                        then
                             journal.Finds("missing table", $"{node.Name} says of the new table {name}: {e.Status.Detail}")
                 }
 
@@ -238,19 +259,31 @@ type Operator(fleet: Fleet, oracle: Oracle, team: Releases.Team option) =
     member _.Perform(number: int, step: Step) : Task =
         let site, work = resolve step
         let text = $"%0A{step}"
-        let performed = { Kind = text.Split(' ')[0]; Site = site.Name; From = journal.Seconds; Until = infinity; Note = $"{number}. {text}" }
+
+        let performed =
+            { Kind = text.Split(' ')[0]
+              Site = site.Name
+              From = journal.Seconds
+              Until = infinity
+              Note = $"{number}. {text}" }
+
         journal.Steps.Add performed
         journal.Say $"STEP {performed.Note} at {site.Name}"
 
         let running =
             task {
                 do! work ()
-                if not (step.IsLose || step.IsCut || step.IsSlow || step.IsSlowDisk || step.IsSkew) then performed.Until <- journal.Seconds
+
+                if not (step.IsLose || step.IsCut || step.IsSlow || step.IsSlowDisk || step.IsSkew) then
+                    performed.Until <- journal.Seconds
             }
 
         oracle.Look()
         // The operator watches these procedures to their end.
-        if step.IsFailover || step.IsRebuild || step = Team(Leader, Releases.Await) then running else Task.FromResult(pending.Add running)
+        if step.IsFailover || step.IsRebuild || step = Team(Leader, Releases.Await) then
+            running
+        else
+            Task.FromResult(pending.Add running)
 
     /// Waits for the steps under way, and ends all faults.
     member _.Heal() =
@@ -275,7 +308,10 @@ type Operator(fleet: Fleet, oracle: Oracle, team: Releases.Team option) =
                 do! run (leader ()) (fleet.Grant site)
 
             if journal.Reached.Contains "rolled back" then
-                do! Task.WhenAll [ for site in fleet.Sites do for table in Layout.tables -> run site $"table adopt {table} --yes" ]
+                do!
+                    Task.WhenAll
+                        [ for site in fleet.Sites do
+                              for table in Layout.tables -> run site $"table adopt {table} --yes" ]
         }
 
     member _.NoteAgreement() =

@@ -36,14 +36,22 @@ type Oracle(fleet: Fleet) =
                 let missed = journal.Seconds - since continuedAt (struct (store.Applied.Incarnation, store.Applied.Chain))
 
                 if missed > bound.TotalSeconds && not (journal.Reached.Contains "rolled back") then
-                    journal.Finds("staleness", $"{node.Name} says that {name} is %.3f{bound.TotalSeconds} s stale, but lacks a write of %.3f{missed} s ago")
+                    journal.Finds(
+                        "staleness",
+                        $"{node.Name} says that {name} is %.3f{bound.TotalSeconds} s stale, but lacks a write of %.3f{missed} s ago"
+                    )
 
     let look () =
         for site in fleet.Sites do
             Seq.iter checkStaleness site.Nodes
             let isUp (node: Node) = node.IsServing && not (node.IsPaused || node.IsIsolated) && node.DiskDelay = TimeSpan.Zero
             owners[site.Id] <- site
-            keep knowsSince site (site.Nodes |> Seq.forall (fun node -> isUp node && not site.HasStalledTable && node.Epoch = Nullable latest))
+
+            keep
+                knowsSince
+                site
+                (site.Nodes |> Seq.forall (fun node -> isUp node && not site.HasStalledTable && node.Epoch = Nullable latest))
+
             keep upSince site (Seq.forall isUp site.Nodes && not site.HasStalledTable)
             if not (site.Nodes |> Seq.exists _.IsRunning) then bootedAt[site] <- journal.Seconds
 
@@ -61,15 +69,19 @@ type Oracle(fleet: Fleet) =
           if journal.Reached.Contains "refusal ignored" then RefusalIgnored
           if not (isNear site leaders.Head) then SlowHandshake
           if latest.Number > 0L && roundTrip site leaders.Head >= 1.0 then SlowSuccessor
-          if fleet.UpstreamsOf site |> List.exists (fun relay -> relay <> leaders.Head && roundTrip site relay >= 1.0) then SlowRelay ]
+          if fleet.UpstreamsOf site |> List.exists (fun relay -> relay <> leaders.Head && roundTrip site relay >= 1.0) then
+              SlowRelay ]
 
     /// Since when the site could have asked the leader site without a break.
     let couldAskSince (site: Site) =
-        if leaders.Head.Id <> latest.Site then infinity
-        else List.max [ latestSince; since upSince leaders.Head; since linkedSince (site, leaders.Head) ]
+        if leaders.Head.Id <> latest.Site then
+            infinity
+        else
+            List.max [ latestSince; since upSince leaders.Head; since linkedSince (site, leaders.Head) ]
 
     let couldKnow (site: Site) =
-        couldAskSince site < bootedAt.GetValueOrDefault(site, 0.0) || max (couldAskSince site) (since upSince site) + gossipBound < journal.Seconds
+        couldAskSince site < bootedAt.GetValueOrDefault(site, 0.0)
+        || max (couldAskSince site) (since upSince site) + gossipBound < journal.Seconds
 
     let begins (site: Site) (epoch: SiteEpoch) =
         journal.Reaches(if epoch.IsForced then "forced epoch" else "planned epoch")
@@ -77,7 +89,11 @@ type Oracle(fleet: Fleet) =
         if epoch.Number <= latest.Number then journal.Reaches "rival epochs"
 
         if epoch.IsForced && not (forcing.Contains site) && site <> leaders.Head && couldKnow site then
-            journal.Finds("takeover", $"{site.Name} takes over by itself, although {leaders.Head.Name} leads and answers", circumstances site)
+            journal.Finds(
+                "takeover",
+                $"{site.Name} takes over by itself, although {leaders.Head.Name} leads and answers",
+                circumstances site
+            )
 
         if epoch.CompareTo latest > 0 then
             latest <- epoch
@@ -87,7 +103,8 @@ type Oracle(fleet: Fleet) =
 
     /// The first application of a revision, at any site.
     let originates (node: Node) (entry: AppliedEntry) (epoch: SiteEpoch) =
-        if epoch = entry.Before.Epoch && epoch = latest then continuedAt[struct (entry.Before.Incarnation, entry.Before.Chain)] <- journal.Seconds
+        if epoch = entry.Before.Epoch && epoch = latest then
+            continuedAt[struct (entry.Before.Incarnation, entry.Before.Chain)] <- journal.Seconds
 
         if entry.Table.GroupId = 1L then
             if epoch <> entry.Before.Epoch then begins node.Site epoch
@@ -95,7 +112,9 @@ type Oracle(fleet: Fleet) =
             journal.Reaches "write at a replaced leader site"
 
             if couldKnow node.Site then
-                let text = $"{node.Name} writes to {entry.Table.Name} in epoch {epoch.Number}, although {leaders.Head.Name} leads and answers"
+                let text =
+                    $"{node.Name} writes to {entry.Table.Name} in epoch {epoch.Number}, although {leaders.Head.Name} leads and answers"
+
                 journal.Finds("two leader sites", text, circumstances node.Site)
 
     /// A site that has heard of a forced epoch must not take writes that this epoch has given up.
@@ -105,7 +124,10 @@ type Oracle(fleet: Fleet) =
         match fleet.Table(leaders.Head.Nodes[0], entry.Table.Name) with
         | Some led when isNew && since knowsSince node.Site + 1.0 < journal.Seconds && not (forcing.Contains node.Site) ->
             if led.Epoch = latest && now.Epoch <> latest && led.Applied.Incarnation = now.Incarnation && led.Break.Skips now.Revision then
-                journal.Finds("lost write spreads", $"{node.Name} takes revision {now.Revision} of {entry.Table.Name}, which it knows may be given up")
+                journal.Finds(
+                    "lost write spreads",
+                    $"{node.Name} takes revision {now.Revision} of {entry.Table.Name}, which it knows may be given up"
+                )
         | _ -> ()
 
     let applied (node: Node) (entry: AppliedEntry) =

@@ -159,7 +159,9 @@ module Plan =
             [ for place, (move, pause) in List.indexed moves -> place, stepOf move, pause
               for _, step, pause in plan.Steps -> draw.Next(first, moves.Length), step, pause ]
 
-        let steps = placed |> List.sortBy (fun (place, _, _) -> place) |> List.mapi (fun index (_, step, pause) -> index + 1, step, pause)
+        let steps =
+            placed |> List.sortBy (fun (place, _, _) -> place) |> List.mapi (fun index (_, step, pause) -> index + 1, step, pause)
+
         { plan with HasReleases = true; Steps = steps }
 
     let ofSeed (seed: int) =

@@ -44,9 +44,19 @@ let private one (plan: Plan) verbosity output =
 
 /// States that make the checks mean something. A run of at least `enoughSeeds` fails if it never reaches one of them.
 let private rareStates =
-    [ "planned epoch"; "forced epoch"; "rival epochs"; "write at a replaced leader site"; "recovered"; "rolled back"; "snapshot"
-      "PromotionCatchUp.LogCatchingUp"; "TableEraser.LogErased"; "TableReconciler.LogQuarantined"; "TablesStart.LogNoMajority"
-      "UpstreamSelector.LogCycle"; "UpstreamSelector.LogMoved" ]
+    [ "planned epoch"
+      "forced epoch"
+      "rival epochs"
+      "write at a replaced leader site"
+      "recovered"
+      "rolled back"
+      "snapshot"
+      "PromotionCatchUp.LogCatchingUp"
+      "TableEraser.LogErased"
+      "TableReconciler.LogQuarantined"
+      "TablesStart.LogNoMajority"
+      "UpstreamSelector.LogCycle"
+      "UpstreamSelector.LogMoved" ]
 
 let private enoughSeeds = 1000
 
@@ -97,12 +107,20 @@ let main arguments =
     root.SetAction(fun (parsed: ParseResult) ->
         let plan = Plan.ofSeed (seed parsed)
         let isChosen (number: int, _, _) = steps parsed = "" || Array.contains (string number) ((steps parsed).Split ',')
-        let verbosity = if trace parsed then Run.Trace elif logs parsed then Run.Logs else Run.Quiet
+
+        let verbosity =
+            if trace parsed then Run.Trace
+            elif logs parsed then Run.Logs
+            else Run.Quiet
 
         let passes =
-            if tree parsed > 0 then Scale.run (tree parsed); true
-            elif seeds parsed > 1 then many (List.init (seeds parsed) ((+) plan.Seed)) (until parsed) (epochs parsed)
-            else one { plan with Steps = List.filter isChosen plan.Steps } verbosity (output parsed)
+            if tree parsed > 0 then
+                Scale.run (tree parsed)
+                true
+            elif seeds parsed > 1 then
+                many (List.init (seeds parsed) ((+) plan.Seed)) (until parsed) (epochs parsed)
+            else
+                one { plan with Steps = List.filter isChosen plan.Steps } verbosity (output parsed)
 
         if passes then 0 else 1)
 

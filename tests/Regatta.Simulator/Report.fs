@@ -29,14 +29,23 @@ let private callOf (entry: Entry) : Call option =
 let private rates (calls: Call list) : Second list =
     [ for (second, kind), ended in calls |> List.groupBy (fun call -> int call.Ended, call.Kind) do
           let times = List.sort [ for call in ended -> 1000.0 * (call.Ended - call.Began) ]
-          { At = second; Kind = kind; Answered = times.Length; Refused = 0; Unknown = 0; P50 = times[times.Length / 2]; P99 = List.last times; Max = List.last times } ]
+
+          { At = second
+            Kind = kind
+            Answered = times.Length
+            Refused = 0
+            Unknown = 0
+            P50 = times[times.Length / 2]
+            P99 = List.last times
+            Max = List.last times } ]
 
 /// Writes the page of a run that has findings.
 let write (path: string) (run: Run.Result) =
     let journal = run.Journal
     let calls = List.choose callOf journal.History.Entries
 
-    Page.write path
+    Page.write
+        path
         { Verdict = Failed
           Why = journal.Findings.Head.Text
           Command = command run.Plan
@@ -49,7 +58,13 @@ let write (path: string) (run: Run.Result) =
           Operations = calls.Length
           Planted = None
           Checks = [ for one in journal.Findings -> { Name = one.Check; Verdict = Failed; Looked = "the whole run"; Found = [ one.Text ] } ]
-          Faults = [ for step in journal.Steps -> { Kind = step.Kind; Target = step.Site; From = step.From; Until = step.Until; Note = step.Note } ]
+          Faults =
+            [ for step in journal.Steps ->
+                  { Kind = step.Kind
+                    Target = step.Site
+                    From = step.From
+                    Until = step.Until
+                    Note = step.Note } ]
           FaultCounts = [ for kind, times in journal.Steps |> Seq.countBy _.Kind -> { Kind = kind; Times = times; What = "" } ]
           Nodes = []
           Rates = rates calls

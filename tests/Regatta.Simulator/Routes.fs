@@ -29,9 +29,18 @@ type Routes(fleet: Fleet, oracle: Oracle) =
     let checkProgress (site: Site) (due: AppliedState) =
         let leader = oracle.Leaders.Head
 
-        if oracle.CouldAsk(site, leader, journal.Seconds - float bound) && oracle.IsNear(site, leader) && (oracle.Circumstances site).IsEmpty then
+        if
+            oracle.CouldAsk(site, leader, journal.Seconds - float bound)
+            && oracle.IsNear(site, leader)
+            && (oracle.Circumstances site).IsEmpty
+        then
             match fleet.Table(site.Nodes[0], Layout.kept) with
-            | Some own when own.Applied.Incarnation = due.Incarnation && due.Epoch = oracle.Latest && own.Epoch = due.Epoch && own.Revision < due.Revision ->
+            | Some own when
+                own.Applied.Incarnation = due.Incarnation
+                && due.Epoch = oracle.Latest
+                && own.Epoch = due.Epoch
+                && own.Revision < due.Revision
+                ->
                 journal.Finds("progress", $"{site.Name} lacks revision {due.Revision} after {bound} s, although {leader.Name} answers")
             | _ -> ()
 

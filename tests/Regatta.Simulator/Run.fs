@@ -27,7 +27,10 @@ let private scenario (world: World) (plan: Plan) (journal: Journal) : Task =
         do! fleet.Found()
         if team.IsSome then do! team.Value.Begin()
         let! isFounded = Convergence.settle fleet oracle operator
-        let applications = new Applications(fleet.Endpoints, fleet.Tokens, journal.History, plan.Seed, slowdown = if team.IsSome then 40 else 8)
+
+        let applications =
+            new Applications(fleet.Endpoints, fleet.Tokens, journal.History, plan.Seed, slowdown = if team.IsSome then 40 else 8)
+
         let timed = TimedClients fleet
         let mutable agrees = isFounded
 

@@ -16,10 +16,10 @@ let private scenario (world: World) (count: int) (seconds: int) : Task =
         let connect (site: Site) = site.NewClient("client").Dial(site.Nodes[0], Node.ApiPort)
         let options () = Calls.timed world.Clock 5.0 ""
         let table, leader = Calls.bytes "default", connect sites[0]
-        sites[0].Options["tables.names"] <- "default"
+        sites[0].Options[ "tables.names" ] <- "default"
 
         for number in 1 .. count - 1 do
-            sites[number].Options["replication.leader-address"] <- sites[(number - 1) / fanOut].Addresses
+            sites[number].Options[ "replication.leader-address" ] <- sites[(number - 1) / fanOut].Addresses
             sites[number].HasAddress <- number * fanOut + 1 < count
 
         do! Task.WhenAll(sites |> Array.map _.StartAsync())
@@ -27,7 +27,9 @@ let private scenario (world: World) (count: int) (seconds: int) : Task =
         let began, used = world.Scheduler.Now, Environment.CpuUsage.TotalTime
 
         for second in 1..seconds do
-            let! _ = V1.KV.KVClient(leader).PutAsync(V1.PutRequest(Table = table, Key = table, Value = Calls.bytes (string second)), options ())
+            let! _ =
+                V1.KV.KVClient(leader).PutAsync(V1.PutRequest(Table = table, Key = table, Value = Calls.bytes (string second)), options ())
+
             do! sleep 1.0
 
         let speed = (world.Scheduler.Now - began) / (Environment.CpuUsage.TotalTime - used)

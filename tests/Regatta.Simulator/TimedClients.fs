@@ -33,7 +33,12 @@ type TimedClients(fleet: Fleet) =
             let! reply = call.ResponseAsync
 
             let add (what: string) (milliseconds: int64) =
-                reads.Add($"{what} at {node.Name}", { Began = began; Ended = history.Now }, int64 reply.Header.Revision, began - milliseconds * 1000L)
+                reads.Add(
+                    $"{what} at {node.Name}",
+                    { Began = began; Ended = history.Now },
+                    int64 reply.Header.Revision,
+                    began - milliseconds * 1000L
+                )
 
             match kind, call.GetTrailers().GetValue "regatta-staleness-ms" with
             | 0, _ -> add "a global read" 0L
@@ -46,7 +51,10 @@ type TimedClients(fleet: Fleet) =
     let lease () =
         task {
             let first, granted = any (), history.Now
-            let! lease = V1Ext.Leases.LeasesClient(first.V1).GrantAsync(V1Ext.GrantLeaseRequest(Table = table, TtlSeconds = ttl), options first)
+
+            let! lease =
+                V1Ext.Leases.LeasesClient(first.V1).GrantAsync(V1Ext.GrantLeaseRequest(Table = table, TtlSeconds = ttl), options first)
+
             let put = Etcd.PutRequest(Key = Calls.bytes $"lock/{lease.Id}", Lease = lease.Id)
             let! _ = Etcd.KV.KVClient(first.Etcd[Layout.kept]).PutAsync(put, options first)
             let request = V1Ext.LeaseRequest(Table = table, Id = lease.Id)
@@ -64,7 +72,10 @@ type TimedClients(fleet: Fleet) =
                     if renewals >= 0 then safeUntil <- began + ttl * 1_000_000L
                 with :? RpcException as e ->
                     if e.StatusCode = StatusCode.NotFound && history.Now < safeUntil then
-                        early.Add($"{node.Name} says {(safeUntil - history.Now) / 1000L} ms early", { Began = granted; Ended = history.Now })
+                        early.Add(
+                            $"{node.Name} says {(safeUntil - history.Now) / 1000L} ms early",
+                            { Began = granted; Ended = history.Now }
+                        )
         }
 
     let repeat (pause: float) (step: unit -> Task<unit>) : Task =
@@ -94,4 +105,5 @@ type TimedClients(fleet: Fleet) =
                     journal.Finds("staleness", $"{reader} at %.3f{float during.Began / 1e6} s lacks the write of {HistoryChecks.who write}")
 
         for text, during in early do
-            if not (mayLoseWrites during) then journal.Finds("leases", $"at %.3f{float during.Ended / 1e6} s {text} that a lease has ended")
+            if not (mayLoseWrites during) then
+                journal.Finds("leases", $"at %.3f{float during.Ended / 1e6} s {text} that a lease has ended")

@@ -91,8 +91,7 @@ let private hurried (events: RaftTrace.Event list) =
 
 let tests =
     let behaviour =
-        taskCase
-            "a run of three nodes is a behaviour of TableRaft, and forged ones are not"
+        taskCase "a run of three nodes is a behaviour of TableRaft, and forged ones are not"
         <| fun () ->
             task {
                 Tlc.skipIfMissing ()

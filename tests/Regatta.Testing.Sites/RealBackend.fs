@@ -41,7 +41,10 @@ let private skewed (skew: TimeSpan) =
 let private recover (data: string) =
     task {
         use errors = new StringWriter()
-        let! code = run TimeProvider.System [ "site"; "recover"; "--data-dir"; data; "--yes" ] Stream.Null errors CancellationToken.None
+
+        let! code =
+            run TimeProvider.System [ "site"; "recover"; "--data-dir"; data; "--yes" ] Stream.Null errors CancellationToken.None
+
         Expect.equal code 0 (string errors)
     }
 

@@ -99,7 +99,14 @@ type internal MemoryCursor(rows: Row array, range: KeyRange, handles: Handles) =
 /// The rows of one moment; `current` is asked at each call, so that the same type serves the writer's view of the newest state.
 [<Sealed>]
 type internal MemoryView
-    (current: unit -> Row array, revision: unit -> int64, hidden: Map<int64, byte array>, handles: Handles, owned: bool, ending: CancellationToken) =
+    (
+        current: unit -> Row array,
+        revision: unit -> int64,
+        hidden: Map<int64, byte array>,
+        handles: Handles,
+        owned: bool,
+        ending: CancellationToken
+    ) =
     let mutable disposed = false
 
     do if owned then handles.Take()

@@ -11,16 +11,18 @@ open Regatta.Core.Queries
 [<NoComparison>]
 type MemoryState =
     internal
-        { Rows: Row array
-          Changes: Map<struct (int64 * int), byte array>
-          Hidden: Map<int64, byte array>
-          /// Key, the revision that has replaced its record, and that record's header; newest first.
-          Replaced: (byte array * int64 * RecordHeader) list
-          /// TTL and granting index by id.
-          Leases: Map<int64, int64 * int64>
-          /// The changelog was compacted below this revision.
-          Floor: int64
-          Applied: AppliedState }
+        {
+            Rows: Row array
+            Changes: Map<struct (int64 * int), byte array>
+            Hidden: Map<int64, byte array>
+            /// Key, the revision that has replaced its record, and that record's header; newest first.
+            Replaced: (byte array * int64 * RecordHeader) list
+            /// TTL and granting index by id.
+            Leases: Map<int64, int64 * int64>
+            /// The changelog was compacted below this revision.
+            Floor: int64
+            Applied: AppliedState
+        }
 
     member state.Position = state.Applied
 
@@ -93,7 +95,9 @@ type MemoryTableStore(incarnation: Incarnation) =
                if row.Header.Lease = lease then ReadOnlyMemory row.Key |]
 
     let latest =
-        lazy (new MemoryView((fun () -> state.Rows), (fun () -> state.Applied.Revision), Map.empty, handles, false, CancellationToken.None) :> ITableView)
+        lazy
+            (new MemoryView((fun () -> state.Rows), (fun () -> state.Applied.Revision), Map.empty, handles, false, CancellationToken.None)
+            :> ITableView)
 
     let write (rows: ResizeArray<Row>) changes write =
         match write with
@@ -202,6 +206,7 @@ type MemoryTableStore(incarnation: Incarnation) =
     member _.CompactChangelog(kept: int64) =
         if int64 state.Changes.Count >= kept / 2L then
             let revisions = [| for struct (revision, _) in state.Changes.Keys -> revision |] |> Array.distinct |> Array.rev
+
             let floorFor (count: int64) =
                 if count = 0L then state.Applied.Revision + 1L
                 elif count < revisions.Length then revisions[int count] + 1L
@@ -209,7 +214,11 @@ type MemoryTableStore(incarnation: Incarnation) =
 
             let floor = floorFor kept
             savesBefore <- floorFor (kept / 2L)
-            state <- { state with Floor = floor; Changes = state.Changes |> Map.filter (fun (struct (revision, _)) _ -> revision >= floor) }
+
+            state <-
+                { state with
+                    Floor = floor
+                    Changes = state.Changes |> Map.filter (fun (struct (revision, _)) _ -> revision >= floor) }
 
     /// Views, cursors and batches that are not disposed yet.
     member _.OpenHandles = handles.Open
@@ -360,6 +369,9 @@ type MemoryTableStore(incarnation: Incarnation) =
                     else
                         let last = Array.last records
                         let more = struct (last.Revision, last.Part + 1)
-                        let isWanted (struct (revision, part), record: byte array) = revision = last.Revision && ChangeCodec.IsWanted(part, ReadOnlySpan record, parts)
+
+                        let isWanted (struct (revision, part), record: byte array) =
+                            revision = last.Revision && ChangeCodec.IsWanted(part, ReadOnlySpan record, parts)
+
                         next.Value <- if List.exists isWanted (changesFrom more) then more else struct (last.Revision + 1L, 0)
                         ChangelogRead.Records(ImmutableCollectionsMarshal.AsImmutableArray records) }

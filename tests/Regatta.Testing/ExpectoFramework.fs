@@ -114,7 +114,11 @@ type internal ExpectoFramework(root: Test, settings: RunSettings) =
                         for test in selected request.Filter do
                             do! publish (node test [ DiscoveredTestNodeStateProperty.CachedInstance ])
                     | :? RunTestExecutionRequest as request ->
-                        do! TestSchedule.run settings.Width (execute publish context.CancellationToken (ref false)) (selected request.Filter)
+                        do!
+                            TestSchedule.run
+                                settings.Width
+                                (execute publish context.CancellationToken (ref false))
+                                (selected request.Filter)
                     | _ -> ()
                 finally
                     context.Complete()
