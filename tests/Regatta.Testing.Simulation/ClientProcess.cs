@@ -25,7 +25,8 @@ public sealed class ClientProcess : IDisposable
 
     public CancellationToken Ended => _sockets.Died;
 
-    public RegattaClient Connect(ClientOptions options) => new(options with { Clock = _sockets.Machine, OpenChannel = _sockets.OpenChannel });
+    public RegattaClient Connect(ClientOptions options) =>
+        new(options with { Clock = _sockets.Machine, OpenChannel = _sockets.OpenChannel });
 
     public CallInvoker Dial(Node node, int port) => Dial($"http://{node.Machine.Address}:{port}", CertificateStore.OfSystem);
 

@@ -19,7 +19,9 @@ public sealed class Site
     internal Site(World world, string name, string? subnet, int nodes, bool isLeader)
     {
         (World, Name, Role, _subnet) = (world, name, isLeader ? NodeRole.Leader : NodeRole.Follower, subnet);
-        Nodes = [.. Enumerable.Range(1, nodes).Select(id => new Node(this, id, new Machine(world.Scheduler, $"{name}-{id}", name, AddressOf(id))))];
+        Nodes =
+            [.. Enumerable.Range(1, nodes).Select(id =>
+                new Node(this, id, new Machine(world.Scheduler, $"{name}-{id}", name, AddressOf(id))))];
         Wipe();
     }
 
@@ -103,7 +105,8 @@ public sealed class Site
     /// <returns>Puts the copies back.</returns>
     public Action CopyDisks(bool isImage = false)
     {
-        var (nodes, stores, tables, files) = (Nodes, _stores, NewestOf(Cluster.Disks.Values), Nodes.Select(one => one.SmallFiles).ToArray());
+        var (nodes, stores, tables, files) =
+            (Nodes, _stores, NewestOf(Cluster.Disks.Values), Nodes.Select(one => one.SmallFiles).ToArray());
         return () =>
         {
             (Nodes, _stores) = (nodes, stores);
@@ -123,7 +126,8 @@ public sealed class Site
         (Nodes, _stores) = ([survivor], [World.Scheduler.NewGuid()]);
         Load(tables);
         bool leads = epoch.Number == 0 ? old.LeadsFirstEpoch : epoch.Site == old.Site;
-        survivor.Identity = new NodeIdentity(Role, old.NodeId, old.History, Id, NodeState.Member, []) { Succeeds = leads ? epoch : old.Succeeds };
+        survivor.Identity =
+            new NodeIdentity(Role, old.NodeId, old.History, Id, NodeState.Member, []) { Succeeds = leads ? epoch : old.Succeeds };
         return true;
     }
 

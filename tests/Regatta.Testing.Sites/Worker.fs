@@ -1,5 +1,5 @@
-/// A simulation takes over the thread pool of its process. So a second process of the test assembly runs all simulated tests, one at a time.
-/// It reads a test's name, and prints the nodes' log and then the verdict.
+/// A simulation takes over the thread pool of its process. So a second process of the test assembly runs all simulated tests, one at a
+/// time. It reads a test's name, and prints the nodes' log and then the verdict.
 module internal Regatta.Testing.Sites.Worker
 
 open System

@@ -10,7 +10,8 @@ internal sealed class Cluster(Scheduler scheduler, Snapshots snapshots, IEnumera
 
     public Snapshots Snapshots => snapshots;
 
-    public ImmutableSortedDictionary<long, Disk> Disks { get; } = nodes.ToImmutableSortedDictionary(static id => id, static _ => new Disk());
+    public ImmutableSortedDictionary<long, Disk> Disks { get; } =
+        nodes.ToImmutableSortedDictionary(static id => id, static _ => new Disk());
 
     /// <summary>By node id: those that run.</summary>
     public Dictionary<long, SimulatedHost> Hosts { get; } = [];

@@ -43,7 +43,8 @@ internal sealed class Replica : ICommandResults
         if (installs)
             Install(install!, before.Index + 1, entry.Term);
         else
-            _machine.Apply([new CommittedEntry(before.Index + 1, entry.Term, install is null ? entry.Payload : default, wantsResult ? this : null)]);
+            _machine.Apply(
+                [new CommittedEntry(before.Index + 1, entry.Term, install is null ? entry.Payload : default, wantsResult ? this : null)]);
         _host.Disk.Tables[Spec.GroupId] = _host.Disk.Tables[Spec.GroupId] with { Logged = Store.State };
         _host.Scheduler.Trace(_host.Machine.Name, Spec.Name, Applied.Revision);
         _host.Applied(new AppliedEntry(Spec, before, Store, installs));

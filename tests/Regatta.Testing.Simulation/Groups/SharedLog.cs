@@ -11,8 +11,8 @@ internal sealed class LogEntry(long term, ReadOnlyMemory<byte> payload)
 }
 
 /// <summary>
-/// What Raft guarantees for one group, without its messages: one log that grows while a majority is connected to a leader. Entries that were
-/// under way when a leader failed are committed by the next one, or lost.
+/// What Raft guarantees for one group, without its messages: one log that grows while a majority is connected to a leader. Entries that
+/// were under way when a leader failed are committed by the next one, or lost.
 /// </summary>
 /// <param name="first">The index before the first entry.</param>
 internal sealed class SharedLog(Scheduler scheduler, int nodes, long first, long term)

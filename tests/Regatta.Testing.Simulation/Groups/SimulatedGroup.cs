@@ -7,8 +7,8 @@ using Regatta.Tables;
 namespace Regatta.Testing.Simulation.Groups;
 
 /// <summary>
-/// A table's group on one node. It learns of commits and leaders late. When it is cut off, it believes in its leader, or its own leadership,
-/// for an election timeout.
+/// A table's group on one node. It learns of commits and leaders late. When it is cut off, it believes in its leader, or its own
+/// leadership, for an election timeout.
 /// </summary>
 internal sealed class SimulatedGroup : ITableGroup
 {

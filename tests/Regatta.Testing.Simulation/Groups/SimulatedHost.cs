@@ -37,7 +37,8 @@ internal sealed partial class SimulatedHost(
 
     public Disk Disk { get; } = cluster.Disks[nodeId];
 
-    public bool IsConnected => !_stopped.IsCancellationRequested && (Nodes.Length == 1 || !(machine.IsPaused || cluster.Isolated.Contains(nodeId)));
+    public bool IsConnected =>
+        !_stopped.IsCancellationRequested && (Nodes.Length == 1 || !(machine.IsPaused || cluster.Isolated.Contains(nodeId)));
 
     public ISiteLink Site => this;
 
@@ -81,7 +82,8 @@ internal sealed partial class SimulatedHost(
         !_isCopy && Disk.Tables.GetValueOrDefault(groupId) is { Flushed.Position.Revision: > 0 and var flushed } table
         && (!withWholeLog || table.Logged.Position.Revision == flushed);
 
-    public bool TryGet(long groupId, [NotNullWhen(true)] out ITableGroup? group) => (group = _groups.GetValueOrDefault(groupId)) is not null;
+    public bool TryGet(long groupId, [NotNullWhen(true)] out ITableGroup? group) =>
+        (group = _groups.GetValueOrDefault(groupId)) is not null;
 
     public async ValueTask DropAsync(long groupId, CancellationToken cancellationToken) =>
         await QuarantineAsync(groupId, epoch: 0, cancellationToken);
@@ -112,7 +114,8 @@ internal sealed partial class SimulatedHost(
         return (fetched.Position.Epoch, fetched.Position.Revision).CompareTo((own.Epoch, own.Revision)) > 0
             ? Snapshots.Stage(fetched)
             : throw new SnapshotUnavailableException(
-                SnapshotRefusal.Behind, $"The snapshot is at revision {fetched.Position.Revision}, but the table is already at {own.Revision}.");
+                SnapshotRefusal.Behind,
+                $"The snapshot is at revision {fetched.Position.Revision}, but the table is already at {own.Revision}.");
     }
 
     public async Task<ITableFiles> BuildAsync(
@@ -163,7 +166,8 @@ internal sealed partial class SimulatedHost(
     }
 
     private MemoryState StateOf(long groupId) =>
-        _groups.GetValueOrDefault(groupId)?.Replica.Store.State ?? throw new ObjectDisposedException(null, $"Group {groupId} does not run.");
+        _groups.GetValueOrDefault(groupId)?.Replica.Store.State
+            ?? throw new ObjectDisposedException(null, $"Group {groupId} does not run.");
 
     private async Task UseDiskAsync(CancellationToken cancellationToken)
     {

@@ -19,7 +19,10 @@ internal sealed class Snapshots
     public ITableFiles FilesOf(MemoryState state) => Files(Add(state));
 
     public InstallCommand Stage(MemoryState state) =>
-        new(state.Position.Incarnation, state.Position.Revision, state.Position.Chain, (UInt128)Add(state)) { Epoch = state.Position.Epoch };
+        new(state.Position.Incarnation, state.Position.Revision, state.Position.Chain, (UInt128)Add(state))
+        {
+            Epoch = state.Position.Epoch,
+        };
 
     public async Task<MemoryState> FetchAsync(RemoteSiteCall remote, long leastRevision, TimeProvider time, CancellationToken token)
     {
@@ -35,7 +38,9 @@ internal sealed class Snapshots
         if ((PeerMethod)call == PeerMethod.SnapshotOpen && !SnapshotOpenRequest.Decode(request.Span).IsMetBy(state.Position))
             return new SnapshotOpenReply(SnapshotOpenStatus.Behind, null).Encode();
         SingleFile files = Files(
-            (PeerMethod)call == PeerMethod.SnapshotRead ? BitConverter.ToInt32(SnapshotReadRequest.Decode(request.Span).Id.ToByteArray()) : Add(state));
+            (PeerMethod)call == PeerMethod.SnapshotRead
+                ? BitConverter.ToInt32(SnapshotReadRequest.Decode(request.Span).Id.ToByteArray())
+                : Add(state));
         return await new OfferedFiles(files.Manifest, files.ReadAsync).AnswerAsync(call, request, CancellationToken.None);
     }
 
@@ -50,7 +55,8 @@ internal sealed class Snapshots
     private sealed class SingleFile(byte[] content, AppliedState position) : ITableFiles
     {
         public SnapshotManifest Manifest { get; } = new(
-            new Guid([.. content, .. new byte[12]]), position, position.Term, [new("state", content.Length, XxHash128.HashToUInt128(content))]);
+            new Guid([.. content, .. new byte[12]]),
+            position, position.Term, [new("state", content.Length, XxHash128.HashToUInt128(content))]);
 
         public Task<ReadOnlyMemory<byte>> ReadAsync(int file, long offset, int count, CancellationToken cancellationToken) =>
             Task.FromResult<ReadOnlyMemory<byte>>(content.AsMemory((int)offset, count));

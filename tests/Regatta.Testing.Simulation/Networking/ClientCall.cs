@@ -8,7 +8,8 @@ internal abstract class ClientCall
     private readonly CallOptions _options;
     private readonly CancellationToken _died;
     private readonly CancellationTokenRegistration _cancellation;
-    private readonly TaskCompletionSource<(Status Status, Metadata Trailers)> _end = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly TaskCompletionSource<(Status Status, Metadata Trailers)> _end =
+        new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly TimeSpan? _timeout;
     private readonly ITimer? _deadline;
     private readonly List<byte[]?> _unsent;

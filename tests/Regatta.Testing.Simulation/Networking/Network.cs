@@ -42,7 +42,8 @@ public sealed class Network(Scheduler scheduler)
     }
 
     /// <summary>Whether packets get there and back.</summary>
-    public bool Connects(string site, string other) => (Between(site, other).State, Between(other, site).State) is (LinkState.Up, LinkState.Up);
+    public bool Connects(string site, string other) =>
+        (Between(site, other).State, Between(other, site).State) is (LinkState.Up, LinkState.Up);
 
     public TimeSpan RoundTrip(string site, string other) => Between(site, other).Delay + Between(other, site).Delay;
 

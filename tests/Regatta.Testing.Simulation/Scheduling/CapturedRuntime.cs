@@ -16,7 +16,8 @@ internal static class CapturedRuntime
     private static readonly FieldInfo Generator = Field(Random.Shared.GetType(), "t_random");
 
     private static readonly Action<object, Thread> Dispatch =
-        (Pool.GetType().GetMethod("DispatchWorkItem", Private) ?? throw Missing("DispatchWorkItem")).CreateDelegate<Action<object, Thread>>();
+        (Pool.GetType().GetMethod("DispatchWorkItem", Private) ?? throw Missing("DispatchWorkItem"))
+            .CreateDelegate<Action<object, Thread>>();
 
     private static readonly ExecutionContext Plain = ExecutionContext.Capture()!;
 
