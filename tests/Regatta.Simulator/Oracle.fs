@@ -79,16 +79,17 @@ type Oracle(fleet: Fleet) =
         else
             List.max [ latestSince; since upSince leaders.Head; since linkedSince (site, leaders.Head) ]
 
-    let couldKnow (site: Site) =
-        couldAskSince site < bootedAt.GetValueOrDefault(site, 0.0)
-        || max (couldAskSince site) (since upSince site) + gossipBound < journal.Seconds
+    /// Whether the site could have known of the leader site when it proposed the entry.
+    let couldKnow (site: Site) (entry: AppliedEntry) =
+        let booted, proposed = bootedAt.GetValueOrDefault(site, 0.0), entry.Proposed.TotalSeconds
+        (couldAskSince site < booted && booted < proposed) || max (couldAskSince site) (since upSince site) + gossipBound < proposed
 
-    let begins (site: Site) (epoch: SiteEpoch) =
+    let begins (site: Site) (entry: AppliedEntry) (epoch: SiteEpoch) =
         journal.Reaches(if epoch.IsForced then "forced epoch" else "planned epoch")
         if epoch.IsForced && fleet.Refused.Contains site then journal.Reaches "refusal ignored"
         if epoch.Number <= latest.Number then journal.Reaches "rival epochs"
 
-        if epoch.IsForced && not (forcing.Contains site) && site <> leaders.Head && couldKnow site then
+        if epoch.IsForced && not (forcing.Contains site) && site <> leaders.Head && couldKnow site entry then
             journal.Finds(
                 "takeover",
                 $"{site.Name} takes over by itself, although {leaders.Head.Name} leads and answers",
@@ -107,11 +108,11 @@ type Oracle(fleet: Fleet) =
             continuedAt[struct (entry.Before.Incarnation, entry.Before.Chain)] <- journal.Seconds
 
         if entry.Table.GroupId = 1L then
-            if epoch <> entry.Before.Epoch then begins node.Site epoch
+            if epoch <> entry.Before.Epoch then begins node.Site entry epoch
         elif epoch = entry.Before.Epoch && epoch.CompareTo latest < 0 && node.Site <> leaders.Head && latest.By <> node.Site.Id then
             journal.Reaches "write at a replaced leader site"
 
-            if couldKnow node.Site then
+            if couldKnow node.Site entry then
                 let text =
                     $"{node.Name} writes to {entry.Table.Name} in epoch {epoch.Number}, although {leaders.Head.Name} leads and answers"
 

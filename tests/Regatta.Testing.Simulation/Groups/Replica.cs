@@ -47,7 +47,7 @@ internal sealed class Replica : ICommandResults
                 [new CommittedEntry(before.Index + 1, entry.Term, install is null ? entry.Payload : default, wantsResult ? this : null)]);
         _host.Disk.Tables[Spec.GroupId] = _host.Disk.Tables[Spec.GroupId] with { Logged = Store.State };
         _host.Scheduler.Trace(_host.Machine.Name, Spec.Name, Applied.Revision);
-        _host.Applied(new AppliedEntry(Spec, before, Store, installs));
+        _host.Applied(new AppliedEntry(Spec, before, Store, installs, entry.Proposed));
         if (!_isMaintenanceDue)
             _host.Machine.After(_host.Options.MaintenanceInterval, Maintain);
         _isMaintenanceDue = true;
@@ -85,4 +85,5 @@ internal sealed class Replica : ICommandResults
 
 /// <summary>A node has applied one entry of a table's log. After a crash it may apply the entry again.</summary>
 /// <param name="Store">The state after it; valid only during the event.</param>
-public readonly record struct AppliedEntry(GroupSpec Table, AppliedState Before, ITableStore Store, bool IsSnapshot);
+/// <param name="Proposed">In virtual time. After a crash, even the first node to apply the entry may do so much later.</param>
+public readonly record struct AppliedEntry(GroupSpec Table, AppliedState Before, ITableStore Store, bool IsSnapshot, TimeSpan Proposed);

@@ -7,6 +7,9 @@ internal sealed class LogEntry(long term, ReadOnlyMemory<byte> payload)
 {
     public long Term => term;
 
+    /// <summary>In virtual time.</summary>
+    public TimeSpan Proposed { get; init; }
+
     public ReadOnlyMemory<byte> Payload => payload;
 }
 

@@ -87,7 +87,7 @@ internal sealed class SimulatedGroup : ITableGroup
             return ProposalOutcome.Failed(failed.Failure, failed.Reason!);
         Writer.Reset();
         Writer.Append(command);
-        LogEntry entry = new(Term, Writer.ToPayload());
+        LogEntry entry = new(Term, Writer.ToPayload()) { Proposed = _host.Scheduler.Now };
         TaskCompletionSource<ProposalOutcome> outcome = _proposals[entry] = new(TaskCreationOptions.RunContinuationsAsynchronously);
         if (Term == Log.Term)
             Log.Append(entry);
