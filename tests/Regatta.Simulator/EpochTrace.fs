@@ -80,7 +80,7 @@ type EpochTrace(fleet: Fleet, oracle: Oracle) =
 
     do
         add "Init" fleet.Sites.Head []
-        fleet.World.Applied.Add(fun (struct (node, entry)) -> applied node.Site entry)
+        fleet.World.Applied.Add(fun (struct (node, entry)) -> if List.contains node.Site fleet.Sites then applied node.Site entry)
         fleet.World.Logged.Add logged
 
     /// Writes the module that TLC checks. The file's name is that of the module.

@@ -54,6 +54,18 @@ type Fleet(world: World, plan: Plan, journal: Journal) =
 
     let endpoints = Seq.collect (fun (site: Site) -> site.Nodes) sites |> Seq.mapi endpoint |> List.ofSeq
 
+    let addJoinAuthority () =
+        use authority =
+            Regatta.Security.CertificateAuthority.Create("join", world.Clock.GetUtcNow().AddDays -1.0, TimeSpan.FromDays 9.0)
+
+        for option, content in [ "tls.join-ca", authority.Certificate; "tls.join-ca-key", authority.Key ] do
+            let path = IO.Path.Combine(world.Files, option)
+            IO.File.WriteAllText(path, content)
+            sites |> List.iter (fun site -> site.Options[option] <- path)
+
+        // Short enough for a renewal, and longer than any clock's error.
+        sites |> List.iter (fun site -> site.Options["tls.join-lifetime"] <- "26s")
+
     member _.World = world
     member _.Journal = journal
     member _.Sites = sites
@@ -99,6 +111,10 @@ type Fleet(world: World, plan: Plan, journal: Journal) =
             journal.Say $"{site.Name}$ regatta {line}"
             let! outcome = shell.RunAsync(line.Split ' ', variables)
             journal.Say($"{site.Name}$ regatta {line}: exit code {outcome.Code}\n{outcome.Errors}{outcome.Output}".TrimEnd())
+
+            if outcome.Code = 2 && outcome.Errors.Contains "--help" then
+                journal.Finds("the run", $"`regatta {line}` is mistyped: {outcome.Errors}")
+
             return outcome
         }
 
@@ -133,6 +149,7 @@ type Fleet(world: World, plan: Plan, journal: Journal) =
                 site.Options["etcd.listen"] <- String.concat "," [ for table, port in etcdPorts -> $"{port}={table}" ]
                 fleet.SetLinks(site, LinkState.Up, 0)
 
+            if plan.UsesTls && plan.Steps |> List.exists (fun (_, step, _) -> step.IsJoin) then addJoinAuthority ()
             do! sites.Head.StartAsync()
             let! _ = (V1Table(endpoints.Head, Layout.kept, "") :> ITableClient).Put(Layout.anchor, "")
             let! created = Tokens.create endpoints.Head

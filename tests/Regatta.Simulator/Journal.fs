@@ -44,6 +44,7 @@ type Journal(world: World, isVerbose: bool) =
             if isVerbose then say $"  {message.Node.Name} {message.Name}: {message.Text} {message.Exception}"
 
             match message.Exception with
+            | NonNull cause when cause.GetBaseException().GetType().Name = "JoinException" -> reached.Add "join refused" |> ignore
             | NonNull cause when message.Level >= LogLevel.Error ->
                 finds "internal error" $"{message.Node.Name} logs {message.Name}: {cause.GetType().Name}: {cause.Message}" []
             | _ -> ())

@@ -223,6 +223,9 @@ type Operator(fleet: Fleet, oracle: Oracle, team: Releases.Team option) =
         | Return target -> at target (atOnce bringBack)
         | Crash(target, index, seconds) -> on target index (fun node -> interrupt node (node.KillAsync()) seconds)
         | Restart(target, index) -> on target index (fun node -> interrupt node (node.StopAsync()) 0)
+        | Outage(target, index) ->
+            on target index (fun first ->
+                Task.WhenAll [ for node in first.Site.Nodes -> interrupt node (node.KillAsync()) (if node = first then 0 else 8) ])
         | Pause(target, index, seconds) -> on target index (fun node -> lasting seconds node.set_IsPaused)
         | Isolate(target, index, seconds) -> on target index (fun node -> lasting seconds node.set_IsIsolated)
         | StallTable(target, seconds) ->
@@ -250,6 +253,9 @@ type Operator(fleet: Fleet, oracle: Oracle, team: Releases.Team option) =
         | Create -> at Leader create
         | Revoke guest -> at Leader (fun _ -> revoke guest)
         | Inspect(target, command) -> at target (fun site -> run site command)
+        | Chores target -> at target (Chores.perform fleet)
+        | Join -> at Leader (Visitors.join fleet oracle)
+        | Rehearse target -> at target (Visitors.rehearse fleet)
         | Team(target, own) -> at target (fun site -> team.Value.Perform(site, own))
         | Settle -> at Leader (atOnce ignore)
 

@@ -14,6 +14,7 @@ type Oracle(fleet: Fleet) =
     let world, journal = fleet.World, fleet.Journal
     let chains = Dictionary<struct (Incarnation * SiteEpoch * int64), ChainHash>()
     let continuedAt = Dictionary<struct (Incarnation * ChainHash), float>()
+    let writtenAt = Dictionary<ChainHash, float>()
     let owners = Dictionary<Guid, Site>()
     let upSince = Dictionary<Site, float>()
     let knowsSince = Dictionary<Site, float>()
@@ -82,7 +83,9 @@ type Oracle(fleet: Fleet) =
     /// Whether the site could have known of the leader site when it proposed the entry.
     let couldKnow (site: Site) (entry: AppliedEntry) =
         let booted, proposed = bootedAt.GetValueOrDefault(site, 0.0), entry.Proposed.TotalSeconds
-        (couldAskSince site < booted && booted < proposed) || max (couldAskSince site) (since upSince site) + gossipBound < proposed
+
+        (couldAskSince site < booted && booted < proposed)
+        || max (couldAskSince site) (since upSince site) + gossipBound < proposed
 
     let begins (site: Site) (entry: AppliedEntry) (epoch: SiteEpoch) =
         journal.Reaches(if epoch.IsForced then "forced epoch" else "planned epoch")
@@ -110,6 +113,7 @@ type Oracle(fleet: Fleet) =
         if entry.Table.GroupId = 1L then
             if epoch <> entry.Before.Epoch then begins node.Site entry epoch
         elif epoch = entry.Before.Epoch && epoch.CompareTo latest < 0 && node.Site <> leaders.Head && latest.By <> node.Site.Id then
+            writtenAt[entry.Store.Applied.Chain] <- journal.Seconds
             journal.Reaches "write at a replaced leader site"
 
             if couldKnow node.Site entry then
@@ -122,8 +126,12 @@ type Oracle(fleet: Fleet) =
     let checkSpread (node: Node) (entry: AppliedEntry) =
         let now, isNew = entry.Store.Applied, seen.Add(struct (node.Site.Id, entry.Store.Applied.Chain))
 
+        let known = since knowsSince node.Site
+        // Older writes may have been on their way.
+        let isLate = known + 1.0 < journal.Seconds || known < writtenAt.GetValueOrDefault(now.Chain, 0.0)
+
         match fleet.Table(leaders.Head.Nodes[0], entry.Table.Name) with
-        | Some led when isNew && since knowsSince node.Site + 1.0 < journal.Seconds && not (forcing.Contains node.Site) ->
+        | Some led when isNew && isLate && not (forcing.Contains node.Site) ->
             if led.Epoch = latest && now.Epoch <> latest && led.Applied.Incarnation = now.Incarnation && led.Break.Skips now.Revision then
                 journal.Finds(
                     "lost write spreads",
@@ -148,7 +156,10 @@ type Oracle(fleet: Fleet) =
             latestSince <- min latestSince (journal.Seconds + 1.0)
 
     do
-        world.Applied.Add(fun (struct (node, entry)) -> applied node entry)
+        world.Applied.Add(fun (struct (node, entry)) -> if List.contains node.Site fleet.Sites then applied node entry)
+
+        world.Logged.Add(fun message -> if message.Name = "SiteLeadership.RoleChanged" then world.Scheduler.After(TimeSpan.Zero, look))
+
         world.Clock.CreateTimer((fun _ -> look ()), null, TimeSpan.Zero, TimeSpan.FromSeconds 0.5) |> ignore
 
     /// The sites that have led, the one with the latest epoch first.

@@ -28,6 +28,8 @@ type Step =
     | Return of Target
     | Crash of Target * node: int * seconds: int
     | Restart of Target * node: int
+    /// All nodes of the site crash, and this one returns long before the others.
+    | Outage of Target * node: int
     | Pause of Target * node: int * seconds: int
     | Isolate of Target * node: int * seconds: int
     /// One table of the site commits nothing.
@@ -59,6 +61,11 @@ type Step =
     | Revoke of guest: int
     /// A command that changes nothing.
     | Inspect of Target * command: string
+    | Chores of Target
+    /// A new site joins with a token, and is forgotten again.
+    | Join
+    /// The site's backup is restored at a new leader site.
+    | Rehearse of Target
     | Team of Target * Releases.TeamStep
     /// All faults end, and the sites must agree.
     | Settle
@@ -78,6 +85,9 @@ type SitePlan =
 /// Everything about a run that is drawn before it begins.
 type Plan =
     {
+        /// The seed that the rest of the plan was drawn from.
+        Number: int
+        /// Decides the order of all work, and what clients do.
         Seed: int
         Sites: SitePlan list
         /// Sites have certificates, so their rights count.
@@ -86,6 +96,8 @@ type Plan =
         HasShortChangelog: bool
         /// There is a staged table, and a team that releases changes to it.
         HasReleases: bool
+        /// Clients begin only after the sites have slowed down their probes.
+        BeginsIdle: bool
         /// Each with its number in the seed's whole plan, and the milliseconds until the next one.
         Steps: (int * Step * int) list
     }
@@ -122,7 +134,9 @@ module Plan =
         let loss () = oneOf draw [ Killed; PoweredOff; CutOff(state ()) ]
         let seconds () = oneOf draw [ 1; 3; 12 ]
         let isolation target node seconds = if node < 6 then Isolate(target, node, seconds) else StallTable(target, seconds)
-        let inspections = [ "status --all"; "site list"; "site surplus"; "table hash kept"; "site promote --force --dry-run" ]
+
+        let inspections =
+            [ "status --all"; "site list"; "site surplus"; "table hash --table kept"; "site promote --force --dry-run" ]
 
         [ [ (fun () -> Lose(site (), loss ())); (fun () -> Cut(site (), site (), state ())); (fun () -> Return(site ())) ]
           [ (fun () -> Slow(site (), draw.Next(100, 1000))); (fun () -> Skew(site (), any (), draw.Next(-20, 20))) ]
@@ -164,6 +178,39 @@ module Plan =
 
         { plan with HasReleases = true; Steps = steps }
 
+    /// Replaces every other step with an operator's daily work.
+    let private withChores (draw: Random) (plan: Plan) =
+        let chore () = oneOf draw [ Chores Leader; Chores(Follower(draw.Next 12)); oneOf draw [ Join; Join; Rehearse Leader ] ]
+
+        { plan with
+            Steps = [ for number, step, pause in plan.Steps -> number, (if number % 2 = 1 then chore () else step), pause ] }
+
+    /// Makes the sites a chain, and begins with faults that relays find hard. Single draws would seldom combine them.
+    let private withRelayFaults (draw: Random) (plan: Plan) =
+        let chain = plan.Sites.Head :: [ for above, site in List.pairwise plan.Sites -> { site with Upstreams = [ above.Name ] } ]
+        let relay, areMutual = Follower(draw.Next 2), plan.Sites[1].Upstreams.Length > 1
+        let cut target = Cut(target, Leader, LinkState.Stalled), 0
+
+        let faults =
+            if areMutual then
+                // Traces for cycles time out, and then no upstream is fresher than another.
+                [ Slow(relay, draw.Next(200, 400)), draw.Next(2000, 8000); Lose(Leader, Killed), 3000; Return relay, 18_000 ]
+            else
+                oneOf
+                    draw
+                    [ [ cut (Follower 1); cut (Follower 2); Limit relay, 5000 ]
+                      // Some sites hear of the new epoch before their relays do.
+                      [ cut (Standby 0); Cut(Standby 0, Follower 1, LinkState.Stalled), 4000; Force(Standby 0), 8000 ]
+                      [] ]
+
+        let outage = Outage(oneOf draw [ Leader; relay ], draw.Next 3), draw.Next 8000
+        let steps = faults @ [ outage ] @ [ for _, step, pause in List.truncate 2 plan.Steps -> step, pause ]
+
+        { plan with
+            Sites = if areMutual then plan.Sites else chain
+            BeginsIdle = faults.IsEmpty
+            Steps = steps |> List.mapi (fun index (step, pause) -> index + 1, step, pause) }
+
     let ofSeed (seed: int) =
         // Neighbouring seeds give Random similar first numbers.
         let draw = Random(BitConverter.ToInt32(Security.Cryptography.SHA256.HashData(BitConverter.GetBytes seed), 0))
@@ -171,13 +218,18 @@ module Plan =
 
         let pause () = if draw.Next 15 = 0 then 18_000 else draw.Next(oneOf draw [ 100; 2000; 6000 ])
 
-        { Seed = seed
+        { Number = seed
+          Seed = seed
           Sites = sites draw
           UsesTls = draw.Next 2 = 0
           HasShortChangelog = draw.Next 3 = 0
           HasReleases = false
+          BeginsIdle = false
           Steps = [ for number in 1 .. draw.Next(4, 13) -> number, oneOf draw kinds (), pause () ] }
-        |> if seed % 3 = 0 then withReleases draw else id
+        |> if seed % 3 = 0 then withReleases draw
+           elif seed % 10 = 0 then withChores draw
+           elif seed % 10 = 6 then withRelayFaults draw
+           else id
 
     let describe (plan: Plan) =
         [ for site in plan.Sites do
@@ -189,5 +241,6 @@ module Plan =
                     if not site.HasAddress then "has no address" ]
 
               $"""{site.Name}: {String.concat ", " notes}"""
+          if plan.BeginsIdle then "idle at first"
           if plan.UsesTls then "with TLS"
           if plan.HasShortChangelog then "with a short changelog" ]

@@ -51,6 +51,9 @@ let private rareStates =
       "recovered"
       "rolled back"
       "snapshot"
+      "joined"
+      "join refused"
+      "rehearsed"
       "PromotionCatchUp.LogCatchingUp"
       "TableEraser.LogErased"
       "TableReconciler.LogQuarantined"
@@ -60,14 +63,14 @@ let private rareStates =
 
 let private enoughSeeds = 1000
 
-let private many (seeds: int list) (until: string) (epochsFile: string) =
+let private many (plans: Plan seq) (until: string) (epochsFile: string) =
     let states, epochs = ResizeArray<string>(), ResizeArray<string>()
     let hasFound = ref false
     let mutable played = 0
     let mutable seconds = 0.0
 
-    for seed in seeds |> Seq.takeWhile (fun _ -> not hasFound.Value) do
-        let run = Run.play Run.Quiet (Plan.ofSeed seed)
+    for plan in plans |> Seq.takeWhile (fun _ -> not hasFound.Value) do
+        let run = Run.play Run.Quiet plan
         summarize run
         hasFound.Value <- run.Journal.Findings |> List.exists (fun finding -> isNew finding && finding.Check = until)
         played <- played + 1
@@ -96,6 +99,7 @@ let main arguments =
 
     let seed = add "--seed" "The seed, or the first one." 1
     let seeds = add "--seeds" "How many seeds to run. A single one is shrunk if it has a finding." 1
+    let samePlan = add "--plan" "Take the sites and steps of this seed. The seeds then decide only the order of work." 0
     let steps = add "--steps" "Only these steps of the seed, such as 2,5." ""
     let logs = add "--logs" "Print the steps, the commands and the nodes' logs." false
     let trace = add "--trace" "Also print every call and every applied entry." false
@@ -105,7 +109,8 @@ let main arguments =
     let tree = add "--tree" "Instead of seeds, measure a tree of so many sites." 0
 
     root.SetAction(fun (parsed: ParseResult) ->
-        let plan = Plan.ofSeed (seed parsed)
+        let planOf seed = { Plan.ofSeed (if samePlan parsed = 0 then seed else samePlan parsed) with Seed = seed }
+        let plan = planOf (seed parsed)
         let isChosen (number: int, _, _) = steps parsed = "" || Array.contains (string number) ((steps parsed).Split ',')
 
         let verbosity =
@@ -118,7 +123,7 @@ let main arguments =
                 Scale.run (tree parsed)
                 true
             elif seeds parsed > 1 then
-                many (List.init (seeds parsed) ((+) plan.Seed)) (until parsed) (epochs parsed)
+                many (Seq.init (seeds parsed) ((+) plan.Seed >> planOf)) (until parsed) (epochs parsed)
             else
                 one { plan with Steps = List.filter isChosen plan.Steps } verbosity (output parsed)
 

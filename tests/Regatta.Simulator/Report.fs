@@ -8,7 +8,10 @@ open Regatta.Chaos.Report
 /// The command that repeats a run.
 let command (plan: Plan) =
     let numbers = if plan.Steps.IsEmpty then "0" else String.concat "," [ for number, _, _ in plan.Steps -> string number ]
-    $"tests/run sim --seed {plan.Seed}" + if plan = Plan.ofSeed plan.Seed then "" else $" --steps {numbers}"
+    let other = if plan.Number = plan.Seed then "" else $" --plan {plan.Number}"
+
+    $"tests/run sim --seed {plan.Seed}{other}"
+    + if plan.Steps = (Plan.ofSeed plan.Number).Steps then "" else $" --steps {numbers}"
 
 let private callOf (entry: Entry) : Call option =
     match entry.Event with

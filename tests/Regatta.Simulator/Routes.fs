@@ -19,10 +19,18 @@ type Routes(fleet: Fleet, oracle: Oracle) =
 
     let cycleSeconds = Dictionary<Site, int>()
 
+    /// When a link between two sites was last too slow for a trace.
+    let slowAt = Dictionary<Site * Site, float>()
+
     let relayOf (site: Site) = fleet.Sites |> List.tryFind (fun other -> site.Nodes |> Seq.forall (fun node -> node.Relay = other.Name))
 
     let isInCycle (site: Site) (from: float) =
-        let next (one: Site) = relayOf one |> Option.filter (fun relay -> oracle.CouldAsk(one, relay, from) && oracle.IsNear(one, relay))
+        let answers one relay =
+            oracle.CouldAsk(one, relay, from)
+            && oracle.IsNear(one, relay)
+            && slowAt.GetValueOrDefault((one, relay), -infinity) < from
+
+        let next (one: Site) = relayOf one |> Option.filter (answers one)
         Seq.unfold (next >> Option.map (fun relay -> relay, relay)) site |> Seq.truncate fleet.Sites.Length |> Seq.contains site
 
     /// A site that can reach the leader site must not stay with a relay that has failed.
@@ -47,6 +55,9 @@ type Routes(fleet: Fleet, oracle: Oracle) =
     let look () =
         positions <- (fleet.Table(oracle.Leaders.Head.Nodes[0], Layout.kept) |> Option.map _.Applied) :: List.truncate bound positions
 
+        for pair in List.allPairs fleet.Sites fleet.Sites do
+            if not (oracle.IsNear pair) then slowAt[pair] <- journal.Seconds
+
         for site in fleet.Sites do
             List.tryItem bound positions |> Option.flatten |> Option.iter (checkProgress site)
             cycleSeconds[site] <- if isInCycle site journal.Seconds then cycleSeconds.GetValueOrDefault(site, 0) + 1 else 0
@@ -65,3 +76,24 @@ type Routes(fleet: Fleet, oracle: Oracle) =
     do
         world.Logged.Add logged
         world.Clock.CreateTimer((fun _ -> look ()), null, TimeSpan.Zero, TimeSpan.FromSeconds 1.0) |> ignore
+
+    /// Without clients and faults, sites probe less often. That must not make them look for other upstreams.
+    member _.Idle() =
+        task {
+            do! fleet.Sleep 31.0
+            let tracer, asked, staleness = world.Scheduler.Tracer, List<string>(), List<float>()
+            let watch (line: string) = if line.Contains "Metadata/Offer" then asked.Add line
+
+            for tenth in 1..60 do
+                if tenth = 20 then world.Scheduler.Tracer <- Action<string> watch
+                do! fleet.Sleep 0.1
+
+                for node, table in Seq.allPairs (fleet.Sites |> Seq.collect _.Nodes) Layout.tables do
+                    staleness.Add(node.StalenessOf(table).GetValueOrDefault(TimeSpan.MaxValue).TotalSeconds)
+
+            world.Scheduler.Tracer <- tracer
+
+            // At the end of a long chain a site may be stale enough to ask.
+            if asked.Count > 0 && slowAt.Count = 0 && Seq.max staleness < 2.1 then
+                journal.Finds("idle", $"a site asks for offers: {asked[0]}")
+        }

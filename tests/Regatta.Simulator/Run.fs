@@ -22,11 +22,12 @@ let private scenario (world: World) (plan: Plan) (journal: Journal) : Task =
         let oracle = Oracle fleet
         let team = if plan.HasReleases then Some(Releases.Team(fleet, oracle)) else None
         let operator = Operator(fleet, oracle, team)
-        Routes(fleet, oracle) |> ignore
+        let routes = Routes(fleet, oracle)
         EpochTrace(fleet, oracle) |> ignore
         do! fleet.Found()
         if team.IsSome then do! team.Value.Begin()
         let! isFounded = Convergence.settle fleet oracle operator
+        if plan.BeginsIdle then do! routes.Idle()
 
         let applications =
             new Applications(fleet.Endpoints, fleet.Tokens, journal.History, plan.Seed, slowdown = if team.IsSome then 40 else 8)

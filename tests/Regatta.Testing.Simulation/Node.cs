@@ -187,7 +187,7 @@ public sealed class Node
         };
         if (Site.HasAddress)
             own["replication.address"] = AddressForSites;
-        return OptionsOf(own.Concat(Site.Options));
+        return OptionsOf(Site.Options.UnionBy(own, static option => option.Key));
     }
 
     private NodeOptions OptionsOf(IEnumerable<KeyValuePair<string, string>> settings)
