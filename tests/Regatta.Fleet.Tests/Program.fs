@@ -13,8 +13,6 @@ let private relays: Test list =
       Regatta.Fleet.Tests.RelayTests.tests
       Regatta.Fleet.Tests.RelayedCallTests.tests ]
 
-let private simulation: Test list = [ Regatta.Fleet.Tests.Simulation.SimulationTests.tests ]
-
 let private placement: Test list = [ Regatta.Fleet.Tests.PlacementTests.tests; Regatta.Fleet.Tests.StolenSiteTests.tests ]
 
 let private joining: Test list = [ Regatta.Fleet.Tests.JoinTests.all; Regatta.Fleet.Tests.JoinAttackTests.all ]
@@ -28,4 +26,4 @@ let private contracts: Test list =
 
 [<EntryPoint>]
 let main argv =
-    Sites.Drills.runWithWorker (testList "fleet" (stream @ relays @ simulation @ placement @ joining @ reports @ quotas @ contracts)) argv
+    Sites.Drills.runWithWorker (testList "fleet" (stream @ relays @ placement @ joining @ reports @ quotas @ contracts)) argv

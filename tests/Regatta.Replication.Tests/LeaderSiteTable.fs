@@ -7,37 +7,35 @@ open System.Threading
 open System.Threading.Tasks
 open FsCheck
 open FsCheck.FSharp
+open Microsoft.Extensions.Time.Testing
 open Regatta
 open Regatta.Tables
 open Regatta.Testing.Tables
 
-/// A table of a leader site with all its past states, the reference for replication. Its changelog is that of the real state machine.
+/// A table of a leader site with all its past states, the reference for watches. Its changelog is that of the real state machine.
 /// `start`: the initial state, if a table of the same incarnation was restored from a backup.
 [<Sealed>]
-type LeaderSiteTable
-    private (context: SimulationContext, incarnation: Core.Incarnation, start: (Spec.State * Core.ChainHash * MemoryState) list) =
+type LeaderSiteTable private (random: Random, incarnation: Core.Incarnation, start: (Spec.State * Core.ChainHash * MemoryState) list) =
     let store = MemoryTableStore incarnation
     let machine = Core.Apply.TableMachine(store, Guid.Empty)
     let states = ResizeArray<struct (Spec.State * Core.ChainHash * MemoryState)>()
-    let times = ResizeArray<int64>()
     let events = Dictionary<int64, Seen list>()
-    let waiting = Waiters()
+    let waiting = ResizeArray<int64 * TaskCompletionSource>()
     let writer = Core.Codecs.EntryWriter()
     let reader = store :> Core.ITableReader
 
     do
         for state, chain, kept in start do
             states.Add(struct (state, chain, kept))
-            times.Add(context.Time.GetTimestamp())
             store.State <- kept
 
-    new(context, incarnation: Core.Incarnation) =
+    new(random, incarnation: Core.Incarnation) =
         let spec: Spec.Incarnation = { History = incarnation.History; Number = incarnation.Number }
         let empty = MemoryTableStore incarnation
-        LeaderSiteTable(context, incarnation, [ Spec.Table.create spec, Core.ChainHash(), empty.State ])
+        LeaderSiteTable(random, incarnation, [ Spec.Table.create spec, Core.ChainHash(), empty.State ])
 
     member _.Incarnation = incarnation
-    member _.Time = context.Time
+    member val Time = FakeTimeProvider()
     member _.Revision = reader.Revision
 
     /// Happens after each read of the changelog with the keys that range deletes removed, before its reader gets on.
@@ -47,15 +45,12 @@ type LeaderSiteTable
     member val Oldest = 1L with get, set
 
     /// Compacts the changelog to a random revision, perhaps completely.
-    member table.Compact() = table.Oldest <- max table.Oldest (1L + context.Random.NextInt64(table.Revision + 1L))
+    member table.Compact() = table.Oldest <- max table.Oldest (1L + random.NextInt64(table.Revision + 1L))
 
     /// What the specification says of a revision, and the chain's end there.
     member _.At(revision: int64) =
         let struct (state, chain, _) = states[int revision]
         state, chain
-
-    /// When a revision was written.
-    member _.WrittenAt(revision: int64) = times[int revision]
 
     /// What a revision did, whether the changelog still has it or not.
     member _.Events(revision: int64) =
@@ -71,20 +66,15 @@ type LeaderSiteTable
             events.Add(revision, found)
             found
 
-    /// All that the table held at a revision.
-    member _.Kept(revision: int64) =
-        let struct (_, _, kept) = states[int revision]
-        kept
-
     /// The same table as it was once.
     member _.Restore(revision: int64) =
         let kept = [ for struct (state, chain, kept) in Seq.take (int revision + 1) states -> state, chain, kept ]
-        LeaderSiteTable(context, incarnation, kept)
+        LeaderSiteTable(random, incarnation, kept)
 
     /// The next command, drawn in view of the state.
     member table.Write() =
         let struct (state, _, _) = states[states.Count - 1]
-        let rnd = Rnd(uint64 (context.Random.NextInt64()))
+        let rnd = Rnd(uint64 (random.NextInt64()))
         table.Apply((Gen.sampleWithSeed rnd 50 1 (Spec.Generate.command state))[0])
 
     /// Puts so many keys in one revision, or deletes a range of them if they are there.
@@ -113,11 +103,10 @@ type LeaderSiteTable
         let index = (store :> Core.ITableStore).Applied.Index + 1L
         machine.Apply(ReadOnlySpan [| Core.Apply.CommittedEntry(index, 1L, writer.ToPayload(), null) |])
         states.Add(struct (fst (Spec.Table.apply state command), (store :> Core.ITableStore).Applied.Chain, store.State))
-        times.Add(context.Time.GetTimestamp())
-        context.Tell(fun () -> $"{table} writes revision {table.Revision}")
-        waiting.Arrive table.Revision
 
-    override _.ToString() = $"the leader's table {incarnation.History.ToString().Substring(0, 2)}/{incarnation.Number}"
+        for awaited, waiter in waiting.FindAll(fun (awaited, _) -> awaited <= table.Revision) do
+            waiting.Remove((awaited, waiter)) |> ignore
+            waiter.TrySetResult() |> ignore
 
     interface Core.ITableReader with
         member _.Revision = reader.Revision
@@ -159,7 +148,9 @@ type LeaderSiteTable
         member _.ReadBarrierAsync _ = ValueTask<BarrierOutcome>(BarrierOutcome())
 
         member table.WaitForRevisionAsync(revision, token) =
-            if revision <= table.Revision then ValueTask.CompletedTask else ValueTask(waiting.Wait(revision, token))
+            let waiter = TaskCompletionSource()
+            if revision <= table.Revision then waiter.SetResult() else waiting.Add((revision, waiter))
+            ValueTask(waiter.Task.WaitAsync token)
 
         member _.ProposeAsync(_, _) = raise (NotSupportedException())
         member _.OpenViewAsync(_, _) = raise (NotSupportedException())

@@ -10,7 +10,6 @@ let main argv =
             "Replication"
             [ Regatta.Replication.Tests.PullTests.tests
               Regatta.Replication.Tests.FeedTests.tests
-              Regatta.Replication.Tests.SimulationTests.tests
               Regatta.Replication.Tests.IntervalTreeTests.tests
               Regatta.Replication.Tests.WatchTests.tests ])
         argv

@@ -104,7 +104,7 @@ type ScriptedLeader(streams: PulledItem list list) =
                             | [] when isLast ->
                                 ValueTask<bool>(
                                     task {
-                                        do! SimulationContext.Until(TaskCompletionSource(), token)
+                                        do! TaskCompletionSource().Task.WaitAsync token
                                         return false
                                     }
                                 )

@@ -7,6 +7,7 @@ open System.Threading
 open System.Threading.Tasks
 open Expecto
 open Microsoft.Extensions.Logging.Abstractions
+open Microsoft.Extensions.Time.Testing
 open Regatta.Core
 open Regatta.Core.Codecs
 open Regatta.Tables
@@ -157,16 +158,15 @@ let private windows =
 
 /// A puller on a leader site that says this; the group, and what the puller says after a second.
 let private pull compares streams check =
-    let context = SimulationContext(1, false)
+    let time = FakeTimeProvider()
     let group = ScriptedGroup(incarnation, IsEager = true)
     let leader = ScriptedLeader streams
 
-    let puller =
-        TablePuller(group, "t", incarnation, compares, leader, PullOptions(), context.Random, context.Time, NullLogger.Instance)
+    let puller = TablePuller(group, "t", incarnation, compares, leader, PullOptions(), Random 1, time, NullLogger.Instance)
 
     use stop = new CancellationTokenSource()
     let running = puller.RunAsync stop.Token
-    context.Time.Advance(TimeSpan.FromSeconds 1.)
+    time.Advance(TimeSpan.FromSeconds 1.)
     check (group, leader, puller.Status)
     stop.Cancel()
     Expect.isTrue running.IsCompletedSuccessfully "it stops"
@@ -207,7 +207,7 @@ let private incarnations =
 
 /// A follower that needs a snapshot, and a source that has it at once or fails.
 let private needing (stage: unit -> Task<InstallCommand>) check =
-    let context = SimulationContext(1, false)
+    let time = FakeTimeProvider()
     let group = ScriptedGroup(incarnation)
     let leader = ScriptedLeader [ [ PulledItem(FeedItem.UseSnapshot(), 9L, Nullable incarnation) ] ]
 
@@ -215,12 +215,11 @@ let private needing (stage: unit -> Task<InstallCommand>) check =
         { new ISnapshotSource with
             member _.StageAsync(_, _, _, _, _) = stage () }
 
-    let puller =
-        TablePuller(group, "t", incarnation, true, leader, PullOptions(), context.Random, context.Time, NullLogger.Instance, states)
+    let puller = TablePuller(group, "t", incarnation, true, leader, PullOptions(), Random 1, time, NullLogger.Instance, states)
 
     use stop = new CancellationTokenSource()
     let running = puller.RunAsync stop.Token
-    check (context, group, puller)
+    check (time, group, puller)
     stop.Cancel()
     group.FailAll()
     Expect.isTrue running.IsCompletedSuccessfully "it stops"
@@ -228,7 +227,7 @@ let private needing (stage: unit -> Task<InstallCommand>) check =
 /// A follower that needs a snapshot of a ring. The leader site's streams report these compacted revisions, and each snapshot is as old as
 /// it may be. Returns the revisions of the proposed snapshots.
 let private snapshotsOfRing (compacted: int64 list) =
-    let context, group = SimulationContext(1, false), ScriptedGroup incarnation
+    let time, group = FakeTimeProvider(), ScriptedGroup incarnation
     let stream revision = [ PulledItem(FeedItem.UseSnapshot(), 999L, Nullable incarnation, Compacted = revision, IsStaged = true) ]
     let leader = ScriptedLeader(List.map stream compacted)
 
@@ -236,11 +235,11 @@ let private snapshotsOfRing (compacted: int64 list) =
         { new ISnapshotSource with
             member _.StageAsync(_, _, _, least, _) = Task.FromResult(InstallCommand(incarnation, least, ChainHash(), UInt128.Zero)) }
 
-    let options, random, time, log = PullOptions(), context.Random, context.Time, NullLogger.Instance
+    let options, random, log = PullOptions(), Random 1, NullLogger.Instance
     let puller = TablePuller(group, "t", incarnation, true, leader, options, random, time, log, states)
     use stop = new CancellationTokenSource()
     puller.RunAsync stop.Token |> ignore
-    context.Time.Advance(TimeSpan.FromSeconds 1.)
+    time.Advance(TimeSpan.FromSeconds 1.)
     stop.Cancel()
     group.FailAll()
     [ for command in group.Proposed -> (command :?> InstallCommand).Revision ]
@@ -256,13 +255,13 @@ let private installations =
           (fun () ->
               let install () = Task.FromResult(InstallCommand(incarnation, 9L, ChainHash(), UInt128.Zero))
 
-              needing install (fun (context, group, puller) ->
+              needing install (fun (time, group, puller) ->
                   Expect.hasLength group.Proposed 1 "the installation"
                   group.Fail 0
                   Expect.hasLength group.Proposed 1 "not at once again"
                   Expect.equal puller.Status.State PullState.Snapshot "state"
                   Expect.stringContains puller.Status.Reason "cannot get one: no leader" "reason"
-                  context.Time.Advance(TimeSpan.FromSeconds 1.)
+                  time.Advance(TimeSpan.FromSeconds 1.)
                   Expect.hasLength group.Proposed 2 "later"))
 
       testCase
@@ -274,10 +273,10 @@ let private installations =
                   tries <- tries + 1
                   Task.FromException<InstallCommand>(StorageCorruptionException "current is damaged")
 
-              needing damaged (fun (context, group, puller) ->
+              needing damaged (fun (time, group, puller) ->
                   Expect.equal tries 1 "not at once again"
                   Expect.equal (puller.Status.State, puller.Status.Reason) (PullState.Refused, "current is damaged") "state"
-                  context.Time.Advance(TimeSpan.FromSeconds 1.)
+                  time.Advance(TimeSpan.FromSeconds 1.)
                   Expect.isGreaterThan tries 1 "later"
                   Expect.isEmpty group.Proposed "proposed")) ]
 

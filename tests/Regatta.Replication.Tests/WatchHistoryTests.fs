@@ -42,8 +42,8 @@ let private isOther (ending: WatchEnd option) =
 
 /// A table that has come to a revision, and a fork of it that differs from there on.
 let private forked seed =
-    let context = SimulationContext(seed, false)
-    let table = LeaderSiteTable(context, incarnation)
+    let random = Random seed
+    let table = LeaderSiteTable(random, incarnation)
     written table 20
     let fork = table.Restore 10L
     written fork 10

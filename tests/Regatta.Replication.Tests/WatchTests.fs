@@ -120,8 +120,8 @@ let private sum a b =
 
 let private run seed =
     task {
-        let context = SimulationContext(seed, false)
-        let table = LeaderSiteTable(context, Core.Incarnation(Guid(Array.init 16 byte), 1L))
+        let random = Random seed
+        let table = LeaderSiteTable(random, Core.Incarnation(Guid(Array.init 16 byte), 1L))
         let watches = TableWatches(table, table.Time)
         // Others write between a reader's look and its next step.
         let large = ref 0
@@ -133,7 +133,7 @@ let private run seed =
                 table.WriteMany 5_000
 
         let busy () =
-            match context.Random.Next 100 with
+            match random.Next 100 with
             | draw when draw < 12 -> table.Write()
             | 12 -> writeMany ()
             | _ -> ()
@@ -142,29 +142,21 @@ let private run seed =
         let clients = ResizeArray<Client>()
 
         for _ in 1..300 do
-            match context.Random.Next 100 with
+            match random.Next 100 with
             | draw when draw < 40 ->
-                for _ in 0 .. context.Random.Next 4 do
+                for _ in 0 .. random.Next 4 do
                     table.Write()
             | draw when draw < 50 && clients.Count < 12 ->
-                let start = max 1L (context.Random.NextInt64(table.Revision + 4L))
+                let start = max 1L (random.NextInt64(table.Revision + 4L))
 
                 clients.Add(
-                    Client(
-                        table,
-                        watches,
-                        Seen.drawKeys context.Random,
-                        start,
-                        context.Random.Next 2 = 0,
-                        Nullable(),
-                        (fun () -> context.Random.Next 5 > 0)
-                    )
+                    Client(table, watches, Seen.drawKeys random, start, random.Next 2 = 0, Nullable(), (fun () -> random.Next 5 > 0))
                 )
             | draw when draw < 90 && clients.Count > 0 ->
-                let client = clients[context.Random.Next clients.Count]
+                let client = clients[random.Next clients.Count]
                 if client.IsReady then client.Read()
-            | draw when draw < 94 && clients.Count > 0 -> clients[context.Random.Next clients.Count].ComeBack()
-            | draw when draw < 98 && clients.Count > 0 -> clients[context.Random.Next clients.Count].Ask()
+            | draw when draw < 94 && clients.Count > 0 -> clients[random.Next clients.Count].ComeBack()
+            | draw when draw < 98 && clients.Count > 0 -> clients[random.Next clients.Count].Ask()
             | 98 -> writeMany ()
             | 99 -> if table.Revision > 0L then table.Compact()
             | _ -> ()

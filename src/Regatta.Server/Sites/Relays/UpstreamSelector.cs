@@ -9,7 +9,6 @@ namespace Regatta.Server.Sites.Relays;
 /// Chooses this node's upstream by the rules of <see cref="UpstreamChoice"/>. While the preferred one keeps the node's tables fresh, it
 /// asks no site that has answered once.
 /// </summary>
-/// <remarks>The simulation of a fleet has a copy of these calls and timers: change its <c>Selector.fs</c>, too.</remarks>
 internal sealed partial class UpstreamSelector(
     SiteLeadership leadership, UpstreamRoutes routes, Offers offers, CycleTrace cycles, IRemoteSites sites, FreshnessProbes probes,
     TimeProvider time, ILogger<UpstreamSelector> logger)
