@@ -198,6 +198,13 @@ let private incarnations =
       testCase
           "from a Go Regatta leader site, messages with an incarnation are not applied"
           (isRefused false (item 1L incarnation) PullState.Fenced)
+      testCase "a fenced table asks for a snapshot once the leader site has compacted its revision" (fun () ->
+          let answer (said: FeedItem) = [ PulledItem(said, 9L, Nullable incarnation) ]
+          let forked = item 1L incarnation :: answer (FeedItem.Diverged incarnation)
+          pull true [ forked ] (fun (_, _, status) -> Expect.equal status.State PullState.Fenced "before")
+
+          pull true [ forked; answer (FeedItem.UseSnapshot()) ] (fun (_, _, status) ->
+              Expect.equal status.State PullState.Snapshot "after"))
       testCase "the leader site's revision is the one of the current stream, also if it is lower than before" (fun () ->
           let ends revision = PulledItem(FeedItem.End(), revision, Nullable incarnation)
 
