@@ -12,7 +12,7 @@ public interface IChangeReader
     long BytesLeft { get; }
 
     /// <summary>The next records: at least one if there is any, and more while they fit into <paramref name="maxBytes"/>.</summary>
-    /// <exception cref="ObjectDisposedException">The store was closed.</exception>
+    /// <exception cref="TableClosedException">The store was closed.</exception>
     ChangelogRead Read(int maxBytes);
 }
 

@@ -83,6 +83,7 @@ public interface ITableReader
     /// history break has skipped gets the hash of the break, so it differs from that of any table that has the revision.
     /// </summary>
     /// <param name="revision">From 0 to <see cref="Revision"/>.</param>
+    /// <exception cref="TableClosedException">The store is closed, and the hash is not that of its last revision.</exception>
     ChainRead ReadChain(long revision);
 
     /// <summary>Opens a reader of the changelog from a revision on.</summary>

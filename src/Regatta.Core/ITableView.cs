@@ -11,7 +11,7 @@ public interface ITableView : IDisposable
 
     /// <summary>
     /// Cancelled when the store is about to be closed, which waits for its views: callers that hold the view while they wait for a client
-    /// must dispose it now. Reads fail with <see cref="ObjectDisposedException"/> at the next record. Never cancelled for views of memory.
+    /// must dispose it now. Reads fail with <see cref="TableClosedException"/> at the next record. Never cancelled for views of memory.
     /// </summary>
     CancellationToken Ending => CancellationToken.None;
 

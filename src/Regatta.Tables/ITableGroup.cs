@@ -33,12 +33,12 @@ public interface ITableGroup : IAsyncDisposable
     /// </summary>
     /// <returns>Null: this node is not the leader, or cannot confirm it.</returns>
     /// <exception cref="OperationCanceledException">Cancelled before all committed entries were applied here.</exception>
-    /// <exception cref="ObjectDisposedException">The group has stopped.</exception>
+    /// <exception cref="TableClosedException">The group has stopped.</exception>
     ValueTask<long?> LastQuorumContactAsync(CancellationToken cancellationToken);
 
     /// <summary>Completes when <see cref="ITableReader.Revision"/> is at least <paramref name="revision"/>.</summary>
     /// <exception cref="OperationCanceledException">Cancelled before the revision was reached.</exception>
-    /// <exception cref="ObjectDisposedException">The group has stopped.</exception>
+    /// <exception cref="TableClosedException">The group has stopped.</exception>
     ValueTask WaitForRevisionAsync(long revision, CancellationToken cancellationToken);
 
     /// <summary>
@@ -47,7 +47,7 @@ public interface ITableGroup : IAsyncDisposable
     /// </summary>
     /// <returns>Null: this node's table has passed that revision. Otherwise the caller disposes the view.</returns>
     /// <exception cref="OperationCanceledException">Cancelled; nothing stays open.</exception>
-    /// <exception cref="ObjectDisposedException">The group has stopped.</exception>
+    /// <exception cref="TableClosedException">The group has stopped.</exception>
     ValueTask<ExactView?> OpenViewAsync(long revision, CancellationToken cancellationToken);
 
     /// <summary>Transfers the leadership to a node of the site. Can be called on any node; writes wait meanwhile.</summary>

@@ -131,6 +131,13 @@ let private errorTexts =
                       if not (handles source).IsEmpty && not (file.Contains "vendor") then
                           for found in matching source -> $"{relative file} has {found}; use the error's reason" ])
 
+let private lifetimes =
+    testCase "Regatta.Server and Regatta.Replication neither throw nor catch ObjectDisposedException" (fun () ->
+        expectNone
+            [ for file in (named "Regatta.Server").Files @ (named "Regatta.Replication").Files do
+                  if file.Text.Contains(nameof System.ObjectDisposedException) then
+                      $"{file.Path}: end the work before its parts are disposed; a closed table throws TableClosedException" ])
+
 let private cycleFinder =
     testCase "the search for cycles finds a cycle of three namespaces, and nothing beside it" (fun () ->
         let uses (from, target) = { From = from; User = from; To = target; Used = target }
@@ -142,4 +149,15 @@ let all =
     testList
         "architecture"
         (cycles
-         @ [ cycleFinder; folders; lineLength; server; serverAreas; releases; api; protocols; nativeCalls; systems; errorTexts ])
+         @ [ cycleFinder
+             folders
+             lineLength
+             server
+             serverAreas
+             releases
+             api
+             protocols
+             nativeCalls
+             systems
+             errorTexts
+             lifetimes ])

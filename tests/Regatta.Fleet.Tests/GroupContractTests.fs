@@ -85,7 +85,7 @@ let private restarted =
             Expect.equal granted.Revision 1L "a lease takes no revision"
             let waiting = group.WaitForRevisionAsync(2L, never).AsTask()
             do! host.DisposeAsync()
-            do! throws<ObjectDisposedException> "a wait ends with the group" (fun () -> waiting)
+            do! throws<TableClosedException> "a wait ends with the group" (fun () -> waiting)
             let! outcome = group.ProposeAsync(put "late", never)
             let! barrier = group.ReadBarrierAsync never
             Expect.equal (outcome.Failure, barrier.Failure) (GroupFailure.Stopped, GroupFailure.Stopped) "calls after the stop"
@@ -96,6 +96,28 @@ let private restarted =
             Expect.equal (valueAt group, leases) ("kept", [ 5L, 60L ]) "after the restart"
             do! host.DropAsync(group.GroupId, never)
             Expect.isEmpty host.OnDisk "groups on the disk after a drop"
+        })
+
+let private closed =
+    contract "a deleted table reports its last position, and refuses everything else" (fun fleet ->
+        task {
+            let! host, group = start (alone fleet)
+            let! _ = applied group (put "1")
+            let! _ = applied group (put "2")
+            let reader = group.Reader
+            let last = reader.ReadChain 2L
+            do! host.DropAsync(group.GroupId, never)
+            Expect.equal (reader.Revision, group.Status.Applied.Revision, reader.ReadChain 2L) (2L, 2L, last) "the last position"
+            Expect.equal $"{group.Status.Fault}" "The table's group has stopped." "the status"
+            Expect.throwsT<TableClosedException> (fun () -> valueAt group |> ignore) "a key"
+            Expect.throwsT<TableClosedException> (fun () -> reader.OpenView().Dispose()) "a view"
+            Expect.throwsT<TableClosedException> (fun () -> reader.ReadChain 1L |> ignore) "an earlier hash"
+            Expect.throwsT<TableClosedException> (fun () -> reader.OpenChanges(3L, ChangeParts.Effects).Read 1 |> ignore) "changes"
+
+            let freshness = Regatta.Replication.Freshness.TableFreshness group
+            let earlier = Regatta.Replication.Freshness.FreshnessWatermark(1L, ChainHash(), 5L)
+            freshness.Observe &earlier
+            Expect.equal freshness.Timestamp Int64.MinValue "a watermark that cannot be compared does not count"
         })
 
 let private compacted =
@@ -152,4 +174,4 @@ let private snapshot =
             do! throws<InvalidDataException> "another incarnation is refused" (fun () -> stage other)
         })
 
-let tests = testList "contract of groups" [ replicated; restarted; compacted; history; snapshot ]
+let tests = testList "contract of groups" [ replicated; restarted; closed; compacted; history; snapshot ]

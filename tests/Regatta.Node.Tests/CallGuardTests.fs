@@ -163,7 +163,7 @@ let tests =
               Expect.stringContains said.Head "please report this" "as a mistake"
 
           testCase "is UNAVAILABLE if its table was closed"
-          <| fun () -> Expect.equal (translated (ObjectDisposedException "table") false) (StatusCode.Unavailable, []) "no mistake"
+          <| fun () -> Expect.equal (translated (Regatta.Core.TableClosedException "table") false) (StatusCode.Unavailable, []) "no mistake"
 
           leaves "has made no mistake if it writes when the client has left" (fun _ replies -> replies.WriteAsync(WatchResponse())) []
           leaves

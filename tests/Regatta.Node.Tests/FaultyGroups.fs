@@ -80,8 +80,8 @@ module private Closed =
             member _.ReadChain revision = inner.ReadChain revision
             member _.OpenChanges(from, parts) = inner.OpenChanges(from, parts)
             member _.Times = inner.Times
-            member _.OpenPast _ = raise (ObjectDisposedException "the table")
-            member _.OpenView() = raise (ObjectDisposedException "the table") }
+            member _.OpenPast _ = raise (TableClosedException "the table")
+            member _.OpenView() = raise (TableClosedException "the table") }
 
 /// A real group with a changed behaviour.
 type FaultyGroup(inner: ITableGroup, behaviour: unit -> Behaviour) =

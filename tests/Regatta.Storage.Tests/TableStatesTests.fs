@@ -215,7 +215,7 @@ let private closing =
           store.EndViews()
           store.Dispose()
           Expect.isTrue view.Ending.IsCancellationRequested "asked"
-          Expect.throwsT<System.ObjectDisposedException> (fun () -> cursor.MoveNext() |> ignore) "no further record"
+          Expect.throwsT<TableClosedException> (fun () -> cursor.MoveNext() |> ignore) "no further record"
           Expect.isFalse store.Closed.IsCompleted "it is open"
           Expect.throwsT<StorageRefusedException> (fun () -> (Store.openAt path group.Environment).Dispose()) "and cannot be opened"
           cursor.Dispose()

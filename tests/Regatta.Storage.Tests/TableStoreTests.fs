@@ -124,7 +124,7 @@ let tests =
               store.Dispose()
 
               let refuses who =
-                  let refused what (call: unit -> unit) = Expect.throwsT<ObjectDisposedException> call $"%s{what}, %s{who}"
+                  let refused what (call: unit -> unit) = Expect.throwsT<TableClosedException> call $"%s{what}, %s{who}"
                   refused "no view" (fun () -> store.OpenView() |> ignore)
                   refused "no read" (fun () -> store.Get("a"B.AsSpan(), true) |> ignore)
                   refused "no batch" (fun () -> store.NewBatch() |> ignore)

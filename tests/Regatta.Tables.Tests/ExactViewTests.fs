@@ -163,9 +163,9 @@ let private alone =
                   let waiting = openAt group 99L
                   do! soon (group.DisposeAsync().AsTask())
                   let! why = failure waiting
-                  Expect.isTrue (why :? ObjectDisposedException) $"{why}"
+                  Expect.isTrue (why :? TableClosedException) $"{why}"
                   let! late = failure (openAt group 99L)
-                  Expect.isTrue (late :? ObjectDisposedException) $"who comes later: {late}"
+                  Expect.isTrue (late :? TableClosedException) $"who comes later: {late}"
               } ]
 
 let private together =

@@ -77,7 +77,7 @@ let tests =
                       let! cause = failure swap
                       Expect.stringContains cause.Message "cannot be opened" "who replaces it"
                       let! end' = failure waits
-                      Expect.isTrue (end' :? ObjectDisposedException) $"who waits: {end'}"
+                      Expect.isTrue (end' :? Regatta.Core.TableClosedException) $"who waits: {end'}"
                       Expect.equal told [ cause.Message, false ] "who has to see to it is told before"
                   })
 

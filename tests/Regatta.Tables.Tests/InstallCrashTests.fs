@@ -332,11 +332,11 @@ let private endings =
                   do! soon reached.Task
                   do! soon (node.Host.DropAsync(group, CancellationToken.None).AsTask())
                   let! cause = failing staging
-                  Expect.isTrue (cause :? ObjectDisposedException) $"{cause}"
+                  Expect.isTrue (cause :? TableClosedException) $"{cause}"
                   Expect.isFalse (onTheWay node.Directory group) "nothing is on its way"
                   Expect.isEmpty (Directory.GetFileSystemEntries node.Directory.TablesPath) "nor in place"
                   let! cause = failing (fake node.Host group remote CancellationToken.None)
-                  Expect.isTrue (cause :? ObjectDisposedException) $"{cause}"
+                  Expect.isTrue (cause :? TableClosedException) $"{cause}"
               }
 
           taskCase "that is dropped with staged snapshots leaves no files, also while its former store is read"

@@ -243,7 +243,7 @@ let private limits =
                   do! (serving.Source :> IAsyncDisposable).DisposeAsync()
                   Expect.equal serving.OnDisk 0 "removed"
                   let! cause = failing (openNow serving 2L 1L)
-                  Expect.isTrue (cause :? ObjectDisposedException) $"{cause}"
+                  Expect.isTrue (cause :? TableClosedException) $"{cause}"
               }
 
           taskCase "reads of all tables share the rate"

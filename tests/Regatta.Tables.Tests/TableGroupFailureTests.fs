@@ -50,9 +50,9 @@ let private failing =
                           let! outcome = confirming
                           Expect.equal outcome.Failure GroupFailure.Stopped "no barrier"
                           let! end' = failure revision
-                          Expect.isTrue (end' :? ObjectDisposedException) $"no revision comes any more: {end'}"
+                          Expect.isTrue (end' :? Regatta.Core.TableClosedException) $"no revision comes any more: {end'}"
                           let! end' = failure view
-                          Expect.isTrue (end' :? ObjectDisposedException) $"and no view: {end'}"
+                          Expect.isTrue (end' :? Regatta.Core.TableClosedException) $"and no view: {end'}"
                           let! outcome = propose group "d" "4"
                           Expect.equal outcome.Failure GroupFailure.Stopped "nothing is taken"
                           Expect.equal (get group "b") None "nothing of it is visible"

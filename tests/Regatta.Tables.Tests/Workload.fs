@@ -107,7 +107,7 @@ type Workload(site: Site, groups: int64 list, checks: SafetyChecks, seed: int) =
                     Interlocked.Increment &moments |> ignore
             with
             | :? OperationCanceledException
-            | :? ObjectDisposedException -> ()
+            | :? TableClosedException -> ()
         }
 
     let request (random: Random) (group: ITableGroup) (key: string) =

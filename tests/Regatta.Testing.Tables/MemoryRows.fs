@@ -112,7 +112,8 @@ type internal MemoryView
     do if owned then handles.Take()
 
     let rows () =
-        if disposed || ending.IsCancellationRequested then raise (ObjectDisposedException "view")
+        if disposed then raise (ObjectDisposedException "view")
+        if ending.IsCancellationRequested then raise (TableClosedException "The store is closed.")
 
         current ()
 

@@ -88,7 +88,7 @@ type MemoryTableStore(incarnation: Incarnation) =
     let mutable leaseChanges = 0L
     let mutable size: SizeCounter | null = null
 
-    let current () = if ending.IsCancellationRequested then raise (ObjectDisposedException "store") else state
+    let current () = if ending.IsCancellationRequested then raise (TableClosedException "The store is closed.") else state
 
     let keysOf (seen: MemoryState) lease =
         [| for row in seen.Rows do
@@ -319,10 +319,13 @@ type MemoryTableStore(incarnation: Incarnation) =
             (store :> ITableReader).OpenView()
 
         member _.ReadChain revision =
-            let seen = current ()
+            let seen = state
 
             if revision < 0L || revision > seen.Applied.Revision then
                 raise (ArgumentOutOfRangeException(nameof revision, revision, $"the store is at {seen.Applied.Revision}"))
+
+            // A closed store still knows its last position.
+            if revision <> 0L && revision <> seen.Applied.Revision then current () |> ignore
 
             let isKept = revision = 0L || revision >= min seen.Floor seen.Applied.Revision
 
@@ -347,7 +350,7 @@ type MemoryTableStore(incarnation: Incarnation) =
 
                 member _.Read maxBytes =
                     let seen, struct (wanted, _) = current (), next.Value
-                    if opened <> replacements then raise (ObjectDisposedException "store")
+                    if opened <> replacements then raise (TableClosedException "The store is closed.")
 
                     let records =
                         changesFrom next.Value

@@ -156,12 +156,18 @@ internal sealed partial class GrpcRemoteSites(
         ChannelSet nodes, Func<CallInvoker, AsyncUnaryCall<TReply>> call, Func<RpcException, bool> isUnreachable,
         CancellationToken cancellationToken)
     {
-        ChannelRoute route = nodes.Current;
+        ChannelRoute? route = null;
         try
         {
+            route = nodes.Current;
             return await call(route.Invoker);
         }
-        catch (RpcException e)
+        catch (ObjectDisposedException e)
+        {
+            // Gossip has evicted the channel, or the node stops.
+            throw new LeaderSiteException(LeaderSiteFailure.Unreachable, "this node has closed the connection", e);
+        }
+        catch (RpcException e) when (route is not null)
         {
             cancellationToken.ThrowIfCancellationRequested();
             if (isUnreachable(e))

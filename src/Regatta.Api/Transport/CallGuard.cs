@@ -1,6 +1,7 @@
 using Grpc.Core;
 using Microsoft.Extensions.Logging;
 using Regatta.Api.Messages;
+using Regatta.Core;
 using Regatta.Protocol.Channels;
 using Regatta.Server;
 
@@ -34,8 +35,11 @@ internal sealed partial class CallGuard(CallStatistics statistics, ILogger<CallG
                 return new ServerException(
                     ErrorKind.DeadlineExceeded,
                     "the deadline passed before the call was complete; what it was to write may have been written, now or later");
-            case ObjectDisposedException:
+            case TableClosedException:
                 return ServerError.TableClosed.ToException();
+            // The HTTP port closes last, so its calls can outlive the node's other parts.
+            case ObjectDisposedException:
+                return ServerError.Stopping.ToException();
             default:
                 LogBug(exception, context.Method);
                 return new ServerException(ErrorKind.Internal, "internal error; the node's log has the details");

@@ -19,7 +19,7 @@ public sealed class KeyHistory(ITableReader table, ReadOnlyMemory<byte> key, lon
     /// <summary>Reads the next changes.</summary>
     /// <param name="found">Gets the changes of the key, oldest first, one for each revision.</param>
     /// <returns>False: there are no more.</returns>
-    /// <exception cref="ObjectDisposedException">The table was closed.</exception>
+    /// <exception cref="TableClosedException">The table was closed.</exception>
     public bool Advance(int maxBytes, ICollection<KeyChange> found)
     {
         switch (_changes.Read(maxBytes))

@@ -41,7 +41,7 @@ public sealed class PastRecords(ITableReader table, long revision, long until)
     /// <summary>Does the next part of the work: about <paramref name="maxBytes"/> of the changelog.</summary>
     /// <returns>False: it is done.</returns>
     /// <exception cref="RevisionCompactedException">The changelog does not reach back so far.</exception>
-    /// <exception cref="ObjectDisposedException">The table was closed.</exception>
+    /// <exception cref="TableClosedException">The table was closed.</exception>
     public bool Advance(int maxBytes)
     {
         if (_wanted is null)

@@ -24,7 +24,7 @@ public sealed class PastValues(Func<long, ChangeParts, IChangeReader> open)
     /// <param name="written">The revision that has written the record.</param>
     /// <param name="replaced">The later one that has replaced or deleted it.</param>
     /// <returns>Null: the changelog has lost it.</returns>
-    /// <exception cref="ObjectDisposedException">The table was closed.</exception>
+    /// <exception cref="TableClosedException">The table was closed.</exception>
     /// <exception cref="InvalidDataException">The changelog is damaged.</exception>
     public KeyRecord? Find(ReadOnlyMemory<byte> key, long written, long replaced)
     {

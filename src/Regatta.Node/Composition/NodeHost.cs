@@ -7,6 +7,7 @@ using Regatta.Api.Http.Kv;
 using Regatta.Api.RemoteSites;
 using Regatta.Api.Transport;
 using Regatta.Api.V1;
+using Regatta.Core;
 using Regatta.Node.Metrics;
 using Regatta.Node.Options;
 using Regatta.Node.Startup;
@@ -55,7 +56,7 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
         {
             // A failed disk also fails the groups, and callers that wait for them only get that error. Report the disk instead.
             string? disk =
-                e is ObjectDisposedException or NodeStartException && _diskFailure is { IsCompleted: true } ? await _diskFailure : null;
+                e is TableClosedException or NodeStartException && _diskFailure is { IsCompleted: true } ? await _diskFailure : null;
             await CloseAsync(new CancellationToken(canceled: true));
             if (disk is not null || e is JoinException
                 || e is StorageException or InvalidDataException or IOException or UnauthorizedAccessException or CertificateException)

@@ -121,14 +121,8 @@ internal sealed class NodeMetrics
         return new DateTimeOffset(self.StartTime).ToUnixTimeSeconds();
     }
 
-    private IEnumerable<(ServedTable, GroupStatus)> Statuses()
-    {
-        foreach (ServedTable table in _served.Snapshot.Tables)
-        {
-            if (table.TryStatus() is { } status)
-                yield return (table, status);
-        }
-    }
+    private IEnumerable<(ServedTable, GroupStatus)> Statuses() =>
+        _served.Snapshot.Tables.Select(static table => (table, table.Group.Status));
 
     private static Measurement<long> Measure(ServedTable table, long value) => new(
         value,

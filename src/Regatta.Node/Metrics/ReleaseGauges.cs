@@ -1,5 +1,4 @@
 using System.Diagnostics.Metrics;
-using Regatta.Server.Catalogue;
 using Regatta.Server.Releases;
 using Regatta.Server.Releases.Steps;
 

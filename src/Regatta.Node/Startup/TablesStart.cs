@@ -1,4 +1,5 @@
 using Microsoft.Extensions.Logging;
+using Regatta.Core;
 using Regatta.Node.Options;
 using Regatta.RaftLog;
 using Regatta.Server;
@@ -100,9 +101,9 @@ internal sealed partial class TablesStart(
                 ? state.Groups.Select(static table => table.GroupId).DefaultIfEmpty().Max()
                 : null;
         }
-        catch (ObjectDisposedException)
+        catch (TableClosedException)
         {
-            // The catalogue's state is being replaced.
+            // The node stops.
             return null;
         }
     }
@@ -121,7 +122,7 @@ internal sealed partial class TablesStart(
         IEnumerable<string> ofPorts = options.Etcd.Ports.Select(static port => port.Table).Where(static name => !StagedName.IsDraft(name));
         foreach (string name in options.TablesNames.Union(ofPorts))
         {
-            CatalogueState state = await catalogue.ReadAsync(cancellationToken);
+            CatalogueState state = catalogue.Read();
             if (!state.Has(name) && state.Tables.Length >= options.OpenFiles.MaxTables)
             {
                 // The node serves the other tables: a start never fails because there are too many.
@@ -130,7 +131,7 @@ internal sealed partial class TablesStart(
             }
 
             // Repeating is safe: if the table exists, the name is taken.
-            while (leadership.Leads && !(await catalogue.ReadAsync(cancellationToken)).Has(name))
+            while (leadership.Leads && !catalogue.Read().Has(name))
             {
                 ProposalOutcome outcome = await catalogue.CreateAsync(name, catalogue.Epoch.Number, cancellationToken);
                 cancellationToken.ThrowIfCancellationRequested();

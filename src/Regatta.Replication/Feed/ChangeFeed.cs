@@ -23,7 +23,7 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
 
     /// <summary>Reads until an item ends the feed, or without end if <paramref name="follow"/> is set.</summary>
     /// <param name="follow">Wait for further revisions at the end of the changelog.</param>
-    /// <exception cref="ObjectDisposedException">The table was deleted, or the node stops.</exception>
+    /// <exception cref="TableClosedException">The table was deleted, or the node stops.</exception>
     /// <exception cref="OperationCanceledException">Cancelled.</exception>
     public async IAsyncEnumerable<FeedItem> ReadAsync(
         FeedPosition position, bool follow, [EnumeratorCancellation] CancellationToken cancellationToken)
@@ -44,7 +44,7 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
             {
                 // The state was replaced by a snapshot, which this waits for; or the table was deleted.
                 if ((await group.ReadBarrierAsync(cancellationToken).ConfigureAwait(false)).Failure == GroupFailure.Stopped)
-                    throw new ObjectDisposedException($"group {group.GroupId}", "The table was deleted, or the node stops.");
+                    throw new TableClosedException("The table was deleted, or the node stops.");
             }
             else if (item is FeedItem.Commands)
             {
@@ -73,7 +73,7 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
         {
             read = source.Read(batchBytes);
         }
-        catch (ObjectDisposedException)
+        catch (TableClosedException)
         {
             return null;
         }

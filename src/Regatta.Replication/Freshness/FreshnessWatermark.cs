@@ -11,13 +11,27 @@ namespace Regatta.Replication.Freshness;
 public readonly record struct FreshnessWatermark(long Revision, ChainHash Chain, long Timestamp)
 {
     /// <summary>The watermark of this node's own state, which contains everything committed before <paramref name="timestamp"/>.</summary>
-    /// <exception cref="ObjectDisposedException">The table is being closed.</exception>
-    /// <returns>Null: the state has just changed and the changelog was compacted. Try again.</returns>
+    /// <returns>Null: the state has just changed and the changelog was compacted or closed. Try again.</returns>
     public static FreshnessWatermark? Of(ITableReader reader, long timestamp)
     {
         ArgumentNullException.ThrowIfNull(reader);
         long revision = reader.Revision;
-        ChainRead chain = reader.ReadChain(revision);
-        return chain.Found ? new FreshnessWatermark(revision, chain.Chain, timestamp) : null;
+        return ChainAt(reader, revision) is { } chain ? new FreshnessWatermark(revision, chain, timestamp) : null;
+    }
+
+    /// <summary>Whether a table that has reached this revision is proven to have the same history.</summary>
+    internal bool IsIn(ITableReader reader) => ChainAt(reader, Revision) == Chain;
+
+    // Without a hash a watermark does not count, so the table can only appear staler than it is.
+    private static ChainHash? ChainAt(ITableReader reader, long revision)
+    {
+        try
+        {
+            return reader.ReadChain(revision) is { Found: true } read ? read.Chain : null;
+        }
+        catch (TableClosedException)
+        {
+            return null;
+        }
     }
 }

@@ -109,8 +109,7 @@ public sealed class TableFreshness(ITableGroup group)
                 continue;
             _waiting.RemoveAt(i);
             // If its revision was compacted, a later watermark will do.
-            ChainRead here = reader.ReadChain(watermark.Revision);
-            if (here.Found && here.Chain == watermark.Chain)
+            if (watermark.IsIn(reader))
             {
                 Reach(watermark);
                 return;

@@ -13,7 +13,7 @@ public interface ISnapshotSource
     /// <exception cref="IOException">It is not available now; the message says why.</exception>
     /// <exception cref="TimeoutException">The leader site did not answer.</exception>
     /// <exception cref="InvalidDataException">The snapshot is damaged, or of another incarnation.</exception>
-    /// <exception cref="ObjectDisposedException">The table's group no longer runs on this node.</exception>
+    /// <exception cref="TableClosedException">The table's group no longer runs on this node.</exception>
     Task<InstallCommand> StageAsync(
         ITableGroup group, string table, Incarnation incarnation, long leastRevision, CancellationToken cancellationToken);
 }

@@ -88,7 +88,7 @@ public sealed partial class TablePuller(
                 SetState(PullState.Refused, e.Message);
                 wait = backoff.Next();
             }
-            catch (ObjectDisposedException)
+            catch (TableClosedException)
             {
                 // The table is being deleted, or its state replaced.
                 wait = backoff.Next();

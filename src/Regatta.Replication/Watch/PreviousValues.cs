@@ -28,7 +28,7 @@ internal sealed class PreviousValues(Func<long, ChangeParts, IChangeReader> open
         change.Replaced == 0 ? null : new KeyRecord(change.Key, new RecordHeader(0, change.Replaced, 0), default);
 
     /// <returns>See <see cref="WatchEvent.Previous"/>.</returns>
-    /// <exception cref="ObjectDisposedException">The table was closed, or its state is just being replaced.</exception>
+    /// <exception cref="TableClosedException">The table was closed, or its state is just being replaced.</exception>
     /// <exception cref="InvalidDataException">The changelog is damaged.</exception>
     public KeyRecord? Of(in WatchEvent change)
     {

@@ -86,7 +86,8 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
         TaskCompletionSource? begin = null;
         lock (_gate)
         {
-            ObjectDisposedException.ThrowIf(_isDisposed, this);
+            if (_isDisposed)
+                throw new TableClosedException("The watches of the table have ended.");
             if (watch.IsClosed)
                 return Joining.Joined;
             if (!_isRunning)
@@ -165,7 +166,7 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
                 }
             }
         }
-        catch (Exception e) when (e is ObjectDisposedException or OperationCanceledException)
+        catch (Exception e) when (e is TableClosedException or OperationCanceledException)
         {
             Stop(new WatchEnd.Replaced());
         }

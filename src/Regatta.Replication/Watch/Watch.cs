@@ -229,7 +229,7 @@ public sealed class Watch
             bool isComplete = _rest.Items[0].Revision > last.Number;
             return new WatchItem.Events(piece, last.Number, isComplete, isComplete ? last.Chain : last.Before);
         }
-        catch (ObjectDisposedException)
+        catch (TableClosedException)
         {
             return Ended(new WatchEnd.Replaced());
         }
@@ -325,7 +325,7 @@ public sealed class Watch
             Schedule();
             return null;
         }
-        catch (ObjectDisposedException)
+        catch (TableClosedException)
         {
             return Ended(new WatchEnd.Replaced());
         }

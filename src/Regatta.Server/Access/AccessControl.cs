@@ -1,6 +1,5 @@
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
-using Regatta.RaftLog;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 
@@ -44,32 +43,15 @@ internal sealed partial class AccessControl(
         lock (_gate)
         {
             SiteEpoch epoch = catalogue.Epoch;
-            using ITableView view = catalogue.Group.Reader.OpenView();
-            Publish(AccessRecords.Read(view) with { Epoch = epoch });
+            Publish(catalogue.Read(AccessRecords.Read) with { Epoch = epoch });
         }
     }
 
     /// <summary>Follows the catalogue until cancelled. Fails if the rules cannot be read: the former ones may be revoked.</summary>
     public async Task RunAsync(CancellationToken cancellationToken)
     {
-        while (!cancellationToken.IsCancellationRequested)
-        {
-            try
-            {
-                await catalogue.WaitForChangeAsync(Volatile.Read(ref _policy).Place, cancellationToken);
-                Load();
-            }
-            catch (OperationCanceledException) when (cancellationToken.IsCancellationRequested)
-            {
-                return;
-            }
-            catch (ObjectDisposedException)
-            {
-                // The catalogue's store is being replaced by a snapshot, or the node stops.
-                if ((await catalogue.Group.ReadBarrierAsync(cancellationToken)).Failure == GroupFailure.Stopped)
-                    return;
-            }
-        }
+        while (await catalogue.TryWaitForChangeAsync(Volatile.Read(ref _policy).Place, cancellationToken))
+            Load();
     }
 
     /// <summary>
@@ -99,7 +81,7 @@ internal sealed partial class AccessControl(
             Load();
             return true;
         }
-        catch (Exception e) when (e is InvalidDataException or ObjectDisposedException)
+        catch (InvalidDataException)
         {
             // RunAsync reads them again, and stops the node if they are damaged.
             return false;

@@ -1,5 +1,6 @@
 using Google.Protobuf;
 using Microsoft.Extensions.Logging;
+using Regatta.Core;
 using Regatta.Protocol.Peer;
 using Regatta.Server.Calls;
 using Regatta.Server.Options;
@@ -42,7 +43,7 @@ internal sealed class RingAlias(
         {
             return table.LastChoice = table.HasArrived ? Choose(table, now) : null;
         }
-        catch (ObjectDisposedException)
+        catch (TableClosedException)
         {
             // The table is being deleted, or replaced by a snapshot.
             return last;

@@ -78,17 +78,4 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
 
     /// <summary>The header of a reply that shows the newest revision.</summary>
     public ReplyHeader Header() => Header(Group.Reader.Revision);
-
-    /// <summary>The group's status; null once the table is being deleted or the node stops.</summary>
-    public GroupStatus? TryStatus()
-    {
-        try
-        {
-            return Group.Status;
-        }
-        catch (ObjectDisposedException)
-        {
-            return null;
-        }
-    }
 }

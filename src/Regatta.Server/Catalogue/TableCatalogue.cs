@@ -35,6 +35,8 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     /// <summary>The site epoch as this node knows it.</summary>
     public SiteEpoch Epoch => Group.Reader.Epoch;
 
+    public CataloguePlace Place => new(Epoch, Group.Reader.Revision);
+
     /// <summary>The leader site has answered with this history id, so it is the site that has taken over from Go Regatta.</summary>
     public void NoteRegattaLeaderSite() => _mayFollowGo = false;
 
@@ -235,32 +237,22 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     }
 
     /// <summary>All tables. Reads this node's state: call a read barrier before.</summary>
-    public CatalogueState Read()
-    {
-        using ITableView view = Group.Reader.OpenView();
-        return CatalogueState.Read(view);
-    }
+    public CatalogueState Read() => Read(CatalogueState.Read);
 
-    /// <summary>As <see cref="Read"/>; if the catalogue's store is being replaced by a snapshot, waits and reads the new one.</summary>
-    public ValueTask<CatalogueState> ReadAsync(CancellationToken cancellationToken) => ReadAsync(CatalogueState.Read, cancellationToken);
-
-    /// <summary>Reads any part of the catalogue in the same way.</summary>
-    public async ValueTask<T> ReadAsync<T>(Func<ITableView, T> read, CancellationToken cancellationToken)
+    /// <summary>Reads any part of the catalogue from one view. Starts again if a snapshot replaces the state meanwhile.</summary>
+    /// <exception cref="TableClosedException">The node has stopped. Its background loops end before that.</exception>
+    public T Read<T>(Func<ITableView, T> read)
     {
         while (true)
         {
+            using ITableView view = Group.Reader.OpenView();
             try
             {
-                using ITableView view = Group.Reader.OpenView();
                 return read(view);
             }
-            catch (ObjectDisposedException)
+            catch (TableClosedException) when (view.Ending.IsCancellationRequested)
             {
-                // Waits for the new store; there is none if the node stops.
-                GroupFailure failure = (await Group.ReadBarrierAsync(cancellationToken)).Failure;
-                cancellationToken.ThrowIfCancellationRequested();
-                if (failure == GroupFailure.Stopped)
-                    throw;
+                // The new state is in place before the views of the former one end.
             }
         }
     }
@@ -287,6 +279,16 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
         }
     }
 
+    /// <summary>As <see cref="WaitForChangeAsync"/>, but a group that has stopped does not end the wait.</summary>
+    /// <returns>False: the wait was cancelled.</returns>
+    public Task<bool> TryWaitForChangeAsync(CataloguePlace seen, CancellationToken cancellationToken) => NextChange.TryUntilAsync(
+        next =>
+        {
+            next.Of(Group);
+            return Place != seen;
+        },
+        time, cancellationToken);
+
     /// <summary>Where other sites find a node. No effect if that is known.</summary>
     public async Task RegisterAsync(SiteNodeRecord node, CancellationToken cancellationToken)
     {
@@ -305,8 +307,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
             : default;
         if (_siteNodes is { } cached && cached.State == state)
             return cached.Nodes;
-        using ITableView view = Group.Reader.OpenView();
-        return (_siteNodes = new ParsedSiteNodes(state, SiteNodes(view))).Nodes;
+        return (_siteNodes = new ParsedSiteNodes(state, Read(SiteNodes))).Nodes;
     }
 
     /// <summary>The nodes that serve other sites, in a view of the catalogue.</summary>

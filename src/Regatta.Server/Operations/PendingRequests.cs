@@ -11,30 +11,19 @@ internal sealed class PendingRequests
     /// <summary>Runs a request. It can be cancelled before <paramref name="work"/> waits for the first time.</summary>
     public async Task<T> WorkAsync<T>(ByteString id, Func<CancellationToken, Task<T>> work, CancellationToken cancellationToken)
     {
-        using CancellationTokenSource source = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
-        _open.TryAdd(id, source);
+        // Never disposed, so that Withdraw can race with the end of the request. It has no timer and no registration.
+        CancellationTokenSource withdrawn = _open.GetOrAdd(id, static _ => new CancellationTokenSource());
+        using CancellationTokenSource source = CancellationTokenSource.CreateLinkedTokenSource(withdrawn.Token, cancellationToken);
         try
         {
             return await work(source.Token);
         }
         finally
         {
-            _open.TryRemove(KeyValuePair.Create(id, source));
+            _open.TryRemove(KeyValuePair.Create(id, withdrawn));
         }
     }
 
     /// <summary>Cancels a request; does nothing if it has ended.</summary>
-    public void Withdraw(ByteString id)
-    {
-        if (!_open.TryGetValue(id, out CancellationTokenSource? source))
-            return;
-        try
-        {
-            source.Cancel();
-        }
-        catch (ObjectDisposedException)
-        {
-            // The request has just ended.
-        }
-    }
+    public void Withdraw(ByteString id) => _open.GetValueOrDefault(id)?.Cancel();
 }

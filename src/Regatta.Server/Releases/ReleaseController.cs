@@ -1,4 +1,5 @@
 using Microsoft.Extensions.Logging;
+using Regatta.Core;
 using Regatta.Protocol.Peer;
 using Regatta.RaftLog;
 using Regatta.Server.Calls;
@@ -80,7 +81,7 @@ internal sealed partial class ReleaseController(
             {
                 await step;
             }
-            catch (Exception e) when (e is ServerException or ObjectDisposedException)
+            catch (Exception e) when (e is ServerException or TableClosedException)
             {
                 LogFailed(table.Name, e.Message);
             }

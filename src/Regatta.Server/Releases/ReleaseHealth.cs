@@ -1,3 +1,4 @@
+using Regatta.Core;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Releases.Steps;
@@ -21,7 +22,7 @@ internal sealed class ReleaseHealth(StagedTables staged, RingUpdates rings, Site
                 ? new(decision, decision.Rings.FirstOrDefault(ring => !rings.Agrees(table, decision, ring))?.Name, time.GetUtcNow())
                 : null;
         }
-        catch (ObjectDisposedException)
+        catch (TableClosedException)
         {
             // A snapshot is replacing the table.
             return null;

@@ -1,4 +1,5 @@
 using Google.Protobuf;
+using Regatta.Core;
 using Regatta.Protocol.V1Ext;
 using Regatta.RaftLog;
 using Regatta.Server.Access;
@@ -68,7 +69,7 @@ internal sealed class ReleaseRouter(
                 _ => true,
             };
         }
-        catch (ObjectDisposedException)
+        catch (TableClosedException)
         {
             // A snapshot is replacing the table.
             return false;

@@ -53,7 +53,7 @@ internal sealed partial class RingTables(
                 }
             }
             catch (Exception e)
-                when (e is ServerException or StorageException or IOException or TimeoutException or ObjectDisposedException)
+                when (e is ServerException or StorageException or IOException or TimeoutException or TableClosedException)
             {
                 stopping.ThrowIfCancellationRequested();
                 LogFailed(table.Name, e.Message);

@@ -56,7 +56,7 @@ internal sealed class RingUpdates(StagedTables staged, SiteLeadership leadership
             return staged.FindRing(table, target) is { } ring && RingCommands.Agrees(StagedTables.StateOf(ring), decision, target)
                 && ring.Group.Reader.Epoch == table.Group.Reader.Epoch && table.Group.Reader.Break.Revision == decision.HistoryBreak;
         }
-        catch (ObjectDisposedException)
+        catch (TableClosedException)
         {
             return false;
         }
@@ -79,7 +79,7 @@ internal sealed class RingUpdates(StagedTables staged, SiteLeadership leadership
             return Prepare(table, name) is ({ } ring, { } command)
                 && (await ring.Group.ProposeAsync(command, cancellationToken)).Result is ReplicatedResult { IsApplied: true };
         }
-        catch (ObjectDisposedException)
+        catch (TableClosedException)
         {
             // One of the tables is being replaced by a snapshot.
             return false;

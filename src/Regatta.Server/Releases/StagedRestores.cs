@@ -27,7 +27,7 @@ internal sealed class StagedRestores(
             return null;
         await reconciler.WaitAsync(present.Written, cancellationToken);
         ServedTable? table = served.Snapshot.Find(present.Name);
-        bool hasCompanions = (await catalogue.ReadAsync(cancellationToken)).Tables
+        bool hasCompanions = catalogue.Read().Tables
             .Any(other => StagedName.IsCompanion(other.Name) && StagedName.TableOf(other.Name) == present.Name);
         // An ordinary table needs no quorum: it may be restored because it is damaged.
         if (!hasCompanions && table?.Group.Reader.Staging.IsStaged != true)
@@ -63,7 +63,7 @@ internal sealed class StagedRestores(
     {
         if (!(await catalogue.Group.ReadBarrierAsync(deadline.Token)).Succeeded)
             throw Unconfirmed("the catalogue cannot be read");
-        if ((await catalogue.ReadAsync(deadline.Token)).Restores.FirstOrDefault(one => one.Name == table.Name) is { } restore
+        if (catalogue.Read().Restores.FirstOrDefault(one => one.Name == table.Name) is { } restore
             && await catalogue.GiveUpRestoreAsync(restore, deadline.Token) is not { Result: TxnResult })
             throw Unconfirmed("a restore is running");
         if (catalogue.Find(table.Name)?.Number != table.Incarnation.Number)

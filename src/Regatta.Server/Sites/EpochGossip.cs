@@ -148,19 +148,8 @@ internal sealed partial class EpochGossip(
 
     private static string Text(Uri address) => address.GetLeftPart(UriPartial.Authority);
 
-    /// <summary>The nodes of all sites; empty while the catalogue cannot be read.</summary>
-    public ImmutableArray<SiteNodeRecord> Known()
-    {
-        try
-        {
-            return catalogue.SiteNodes();
-        }
-        catch (ObjectDisposedException)
-        {
-            // The catalogue's state is being replaced, or the node stops.
-            return [];
-        }
-    }
+    /// <summary>The nodes of all sites.</summary>
+    public ImmutableArray<SiteNodeRecord> Known() => catalogue.SiteNodes();
 
     private Task AskToRegisterAsync(CancellationToken cancellationToken)
     {
@@ -198,7 +187,7 @@ internal sealed partial class EpochGossip(
         {
             Hear(await call(Message(), limit.Token));
         }
-        catch (Exception e) when (e is LeaderSiteException or OperationCanceledException or InvalidDataException or ObjectDisposedException)
+        catch (Exception e) when (e is LeaderSiteException or OperationCanceledException or InvalidDataException)
         {
             // The next round tries again. A site of another history or format version never answers.
             cancellationToken.ThrowIfCancellationRequested();

@@ -1,6 +1,7 @@
 using System.Diagnostics.CodeAnalysis;
 using System.Globalization;
 using System.Runtime.InteropServices;
+using Regatta.Core;
 using static Regatta.Storage.Rocks.LibRocksDb;
 
 namespace Regatta.Storage.Rocks;
@@ -98,7 +99,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
     });
 
     /// <summary>Keeps the database open until disposed.</summary>
-    /// <exception cref="ObjectDisposedException">It is closed.</exception>
+    /// <exception cref="TableClosedException">It is closed.</exception>
     internal DatabaseLease Lease()
     {
         AddReference();
@@ -108,11 +109,11 @@ internal sealed unsafe class TableDatabase : SafeHandle
     /// <summary>Cancels long reads. Callbacks run on other threads.</summary>
     internal void EndViews() => _ = _ending.CancelAsync();
 
-    /// <exception cref="ObjectDisposedException"><see cref="EndViews"/> was called.</exception>
+    /// <exception cref="TableClosedException"><see cref="EndViews"/> was called.</exception>
     internal void ThrowIfEnding()
     {
         if (_ending.IsCancellationRequested)
-            throw new ObjectDisposedException("TableStore", $"The table store in {Directory} is being closed.");
+            throw new TableClosedException($"The table store in {Directory} is being closed.");
     }
 
     /// <summary>As <see cref="Lease"/>, for references that outlive a method; ended by <see cref="SafeHandle.DangerousRelease"/>.</summary>
@@ -127,7 +128,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
         }
         catch (ObjectDisposedException)
         {
-            throw new ObjectDisposedException("TableStore", $"The table store in {Directory} is closed.");
+            throw new TableClosedException($"The table store in {Directory} is closed.");
         }
     }
 
@@ -249,7 +250,8 @@ internal sealed unsafe class TableDatabase : SafeHandle
     internal void ThrowRead(nint error)
     {
         string text = RocksError.Text(error);
-        ObjectDisposedException.ThrowIf(_isDisposed && !System.IO.Directory.Exists(Directory), this);
+        if (_isDisposed && !System.IO.Directory.Exists(Directory))
+            throw new TableClosedException($"The table store in {Directory} was deleted.");
         throw RocksError.Of(text, Directory);
     }
 

@@ -405,7 +405,6 @@ public sealed class TableStore : ITableStore, IDisposable
 
     public ChainRead ReadChain(long revision)
     {
-        using DatabaseLease lease = _database.Lease();
         ArgumentOutOfRangeException.ThrowIfNegative(revision);
         // Read the published revision first: published <= applied.
         ArgumentOutOfRangeException.ThrowIfGreaterThan(revision, Revision);

@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
 using System.Diagnostics.CodeAnalysis;
+using Regatta.Core;
 
 namespace Regatta.Tables.Groups;
 
@@ -17,7 +18,7 @@ internal sealed class GroupSet
 
     public bool TryGetSlot(long groupId, [NotNullWhen(true)] out GroupSlot? slot) => _slots.TryGetValue(groupId, out slot);
 
-    /// <exception cref="ObjectDisposedException">The group does not run here.</exception>
+    /// <exception cref="TableClosedException">The group does not run here.</exception>
     public GroupSlot RunningSlot(long groupId) =>
         _slots.GetValueOrDefault(groupId) is { Group: not null } slot ? slot : throw NotRunning(groupId);
 
@@ -37,6 +38,5 @@ internal sealed class GroupSet
     /// <summary>Forgets a dropped group. The caller holds the lock of its slot.</summary>
     public void Remove(long groupId) => _slots.TryRemove(groupId, out _);
 
-    public static ObjectDisposedException NotRunning(long groupId) =>
-        new($"group {groupId}", "The table's group does not run on this node.");
+    public static TableClosedException NotRunning(long groupId) => new($"Group {groupId} does not run on this node.");
 }

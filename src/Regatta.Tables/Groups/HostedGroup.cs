@@ -105,7 +105,7 @@ internal sealed class HostedGroup(TableGroup group) : ITableGroup
             {
                 return await wait(seen).ConfigureAwait(false);
             }
-            catch (ObjectDisposedException) when (_swap is not null || seen != _current)
+            catch (TableClosedException) when (_swap is not null || seen != _current)
             {
                 // The group was replaced. The loop continues with the new one, or reports the failure of the old one.
             }

@@ -19,8 +19,7 @@ internal sealed partial class TableGroup
 
     private void FailWaiters(string reason)
     {
-        // No object name: it would add a second line to the message.
-        ObjectDisposedException failure = new(null, reason);
+        TableClosedException failure = new(reason);
         _progress.Fail(failure);
         _views.Fail(failure);
     }

@@ -1,4 +1,5 @@
 using Microsoft.Extensions.Logging;
+using Regatta.Core;
 using Regatta.RaftLog;
 using Regatta.Storage;
 
@@ -112,7 +113,7 @@ internal sealed partial class TableGroup
         {
             await FinishAsync().WaitAsync(_context.Options.BarrierTimeout, _context.Time, _context.FailStop.Token).ConfigureAwait(false);
         }
-        catch (Exception e) when (e is TimeoutException or OperationCanceledException or ObjectDisposedException)
+        catch (Exception e) when (e is TimeoutException or OperationCanceledException or TableClosedException)
         {
             LogNotDrained(_spec.Name, GroupId);
         }

@@ -254,7 +254,7 @@ internal sealed partial class TableGroup : ITableGroup
         {
             return (_state.Bytes, _state.OldestRevision, Fault ?? Withheld);
         }
-        catch (ObjectDisposedException)
+        catch (TableClosedException)
         {
             // The group is being stopped or dropped.
             return (0, 0, "The table's group has stopped.");

@@ -115,7 +115,7 @@ internal sealed partial class HistoryCheck(
             using TimeLimit limit = new(context.Options.BarrierTimeout, context.Time, context.FailStop.Token);
             await CompareAsync(limit.Token).ConfigureAwait(false);
         }
-        catch (Exception e) when (e is OperationCanceledException or ObjectDisposedException)
+        catch (Exception e) when (e is OperationCanceledException or TableClosedException or ObjectDisposedException)
         {
             // The next tick asks the leader again, or the group has stopped.
         }

@@ -46,7 +46,8 @@ internal sealed partial class GroupLifecycle(
         GroupSlot slot = await groups.LockAsync(spec.GroupId, cancellationToken).ConfigureAwait(false);
         try
         {
-            ObjectDisposedException.ThrowIf(stopping.IsCancellationRequested, typeof(GroupHost));
+            if (stopping.IsCancellationRequested)
+                throw new TableClosedException("The node is stopping.");
             if (slot.Group is { } running)
                 return running;
             // From here on the group may have files on disk, even if the start fails.

@@ -1,7 +1,6 @@
 using System.Diagnostics.CodeAnalysis;
 using Regatta.Core;
 using Regatta.Storage;
-using Regatta.Storage.Stores;
 using Regatta.Tables.Disks;
 using Regatta.Tables.Site;
 using Regatta.Tables.Snapshots;
@@ -89,7 +88,7 @@ public interface IGroupHost : IAsyncDisposable
     /// </exception>
     /// <exception cref="TimeoutException">The other site did not answer in time; call again later.</exception>
     /// <exception cref="InvalidDataException">The snapshot is damaged, or of another incarnation of the table.</exception>
-    /// <exception cref="ObjectDisposedException">The group does not run on this node.</exception>
+    /// <exception cref="TableClosedException">The group does not run on this node.</exception>
     Task<InstallCommand> StageAsync(
         long groupId, RemoteSiteCall remote, long leastRevision, Incarnation? copied, CancellationToken cancellationToken);
 
@@ -109,7 +108,7 @@ public interface IGroupHost : IAsyncDisposable
     /// <param name="leastRevision">The least revision of the copy; the group has applied it.</param>
     /// <exception cref="IOException">The node makes too many copies now, or its disk failed.</exception>
     /// <exception cref="TimeoutException">The disk was too slow; call again.</exception>
-    /// <exception cref="ObjectDisposedException">The group does not run on this node.</exception>
+    /// <exception cref="TableClosedException">The group does not run on this node.</exception>
     Task<ITableFiles> CopyAsync(long groupId, long leastRevision, CancellationToken cancellationToken);
 
     /// <summary>Serves the calls of <see cref="StageAsync"/> of another site: the files of one snapshot, in checked pieces.</summary>

@@ -155,7 +155,7 @@ internal sealed class LeaderCalls(long groupId, GroupContext context, Func<long>
         {
             await progress.WaitForRevisionAsync(revision, cancellationToken).ConfigureAwait(false);
         }
-        catch (Exception e) when (e is OperationCanceledException or ObjectDisposedException)
+        catch (Exception e) when (e is OperationCanceledException or TableClosedException)
         {
         }
     }

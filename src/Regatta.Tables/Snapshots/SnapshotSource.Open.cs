@@ -1,3 +1,4 @@
+using Regatta.Core;
 using Regatta.RaftLog;
 
 namespace Regatta.Tables.Snapshots;
@@ -55,7 +56,8 @@ internal sealed partial class SnapshotSource
             List<ServedSnapshot> unused = [];
             lock (_gate)
             {
-                ObjectDisposedException.ThrowIf(_stopping.IsCancellationRequested, this);
+                if (_stopping.IsCancellationRequested)
+                    throw new TableClosedException("The node is stopping.");
                 int before = place is null ? 0 : _queue.Before(place);
                 snapshot = Shareable(group, request, isFull: Free(reader) <= before);
                 // A node that opens a new snapshot no longer reads its previous one.

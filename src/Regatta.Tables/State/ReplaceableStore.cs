@@ -57,7 +57,7 @@ internal sealed class ReplaceableStore(TableStore first, Func<bool> isDiskLow) :
             {
                 return seen.Get(key, withValue);
             }
-            catch (ObjectDisposedException) when (seen != _current)
+            catch (TableClosedException) when (seen != _current)
             {
                 // Replaced meanwhile.
             }
@@ -86,7 +86,7 @@ internal sealed class ReplaceableStore(TableStore first, Func<bool> isDiskLow) :
             {
                 return use(seen);
             }
-            catch (ObjectDisposedException) when (seen != _current)
+            catch (TableClosedException) when (seen != _current)
             {
                 // Replaced meanwhile.
             }

@@ -54,8 +54,9 @@ internal sealed class SimulatedGroup : ITableGroup
 
     public string? Withheld { get; private set; }
 
-    public GroupStatus Status =>
-        new(GroupId, LeaderNodeId, Term, 1, _commit, _commit, Replica.Applied, 0, 0, 0, Reader.ReadChain(0).Oldest, Withheld);
+    public GroupStatus Status => new(
+        GroupId, LeaderNodeId, Term, 1, _commit, _commit, Replica.Applied, 0, 0, 0, Reader.ReadChain(0).Oldest,
+        _isStopped ? Stopped : Withheld);
 
     private bool Leads => LeaderNodeId == _host.NodeId;
 
@@ -120,7 +121,8 @@ internal sealed class SimulatedGroup : ITableGroup
 
     public async ValueTask<ExactView?> OpenViewAsync(long revision, CancellationToken cancellationToken)
     {
-        ObjectDisposedException.ThrowIf(_isStopped, this);
+        if (_isStopped)
+            throw new TableClosedException(Stopped);
         if (Reader.Revision >= revision)
             return Reader.Revision == revision ? Replica.OpenView() : null;
         TaskCompletionSource<ExactView?> view = new(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -156,7 +158,7 @@ internal sealed class SimulatedGroup : ITableGroup
         Replica.Store.Close();
         GiveUpProposals(before: long.MaxValue);
         foreach (TaskCompletionSource<ExactView?> view in _views.Keys)
-            view.TrySetException(new ObjectDisposedException(null, Stopped));
+            view.TrySetException(new TableClosedException(Stopped));
         _changed.Raise();
         Log.Members.Remove(this);
         Log.Review();
@@ -165,7 +167,7 @@ internal sealed class SimulatedGroup : ITableGroup
     private static ProposalOutcome Unknown(string reason) => ProposalOutcome.Failed(GroupFailure.Unknown, reason);
 
     private Task NextChangeAsync(CancellationToken cancellationToken) =>
-        _isStopped ? throw new ObjectDisposedException(null, Stopped) : _changed.Next.WaitAsync(cancellationToken);
+        _isStopped ? throw new TableClosedException(Stopped) : _changed.Next.WaitAsync(cancellationToken);
 
     private async ValueTask<BarrierOutcome> AwaitLeaderAsync(Func<bool> isDone, CancellationToken cancellationToken)
     {

@@ -167,11 +167,12 @@ internal sealed partial class SimulatedHost(
 
     private MemoryState StateOf(long groupId) =>
         _groups.GetValueOrDefault(groupId)?.Replica.Store.State
-            ?? throw new ObjectDisposedException(null, $"Group {groupId} does not run.");
+            ?? throw new TableClosedException($"Group {groupId} does not run.");
 
     private async Task UseDiskAsync(CancellationToken cancellationToken)
     {
         await Task.Delay(Scheduler.Milliseconds(2, 40) + Disk.ApplyDelay, machine, cancellationToken);
-        ObjectDisposedException.ThrowIf(_stopped.IsCancellationRequested, this);
+        if (_stopped.IsCancellationRequested)
+            throw new TableClosedException("The node is stopping.");
     }
 }

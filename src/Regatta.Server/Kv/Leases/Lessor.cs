@@ -102,7 +102,7 @@ internal sealed partial class Lessor(
             foreach ((long Id, long Granted)[] ended in times.TakeEnded(Slack).Chunk(RevocationsAtOnce))
                 await Task.WhenAll(ended.Select(lease => RevokeAsync(table, times, lease.Id, lease.Granted, cancellationToken)));
         }
-        catch (Exception e) when (e is ObjectDisposedException or OperationCanceledException)
+        catch (Exception e) when (e is TableClosedException or OperationCanceledException)
         {
             // The table was closed, or the node stops.
         }

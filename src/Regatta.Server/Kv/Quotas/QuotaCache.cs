@@ -1,4 +1,3 @@
-using Regatta.Core;
 using Regatta.Server.Catalogue;
 
 namespace Regatta.Server.Kv.Quotas;
@@ -12,23 +11,10 @@ internal sealed class QuotaCache(TableCatalogue catalogue)
     {
         get
         {
-            ITableReader reader = catalogue.Group.Reader;
-            CataloguePlace place = new(reader.Epoch, reader.Revision);
-            return _entry is { } entry && entry.Place == place ? entry.Quotas : Read(reader, place);
-        }
-    }
-
-    private QuotaSet Read(ITableReader reader, CataloguePlace place)
-    {
-        try
-        {
-            using ITableView view = reader.OpenView();
-            return (_entry = new Entry(place, QuotaRecords.Read(view))).Quotas;
-        }
-        catch (ObjectDisposedException) when (_entry is { } former)
-        {
-            // A snapshot is replacing the catalogue's store, or the node stops.
-            return former.Quotas;
+            CataloguePlace place = catalogue.Place;
+            if (_entry is not { } entry || entry.Place != place)
+                _entry = entry = new Entry(place, catalogue.Read(QuotaRecords.Read));
+            return entry.Quotas;
         }
     }
 

@@ -93,7 +93,7 @@ internal sealed partial class TableSizes(
             using ITableCursor cursor = view.Scan(KeyRange.WithPrefix(default));
             await scheduler.RunAsync(units => SizeScan.Advance(cursor, counter, units), isLarge: false, CancellationToken.None);
         }
-        catch (ObjectDisposedException)
+        catch (TableClosedException)
         {
             counter.Invalidate();
         }

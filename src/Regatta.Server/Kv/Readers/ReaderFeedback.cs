@@ -112,7 +112,7 @@ internal sealed class ReaderFeedback(ServedTables served, StagedTables staged, R
             ? KeyRange.Interval(keys.Start, (byte[])[.. last.Key.Span, 0])
             : keys;
 
-    private static bool IsUnreadable(Exception e) => e is ObjectDisposedException or StorageException or ServerException;
+    private static bool IsUnreadable(Exception e) => e is TableClosedException or StorageException or ServerException;
 
     /// <summary>Takes a table's lock, and brings its readers up to date.</summary>
     private Lock.Scope Enter(string table, out TableReaders readers)

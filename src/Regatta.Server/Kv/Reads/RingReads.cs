@@ -79,7 +79,7 @@ internal sealed class RingReads(
 
     /// <summary>Whether a read has failed only because it asked the wrong table.</summary>
     public bool ShouldRepeat(Call call, ByteString name, RingChoice? choice, Exception failure) =>
-        failure is ServerException or ObjectDisposedException && !call.IsFromSite && (failure as ServerException)?.Error.Kind switch
+        failure is ServerException or TableClosedException && !call.IsFromSite && (failure as ServerException)?.Error.Kind switch
         {
             ErrorKind.Aborted => true,
             ErrorKind.TableNotFound => choice?.Ring is not null,

@@ -182,7 +182,7 @@ internal sealed class WatchHub(
                 ? ChangeCodec.ReadChain(record.Record)
                 : null;
         }
-        catch (Exception e) when (e is ObjectDisposedException or ArgumentOutOfRangeException or StorageException or InvalidDataException)
+        catch (Exception e) when (e is TableClosedException or ArgumentOutOfRangeException or StorageException or InvalidDataException)
         {
             // The table was just replaced by a snapshot, or cannot be read; the watch will report that.
             return null;

@@ -62,7 +62,7 @@ internal sealed class LocalWrites(
         {
             return await sorted.CompleteAsync(table, txn, answer, deadline);
         }
-        catch (Exception e) when (e is ServerException or ObjectDisposedException)
+        catch (Exception e) when (e is ServerException or TableClosedException)
         {
             throw new ServerException(
                 ErrorKind.Unknown,

@@ -104,7 +104,7 @@ internal sealed class TableAdmin(
         {
             await reconciler.WaitAsync(revision, deadline.Token);
         }
-        catch (ObjectDisposedException)
+        catch (TableClosedException)
         {
             throw Done("this node is stopping: " + fate);
         }

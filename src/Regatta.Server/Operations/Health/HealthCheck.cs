@@ -53,7 +53,7 @@ internal sealed class HealthCheck(
                 Fault = table.Group.Fault ?? table.Group.Withheld ?? "",
                 Following = following[table.Name].FirstOrDefault(),
             };
-            if (access.Allows(call, RequiredAccess.ReadAll(table.Name)) && table.TryStatus() is { } group)
+            if (access.Allows(call, RequiredAccess.ReadAll(table.Name)) && table.Group.Status is var group)
                 (health.Revision, health.DbBytes) = ((ulong)group.Applied.Revision, (ulong)group.StoreBytes);
             yield return health;
         }

@@ -57,11 +57,7 @@ internal sealed class NodeStatus(
         TableSnapshot tables = served.Snapshot;
         foreach (ServedTable table in tables.Tables)
         {
-            if (table.TryStatus() is not { } status)
-            {
-                reply.Errors.Add($"table '{table.Name}' is being closed");
-                continue;
-            }
+            GroupStatus status = table.Group.Status;
             reply.Tables.Add(table.Name, Describe(table, status));
             if (status.Fault is { } fault)
                 reply.Errors.Add($"table '{table.Name}': {fault}");

@@ -83,7 +83,7 @@ internal sealed class SiteReporter(
             return !remote.UpstreamAddresses.IsEmpty
                 && (await _sender.SendAsync(stopping) is not { } receipt || CommandMessages.Read(receipt.Epoch) == leadership.Latest);
         }
-        catch (Exception e) when (e is LeaderSiteException or OperationCanceledException or InvalidDataException or ObjectDisposedException)
+        catch (Exception e) when (e is LeaderSiteException or OperationCanceledException or InvalidDataException)
         {
             stopping.ThrowIfCancellationRequested();
             return false;

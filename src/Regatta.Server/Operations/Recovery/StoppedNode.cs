@@ -87,7 +87,7 @@ public sealed class StoppedNode : IDisposable
     /// <exception cref="StorageRefusedException">The node lacks a part of the catalogue.</exception>
     public ITableSource OpenTables()
     {
-        OfflineGroups groups = _cloned ?? throw new ObjectDisposedException(nameof(StoppedNode));
+        OfflineGroups groups = _cloned ?? throw new InvalidOperationException("The tables cannot be read after a recovery.");
         if (_catalogue.Revision < _arrivals.Of(CatalogueKeys.CatalogueGroup).Revision)
             throw new StorageRefusedException($"the list of tables had not arrived at the node of {_directory.Root}: use another node");
         CatalogueCopy catalogue = groups.Read(CatalogueSpec, store =>

@@ -92,7 +92,7 @@ internal sealed partial class SharedFeed(ServedTable table, RecentChanges recent
     public ServerError? ErrorOf(Exception e)
     {
         if (ServerError.OfStorage(e) is not { } unreadable)
-            return e is ObjectDisposedException ? ServerError.TableClosed : (e as ServerException)?.Error;
+            return e is TableClosedException ? ServerError.TableClosed : (e as ServerException)?.Error;
         LogUnreadable(e, table.Name);
         return unreadable;
     }

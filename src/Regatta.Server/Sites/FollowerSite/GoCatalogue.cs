@@ -82,10 +82,6 @@ internal sealed partial class GoCatalogue(
         {
             Become(e.Failure == LeaderSiteFailure.Unreachable ? PullState.LeaderUnreachable : PullState.Refused, e.Message);
         }
-        catch (ObjectDisposedException)
-        {
-            // The catalogue's store is being replaced by a snapshot, or the node stops.
-        }
         catch (OperationCanceledException) when (cancellationToken.IsCancellationRequested)
         {
             // The node stops.

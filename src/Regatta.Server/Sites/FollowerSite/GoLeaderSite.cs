@@ -127,5 +127,5 @@ internal sealed class GoLeaderSite(
     private ServedTable Find(string name, Incarnation? incarnation) =>
         served.Snapshot.Find(name) is { } table && table.Incarnation == incarnation
             ? table
-            : throw new ObjectDisposedException($"table '{name}'", "The table was deleted or replaced.");
+            : throw new TableClosedException($"Table '{name}' was deleted or replaced.");
 }

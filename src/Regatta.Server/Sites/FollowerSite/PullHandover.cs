@@ -91,10 +91,6 @@ internal sealed partial class PullHandover(
         {
             LogNotMoved(target.Name, target.Group.GroupId, node, "it did not become the leader in time");
         }
-        catch (ObjectDisposedException)
-        {
-            // The table is being deleted.
-        }
     }
 
     [LoggerMessage(LogLevel.Warning,

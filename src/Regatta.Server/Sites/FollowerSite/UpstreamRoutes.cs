@@ -63,10 +63,11 @@ internal sealed class UpstreamRoutes(
     {
         // If the site has moved, the catalogue learns its new addresses only from there.
         if (leadership.Current is { Source: { } source } state)
-            return [.. Registered(source).Union(source == state.Latest.Site ? state.ToldAddresses : [])];
+            return [.. gossip.AddressesOf(source).Union(source == state.Latest.Site ? state.ToldAddresses : [])];
         if (_configured.IsEmpty)
             return [];
-        return LeaderSiteRank == _configured.Length && Founder is { } founder && Registered(founder) is { IsEmpty: false } registered
+        return LeaderSiteRank == _configured.Length && Founder is { } founder
+            && gossip.AddressesOf(founder) is { IsEmpty: false } registered
             ? registered
             : [.. _configured.Where(address => RelayAt(address) is null)];
     }
@@ -144,17 +145,4 @@ internal sealed class UpstreamRoutes(
 
     private NamedSite? RelayAt(Uri address) =>
         _known.GetValueOrDefault(address) is { } site && site.Id != leadership.Latest.Site ? site : null;
-
-    private ImmutableArray<Uri> Registered(Guid site)
-    {
-        try
-        {
-            return gossip.AddressesOf(site);
-        }
-        catch (ObjectDisposedException)
-        {
-            // The catalogue's state is being replaced, or the node stops.
-            return [];
-        }
-    }
 }

@@ -30,8 +30,7 @@ internal sealed partial class SiteAdmin(
         access.Authorize(call, RequiredAccess.SiteAdmin);
         using CallDeadline deadline = deadlines.Start(call);
         await catalogue.Group.BarrierAsync(deadline);
-        return (await catalogue.ReadAsync(AccessRecords.ReadPlacements, deadline.Token)).Values
-            .OrderBy(static one => one.Sites, StringComparer.Ordinal);
+        return catalogue.Read(AccessRecords.ReadPlacements).Values.OrderBy(static one => one.Sites, StringComparer.Ordinal);
     }
 
     public Task<SiteChange> SetAsync(Call call, Placement wanted, bool isDryRun) =>

@@ -174,7 +174,7 @@ internal sealed partial class AccessAdmin(
         {
             control.Load();
         }
-        catch (ObjectDisposedException)
+        catch (TableClosedException)
         {
             throw new ServerException(
                 ErrorKind.Unknown, "the change was applied, but this node could not read it back; do not repeat it", WriteOutcome.Applied);

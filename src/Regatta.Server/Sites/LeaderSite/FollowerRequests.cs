@@ -84,7 +84,7 @@ internal sealed class FollowerRequests(
     {
         served.ThrowIfClosed();
         return request.HistoryId == CommandMessages.Id(catalogue.History)
-            ? inventory.LocalAsync(access.TablesOf(call), call.Cancellation)
+            ? Task.FromResult(inventory.Local(access.TablesOf(call)))
             : throw ServerError.Precondition($"this site has the history {catalogue.History:N}").ToException();
     }
 

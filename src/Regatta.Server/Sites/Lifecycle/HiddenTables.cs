@@ -54,7 +54,7 @@ internal sealed partial class HiddenTables(
             if (await plan() is not { } table)
                 return 0;
             // Of a restore whose begin had an unknown outcome, or that could not be given up.
-            await GiveUpFormerAsync(cancellationToken, takesOver);
+            await GiveUpFormerAsync(takesOver);
             return await admission.RunAsync(() => RunAsync(table, cancellationToken), cancellationToken);
         }
         finally
@@ -97,7 +97,7 @@ internal sealed partial class HiddenTables(
             return;
         try
         {
-            await GiveUpFormerAsync(cancellationToken);
+            await GiveUpFormerAsync();
         }
         finally
         {
@@ -107,9 +107,9 @@ internal sealed partial class HiddenTables(
 
     /// <summary>Must not run beside a restore.</summary>
     /// <param name="takesOver">Also gives up another node's attempt to create this imported table, draft or ring.</param>
-    private async Task GiveUpFormerAsync(CancellationToken cancellationToken, string? takesOver = null)
+    private async Task GiveUpFormerAsync(string? takesOver = null)
     {
-        foreach (CatalogueRestore restore in (await catalogue.ReadAsync(cancellationToken)).Restores.Where(
+        foreach (CatalogueRestore restore in catalogue.Read().Restores.Where(
             restore => restore.NodeId == options.RaftNodeId || groups.Membership.Nodes.All(node => node.Id != restore.NodeId)
                 || (restore.Name == takesOver && (restore.Import is not null || StagedName.IsCompanion(restore.Name)))))
             await GiveUpAsync(restore);
@@ -151,7 +151,7 @@ internal sealed partial class HiddenTables(
             await reconciler.WaitAsync(catalogue.Group.Reader.Revision, cancellationToken);
             return restore.Number;
         }
-        catch (Exception e) when (e is OperationCanceledException or ObjectDisposedException)
+        catch (Exception e) when (e is OperationCanceledException or TableClosedException)
         {
             throw new ServerException(
                 ErrorKind.Unknown, $"table '{name}' is restored; this node does not serve it yet", WriteOutcome.Applied);
@@ -166,7 +166,7 @@ internal sealed partial class HiddenTables(
             throw new IOException($"the restore could not begin: {outcome.Reason}");
         if (begun.Succeeded)
             return new CatalogueRestore(name, CatalogueKeys.NumberOf(epoch, begun.Revision), options.RaftNodeId, first) { Import = import };
-        long other = (await catalogue.ReadAsync(cancellationToken)).Restores.FirstOrDefault(restore => restore.Name == name)?.NodeId ?? 0;
+        long other = catalogue.Read().Restores.FirstOrDefault(restore => restore.Name == name)?.NodeId ?? 0;
         throw new ServerError(
             ErrorKind.AlreadyExists,
             $"a table of that name is being restored by node {other}; if that has ended, start that node again, "
@@ -204,7 +204,7 @@ internal sealed partial class HiddenTables(
                 if (outcome.Failure is not (GroupFailure.None or GroupFailure.NoLeader or GroupFailure.Unknown))
                     throw new IOException($"the table could not get its name: {outcome.Reason}");
                 // The name has changed hands, so look again; or somebody has ended the restore.
-                if (outcome.Failure == GroupFailure.None && !(await catalogue.ReadAsync(cancellationToken)).Restores.Contains(restore))
+                if (outcome.Failure == GroupFailure.None && !catalogue.Read().Restores.Contains(restore))
                     throw Cancelled.ToException();
                 cancellationToken.ThrowIfCancellationRequested();
             }

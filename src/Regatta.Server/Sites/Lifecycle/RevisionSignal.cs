@@ -1,3 +1,5 @@
+using Regatta.Core;
+
 namespace Regatta.Server.Sites.Lifecycle;
 
 /// <summary>
@@ -26,12 +28,13 @@ internal sealed class RevisionSignal
         Changed.Raise();
     }
 
-    /// <exception cref="ObjectDisposedException">The signal was closed before the revision was reached.</exception>
+    /// <exception cref="TableClosedException">The signal was closed before the revision was reached.</exception>
     public async Task WaitAsync(long revision, CancellationToken cancellationToken)
     {
         for (Task changed = Changed.Next; Reached < revision; changed = Changed.Next)
         {
-            ObjectDisposedException.ThrowIf(_isClosed && Reached < revision, this);
+            if (_isClosed && Reached < revision)
+                throw new TableClosedException(ServerError.Stopping.Message);
             await changed.WaitAsync(cancellationToken);
         }
     }

@@ -8,10 +8,9 @@ internal sealed partial class TableReconciler
     private Placement? _placement;
 
     /// <summary>Reads the tables and this site's placement at one revision.</summary>
-    private async Task<CatalogueState> ReadAsync(CancellationToken cancellationToken)
+    private CatalogueState Read()
     {
-        (CatalogueState state, _placement) =
-            await catalogue.ReadAsync(view => (CatalogueState.Read(view), placements.OwnIn(view)), cancellationToken);
+        (CatalogueState state, _placement) = catalogue.Read(view => (CatalogueState.Read(view), placements.OwnIn(view)));
         // A table that the site gains is opened like a new one, without its former arrival and watermarks.
         foreach (ServedTable gained in served.Snapshot.Excluded.Where(table => !IsExcluded(table)))
             _running.Remove(gained.Group.GroupId);

@@ -46,13 +46,13 @@ internal sealed partial class TableReconciler(
     /// <summary>
     /// Whether the last pass saw the present catalogue. <see cref="Reached"/> cannot tell: a snapshot may lower the revision.
     /// </summary>
-    public bool IsCurrent => _done.Value == new CataloguePlace(catalogue.Epoch, catalogue.Group.Reader.Revision);
+    public bool IsCurrent => _done.Value == catalogue.Place;
 
     /// <summary>Raised after each pass.</summary>
     public Signal Passed => _reconciled.Changed;
 
     /// <summary>Completes after a pass that saw this catalogue revision.</summary>
-    /// <exception cref="ObjectDisposedException">There will be none: the node stops.</exception>
+    /// <exception cref="TableClosedException">There will be none: the node stops.</exception>
     public Task WaitAsync(long revision, CancellationToken cancellationToken) => _reconciled.WaitAsync(revision, cancellationToken);
 
     /// <summary>Waits until this node has opened every table that its site had before the call.</summary>
@@ -72,7 +72,7 @@ internal sealed partial class TableReconciler(
 
     /// <summary>Waits until a table of the leader site is open here, unless it was deleted or cannot be served.</summary>
     /// <param name="number">The number of its incarnation. A later incarnation ends the wait, too.</param>
-    /// <exception cref="ObjectDisposedException">The node stops.</exception>
+    /// <exception cref="TableClosedException">The node stops.</exception>
     public async Task WaitForTableAsync(ByteString name, long number, CancellationToken cancellationToken)
     {
         // A table that was restored from a backup got its name some time after its group.
@@ -112,7 +112,7 @@ internal sealed partial class TableReconciler(
     public async Task PassAsync(CancellationToken cancellationToken)
     {
         SiteEpoch epoch = catalogue.Epoch;
-        CatalogueState state = await ReadAsync(cancellationToken);
+        CatalogueState state = Read();
         _seen = new CataloguePlace(epoch, state.Revision);
         ForgetRenamed(state);
         Dictionary<long, ServedTable> before =
@@ -145,7 +145,7 @@ internal sealed partial class TableReconciler(
     {
         if (!host.HasUsableState(CatalogueKeys.CatalogueGroup, withWholeLog: true))
             return false;
-        CatalogueState state = await ReadAsync(cancellationToken);
+        CatalogueState state = Read();
         ILookup<bool, CatalogueTable> isUsable = state.Tables.ToLookup(table => host.HasUsableState(table.GroupId, withWholeLog: false));
         await StartMissingAsync(state with { Tables = [.. isUsable[true]], Restores = [] }, isServedUncompared: true, cancellationToken);
         await KeepReplacedAsync(state, before: [], cancellationToken);

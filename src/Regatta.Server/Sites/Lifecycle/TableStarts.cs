@@ -60,7 +60,7 @@ internal sealed class TableStarts : IAsyncDisposable
             while (true)
             {
                 await _catalogue.Group.WaitForRevisionAsync(seen + 1, _over.Token);
-                CatalogueState state = await _catalogue.ReadAsync(_over.Token);
+                CatalogueState state = _catalogue.Read();
                 seen = state.Revision;
                 foreach (long group in _deleted.Keys.Except(state.Groups.Select(static table => table.GroupId)))
                     await _deleted[group].CancelAsync();

@@ -77,7 +77,7 @@ internal sealed class TableHashing(ServerOptions options)
         {
             return Failed(revision, GivenUp);
         }
-        catch (Exception e) when (e is OperationCanceledException or ObjectDisposedException)
+        catch (Exception e) when (e is OperationCanceledException or TableClosedException)
         {
             return Failed(revision, Closed);
         }

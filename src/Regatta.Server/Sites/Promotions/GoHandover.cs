@@ -1,3 +1,4 @@
+using Regatta.Core;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
@@ -69,7 +70,7 @@ internal sealed class GoHandover(
         {
             return await ask();
         }
-        catch (Exception e) when (e is LeaderSiteException or IOException or InvalidDataException or ObjectDisposedException)
+        catch (Exception e) when (e is LeaderSiteException or IOException or InvalidDataException or TableClosedException)
         {
             throw ServerError.Precondition(
                 $"{e.Message.TrimEnd('.')}; {NotPromoted}. Try again when `regatta table status` shows no reason. "
@@ -148,7 +149,7 @@ internal sealed class GoHandover(
         {
             row.Following.LeaderRevision = (ulong)await leader.RevisionAsync(table, last, limit.Token);
         }
-        catch (Exception e) when (e is LeaderSiteException or InvalidDataException or ObjectDisposedException or OperationCanceledException)
+        catch (Exception e) when (e is LeaderSiteException or InvalidDataException or TableClosedException or OperationCanceledException)
         {
             // This site leads already, and the former leader site may be stopped.
         }

@@ -66,7 +66,7 @@ internal sealed partial class PromotionCatchUp(
     public async Task<PromotionPlan> PlanAsync(PlanPromotionRequest request, CancellationToken deadline)
     {
         AskedNode[] others = await inventory.AskAsync(before: [], request.SkipSites, deadline);
-        KnownCopies copies = await inventory.CompareAsync(await inventory.OwnAsync(deadline), others, request.TrustSites, deadline);
+        KnownCopies copies = inventory.Compare(await inventory.OwnAsync(deadline), others, request.TrustSites);
         return copies.Plan(served.Snapshot.Faults);
     }
 
@@ -81,15 +81,15 @@ internal sealed partial class PromotionCatchUp(
         do
         {
             others.AddRange(await inventory.AskAsync(others, request.SkipSites, deadline.Token));
-            InventoryResponse before = await inventory.LocalAsync(deadline.Token);
-            newest = (await inventory.CompareAsync(before, others, request.TrustSites, deadline.Token)).Best(before.Catalogue);
+            InventoryResponse before = inventory.Local();
+            newest = inventory.Compare(before, others, request.TrustSites).Best(before.Catalogue);
             await PullAsync(catalogue.Group, catalogue.Incarnation, newest, deadline);
         }
         while (newest.Node is not null);
 
         await BarrierAsync(deadline);
         InventoryResponse own = await inventory.OwnAsync(deadline.Token);
-        KnownCopies copies = await inventory.CompareAsync(own, others, request.TrustSites, deadline.Token);
+        KnownCopies copies = inventory.Compare(own, others, request.TrustSites);
         PromotionPlan plan = copies.Plan(served.Snapshot.Faults);
         ThrowUnlessAccepted(plan, request);
         foreach (AskedSite site in plan.Sites.Where(static site => site.Problem.Length > 0))

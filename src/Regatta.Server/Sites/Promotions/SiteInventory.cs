@@ -29,12 +29,12 @@ internal sealed class SiteInventory(
     // Writes wait while a lost site does not answer.
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(3);
 
-    public Task<InventoryResponse> LocalAsync(CancellationToken cancellationToken) => LocalAsync(static _ => true, cancellationToken);
+    public InventoryResponse Local() => Local(static _ => true);
 
     /// <param name="mayHave">The tables that the asking site may know about.</param>
-    public async Task<InventoryResponse> LocalAsync(Func<string, bool> mayHave, CancellationToken cancellationToken)
+    public InventoryResponse Local(Func<string, bool> mayHave)
     {
-        CatalogueState state = await catalogue.ReadAsync(cancellationToken);
+        CatalogueState state = catalogue.Read();
         InventoryResponse reply = new()
         {
             Node = gossip.Self,
@@ -50,7 +50,7 @@ internal sealed class SiteInventory(
     {
         Dictionary<string, ulong> heard = (await following.AllAsync(cancellationToken)).Tables
             .ToDictionary(static table => table.Name, static table => table.Following.LeaderRevision);
-        InventoryResponse own = await LocalAsync(cancellationToken);
+        InventoryResponse own = Local();
         foreach (InventoryTable table in own.Tables.Prepend(own.Catalogue))
             table.LeaderRevision = Math.Max(table.LeaderRevision, heard.GetValueOrDefault(table.Name));
         return own;
@@ -60,7 +60,7 @@ internal sealed class SiteInventory(
     /// <param name="skipped">Names of sites whose answers do not count.</param>
     public async Task<AskedNode[]> AskAsync(IEnumerable<AskedNode> before, IList<string> skipped, CancellationToken cancellationToken)
     {
-        SiteTrust trust = await TrustAsync(cancellationToken);
+        SiteTrust trust = Trust();
         // An untrusted site can register any address under this site's id. That must not hide the site at that address.
         ILookup<bool, SiteNodeRecord> isOwn = catalogue.SiteNodes().ToLookup(node => node.Site == leadership.Site);
         IEnumerable<Uri> own = isOwn[true].Where(rights.MayLead).Select(static node => new Uri(node.Address));
@@ -74,18 +74,16 @@ internal sealed class SiteInventory(
     /// <summary>Compares this node's inventory with the answers that its present rules let it believe.</summary>
     /// <param name="trusted">Names of further sites whose answers count.</param>
     /// <exception cref="ServerException">One of these names is unknown.</exception>
-    public async Task<KnownCopies> CompareAsync(
-        InventoryResponse own, IEnumerable<AskedNode> others, IList<string> trusted, CancellationToken cancellationToken)
+    public KnownCopies Compare(InventoryResponse own, IEnumerable<AskedNode> others, IList<string> trusted)
     {
-        SiteTrust trust = await TrustAsync(cancellationToken);
+        SiteTrust trust = Trust();
         AskedNode[] judged = [.. others.Select(node => trust.Judge(node, trusted))];
         return trusted.Except(judged.Select(static node => node.Site)).FirstOrDefault() is { } unknown
             ? throw ServerError.Invalid($"there is no site '{unknown}' to trust: use the names in the plan").ToException()
             : new KnownCopies(own, judged);
     }
 
-    private ValueTask<SiteTrust> TrustAsync(CancellationToken cancellationToken) =>
-        catalogue.ReadAsync(view => new SiteTrust(view, rights.Own is not null, options.ReplicationLeaderAddress), cancellationToken);
+    private SiteTrust Trust() => catalogue.Read(view => new SiteTrust(view, rights.Own is not null, options.ReplicationLeaderAddress));
 
     private static string NameOf(Guid site, string name) => name == ServerOptions.DefaultClusterName ? site.ToString("N") : name;
 

@@ -97,7 +97,7 @@ internal sealed class Offers(
                 reply.Founder.IsEmpty ? null : CommandMessages.Id(reply.Founder));
             return Read(reply);
         }
-        catch (Exception e) when (e is LeaderSiteException or OperationCanceledException or InvalidDataException or ObjectDisposedException)
+        catch (Exception e) when (e is LeaderSiteException or OperationCanceledException or InvalidDataException)
         {
             return null;
         }

@@ -1,6 +1,7 @@
 using System.Collections.Concurrent;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Catalogue;
+using Regatta.Tables;
 
 namespace Regatta.Server.Sites.Reports;
 
@@ -60,8 +61,9 @@ internal sealed class TablePositions(ServedTables served, LatestReports latest, 
         TableSnapshot tables = served.Snapshot;
         if (tables.Find(name) is not { } table)
             return tables.Faults.ContainsKey(name) ? null : new TablePosition { Table = name };
-        if (table.Group.Withheld is not null || table.TryStatus() is not { } status)
+        if (table.Group.Withheld is not null)
             return null;
+        GroupStatus status = table.Group.Status;
         return new TablePosition
         {
             Table = name,

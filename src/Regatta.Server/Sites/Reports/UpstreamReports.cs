@@ -58,7 +58,7 @@ internal sealed class UpstreamReports(
             if (!list.IsPartial)
                 Volatile.Write(ref _completeUntilTicks, (latest.Now + Validity).Ticks);
         }
-        catch (Exception e) when (e is LeaderSiteException or OperationCanceledException or InvalidDataException or ObjectDisposedException)
+        catch (Exception e) when (e is LeaderSiteException or OperationCanceledException or InvalidDataException)
         {
             // The caller answers with what this node knows.
         }

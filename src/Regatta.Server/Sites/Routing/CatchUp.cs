@@ -1,4 +1,5 @@
 using Google.Protobuf;
+using Regatta.Core;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Sites.Lifecycle;
@@ -28,7 +29,7 @@ internal sealed class CatchUp(ServedTables tables, TableReconciler reconciler, T
                     cancellationToken.ThrowIfCancellationRequested();
             }
         }
-        catch (ObjectDisposedException)
+        catch (TableClosedException)
         {
             // The table was deleted meanwhile, or this node stops. A write was done, so its call must not fail as unavailable.
         }

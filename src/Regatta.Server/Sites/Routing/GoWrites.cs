@@ -39,7 +39,7 @@ internal sealed class GoWrites(
         {
             return await IsKeptAsync(call.Table, written.Header, deadline.Token) ? written : throw ServerError.NotLeaderSite.ToException();
         }
-        catch (ObjectDisposedException)
+        catch (TableClosedException)
         {
             throw new ServerException(
                 ErrorKind.Unknown, $"{applied}; this node is stopping, or the table was deleted, before the write has arrived",

@@ -85,23 +85,16 @@ internal sealed class Router(
         return next.WaitAsync(awaitsTable ? NextChange.Unsignalled : RetryDelay, time, deadline.Token);
     }
 
-    /// <summary>Null: the table is being closed or replaced by a snapshot, or this node may have a different state than its site.</summary>
+    /// <summary>Null: this node may have a different state than its site.</summary>
     private static FollowedState? StateOf(ServedTable table)
     {
-        try
+        while (table.Group.Withheld is null)
         {
-            while (table.Group.Withheld is null)
-            {
-                // Null: the changelog was compacted past the revision since it was read.
-                if (FreshnessWatermark.Of(table.Group.Reader, timestamp: 0) is { } now)
-                    return new FollowedState(table.Incarnation.Number, now.Revision, now.Chain);
-            }
+            // Null: the changelog was compacted past the revision since it was read.
+            if (FreshnessWatermark.Of(table.Group.Reader, timestamp: 0) is { } now)
+                return new FollowedState(table.Incarnation.Number, now.Revision, now.Chain);
+        }
 
-            return null;
-        }
-        catch (ObjectDisposedException)
-        {
-            return null;
-        }
+        return null;
     }
 }

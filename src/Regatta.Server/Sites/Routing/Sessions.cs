@@ -97,7 +97,7 @@ internal sealed class Sessions(
             await reconciler.WaitForTableAsync(name, number, deadline.Token);
             return tables.Find(name);
         }
-        catch (ObjectDisposedException)
+        catch (TableClosedException)
         {
             throw ServerError.Stopping.ToException();
         }

@@ -48,18 +48,7 @@ internal sealed class Freshness(Func<ServedTable, bool> accepts, Func<LeaderSite
     /// <summary>
     /// Upper bound of the table's staleness on this node; null: unknown. Reads, metrics, readiness and the site's status report this value.
     /// </summary>
-    public TimeSpan? Staleness(ServedTable table)
-    {
-        try
-        {
-            return Age(table.Freshness.Timestamp);
-        }
-        catch (ObjectDisposedException)
-        {
-            // The table is being deleted, or the node stops.
-            return null;
-        }
-    }
+    public TimeSpan? Staleness(ServedTable table) => Age(table.Freshness.Timestamp);
 
     /// <summary>
     /// Upper bound of the staleness of a state that was read after the watermark <paramref name="timestamp"/>; null: unknown, or an older

@@ -24,7 +24,7 @@ internal sealed class PeerProbe(SiteRpc rpc, ProbeMessages messages, TimeProvide
             if (await rpc.TryAskAsync(node, Request, timeout, cancellationToken) is { Probe: { } known })
                 messages.Take(known, asked);
         }
-        catch (Exception e) when (e is IOException or OperationCanceledException or ObjectDisposedException)
+        catch (Exception e) when (e is IOException or OperationCanceledException)
         {
             // The answer is malformed, or this node stops.
         }

@@ -62,19 +62,8 @@ internal sealed class ProbeMessages(ServedTables tables, Guid history, TimeProvi
                 continue;
             // Rounded up, so that the watermark is not too recent.
             long age = row.AgeUs == 0 ? 0 : (long)(row.AgeUs * ((double)time.TimestampFrequency / MicrosecondsPerSecond)) + 1;
-            Tell(table, new FreshnessWatermark((long)row.Revision, new ChainHash(WireBytes.HashOf(row.ChainHash)), asked - age));
-        }
-    }
-
-    private static void Tell(ServedTable table, in FreshnessWatermark watermark)
-    {
-        try
-        {
-            table.Freshness.Observe(watermark);
-        }
-        catch (ObjectDisposedException)
-        {
-            // The table is being deleted or replaced by a snapshot. Continue with the others.
+            table.Freshness.Observe(
+                new FreshnessWatermark((long)row.Revision, new ChainHash(WireBytes.HashOf(row.ChainHash)), asked - age));
         }
     }
 

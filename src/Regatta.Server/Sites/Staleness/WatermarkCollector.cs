@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using Regatta.Core;
 using Regatta.RaftLog;
 using Regatta.Replication.Freshness;
 using Regatta.Server.Catalogue;
@@ -71,7 +72,7 @@ internal sealed class WatermarkCollector(ServedTables tables, SiteLeadership lea
                     led.Add((table, own));
                 }
             }
-            catch (Exception e) when (e is OperationCanceledException or ObjectDisposedException or UnreachableException)
+            catch (Exception e) when (e is OperationCanceledException or TableClosedException or UnreachableException)
             {
                 // The table did not apply the revision in time, or is being deleted or replaced by a snapshot: its watermark stays as it
                 // is.
