@@ -41,6 +41,10 @@ public interface ITableGroup : IAsyncDisposable
     /// <exception cref="TableClosedException">The group has stopped.</exception>
     ValueTask WaitForRevisionAsync(long revision, CancellationToken cancellationToken);
 
+    /// <summary>As <see cref="WaitForRevisionAsync"/>, for <see cref="ITableReader.Compacted"/>: a compaction takes no revision.</summary>
+    Task WaitForCompactionAsync(long revision, CancellationToken cancellationToken) =>
+        throw new NotSupportedException("This group does not signal compactions.");
+
     /// <summary>
     /// The table at the end of the first log entry whose revision is at or after <paramref name="revision"/>: the same content on every
     /// node. Waits for that entry. The cost for writers is one smaller batch.

@@ -137,10 +137,13 @@ let private history =
     contract "a table with history shows the revision up to which it is compacted" (fun fleet ->
         task {
             let! _, group = startAs (GroupSpec(7L, "table", (specOf 1L).Incarnation, KeepsHistory = true)) (alone fleet)
+            let compaction = group.WaitForCompactionAsync(2L, never)
 
             for command in ([ put "1"; put "2"; put "3"; CompactCommand 2L ]: TableCommand list) do
+                Expect.isFalse compaction.IsCompleted "the wait before the compaction"
                 do! applied group command :> Task
 
+            do! compaction
             Expect.equal group.Reader.Compacted 2L "the revision before which the server refuses reads"
             use past = nonNull (group.Reader.OpenPast 2L)
             use records = past.Scan(KeyRange.Single((bytes "key").Memory))

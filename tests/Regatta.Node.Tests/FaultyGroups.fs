@@ -116,6 +116,7 @@ type FaultyGroup(inner: ITableGroup, behaviour: unit -> Behaviour) =
         member _.Withheld = if withheld then "a test withholds it" else inner.Withheld
         member _.Status = inner.Status
         member _.WaitForRevisionAsync(revision, token) = inner.WaitForRevisionAsync(revision, token)
+        member _.WaitForCompactionAsync(revision, token) = inner.WaitForCompactionAsync(revision, token)
         member _.DisposeAsync() = inner.DisposeAsync()
         member _.LastQuorumContactAsync token = inner.LastQuorumContactAsync token
 

@@ -15,9 +15,6 @@ namespace Regatta.Server.Catalogue;
 internal sealed class RingAlias(
     ServedTables served, StagedTables staged, ServerOptions options, TimeProvider time, ILogger<RingAlias> logger)
 {
-    // Neither the arrival of a ring nor a new plan raises a signal.
-    private static readonly TimeSpan Interval = TimeSpan.FromMilliseconds(100);
-
     private (ServedTable Source, long Planned)[] _announced = [];
 
     /// <summary>Raised soon after the source of any staged table has changed.</summary>
@@ -69,14 +66,18 @@ internal sealed class RingAlias(
         return current is { HasArrived: false } && ring?.Group.Reader.Staging.Fork < current.First ? choice : choice with { Ring = null };
     }
 
-    private Task<TimeSpan> AnnounceAsync(CancellationToken stopping)
+    private Task<TimeSpan> AnnounceAsync(NextChange next, CancellationToken stopping)
     {
         IReadOnlyList<ServedTable> tables = served.Snapshot.Tables;
+        // A source changes with the table's plan, and when a ring arrives.
+        HashSet<string> names = [.. tables.Select(static table => table.Name).Where(StagedName.IsCompanion).Select(StagedName.TableOf)];
+        ServedTable[] watched = [.. tables.Where(table =>
+            StagedName.IsRing(table.Name) ? !table.HasArrived : names.Contains(table.Name) || table.Group.Reader.Staging.IsStaged)];
+        Array.ForEach(watched, table => table.WatchedBy(next));
         (ServedTable, long)[] sources = [.. tables.Select(Resolve).OfType<RingChoice>().Select(static one => (one.Source, one.Planned))];
         if (!sources.SequenceEqual(_announced))
             Changed.Raise();
         _announced = sources;
-        bool mayChange = sources.Length > 0 || tables.Any(static table => StagedName.IsCompanion(table.Name));
-        return Task.FromResult(mayChange ? Interval : Timeout.InfiniteTimeSpan);
+        return Task.FromResult(watched.Length > 0 ? NextChange.Unsignalled : Timeout.InfiniteTimeSpan);
     }
 }

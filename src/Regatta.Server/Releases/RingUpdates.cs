@@ -33,7 +33,9 @@ internal sealed class RingUpdates(StagedTables staged, SiteLeadership leadership
                         WriteOutcome.Applied);
                 }
 
-                if (!await TryUpdateAsync(table, target.Name, deadline.Token))
+                if (staged.FindRing(table, target) is null)
+                    await staged.TryUntilAsync(table.Name, () => staged.FindRing(table, target) is not null, time, deadline.Token);
+                else if (!await TryUpdateAsync(table, target.Name, deadline.Token))
                     await Task.Delay(RetryDelay, time, deadline.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             }
         }));

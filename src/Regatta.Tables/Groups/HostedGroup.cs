@@ -65,6 +65,14 @@ internal sealed class HostedGroup(TableGroup group) : ITableGroup
         },
         cancellationToken).ConfigureAwait(false);
 
+    public async Task WaitForCompactionAsync(long revision, CancellationToken cancellationToken) => await WaitAsync(
+        async group =>
+        {
+            await group.WaitForCompactionAsync(revision, cancellationToken).ConfigureAwait(false);
+            return true;
+        },
+        cancellationToken).ConfigureAwait(false);
+
     public ValueTask<ExactView?> OpenViewAsync(long revision, CancellationToken cancellationToken) =>
         WaitAsync(group => group.OpenViewAsync(revision, cancellationToken), cancellationToken);
 

@@ -17,6 +17,12 @@ internal sealed partial class TableGroup
         return contact;
     }
 
+    public async Task WaitForCompactionAsync(long revision, CancellationToken cancellationToken)
+    {
+        for (long index = _progress.Index; Reader.Compacted < revision; index = _progress.Index)
+            await _progress.WaitForIndexAsync(index + 1, cancellationToken).ConfigureAwait(false);
+    }
+
     private void FailWaiters(string reason)
     {
         TableClosedException failure = new(reason);

@@ -119,6 +119,12 @@ internal sealed class SimulatedGroup : ITableGroup
             await NextChangeAsync(cancellationToken);
     }
 
+    public async Task WaitForCompactionAsync(long revision, CancellationToken cancellationToken)
+    {
+        while (Reader.Compacted < revision)
+            await NextChangeAsync(cancellationToken);
+    }
+
     public async ValueTask<ExactView?> OpenViewAsync(long revision, CancellationToken cancellationToken)
     {
         if (_isStopped)

@@ -20,7 +20,7 @@ namespace Regatta.Server.Kv.Leases;
 internal sealed class LeaseOperations(
     Authorizer access, WritePipeline writes, Sessions sessions, Router router, IForwarder leaderSite, Lessor lessor, SiteRpc rpc,
     ServedTables tables, SiteLeadership leadership, LeaseAccess leaseAccess, LeaderPresence leaders, ReadOnlyCheck readOnly,
-    ServerOptions options, TimeProvider time)
+    GroupLeaders elections, ServerOptions options, TimeProvider time)
 {
     /// <summary>As in etcd: a shorter lease would end during an election.</summary>
     private const long ShortestTtl = 2;
@@ -216,13 +216,16 @@ internal sealed class LeaseOperations(
         {
             while (true)
             {
+                NextChange next = new();
+                next.Of(elections.Changed, leadership.Changed);
                 long leader = table.Group.LeaderNodeId;
                 if (leader == options.RaftNodeId && await lessor.LeftAsync(table, ids, renews, deadline) is { } left)
                     return left;
                 if (leader != options.RaftNodeId && leader != 0
                     && await rpc.TryAskAsync(leader, request, PeerTimeout, deadline) is { LeaseTime: { } answer })
                     return [.. answer.LeftMs.Select(static ms => TimeSpan.FromMilliseconds(ms))];
-                await Task.Delay(RetryDelay, time, deadline);
+                await next.WaitAsync(leader == 0 ? NextChange.Unsignalled : RetryDelay, time, deadline);
+                deadline.ThrowIfCancellationRequested();
                 // After a change of the leader site no lessor of this site answers any more.
                 leadership.Writable(table);
             }

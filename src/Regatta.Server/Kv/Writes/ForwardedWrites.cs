@@ -13,11 +13,8 @@ namespace Regatta.Server.Kv.Writes;
 /// so, and the write is not repeated. Thread-safe.
 /// </summary>
 internal sealed class ForwardedWrites(
-    Router router, IForwarder leaderSite, Sessions sessions, ServedTables tables, GoWrites go, CatchUp catchUp, TimeProvider time)
+    Router router, IForwarder leaderSite, Sessions sessions, ServedTables tables, GoWrites go, CatchUp catchUp)
 {
-    // A compaction takes no revision, so nothing signals its arrival.
-    private static readonly TimeSpan CompactionPoll = TimeSpan.FromMilliseconds(10);
-
     public async Task<WriteResult> ForwardAsync(Call call, ByteString table, TableCommand command, CallDeadline deadline)
     {
         ForwardedCall forwarded = router.Prepare(call, table);
@@ -59,7 +56,7 @@ internal sealed class ForwardedWrites(
     /// </summary>
     private async Task CompactedAsync(ByteString name, long revision, CancellationToken deadline)
     {
-        while (tables.Find(name)?.Group.Reader.Compacted < revision && !deadline.IsCancellationRequested)
-            await Task.Delay(CompactionPoll, time, deadline).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        if (tables.Find(name) is { } table)
+            await table.Group.WaitForCompactionAsync(revision, deadline).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
     }
 }
