@@ -1,4 +1,6 @@
 using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Replication.Pull;
 
 namespace Regatta.Server;
 
@@ -31,7 +33,7 @@ internal static partial class WorkLoop
             catch (Exception e)
             {
                 if (!stopping.IsCancellationRequested)
-                    LogFailed(logger, e);
+                    LogFailed(logger, IsExpected(e) ? LogLevel.Warning : LogLevel.Error, e);
             }
 
             await next.WaitAsync(delay, time, stopping);
@@ -70,6 +72,10 @@ internal static partial class WorkLoop
         }));
     }
 
-    [LoggerMessage(LogLevel.Warning, "Background work failed; the node tries again")]
-    private static partial void LogFailed(ILogger logger, Exception e);
+    // Anything else is a bug or damaged data.
+    private static bool IsExpected(Exception e) =>
+        e is ServerException or LeaderSiteException or TableClosedException or IOException or OperationCanceledException;
+
+    [LoggerMessage(Message = "Background work failed; the node tries again")]
+    private static partial void LogFailed(ILogger logger, LogLevel level, Exception e);
 }

@@ -97,7 +97,7 @@ internal sealed partial class TableSizes(
         {
             counter.Invalidate();
         }
-        catch (Exception e) when (ServerError.OfStorage(e) is not null)
+        catch (Exception e)
         {
             // Another scan would fail, too. The lower bound still limits the table's growth.
             LogScanFailed(name, e);
