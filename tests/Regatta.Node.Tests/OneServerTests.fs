@@ -9,6 +9,7 @@ open Grpc.Core
 open Regatta.Api.Messages
 open Regatta.Protocol
 open Regatta.Server
+open Regatta.Server.Sites
 open Regatta.Testing
 
 let private t = Bytes.text "t"
