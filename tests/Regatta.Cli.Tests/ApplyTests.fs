@@ -8,6 +8,7 @@ open Grpc.Core
 open Regatta.Cli.Running
 open Regatta.Testing
 open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 open Workspace
 
 let private manyKeys count (value: string) = String.concat "" [ for number in 1..count -> $"k{number}: {value}\n" ]
@@ -144,50 +145,31 @@ let private large =
 
 let private raisedLimit =
     testCase "with the option that the error names, 16 MiB are one revision on three nodes and at a follower site" (fun () ->
-        use scratch = new Scratch()
-        use first = Ports.Take()
-        use second = Ports.Take()
-        use third = Ports.Take()
-        let ports = List.zip [ 1; 2; 3 ] [ first; second; third ]
-        let members = String.concat "," [ for id, port in ports -> $"{id}=127.0.0.1:{port.Raft}" ]
-        let raised = "--limits.max-request-bytes 17MiB"
-
+        use fleet = Fleet.Real InProcess
+        let raised = [ "--limits.max-request-bytes"; "17MiB" ]
         // On a busy machine, a write of this size can delay heartbeats for seconds.
-        let leading = $"{raised} --tables.names default --raft.election-timeout 8s"
+        let leader = fleet.LeaderSite(3, raised @ [ "--raft.election-timeout"; "8s" ])
+        let shells = startShells fleet (fleet.FollowerSite([ leader.Head ], 1, raised) @ leader)
+        let random = Random 1
 
-        let nodes =
-            [ yield "follower", $"{raised} --replication.leader-address http://127.0.0.1:{first.Replication}"
-              for id, port in ports do
-                  let raft = $"--raft.node-id {id} --raft.address 127.0.0.1:{port.Raft} --raft.initial-members {members}"
-                  yield "leader", $"{leading} {raft} --replication.address http://127.0.0.1:{port.Replication}" ]
+        for revision, writer in [ 1, shells[1]; 2, shells[0] ] do
+            writer.Write [ for file in 1..256 -> $"in/{file}", random.GetHexString(64 * 1024) ]
+            let applied = writer.Output(0, "apply ~/in --prune -y")
+            Expect.stringStarts applied $"revision {revision}\n" "one revision"
 
-        withNodes scratch nodes (fun shells ->
-            let random = Random 1
-
-            for revision, writer in [ 1, shells[1]; 2, shells[0] ] do
-                writer.Write [ for file in 1..256 -> $"in/{file}", random.GetHexString(64 * 1024) ]
-                let applied = writer.Output(0, "apply ~/in --prune -y")
-                Expect.stringStarts applied $"revision {revision}\n" "one revision"
-
-                for reader in shells do
-                    reader.Do $"kv get 1 --min-revision {revision}"
-                    reader.Do "diff ~/in --prune --local"))
+            for reader in shells do
+                reader.Do $"kv get 1 --min-revision {revision}"
+                reader.Do "diff ~/in --prune --local")
 
 let private limitOfLeaderSite =
     testCase "a follower site with a raised limit reports that of the leader site before the plan" (fun () ->
-        use scratch = new Scratch()
-        use ports = Ports.Take()
-        let address = $"http://127.0.0.1:{ports.Replication}"
+        use fleet = Fleet.Real InProcess
+        let leader = fleet.LeaderSite(1, [])
+        let shells = startShells fleet (fleet.FollowerSite(leader, 1, [ "--limits.max-request-bytes"; "17MiB" ]) @ leader)
+        shells.Head.Write [ for file in 1..16 -> $"in/{file}", String('x', 1 <<< 20) ]
 
-        let nodes =
-            [ "follower", $"--limits.max-request-bytes 17MiB --replication.leader-address {address}"
-              "leader", $"--tables.names default --replication.address {address}" ]
-
-        withNodes scratch nodes (fun shells ->
-            shells.Head.Write [ for file in 1..16 -> $"in/{file}", String('x', 1 <<< 20) ]
-
-            for shell in shells do
-                expectTooLarge shell "apply ~/in -y" "raise limits.max-request-bytes to at least 17MiB on the nodes of all sites"))
+        for shell in shells do
+            expectTooLarge shell "apply ~/in -y" "raise limits.max-request-bytes to at least 17MiB on the nodes of all sites")
 
 let private atFollower =
     twoSites "at a follower site notices a replaced table, and never plans from stale data" (fun leader follower cut ->

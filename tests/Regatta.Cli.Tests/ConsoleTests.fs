@@ -6,7 +6,7 @@ open System.IO
 open Expecto
 open Regatta.Testing
 open Regatta.Testing.Nodes
-open Launched
+open Regatta.Testing.Sites
 
 let all =
     testList
@@ -15,8 +15,9 @@ let all =
               Machine.needsCommand "the console in a browser" "chromium"
               Machine.needsCommand "the console in a browser" "npm"
 
-              inDirectory (fun directory ->
+              withFleet InProcess (fun fleet ->
                   task {
+                      let directory = Directory.CreateDirectory(fleet.Path "browser").FullName
                       let packages = [ "playwright-core@1.66.1"; "axe-core@4.14.1" ]
 
                       Machine.must "npm" ([ "install"; "--silent"; "--no-fund"; "--no-audit"; "--prefix"; directory ] @ packages)
@@ -25,51 +26,28 @@ let all =
                       let script = Path.Combine(directory, "console.mjs")
                       File.Copy(Path.Combine(Build.repository, "tests", "Regatta.Cli.Tests", "console.mjs"), script)
 
-                      let uses steps (site: Running) =
-                          let result = Machine.run (TimeSpan.FromMinutes 5.0) "node" ([ script; site.Rest + "/" ] @ steps)
+                      let uses steps (url: string) =
+                          let result = Machine.run (TimeSpan.FromMinutes 5.0) "node" ([ script; url + "/" ] @ steps)
                           Expect.equal result.Out "done\n" $"%A{steps}: %s{result.Error}"
 
-                      let free = "http://127.0.0.1:0"
-
-                      let start role name more =
-                          launch
-                              []
-                              ([ role
-                                 "--memberlist.cluster-name"
-                                 name
-                                 "--data-dir"
-                                 Path.Combine(directory, name)
-                                 "--api.address"
-                                 free
-                                 "--rest.address"
-                                 free
-                                 "--log-level"
-                                 "ERROR" ]
-                               @ more)
-
-                      let leading = [ "--replication.address"; free; "--tables.names"; "default" ]
-                      let! leader = start "leader" "north" leading
-                      let sites = leader.Announced.Split('\n') |> Array.find (fun line -> line.StartsWith "sites: ")
-                      let! follower = start "follower" "south" [ "--replication.leader-address"; "http://" + sites.Substring(6).Trim() ]
-
-                      uses [ "releases"; "fleet" ] leader
+                      let! leader = fleet.Leader(named "north")
+                      let! follower = fleet.Follower(leader, named "south")
+                      uses [ "releases"; "fleet" ] leader.Rest
                       // Under a sub-path.
                       use nginx = new Proxy.Nginx(follower.Rest)
-                      uses [ "browse"; "edit"; "formats"; "overview" ] { follower with Rest = nginx.Guided }
-                      let! _ = leader.Stop()
+                      uses [ "browse"; "edit"; "formats"; "overview" ] nginx.Guided
+                      do! leader.Stop()
 
                       // Meanwhile the leader site's last report grows old.
                       let audit = Path.Combine(directory, "audit.log")
                       let audited = [ "--audit.file"; audit; "--audit.writes"; "true" ]
-                      let! guarded = start "leader" "east" (leading @ audited)
-                      uses [ "rules" ] guarded
-                      let! _ = guarded.Stop()
+                      let! guarded = fleet.Leader(named "east" @ audited)
+                      uses [ "rules" ] guarded.Rest
+                      do! guarded.Stop()
                       let saves = File.ReadAllLines audit |> Array.filter (fun line -> line.Contains "alice" && line.Contains "KV.Txn")
                       Expect.equal [ for line in saves -> line.Contains "\"OK\"" ] [ true; false ] "one save and one refusal are audited"
 
-                      uses [ "alone" ] follower
-                      let! _ = follower.Stop()
-                      ()
+                      uses [ "alone" ] follower.Rest
                   }))
 
           testCase "the committed bundle of the editor is what its build script produces" (fun () ->

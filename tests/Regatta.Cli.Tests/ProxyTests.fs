@@ -10,15 +10,9 @@ open Regatta.Testing.Nodes
 open Workspace
 
 let private proxied name (body: Shell -> Proxy.Nginx -> unit) =
-    testCase name (fun () ->
-        use scratch = new Scratch()
-
-        let options =
-            "--replication.address http://127.0.0.1:0 --tables.names default --rest.allowed-hosts Config.example.com,regatta"
-
-        withNode scratch "leader" options (fun shell ->
-            use nginx = new Proxy.Nginx(shell.Rest)
-            body shell nginx))
+    oneSiteWith "--rest.allowed-hosts Config.example.com,regatta" name (fun shell ->
+        use nginx = new Proxy.Nginx(shell.Rest)
+        body shell nginx)
 
 let private content (mediaType: string) (text: string) = new StringContent(text, MediaTypeHeaderValue mediaType)
 

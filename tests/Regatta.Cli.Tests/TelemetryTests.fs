@@ -14,7 +14,7 @@ open Microsoft.AspNetCore.Http
 open Microsoft.AspNetCore.Hosting
 open Microsoft.Extensions.Logging
 open Regatta.Testing
-open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 open Launched
 
 /// Takes everything, and keeps it: the path and the body.
@@ -64,74 +64,54 @@ let private call (ports: Ports) method (json: string) trace =
 let all =
     testList
         "telemetry"
-        [ testCaseTask
+        [ onProcesses
               "a client's trace goes through the leader site to the other sites; metrics have histograms, and logs are JSON"
-              (fun () ->
-                  inDirectory (fun directory ->
-                      task {
-                          let! application, url, received = collector ()
+              (fun fleet ->
+                  task {
+                      let! application, url, received = collector ()
 
-                          use _ = application
-                          use north = Ports.Take()
-                          use south = Ports.Take()
+                      use _ = application
+                      let traced = [ "--telemetry.endpoint"; url; "--telemetry.trace-percent"; "100" ]
+                      let options = traced @ [ "--log-format"; "json"; "--log-level"; "INFO" ]
+                      let leader = fleet.LeaderSite(1, named "north" @ options).Head
+                      leader.Prefix <- [ "env"; "OTEL_METRIC_EXPORT_INTERVAL=200" ]
+                      do! leader.Start()
+                      let! follower = fleet.Follower(leader, named "south" @ options)
+                      let north, south = leader.Ports, follower.Ports
 
-                          let options name =
-                              [ "--telemetry.endpoint"
-                                url
-                                "--telemetry.trace-percent"
-                                "100"
-                                "--memberlist.cluster-name"
-                                name
-                                "--log-format"
-                                "json"
-                                "--log-level"
-                                "INFO" ]
+                      let forwarded, replicated = "4bf92f3577b34da6a3ce929d0e0e4736", "0af7651916cd43dd8448eb211c80319c"
+                      let put = """{"table": "ZGVmYXVsdA==", "key": "a2V5", "value": "dg=="}"""
+                      do! call south "KV/Put" put forwarded
+                      do! call north "KV/Put" put replicated
+                      // The node begins a trace of its own.
+                      do! call north "KV/DeleteRange" """{"table": "ZGVmYXVsdA==", "key": "b3RoZXI="}""" ""
+                      // Waits until it has arrived there, too.
+                      do! call south "KV/Range" """{"table": "ZGVmYXVsdA==", "key": "a2V5", "minRevision": "2"}""" forwarded
 
-                          let data name = Path.Combine(directory, name)
+                      for name in [ "regatta.raft.log.sync.duration"; "regatta_table_revision"; "http.server.request.duration" ] do
+                          do! (arrives received name).WaitAsync patience
 
-                          let often =
-                              { Launch.leader (data "north") north (options "north") with
-                                  Prefix = [ "env"; "OTEL_METRIC_EXPORT_INTERVAL=200" ] }
+                      // They send what they have left.
+                      for node in [ follower; leader ] do
+                          let! code = node.Process.Terminate patience
+                          Expect.equal code 0 node.Log
 
-                          use leader = NodeProcess.Start often
-                          do! leader.Ready()
-                          let address = $"http://127.0.0.1:{north.Replication}"
-                          use follower = NodeProcess.Start(Launch.followerNode [ address ] 1 (data "south") [ south ] (options "south"))
-                          do! follower.Ready()
+                      let has (trace: string) (span: string) site =
+                          let id = Encoding.Latin1.GetString(Convert.FromHexString trace)
 
-                          let forwarded, replicated = "4bf92f3577b34da6a3ce929d0e0e4736", "0af7651916cd43dd8448eb211c80319c"
-                          let put = """{"table": "ZGVmYXVsdA==", "key": "a2V5", "value": "dg=="}"""
-                          do! call south "KV/Put" put forwarded
-                          do! call north "KV/Put" put replicated
-                          // The node begins a trace of its own.
-                          do! call north "KV/DeleteRange" """{"table": "ZGVmYXVsdA==", "key": "b3RoZXI="}""" ""
-                          // Waits until it has arrived there, too.
-                          do! call south "KV/Range" """{"table": "ZGVmYXVsdA==", "key": "a2V5", "minRevision": "2"}""" forwarded
+                          received
+                          |> Seq.filter (fun (path, body) -> path = "/v1/traces" && body.Contains $"{site}/node-1")
+                          |> Seq.exists (fun (_, body) -> body.Contains id && body.Contains span)
 
-                          for name in [ "regatta.raft.log.sync.duration"; "regatta_table_revision"; "http.server.request.duration" ] do
-                              do! (arrives received name).WaitAsync patience
+                      Expect.isTrue (has forwarded "regatta.v1.KV/Put" "south") "the call of the site that was asked"
+                      Expect.isTrue (has forwarded "regatta.v1.KV/Put" "north") "the forwarded call"
+                      Expect.isTrue (has replicated "regatta.v1.KV/Put" "north") "the call of the leader site"
+                      Expect.isTrue (has "" "regatta.v1.KV/DeleteRange" "north") "a call without a trace"
+                      Expect.isTrue (has replicated "replicate" "south") "the write's arrival at the other site"
 
-                          // They send what they have left.
-                          for node in [ follower; leader ] do
-                              let! code = node.Terminate patience
-                              Expect.equal code 0 node.Output
+                      let logged = leader.Log.Split('\n') |> Array.filter (fun line -> line.StartsWith '{')
+                      Expect.isNonEmpty logged "the log"
 
-                          let has (trace: string) (span: string) site =
-                              let id = Encoding.Latin1.GetString(Convert.FromHexString trace)
-
-                              received
-                              |> Seq.filter (fun (path, body) -> path = "/v1/traces" && body.Contains $"{site}/node-1")
-                              |> Seq.exists (fun (_, body) -> body.Contains id && body.Contains span)
-
-                          Expect.isTrue (has forwarded "regatta.v1.KV/Put" "south") "the call of the site that was asked"
-                          Expect.isTrue (has forwarded "regatta.v1.KV/Put" "north") "the forwarded call"
-                          Expect.isTrue (has replicated "regatta.v1.KV/Put" "north") "the call of the leader site"
-                          Expect.isTrue (has "" "regatta.v1.KV/DeleteRange" "north") "a call without a trace"
-                          Expect.isTrue (has replicated "replicate" "south") "the write's arrival at the other site"
-
-                          let logged = leader.Output.Split('\n') |> Array.filter (fun line -> line.StartsWith '{')
-                          Expect.isNonEmpty logged "the log"
-
-                          for line in logged do
-                              Expect.isNotEmpty (string (JsonDocument.Parse(line).RootElement.GetProperty("Message").GetString())) line
-                      })) ]
+                      for line in logged do
+                          Expect.isNotEmpty (string (JsonDocument.Parse(line).RootElement.GetProperty("Message").GetString())) line
+                  }) ]

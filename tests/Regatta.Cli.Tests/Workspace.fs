@@ -9,7 +9,7 @@ open Expecto
 open Regatta.Cli
 open Regatta.Cli.Running
 open Regatta.Testing
-open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 let wait (running: Task<'a>) = running.WaitAsync(Launched.patience).GetAwaiter().GetResult()
 
@@ -80,49 +80,27 @@ type Shell(root: string, endpoint: string) =
     /// The content of the default table, as KEY=VALUE separated by spaces.
     member shell.Keys = shell.Run("kv range --all -o simple").Output.Replace('\t', '=').Replace('\n', ' ').Trim()
 
-/// Starts nodes together, each with a role and options. The body gets a shell for each.
-let withNodes (scratch: Scratch) (nodes: (string * string) list) (body: Shell list -> unit) =
-    let launch (role: string, options: string) =
-        let common =
-            $"--data-dir ~/.{Guid.NewGuid()} --api.address http://127.0.0.1:0 --rest.address http://127.0.0.1:0 --log-level ERROR"
-
-        Launched.launch [] (Shell(scratch.Path, "").Words $"{role} {common} {options}")
-
-    let running = wait (Task.WhenAll(List.map launch nodes))
-
-    try
-        body [ for node in running -> Shell(scratch.Path, node.Site.Endpoint, Rest = node.Rest) ]
-    finally
-        wait (Task.WhenAll [ for node in running -> node.Stop() ]) |> ignore
-
-let withNode scratch role options (body: Shell -> unit) = withNodes scratch [ role, options ] (List.exactlyOne >> body)
-
-let private withLeader scratch (port: int) (limits: string) =
-    withNode scratch "leader" $"--replication.address http://127.0.0.1:{port} --tables.names default {limits}"
+/// Starts nodes together. Returns a shell for each.
+let startShells (fleet: Fleet) (nodes: Node list) =
+    nodes |> List.iter _.Launch([ "--log-level"; "ERROR" ])
+    nodes |> List.iter (fun node -> wait (node.Ready()))
+    let root = Directory.CreateDirectory(fleet.Path "home").FullName
+    [ for node in nodes -> Shell(root, node.Endpoint, Rest = node.Rest) ]
 
 let private longKeys = "--limits.max-key-bytes 8192"
+let private words (line: string) = List.ofArray (line.Split(' ', StringSplitOptions.RemoveEmptyEntries))
 
-let oneSiteWith limits name (body: Shell -> unit) =
+let oneSiteWith options name (body: Shell -> unit) =
     testCase name (fun () ->
-        use scratch = new Scratch()
-        withLeader scratch 0 limits body)
+        use fleet = Fleet.Real InProcess
+        fleet.LeaderSite(1, words options) |> startShells fleet |> List.exactlyOne |> body)
 
 let oneSite name body = oneSiteWith longKeys name body
 
 /// The body gets the leader site, a follower site, and a function that cuts the link between them.
 let twoSites name (body: Shell -> Shell -> (unit -> unit) -> unit) =
-    testCaseTask name (fun () ->
-        task {
-            use scratch = new Scratch()
-            use ports = Ports.Take()
-            use link = new Relay()
-            link.LeadTo(Some ports.Replication)
-
-            // The follower site also learns the leader site's own address, which must not bypass the link.
-            let options =
-                $"--replication.address http://127.0.0.1:0 --replication.leader-address {link.Address} "
-                + $"--replication.connect-to 127.0.0.1:{ports.Replication}={Uri(link.Address).Authority}"
-
-            withLeader scratch ports.Replication longKeys (fun leader ->
-                withNode scratch "follower" options (fun follower -> body leader follower link.Close))
-        })
+    testCase name (fun () ->
+        use fleet = Fleet.Real InProcess
+        let leader = fleet.LeaderSite(1, words longKeys)
+        let shells = List.collect (startShells fleet) [ leader; fleet.FollowerSite(leader, 1, []) ]
+        body shells[0] shells[1] leader.Head.Link.Close)

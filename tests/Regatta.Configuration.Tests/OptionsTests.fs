@@ -16,6 +16,7 @@ open Regatta.Client
 open Regatta.Client.Hosting
 open Regatta.Testing
 open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 let private patience = TimeSpan.FromSeconds 60.
 
@@ -80,20 +81,17 @@ let private expectState (host: IHost) (log: Log) (logged: string) health items =
 
 let tests =
     testCaseTask "JSON values bind to nested options, and bad ones never reach the application or its copy" (fun () ->
-        AsyncDisposal.run (fun () ->
+        withFleet InProcess (fun fleet ->
             task {
-                use scratch = new Scratch()
-                use ports = Ports.Take()
-                use node = NodeProcess.Start(Launch.leader (scratch.Sub "node") ports [])
-                do! node.Ready()
-                use client = new Client(ports.Clients, Launch.table, patience)
+                let! node = fleet.Leader()
+                use client = new Client(node.Ports.Clients, Launch.table, patience)
                 let! _ = client.Put("shop/appsettings.json", """{"Greeting": "hi", "Checkout": {"Limits": {"Items": 2}}}""")
                 let! _ = client.Put("shop/Checkout", """{"Limits": {"Items": 5, "Regions": ["eu", "us"]}}""")
                 let! _ = client.Put("shop/Checkout/Limits/Regions/1", "asia")
                 let! _ = client.Put("shop/Log.json", """{"Level": "Debug"}""")
                 let! _ = client.Put("shop/Template", "{Level} {Message}")
                 use log = new Log()
-                use host = start ports (scratch.Sub "copy") log
+                use host = start node.Ports (fleet.Path "copy") log
                 let settings = host.Services.GetRequiredService<IConfiguration>()
 
                 Expect.equal
@@ -115,7 +113,7 @@ let tests =
                     do! expectState host log reason HealthStatus.Degraded 5
 
                 use laterLog = new Log()
-                let restarted = start ports (scratch.Sub "copy") laterLog
+                let restarted = start node.Ports (fleet.Path "copy") laterLog
                 do! expectState restarted laterLog "unlucky" HealthStatus.Degraded 5
                 restarted.Dispose()
 

@@ -15,26 +15,24 @@ open Microsoft.AspNetCore.Http
 open Microsoft.Extensions.Logging
 open Regatta.Testing
 open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 let private patience = TimeSpan.FromMinutes 5.
 let private sample name = Path.Combine(Build.repository, "docs/examples", name)
 
 let private stock =
     testCaseTask "the sample stock.cs sells what there is, and no more" (fun () ->
-        AsyncDisposal.run (fun () ->
+        withFleet InProcess (fun fleet ->
             task {
-                use scratch = new Scratch()
-                use ports = Ports.Take()
-                use node = NodeProcess.Start(Launch.leader (scratch.Sub "node") ports [])
-                do! node.Ready()
-                use client = new Client(ports.Clients, Launch.table, patience)
+                let! node = fleet.Leader()
+                use client = new Client(node.Ports.Clients, Launch.table, patience)
 
                 let sell options =
                     let sold =
                         Machine.run
                             patience
                             "dotnet"
-                            ([ "run"; "-c"; "Release" ] @ options @ [ sample "stock.cs"; "--"; $"127.0.0.1:{ports.Clients}"; "tea" ])
+                            ([ "run"; "-c"; "Release" ] @ options @ [ sample "stock.cs"; "--"; $"127.0.0.1:{node.Ports.Clients}"; "tea" ])
 
                     Expect.equal sold.ExitCode 0 (sold.Out + sold.Error)
                     sold.Out.Trim()
@@ -86,13 +84,10 @@ type private Collector(application: WebApplication, received: ConcurrentQueue<st
 
 let private prices =
     testCaseTask "the sample shop.cs writes and reads, says that it is healthy, and sends traces and metrics" (fun () ->
-        AsyncDisposal.run (fun () ->
+        withFleet InProcess (fun fleet ->
             task {
-                use scratch = new Scratch()
-                use ports = Ports.Take()
                 use others = Ports.Take()
-                use node = NodeProcess.Start(Launch.leader (scratch.Sub "node") ports [])
-                do! node.Ready()
+                let! node = fleet.Leader()
                 let url = $"http://127.0.0.1:{others.Base}"
                 use! collector = Collector.Start $"http://127.0.0.1:{others.Rest}"
 
@@ -105,7 +100,7 @@ let private prices =
                           sample "shop.cs"
                           "--"
                           "--ConnectionStrings:regatta"
-                          $"127.0.0.1:{ports.Clients}"
+                          $"127.0.0.1:{node.Ports.Clients}"
                           "--urls"
                           url ],
                         RedirectStandardOutput = true

@@ -12,23 +12,21 @@ open Regatta.Client
 open Regatta.Client.Hosting
 open Regatta.Testing
 open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 [<CLIMutable>]
 type Price = { Name: string; Cents: int }
 
 let private withServices (body: ServiceProvider -> NodeProcess -> Task<unit>) =
-    AsyncDisposal.run (fun () ->
+    withFleet OwnProcesses (fun fleet ->
         task {
-            use scratch = new Scratch()
-            use ports = Ports.Take()
-            use node = NodeProcess.Start(Launch.leader (scratch.Sub "node") ports [])
-            do! node.Ready()
+            let! node = fleet.Leader()
             let services = ServiceCollection()
             services.AddLogging() |> ignore
-            services.AddRegatta(Patient.options $"127.0.0.1:{ports.Clients}") |> ignore
+            services.AddRegatta(Patient.options $"127.0.0.1:{node.Ports.Clients}") |> ignore
             services.AddHealthChecks().AddRegatta() |> ignore
             use provider = services.BuildServiceProvider()
-            do! body provider node
+            do! body provider node.Process
         })
 
 let private tables =

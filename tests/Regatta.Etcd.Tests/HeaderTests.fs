@@ -73,7 +73,7 @@ type private Observer() =
 
 let private twoSites =
     Sites.test "keep their invariants through elections, restarts, promotions and a restore" (fun () ->
-        withSitesOf (1, 3) (fun sites ->
+        withProcesses (1, 3) [] (fun sites ->
             task {
                 use scratch = new Scratch()
                 let observer = Observer()
@@ -95,7 +95,7 @@ let private twoSites =
                 Expect.hasLength (List.distinct (first @ restored)) 4 "cluster_id after a restore"
 
                 for node in sites.Nodes.Tail do
-                    do! node.Kill()
+                    do! node.Process.Kill()
 
                 let survivor = sites.Leader.Head
                 let request = [ $"http://127.0.0.1:{survivor.Etcd}/v3/watch"; "-d"; """{"create_request":{"key":"YQ=="}}""" ]
@@ -109,7 +109,7 @@ let private twoSites =
 
 let private copied =
     Sites.test "have a new cluster_id when the leader site continues from a copied directory with a lower term" (fun () ->
-        withSitesOf (1, 0) (fun sites ->
+        withProcesses (1, 0) [] (fun sites ->
             task {
                 let observer = Observer()
                 do! sites.Restart(0, (fun data -> Machine.must "cp" [ "-a"; data; $"{data}-copy" ] |> ignore))

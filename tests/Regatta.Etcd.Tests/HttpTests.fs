@@ -10,6 +10,7 @@ open System.Threading.Tasks
 open Expecto
 open Regatta.Testing
 open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 open Regatta.Etcd.Tests.Servers
 open Regatta.Etcd.Tests.Site
 
@@ -200,7 +201,7 @@ let private endedWatches =
 
 let private pausedNode =
     Sites.test "a follower site renews a lease while any one node of the leader site is paused" (fun () ->
-        withSites 3 (fun sites ->
+        withProcesses (3, 1) [] (fun sites ->
             task {
                 let address = $"127.0.0.1:{sites.Follower.Etcd}"
                 do! writable sites.Follower
@@ -208,44 +209,33 @@ let private pausedNode =
 
                 for paused, leader in [ 1, 2; 2, 3; 3, 1 ] do
                     moveLeader sites.Leader leader
-                    sites.Nodes[paused - 1].Pause()
+                    sites.Nodes[paused - 1].Process.Pause()
                     let _, reply = post address "lease/keepalive" """{"ID":7}"""
-                    sites.Nodes[paused - 1].Resume()
+                    sites.Nodes[paused - 1].Process.Resume()
                     Expect.stringContains reply "\"TTL\":" $"without node {paused}"
             }))
 
 let private tls =
-    Sites.test "with TLS one port serves curl over HTTP/1.1 and HTTP/2, and etcdctl" (fun () ->
-        AsyncDisposal.run (fun () ->
-            task {
-                use scratch = new Scratch()
-                use ports = Ports.Take()
-                let key, certificate = scratch.Sub "key.pem", scratch.Sub "certificate.pem"
-                let request = "req -x509 -newkey rsa:2048 -nodes -subj /CN=node -addext subjectAltName=IP:127.0.0.1".Split ' '
-                Machine.must "openssl" [ yield! request; "-keyout"; key; "-out"; certificate ] |> ignore
+    drill "with TLS one port serves curl over HTTP/1.1 and HTTP/2, and etcdctl" (fun fleet ->
+        task {
+            let node = fleet.LeaderSite(1, [ "--tls.client-auth=false" ]).Head
+            let key, certificate = fleet.Path "key.pem", fleet.Path "certificate.pem"
+            let request = "req -x509 -newkey rsa:2048 -nodes -subj /CN=node -addext subjectAltName=IP:127.0.0.1".Split ' '
+            Machine.must "openssl" [ yield! request; "-keyout"; key; "-out"; certificate ] |> ignore
+            do! node.Start [ "--api.address"; $"https://{node.Endpoint}"; "--api.cert-filename"; certificate; "--api.key-filename"; key ]
+            let url = $"https://127.0.0.1:{node.Ports.Etcd}"
 
-                let settings = [ "--etcd.listen"; $"{ports.Etcd}=default"; "--api.cert-filename"; certificate; "--api.key-filename"; key ]
+            for protocol in [ "--http1.1"; "--http2" ] do
+                let status, reply =
+                    curl [ protocol; "--cacert"; certificate; $"{url}/v3/kv/put"; "-d"; encode """{"key":'a',"value":'1'}""" ]
 
-                let start = Launch.leader (scratch.Sub "node") ports ("--tls.client-auth=false" :: settings)
+                Expect.equal status 200 $"{protocol}: {reply}"
 
-                let secure (argument: string) =
-                    if argument = $"http://127.0.0.1:{ports.Clients}" then argument.Replace("http", "https") else argument
-
-                use node = NodeProcess.Start { start with Arguments = List.map secure start.Arguments }
-                do! node.Ready()
-                let url = $"https://127.0.0.1:{ports.Etcd}"
-
-                for protocol in [ "--http1.1"; "--http2" ] do
-                    let status, reply =
-                        curl [ protocol; "--cacert"; certificate; $"{url}/v3/kv/put"; "-d"; encode """{"key":'a',"value":'1'}""" ]
-
-                    Expect.equal status 200 $"{protocol}: {reply}"
-
-                Expect.equal
-                    (Machine.must "etcdctl" [ yield! patient.Split ' '; "--endpoints"; url; "--cacert"; certificate; "get"; "a" ])
-                    "a\n1\n"
-                    "over gRPC"
-            }))
+            Expect.equal
+                (Machine.must "etcdctl" [ yield! patient.Split ' '; "--endpoints"; url; "--cacert"; certificate; "get"; "a" ])
+                "a\n1\n"
+                "over gRPC"
+        })
 
 let private passwords =
     Sites.test "a token is the password of its owner, for etcdctl and the gateway, at both sites" (fun () ->

@@ -173,17 +173,17 @@ let private withEtcd (ports: Ports) more (body: EtcdClient -> Task<unit>) =
     }
 
 /// A busy machine must not cause elections.
-let private calm (start: NodeStart) = { start with Arguments = start.Arguments @ [ "--raft.election-timeout"; "5s" ] }
+let private calm = [ "--raft.election-timeout"; "5s" ]
 
 let private withScene nodes (ports: Ports) more (body: Scene -> Task<unit>) =
     withEtcd ports more (fun etcd ->
-        withAdaptedSites calm nodes (fun sites ->
+        withProcesses (nodes, 1) calm (fun sites ->
             task {
                 use scene = new Scene(etcd, sites)
                 do! body scene
 
                 for node in sites.Nodes do
-                    Expect.isEmpty node.Mistakes "internal errors"
+                    Expect.isEmpty node.Process.Mistakes "internal errors"
             }))
 
 let private test name nodes (body: Scene -> Task<unit>) =
@@ -300,7 +300,7 @@ let private interruptions =
             do! load.RequestStream.WriteAsync(LoadRequest(Table = Launch.table, Source = "other", Revision = 9L, More = true))
             let! _ = load.ResponseStream.MoveNext CancellationToken.None
             expectReadOnly scene.Ours
-            do! sites.Nodes[0].Kill()
+            do! sites.Nodes[0].Process.Kill()
             scene.Site <- sites.Leader.Tail
             do! until "a leader" (fun () -> (scene.Run "kv get key --linearizable").ExitCode = 3)
 
@@ -359,7 +359,7 @@ let private compactions =
             scene.Refuses("import finish", "regatta import etcd --restart")
             use import = scene.Start "import etcd --restart"
             do! says import "following etcd"
-            do! scene.Sites.Nodes[0].Kill()
+            do! scene.Sites.Nodes[0].Process.Kill()
             put etcd "unnoticed" "" |> ignore
             do! says import "trying again"
             outrun ()

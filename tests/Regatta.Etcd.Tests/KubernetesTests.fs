@@ -158,7 +158,7 @@ let private recovers =
     testCaseTask "an apiserver runs through a forced promotion and a restore, and its cached lists equal the table" (fun () ->
         Machine.needsCommand "Kubernetes" binary
 
-        withSites 1 (fun sites ->
+        withProcesses (1, 1) [] (fun sites ->
             task {
                 use scratch = new Scratch()
                 use ports = Ports.Take()
@@ -176,13 +176,13 @@ let private recovers =
                 use follower = new Client(sites.Follower.Clients, Launch.table)
                 let! revision = leader.Put("mark", "")
                 do! follower.Await revision
-                do! sites.Nodes[1].Kill()
+                do! sites.Nodes[1].Process.Kill()
 
                 for number in 1..9 do
                     do! create server $"lost-{number}"
 
                 do! expectCached ("kept" :: [ for number in 1..9 -> $"lost-{number}" ]) server sites.Leader.Head
-                do! sites.Nodes[0].Kill()
+                do! sites.Nodes[0].Process.Kill()
                 do! sites.Restart 1
                 regatta [ "site"; "promote"; "--force"; "--yes" ]
                 link.LeadTo(Some sites.Follower.Etcd)
@@ -201,7 +201,7 @@ let private shares =
     testCase "two apiservers share all objects while nodes are killed, and none loses an update" (fun () ->
         Machine.needsCommand "Kubernetes" binary
 
-        (withSites 3 (fun sites ->
+        (withProcesses (3, 1) [] (fun sites ->
             task {
                 use scratch = new Scratch()
                 use ports = Ports.Take()

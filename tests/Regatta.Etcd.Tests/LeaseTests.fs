@@ -27,7 +27,7 @@ let private expiry =
     testCase
         "a lease that is renewed survives the loss of the node that counts its time, and ends when it is not renewed any more"
         (fun () ->
-            (withSites 3 (fun sites ->
+            (withProcesses (3, 1) [] (fun sites ->
                 task {
                     let clients = [ for ports in sites.Leader -> new EtcdClient(ports.Etcd) ]
                     use follower = new EtcdClient(sites.Follower.Etcd)
@@ -52,7 +52,7 @@ let private expiry =
 
                         if lasted.Elapsed > TimeSpan.FromSeconds 3. && not isKilled then
                             isKilled <- true
-                            do! sites.Nodes[leader - 1].Kill()
+                            do! sites.Nodes[leader - 1].Process.Kill()
 
                         let! isThere = exists others "session"
                         Expect.isTrue isThere $"there after {lasted.Elapsed}"
@@ -165,7 +165,7 @@ let private keepAlive (clients: EtcdClient list) (leases: ConcurrentDictionary<i
 
 let private distant =
     Sites.test "5,000 leases of 5 s live for 10 minutes through a follower site 200 ms away, while nodes are killed" (fun () ->
-        withDistantSites 3 (fun setRoundTrip sites ->
+        withProcesses (3, 3) [] (fun sites ->
             task {
                 let random = Random Seed.current
                 let clients = [ for ports in sites.Followers -> new EtcdClient(ports.Etcd) ]
@@ -174,7 +174,7 @@ let private distant =
                 // New nodes are slow until their code is compiled, and this lease is never late.
                 let! first = grant clients.Head 1 (fun _ -> 3600L)
                 leases[fst first.Head] <- TimeSpan.Zero
-                setRoundTrip (TimeSpan.FromMilliseconds 200.)
+                sites.SetRoundTrip(TimeSpan.FromMilliseconds 200.)
                 let renewing = keepAlive clients leases ending.Token
 
                 for _ in 1..50 do

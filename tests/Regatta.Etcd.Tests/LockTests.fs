@@ -92,9 +92,9 @@ let private disturb (sites: Sites) (clocks: NodeClocks) (random: Random) =
             do! sites.Restart index
             return false
         | 1 ->
-            sites.Nodes[index].Pause()
+            sites.Nodes[index].Process.Pause()
             do! Task.Delay(random.Next 4000, CancellationToken.None)
-            sites.Nodes[index].Resume()
+            sites.Nodes[index].Process.Resume()
             return false
         | 2 when NodeClocks.CanBeSet ->
             clocks.Jump(index, TimeSpan.FromMinutes(float (random.Next(-5000, 5000))))
@@ -117,7 +117,7 @@ let private fencing =
         let clocks = NodeClocks scratch
         let holders, seconds = Scale.pick 20 200, Scale.pick 10 600
 
-        (withAdaptedSites clocks.Give 3 (fun sites ->
+        (withClocks clocks (3, 1) (fun sites ->
             task {
                 let clients = [| for ports in sites.Follower :: sites.Leader -> new EtcdClient(ports.Etcd) |]
                 let clock = Stopwatch.StartNew()

@@ -174,7 +174,7 @@ let private load =
         (fun () ->
             let time, objects, watchers, limit = Scale.pick 8 600, Scale.pick 200 10_000, Scale.pick 12 100, int64 (Scale.pick 50 500)
 
-            (withSites 3 (fun sites ->
+            (withProcesses (3, 1) [] (fun sites ->
                 task {
                     let connect (ports: Ports) = new EtcdClient(ports.Etcd)
                     let leader = sites.Leader |> List.map connect |> Array.ofList

@@ -89,7 +89,7 @@ let private withMembers command (etcdOfA, etcdOfB) (body: Member -> Member -> Ta
     }
 
 let private killedPrimary command =
-    withSites 1 (fun sites ->
+    withProcesses (1, 1) [] (fun sites ->
         withMembers command (hosts sites.Follower, hosts sites.Leader.Head) (fun a b ->
             task {
                 a.Kill()
@@ -123,7 +123,7 @@ let private elections (sites: Sites) (moveTo: Ports -> unit) (primary: Member) (
     }
 
 let private lostSite command =
-    withSitesOf (3, 3) (fun sites ->
+    withProcesses (3, 3) [] (fun sites ->
         task {
             use balancer = new Relay()
 
@@ -145,7 +145,7 @@ let private lostSite command =
                         b.Kill()
 
                         for node in List.take 3 sites.Nodes do
-                            do! node.Kill()
+                            do! node.Process.Kill()
 
                         regatta sites.Follower [ "site"; "promote"; "--force"; "--yes" ]
                         do! a.Is "the leader"

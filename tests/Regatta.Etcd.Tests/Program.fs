@@ -3,6 +3,7 @@ module Program
 open Expecto
 open Regatta.Etcd.Tests
 open Regatta.Testing
+open Regatta.Testing.Sites
 
 [<EntryPoint>]
 let main argv =
@@ -22,6 +23,6 @@ let main argv =
           Tier.long PatroniTests.tests
           Tier.long KubernetesTests.tests ]
 
-    let code = TestEntry.run (testList "etcd" tests) argv
+    let code = runWithWorker (testList "etcd" tests) argv
     Site.SharedSites.stop ()
     code

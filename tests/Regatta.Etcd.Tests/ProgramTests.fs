@@ -32,7 +32,7 @@ let private bothWays name (commands: string list) (test: Ports -> Ports -> strin
         for command in commands do
             Machine.needsCommand name command
 
-        (withSites 1 (fun sites ->
+        (withProcesses (1, 1) [] (fun sites ->
             task {
                 do! test sites.Leader.Head sites.Follower "one"
                 do! test sites.Follower sites.Leader.Head "two"

@@ -9,10 +9,11 @@ open Grpc.Core
 open Regatta.Protocol.Etcd
 open Regatta.Testing
 open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 /// A client of etcd's API, as etcd's proto files make it.
 type EtcdClient(port: int) =
-    let channels = Channels.to' port None
+    let channels = dial port None
     let invoker = channels.Current.Invoker
     member _.Address = $"127.0.0.1:{port}"
     member _.Kv = KV.KVClient invoker
@@ -28,7 +29,7 @@ type EtcdClient(port: int) =
 
 let text (value: string) = Google.Protobuf.ByteString.CopyFromUtf8 value
 
-let options () = CallOptions(deadline = Nullable(DateTime.UtcNow.AddSeconds 60.))
+let options () = CallOptions(deadline = deadlineIn (TimeSpan.FromSeconds 60.))
 
 let until = Polling.until
 
@@ -94,33 +95,16 @@ type Place =
 
 /// Runs a test with the addresses of an etcd and of a new node, at the leader site or at another one.
 let sideBySideAt place (body: string -> string -> Task<unit>) =
-    AsyncDisposal.run (fun () ->
+    withFleet InProcess (fun fleet ->
         task {
             Machine.needsCommand "comparing answers with etcd's" etcdCommand
             use theirPorts = Ports.Take()
-            use ourPorts = Ports.Take()
             use etcd = new EtcdServer(theirPorts)
             use theirs = new EtcdClient(theirPorts.Clients)
-            use scratch = new Scratch()
-            use node = NodeProcess.Start(Launch.leader (scratch.Sub "leader") ourPorts [ "--etcd.listen"; $"{ourPorts.Etcd}=default" ])
-            do! node.Ready()
+            let! leader = fleet.Leader()
+            let! ours = if place = LeaderSite then Task.FromResult leader else fleet.Follower leader
             do! etcd.Ready theirs
-            use followerPorts = Ports.Take()
-
-            use follower =
-                match place with
-                | LeaderSite -> null
-                | FollowerSite ->
-                    let listen = [ "--etcd.listen"; $"{followerPorts.Etcd}=default" ]
-                    let leader = [ $"http://127.0.0.1:{ourPorts.Replication}" ]
-                    NodeProcess.Start(Launch.followerNode leader 1 (scratch.Sub "follower") [ followerPorts ] listen)
-
-            match follower with
-            | null -> ()
-            | started -> do! started.Ready()
-
-            let ours = if place = LeaderSite then ourPorts.Etcd else followerPorts.Etcd
-            do! body $"127.0.0.1:{theirPorts.Clients}" $"127.0.0.1:{ours}"
+            do! body $"127.0.0.1:{theirPorts.Clients}" $"127.0.0.1:{ours.Ports.Etcd}"
         })
 
 /// The same with clients.

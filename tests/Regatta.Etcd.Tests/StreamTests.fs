@@ -125,33 +125,30 @@ let private sameKey =
         })
 
 let private periodic =
-    Sites.test "a watch without events is told the newest revision, again and again, at api.progress-interval" (fun () ->
-        let adapt (start: NodeStart) = { start with Arguments = start.Arguments @ [ "--api.progress-interval"; "100ms" ] }
+    simulatedSites "a watch without events is told the newest revision, again and again, at api.progress-interval" [ "--api.progress-interval"; "100ms" ] (fun sites ->
+        task {
+            use client = new EtcdClient(sites.Follower.Etcd)
+            use stream = client.Watch.Watch(options ())
 
-        withAdaptedSites adapt 1 (fun sites ->
-            task {
-                use client = new EtcdClient(sites.Follower.Etcd)
-                use stream = client.Watch.Watch(options ())
+            do!
+                stream.RequestStream.WriteAsync(
+                    WatchRequest(CreateRequest = WatchCreateRequest(Key = text "idle", ProgressNotify = true))
+                )
 
-                do!
-                    stream.RequestStream.WriteAsync(
-                        WatchRequest(CreateRequest = WatchCreateRequest(Key = text "idle", ProgressNotify = true))
-                    )
+            let! created = next stream.ResponseStream
 
-                let! created = next stream.ResponseStream
+            // The stream's deadline has room for only six notifications at the default interval.
+            for _ in 1..10 do
+                let! written = put client "other" ""
+                let mutable reported = 0L
 
-                // The stream's deadline has room for only six notifications at the default interval.
-                for _ in 1..10 do
-                    let! written = put client "other" ""
-                    let mutable reported = 0L
+                while reported < written do
+                    let! answer = next stream.ResponseStream
+                    Expect.equal (answer.WatchId, answer.Events.Count) (created.WatchId, 0) "a notification of the watch"
+                    reported <- answer.Header.Revision
 
-                    while reported < written do
-                        let! answer = next stream.ResponseStream
-                        Expect.equal (answer.WatchId, answer.Events.Count) (created.WatchId, 0) "a notification of the watch"
-                        reported <- answer.Header.Revision
-
-                    Expect.equal reported written "the reported revision"
-            }))
+                Expect.equal reported written "the reported revision"
+        })
 
 let private compacted =
     Sites.test "a watch from the compacted revision gets its events without the previous values, which are compacted" (fun () ->
@@ -250,75 +247,72 @@ let private queue =
 
 /// One at a time these renewals would take 400 s, and the stream's deadline is 60 s.
 let private distant =
-    Sites.test "2,000 renewals on one stream are answered in order, through a follower site 200 ms away" (fun () ->
-        withDistantSites 1 (fun setRoundTrip sites ->
-            task {
-                use near = new EtcdClient(sites.Leader.Head.Etcd)
-                use far = new EtcdClient(sites.Follower.Etcd)
-                let! leases = LeaseTests.grant near 2_000 (fun number -> 1000L * int64 number)
-                let asked = List.insertAt 1_000 (77L, 0L) leases
-                setRoundTrip (TimeSpan.FromMilliseconds 200.)
-                use stream = far.Lease.LeaseKeepAlive(options ())
+    simulatedSites "2,000 renewals on one stream are answered in order, through a follower site 200 ms away" [] (fun sites ->
+        task {
+            use near = new EtcdClient(sites.Leader.Head.Etcd)
+            use far = new EtcdClient(sites.Follower.Etcd)
+            let! leases = LeaseTests.grant near 2_000 (fun number -> 1000L * int64 number)
+            let asked = List.insertAt 1_000 (77L, 0L) leases
+            sites.SetRoundTrip(TimeSpan.FromMilliseconds 200.)
+            use stream = far.Lease.LeaseKeepAlive(options ())
 
-                let sending =
-                    task {
-                        for id, _ in asked do
-                            do! stream.RequestStream.WriteAsync(LeaseKeepAliveRequest(ID = id))
+            let sending =
+                task {
+                    for id, _ in asked do
+                        do! stream.RequestStream.WriteAsync(LeaseKeepAliveRequest(ID = id))
 
-                        do! stream.RequestStream.CompleteAsync()
-                    }
+                    do! stream.RequestStream.CompleteAsync()
+                }
 
-                for id, ttl in asked do
-                    let! renewed = next stream.ResponseStream
-                    Expect.equal (renewed.ID, (renewed.TTL + 999L) / 1000L) (id, ttl / 1000L) "the lease, and its own time"
+            for id, ttl in asked do
+                let! renewed = next stream.ResponseStream
+                Expect.equal (renewed.ID, (renewed.TTL + 999L) / 1000L) (id, ttl / 1000L) "the lease, and its own time"
 
-                do! sending
-                let! hasMore = stream.ResponseStream.MoveNext CancellationToken.None
-                Expect.isFalse hasMore "the stream ends with its requests"
-            }))
+            do! sending
+            let! hasMore = stream.ResponseStream.MoveNext CancellationToken.None
+            Expect.isFalse hasMore "the stream ends with its requests"
+        })
 
 let private timedOut =
-    Sites.test "a write that times out with an unknown outcome ends with a status that etcd's Go client does not repeat" (fun () ->
-        withDistantSites 1 (fun setRoundTrip sites ->
-            task {
-                use far = new EtcdClient(sites.Follower.Etcd)
-                let! _ = put far "key" "first"
-                setRoundTrip (TimeSpan.FromSeconds 20.)
+    simulatedSites "a write that times out with an unknown outcome ends with a status that etcd's Go client does not repeat" [] (fun sites ->
+        task {
+            use far = new EtcdClient(sites.Follower.Etcd)
+            let! _ = put far "key" "first"
+            sites.SetRoundTrip(TimeSpan.FromSeconds 20.)
 
-                try
-                    // Without a deadline of the client, api.default-deadline ends the call.
-                    let! _ = far.Kv.PutAsync(PutRequest(Key = text "key", Value = text "second")).ResponseAsync
-                    failtest "the write was answered"
-                with :? RpcException as e ->
-                    Expect.equal (e.StatusCode, e.Status.Detail) (StatusCode.Unknown, "etcdserver: request timed out") "the status"
-            }))
+            try
+                // Without a deadline of the client, api.default-deadline ends the call.
+                let! _ = far.Kv.PutAsync(PutRequest(Key = text "key", Value = text "second")).ResponseAsync
+                failtest "the write was answered"
+            with :? RpcException as e ->
+                Expect.equal (e.StatusCode, e.Status.Detail) (StatusCode.Unknown, "etcdserver: request timed out") "the status"
+        })
 
 let private monotonic =
-    Sites.test "at a distant follower site a serializable read is not older than the linearizable read before it" (fun () ->
-        withDistantSites 1 (fun setRoundTrip sites ->
-            task {
-                use near = new EtcdClient(sites.Leader.Head.Etcd)
-                use far = new EtcdClient(sites.Follower.Etcd)
-                setRoundTrip (TimeSpan.FromMilliseconds 40.)
-                use writing = new CancellationTokenSource()
+    simulatedSites "at a distant follower site a serializable read is not older than the linearizable read before it" [] (fun sites ->
+        task {
+            use near = new EtcdClient(sites.Leader.Head.Etcd)
+            use far = new EtcdClient(sites.Follower.Etcd)
+            sites.SetRoundTrip(TimeSpan.FromMilliseconds 40.)
+            use writing = new CancellationTokenSource()
 
-                let writer =
-                    task {
-                        while not writing.IsCancellationRequested do
-                            let! _ = put near "busy" ""
-                            ()
-                    }
+            let writer =
+                task {
+                    while not writing.IsCancellationRequested do
+                        let! _ = put near "busy" ""
+                        ()
+                }
 
-                try
-                    for _ in 1..50 do
-                        let! first = far.Kv.RangeAsync(RangeRequest(Key = text "busy"), options ()).ResponseAsync
-                        let! second = far.Kv.RangeAsync(RangeRequest(Key = text "busy", Serializable = true), options ()).ResponseAsync
-                        Expect.isGreaterThanOrEqual second.Header.Revision first.Header.Revision "the revisions"
-                finally
-                    writing.Cancel()
+            try
+                for _ in 1..50 do
+                    let! first = far.Kv.RangeAsync(RangeRequest(Key = text "busy"), options ()).ResponseAsync
+                    let! second = far.Kv.RangeAsync(RangeRequest(Key = text "busy", Serializable = true), options ()).ResponseAsync
+                    Expect.isGreaterThanOrEqual second.Header.Revision first.Header.Revision "the revisions"
+            finally
+                writing.Cancel()
 
-                do! writer
-            }))
+            do! writer
+        })
 
 let private requiringLeader () =
     let headers = Metadata()
@@ -362,7 +356,7 @@ let private loseLeader (client: EtcdClient) (checkRenewals: AsyncDuplexStreaming
 
 let private leaderless =
     Sites.test "without a majority, calls with hasleader end, and members that are down keep their names" (fun () ->
-        withSites 3 (fun sites ->
+        withProcesses (3, 1) [] (fun sites ->
             task {
                 use client = new EtcdClient(sites.Leader.Head.Etcd)
                 let members () = client.Cluster.MemberListAsync(MemberListRequest(), options ()).ResponseAsync
@@ -370,7 +364,7 @@ let private leaderless =
 
                 let ends (renewals: AsyncDuplexStreamingCall<_, _>) = expectNoLeader "the renewals" (next renewals.ResponseStream)
 
-                do! loseLeader client ends (fun () -> Task.WhenAll [ for node in sites.Nodes[1..2] -> node.Kill() :> Task ])
+                do! loseLeader client ends (fun () -> Task.WhenAll [ for node in sites.Nodes[1..2] -> node.Process.Kill() :> Task ])
                 let! after = members ()
                 Expect.equal after.Members before.Members "names and URLs"
                 let health path = HttpTests.get sites.Leader.Head path |> fst
@@ -387,9 +381,7 @@ let private leaderless =
 
 let private cutOff =
     Sites.test "with etcd.has-leader global, calls with hasleader end at a follower site that is cut off" (fun () ->
-        let adapt (start: NodeStart) = { start with Arguments = start.Arguments @ [ "--etcd.has-leader"; "global" ] }
-
-        withAdaptedSites adapt 1 (fun sites ->
+        withProcesses (1, 1) [ "--etcd.has-leader"; "global" ] (fun sites ->
             task {
                 use client = new EtcdClient(sites.Follower.Etcd)
                 // The staleness is unknown until the first probe is answered.
@@ -406,7 +398,7 @@ let private cutOff =
                             Expect.isFalse hasMore "the renewals end with their requests, without an error"
                     }
 
-                do! loseLeader client continues (fun () -> sites.Nodes.Head.Kill())
+                do! loseLeader client continues (fun () -> sites.Nodes.Head.Process.Kill())
             }))
 
 let tests =

@@ -15,6 +15,7 @@ open Regatta.Protocol.V1
 open Regatta.Security
 open Regatta.Testing
 open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 let private patience = TimeSpan.FromSeconds 60.0
 
@@ -89,7 +90,7 @@ let private replaced =
             let own = issued.Store(Some "client", "trusted")
 
             use site =
-                new Site(Launch.siteNode, (fun index -> scratch.Sub $"node-{index + 1}"), tls (issued.Files(Some "node", "trusted")), own)
+                new Site(tls (issued.Files(Some "node", "trusted")), certificates = own)
 
             do! site.StartAll()
             use stop = new CancellationTokenSource()
@@ -131,22 +132,18 @@ let private replaced =
         })
 
 let private revoked =
-    Case.ofTask "a right that is revoked at the leader site ends watches and reads at a follower site" (fun () ->
+    drill "a right that is revoked at the leader site ends watches and reads at a follower site" (fun fleet ->
         task {
-            use scratch = new Scratch()
-            let issued = IssuedCertificates(scratch.Sub "certificates")
+            let issued = fleet.Certificates "certificates"
             issued.Found "ca"
             issued.Issue("ca", "node", [ "127.0.0.1" ])
             issued.Issue("ca", "root", [])
             issued.Issue("ca", "alice", [])
             let options = tls (issued.Files(Some "node", "ca"))
-            use leader = Ports.Take()
-            use follower = Ports.Take()
-            use! _ = Rounds.ready (Launch.leader (scratch.Sub "leader") leader options)
-            let address = $"https://127.0.0.1:{leader.Replication}"
-            use! _ = Rounds.ready (Launch.followerNode [ address ] 1 (scratch.Sub "follower") [ follower ] options)
-            use root = new Client(leader.Clients, Launch.table, patience, issued.Store(Some "root", "ca"))
-            use alice = new Client(follower.Clients, Launch.table, patience, issued.Store(Some "alice", "ca"))
+            let! leader = fleet.Leader options
+            let! follower = fleet.Follower(leader, options)
+            use root = new Client(leader.Ports.Clients, Launch.table, patience, issued.Store(Some "root", "ca"))
+            use alice = new Client(follower.Ports.Clients, Launch.table, patience, issued.Store(Some "alice", "ca"))
 
             let reads () =
                 task {
@@ -157,16 +154,7 @@ let private revoked =
                         return false
                 }
 
-            let until expected =
-                task {
-                    let mutable waits = true
-
-                    while waits do
-                        let! isAllowed = reads ()
-                        waits <- isAllowed <> expected
-                        if waits then do! Task.Delay(Readers.pause, TimeProvider.System)
-                }
-
+            let until (expected: bool) = eventually $"alice may read: {expected}" ((=) expected) reads
             let right = V1Ext.AccessRule(Who = "alice", Tables = Launch.table, Read = true)
             let! _ = root.Access.GrantAsync(V1Ext.AccessRule(Who = "root", Tables = "*", Admin = true))
             let! _ = root.Access.GrantAsync(V1Ext.AccessRule(Who = "node", Tables = "*", Follow = true))
@@ -301,10 +289,10 @@ let private fuzzed =
                   issued.Issue("ca", "client", [])
                   let own = if hasTls then Some(issued.Store(Some "client", "ca")) else None
                   let options = if hasTls then tls (issued.Files(Some "node", "ca")) else []
-                  use site = new Site(Launch.siteNode, (fun index -> scratch.Sub $"node-{index + 1}"), options, ?certificates = own)
+                  use site = new Site(options, ?certificates = own)
                   do! site.StartAll()
                   let node = site.Node 0
-                  let ports = [ site.Port 0; site.Replication 0; site.Raft 0; site.Rest 0 ]
+                  let ports = [ site.Port 0; site.Nodes[0].Ports.Replication; site.Nodes[0].Ports.Raft; site.Rest 0 ]
                   let count = Scale.pick 400 100_000
 
                   let send parts =

@@ -58,10 +58,9 @@ let private budgets =
 #if DEBUG
             skiptest "the budgets are for the Release build"
 #endif
-            use scratch = new Scratch()
             use http = new HttpClient()
             // No leader is lost for want of a processor.
-            use site = new Site((fun index -> scratch.Sub $"node-{index + 1}"), [ "--raft.election-timeout"; "5s" ])
+            use site = new Site([ "--raft.election-timeout"; "5s" ])
             site.EndTraces()
             do! site.StartAll()
             let! leader = site.Leader()

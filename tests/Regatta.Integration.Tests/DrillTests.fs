@@ -12,6 +12,7 @@ open Expecto
 open Grpc.Core
 open Regatta.Testing
 open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 type private Drill =
     | Planned
@@ -27,36 +28,17 @@ let private patience = TimeSpan.FromSeconds 60.0
 let private aWhile (draw: Random) (most: int) = Task.Delay(TimeSpan.FromMilliseconds(float (draw.Next most)), TimeProvider.System)
 
 /// A site of one node, which other sites reach through a link.
-type private Site(name: string, directory: string, leader: string option) =
-    let ports = Ports.Take()
-    let link = new Relay()
-    let client = new Client(ports.Clients, Launch.table, TimeSpan.FromSeconds 10.0)
-    let mutable node: NodeProcess option = None
-
-    let start =
-        let options = [ "--replication.advertise-address"; link.Address; "--memberlist.cluster-name"; name ]
-
-        match leader with
-        | None -> Launch.siteNode 1 directory [ ports ] options
-        | Some address -> Launch.followerNode [ address ] 1 directory [ ports ] options
-
+type private Site(name: string, node: Node) =
+    let client = new Client(node.Ports.Clients, Launch.table, TimeSpan.FromSeconds 10.0)
     member _.Name = name
-    member _.Address = link.Address
     member _.Client = client
-    member _.Node = node.Value
-    member _.Part() = link.Close()
-    member _.Join() = link.LeadTo(Some ports.Replication)
-
-    member site.Start() =
-        node |> Option.iter (fun node -> (node :> IDisposable).Dispose())
-        node <- Some(NodeProcess.Start start)
-        site.Join()
+    member _.Node = node
 
     /// The writes that the site has given up, and what it keeps of them on disk.
     member _.Surplus() =
         task {
             let former =
-                match DirectoryInfo(Path.Combine(directory, "quarantine")) with
+                match DirectoryInfo(Path.Combine(node.Data, "quarantine")) with
                 | kept when kept.Exists ->
                     [ for group in kept.GetDirectories() do
                           let states = Path.Combine(group.FullName, "states")
@@ -67,16 +49,8 @@ type private Site(name: string, directory: string, leader: string option) =
             return writes, former
         }
 
-    interface IAsyncDisposable with
-        member _.DisposeAsync() =
-            ValueTask(
-                task {
-                    node |> Option.iter (fun node -> (node :> IDisposable).Dispose())
-                    (client :> IDisposable).Dispose()
-                    do! (link :> IAsyncDisposable).DisposeAsync()
-                    (ports :> IDisposable).Dispose()
-                }
-            )
+    interface IDisposable with
+        member _.Dispose() = (client :> IDisposable).Dispose()
 
 /// What clients know about their writes. Each write has a key of its own.
 type private Account() =
@@ -127,7 +101,7 @@ type private Drills(sites: Site list, draw: Random) =
     let takeovers = List<TimeSpan>()
 
     let fail what : 'a =
-        let outputs = sites |> List.map (fun site -> $"--- {site.Name} printed last:{Environment.NewLine}{site.Node.Output}")
+        let outputs = sites |> List.map (fun site -> $"--- {site.Name} printed last:{Environment.NewLine}{site.Node.Log}")
         failtest (String.concat Environment.NewLine ($"{what} (seed {Seed.current})" :: outputs))
 
     /// Repeats a question until there is an answer.
@@ -169,22 +143,22 @@ type private Drills(sites: Site list, draw: Random) =
                 let! time = promote next false
                 handovers.Add time
             | Killed ->
-                do! former.Node.Kill()
+                do! former.Node.Process.Kill()
                 do! takeOver next
-                former.Start()
+                former.Node.Launch()
             | Paused ->
-                former.Node.Pause()
+                former.Node.Process.Pause()
                 do! takeOver next
-                former.Node.Resume()
+                former.Node.Process.Resume()
             | CutOff ->
-                former.Part()
+                former.Node.Link.Close()
                 do! aWhile draw 300
                 do! takeOver next
-                former.Join()
+                former.Node.Reconnect()
             | KilledWhileHandingOver ->
                 let handover = next.Client.Promote false
                 do! aWhile draw 60
-                do! former.Node.Kill()
+                do! former.Node.Process.Kill()
 
                 try
                     let! _ = handover
@@ -192,7 +166,7 @@ type private Drills(sites: Site list, draw: Random) =
                 with :? RpcException ->
                     do! takeOver next
 
-                former.Start()
+                former.Node.Launch()
         }
 
     /// All sites have the same history and content. Returns the table.
@@ -265,18 +239,15 @@ type private Drills(sites: Site list, draw: Random) =
         $"{count} drills: {account.Count} acknowledged writes, 0 without account; planned in at most {most handovers:f2} s, "
         + $"the slowest write took {most waits:f2} s; after a disaster in at most {most takeovers:f2} s"
 
-let private drills count =
+let private drills count (fleet: Fleet) =
     task {
-        use scratch = new Scratch()
         let draw = Random Seed.current
-        use first = new Site("first", scratch.Sub "first", None)
-        use second = new Site("second", scratch.Sub "second", Some first.Address)
-        use third = new Site("third", scratch.Sub "third", Some first.Address)
+        let! leader = fleet.Leader(named "first")
+        let! followers = Task.WhenAll [ for name in [ "second"; "third" ] -> fleet.Follower(leader, named name) ]
+        use first = new Site("first", leader)
+        use second = new Site("second", followers[0])
+        use third = new Site("third", followers[1])
         let sites = [ first; second; third ]
-
-        for site in sites do
-            site.Start()
-            do! site.Node.Ready()
 
         for site in sites do
             do! site.Client.Await 0L
@@ -296,4 +267,4 @@ let private drills count =
 let tests =
     testList
         "a new leader site"
-        [ Case.ofTask "accounts for every acknowledged write, whatever happens to the former one" (fun () -> drills (Scale.pick 3 200)) ]
+        [ onProcesses "accounts for every acknowledged write, whatever happens to the former one" (drills (Scale.pick 3 200)) ]

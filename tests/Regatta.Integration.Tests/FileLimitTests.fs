@@ -9,8 +9,10 @@ open Grpc.Core
 open Regatta.Protocol.V1
 open Regatta.Testing
 open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
-let private within (limit: int) (start: NodeStart) = { start with Prefix = [ "prlimit"; $"--nofile={limit}:{limit}" ] }
+let private limitedTo (limit: int) = [ "prlimit"; $"--nofile={limit}:{limit}" ]
+let private within limit (start: NodeStart) = { start with Prefix = limitedTo limit }
 let private openFiles (node: NodeProcess) = Directory.GetFileSystemEntries($"/proc/{node.Id}/fd").Length
 
 /// A node that has as many tables as it can open is not ready, and serves them.
@@ -123,28 +125,26 @@ let private manyTables =
         })
 
 let private follower =
-    Case.ofTask "a node of a follower site stays up when the leader site has more tables than it can open" (fun () ->
+    onProcesses "a node of a follower site stays up when the leader site has more tables than it can open" (fun fleet ->
         task {
             Machine.needsCommand "a limit of open files" "prlimit"
-            use scratch = new Scratch()
-            use ports = Ports.Take()
-            use! _ = Rounds.ready (Launch.leader (scratch.Sub "leader") ports [])
-            use client = Rounds.client ports
+            let! leader = fleet.Leader()
+            use client = Rounds.client leader.Ports
 
             for number in 1..8 do
                 let! _ = client.Tables.CreateAsync(CreateTableRequest(Name = $"table-{number}")).ResponseAsync
                 ()
 
             let! revision = client.Put("key", "value")
-            use followerPorts = Ports.Take()
-            let launch = Launch.followerNode [ $"http://127.0.0.1:{ports.Replication}" ] 1 (scratch.Sub "follower") [ followerPorts ] []
-            use node = NodeProcess.Start(within 500 launch)
-            do! servesSome node
-            use reader = Rounds.client followerPorts
+            let node = fleet.FollowerSite([ leader ], 1, withoutEtcd).Head
+            node.Prefix <- limitedTo 500
+            node.Launch()
+            do! servesSome node.Process
+            use reader = Rounds.client node.Ports
             do! reader.Await revision
             let! _, found = reader.Get("key", false)
             Expect.equal (found |> Option.map _.Value) (Some "value") "the first table follows"
-            Expect.isFalse node.HasExited "the node runs"
+            Expect.isFalse node.Process.HasExited "the node runs"
         })
 
 let tests = testList "limit of open files" [ atItsLimit; manyTables; follower ]

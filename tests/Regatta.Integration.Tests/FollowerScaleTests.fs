@@ -9,6 +9,7 @@ open System.Threading.Tasks
 open Expecto
 open Regatta.Testing
 open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 let private patience = TimeSpan.FromMinutes 5.0
 
@@ -32,14 +33,12 @@ let private fetches (node: NodeProcess) =
 let private wholeState =
     Case.ofLongTask "a table that lags more than the changelog is fetched as a snapshot, which resumes after a broken link" (fun () ->
         task {
-            use scratch = new Scratch()
-            use leaderPorts = Ports.Take()
-            use followerPorts = Ports.Take()
-            use relay = new Relay()
+            use fleet = Fleet.Real OwnProcesses
             let megabytes = Scale.pick 20 1024
             let draw = Random Seed.current
-            use! leader = Rounds.ready (Launch.leader (scratch.Sub "leader") leaderPorts [ "--changelog.max-count"; "2" ])
-            use writer = new Client(leaderPorts.Clients, Launch.table, patience)
+            let! leader = fleet.Leader [ "--changelog.max-count"; "2" ]
+            let relay = leader.Link.Relay
+            use writer = new Client(leader.Ports.Clients, Launch.table, patience)
             let mutable revision = 0L
 
             for number in 0 .. (2 * megabytes) - 1 do
@@ -72,11 +71,11 @@ let private wholeState =
                         Int32.MaxValue)
             )
 
-            relay.LeadTo(Some leaderPorts.Replication)
-            use follower = NodeProcess.Start(Launch.followerNode [ relay.Address ] 1 (scratch.Sub "follower") [ followerPorts ] [])
+            let follower = fleet.FollowerSite([ leader ], 1, []).Head
+            follower.Launch()
             do! begun relay
             let since = Stopwatch.StartNew()
-            use reader = new Client(followerPorts.Clients, Launch.table, patience)
+            use reader = new Client(follower.Ports.Clients, Launch.table, patience)
             do! reader.Await revision
             let time = since.Elapsed
             let carried = relay.Carried
@@ -86,14 +85,14 @@ let private wholeState =
             Expect.equal here.Nodes[0].ChainHash there.Nodes[0].ChainHash "the same history"
             Expect.isGreaterThan later 0 "the link broke, and the node connected again"
             // More than the table: its files also hold records that are compacted later.
-            let size = Expect.wantSome (List.tryExactlyOne (fetches follower)) "one snapshot was fetched"
+            let size = Expect.wantSome (List.tryExactlyOne (fetches follower.Process)) "one snapshot was fetched"
             Expect.isGreaterThanOrEqual size bytes "it has the whole table"
             Expect.isLessThan carried (size * 5L / 4L) "it was not begun anew"
 
             Report.fact
                 $"a table of {megabytes} MiB as a whole: {carried / 1_000_000L} MB came over the link for a snapshot of {size / 1_000_000L} MB, and the link broke once; readable {time.TotalSeconds:f2} s after the first MB, {float size / 1e6 / time.TotalSeconds:f0} MB/s"
 
-            let! _ = leader.Terminate(TimeSpan.FromSeconds 30.0)
+            let! _ = leader.Process.Terminate(TimeSpan.FromSeconds 30.0)
             ()
         })
 

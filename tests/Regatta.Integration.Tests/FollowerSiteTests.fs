@@ -10,6 +10,7 @@ open Grpc.Core
 open Regatta.Protocol.V1
 open Regatta.Testing
 open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 let private size = { Workers = 6; KeysPerWorker = 6; MaxValueBytes = 400 }
 
@@ -84,8 +85,7 @@ let private inflict (sites: TwoSites) (draw: Random) fault =
 /// histories are compared.
 let private weather what options (rounds: int) before (faultsOf: int -> Random -> Fault list) =
     task {
-        use scratch = new Scratch()
-        use sites = new TwoSites(scratch, options)
+        use sites = new TwoSites(options)
         let draw = Random Seed.current
         do! sites.Leader.StartAll()
         do! sites.Follower.StartAll()
@@ -160,8 +160,7 @@ let private adopts =
         "of three nodes is fenced after its leader site was restored from an older backup, and adopts its state when requested at any node"
         (fun () ->
             task {
-                use scratch = new Scratch()
-                use sites = new TwoSites(scratch, [])
+                use sites = new TwoSites([])
                 let copyTo suffix (path: string) = Machine.must "cp" [ "-a"; path; path + suffix ] |> ignore
 
                 let put number =
@@ -197,19 +196,13 @@ let private adopts =
             })
 
 let private handsOver =
-    Case.ofTask "whose puller alone loses the connection to the leader site continues with another puller" (fun () ->
+    drill "whose puller alone loses the connection to the leader site continues with another puller" (fun fleet ->
         task {
-            use scratch = new Scratch()
-            use ports = Ports.Take()
-            use! _leader = Rounds.ready (Launch.leader (scratch.Sub "leader") ports [])
-            use client = Rounds.client ports
-            let links = [ for _ in Site.All -> new Relay() ]
-
-            for link in links do
-                link.LeadTo(Some ports.Replication)
-
-            let node id = Launch.followerNode [ links[id - 1].Address ] id
-            use site = new Site(node, (fun index -> scratch.Sub $"follower-{index + 1}"), [])
+            let! leader = fleet.Leader()
+            use client = Rounds.client leader.Ports
+            let links = [ for _ in Site.All -> fleet.Link() ]
+            links |> List.iter _.LeadTo(Some leader.Ports.Replication)
+            use site = new Site([], upstreamOf = (fun index -> links[index].Address), hosting = InProcess)
             do! site.StartAll()
             let! puller = site.Leader()
             let other = (Site.Except puller).Head
@@ -224,15 +217,7 @@ let private handsOver =
             // Also what the catalogue tells comes by another way.
             let! created = client.Tables.CreateAsync(CreateTableRequest(Name = "young"))
             Expect.isNotEmpty created.Id "created"
-            let mutable there = false
-
-            while not there do
-                let! tables = site.Tables other
-                there <- tables |> Seq.contains "young"
-                if not there then do! Task.Delay(Readers.pause, TimeProvider.System)
-
-            for link in links do
-                do! (link :> IAsyncDisposable).DisposeAsync()
+            do! eventually "the new table has arrived" (List.contains "young") (fun () -> site.Tables other)
         })
 
 let tests = testList "a follower site" [ survives; returns; Tier.long adopts; handsOver ]

@@ -123,11 +123,10 @@ let private watchMemory (site: Site) (stop: CancellationToken) =
 let private survives =
     Case.ofLongTask "three nodes with a heap of 512 MB serve others during attacks of a hostile client" (fun () ->
         task {
-            use scratch = new Scratch()
             let limit = $"DOTNET_GCHeapHardLimit={heapBytes:x}"
-            let launch id data ports options = { Launch.siteNode id data ports options with Prefix = [ "env"; limit ] }
             // A long election timeout, so that a busy machine does not cause elections.
-            use site = new Site(launch, (fun index -> scratch.Sub $"node-{index + 1}"), [ "--raft.election-timeout"; "5s" ])
+            use site = new Site([ "--raft.election-timeout"; "5s" ])
+            site.Nodes |> List.iter (fun node -> node.Prefix <- [ "env"; limit ])
             site.EndTraces()
             do! site.StartAll()
 

@@ -13,6 +13,7 @@ open Expecto
 open Regatta.Protocol.V1
 open Regatta.Testing
 open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 let private patience = TimeSpan.FromMinutes 2.0
 let private client = new HttpClient(new SocketsHttpHandler(UseProxy = false, MaxResponseDrainSize = 0), Timeout = patience)
@@ -118,26 +119,13 @@ type Table(ports: Ports, name: string, ?headers: (string * string) list) =
         grpc.Tables.Delete(DeleteTableRequest(Name = name)) |> ignore
         this.Create()
 
-/// A site of one node, which is ready.
-type Node(launch: string -> Ports -> string list -> NodeStart, options: string list) =
-    let scratch = new Scratch()
-    let ports = Ports.Take()
-    let running = await (Rounds.ready (launch (scratch.Sub "data") ports (patient @ options)))
-    member _.Ports = ports
-    member _.Table = Table(ports, Launch.table)
-    member _.Stop() = Expect.equal (await (running.Terminate patience)) 0 "the exit code"
-
-    interface IDisposable with
-        member _.Dispose() =
-            for part in ([ running; ports; scratch ]: IDisposable list) do
-                part.Dispose()
-
 module Shared =
-    let private node = lazy (new Node(Launch.leader, []))
+    let private fleet = lazy (Fleet.Real OwnProcesses)
+    let private node = lazy (await (fleet.Value.Leader patient))
 
     let lifetime =
         { new IDisposable with
-            member _.Dispose() = if node.IsValueCreated then (node.Value :> IDisposable).Dispose() }
+            member _.Dispose() = if fleet.IsValueCreated then (fleet.Value :> IDisposable).Dispose() }
 
     let newTable () =
         let table = Table(node.Value.Ports, $"t{Guid.NewGuid():N}")

@@ -3,20 +3,21 @@ module Regatta.Integration.Tests.HttpSiteTests
 
 open System.IO
 open Expecto
-open Regatta.Integration.Tests.Http
 open Regatta.Testing
 open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
+open Regatta.Integration.Tests.Http
 
-let private regatta (node: Node) (token: string) (command: string) =
-    let settings = [ $"REGATTA_ENDPOINTS=127.0.0.1:{node.Ports.Clients}"; $"REGATTA_TOKEN={token}"; "REGATTA_TIMEOUT=60s" ]
-    (Machine.must "env" [ yield! settings; "dotnet"; Build.regatta; yield! command.Split ' ' ]).Trim()
+let private regatta (node: Node) (line: string) = await (output (node.Run line))
+let private tableAt (node: Node) = Table(node.Ports, Launch.table)
+let private terminate (node: Node) = Expect.equal (await (node.Process.Terminate Commands.patience)) 0 "the exit code"
 
 let private follower =
     testCase "a follower site accepts ETags, event ids and sessions of the leader site, and reads on after it has stopped" (fun () ->
-        use leaderSite = new Node(Launch.leader, [])
-        let follow data ports = Launch.followerNode [ $"http://127.0.0.1:{leaderSite.Ports.Replication}" ] 1 data [ ports ]
-        use followerSite = new Node(follow, [])
-        let leader, follower = leaderSite.Table, followerSite.Table
+        use fleet = Fleet.Real OwnProcesses
+        let leaderSite = await (fleet.Leader patient)
+        let followerSite = await (fleet.Follower(leaderSite, patient))
+        let leader, follower = tableAt leaderSite, tableAt followerSite
         use stream = leader.Watch "key=k"
         let put = leader.Put("k", "1")
         let read = follower.With("regatta-session", put.Header "regatta-session").Get "k"
@@ -31,7 +32,7 @@ let private follower =
         Expect.equal (resumed.Change().Id) (stream.Change().Id) "both sites send the same event"
 
         let waiting = leader.Waiting "/missing?wait=10m"
-        leaderSite.Stop()
+        terminate leaderSite
         await waiting |> isProblem 503 "unavailable"
         Expect.equal (string (stream.Change()).Data?code) "unavailable" "the stream ends with the reason"
         Expect.equal (follower.Get "k").Text "2" "a local read"
@@ -43,13 +44,14 @@ let private follower =
 
 let private access =
     testCase "access rules and the audit log apply, and a revocation ends streams and waiting reads" (fun () ->
-        use scratch = new Scratch()
-        use node = new Node(Launch.leader, [ "--audit.file"; scratch.Sub "audit"; "--audit.writes=true" ])
-        let asRoot = regatta node (regatta node "" "access token create root")
+        use fleet = Fleet.Real OwnProcesses
+        let node = await (fleet.Leader(patient @ [ "--audit.file"; fleet.Path "audit"; "--audit.writes=true" ]))
+        let root = regatta node "access token create root"
+        let asRoot (line: string) = regatta node $"{line} --token {root}"
         asRoot "access grant root * admin" |> ignore
         asRoot "access grant alice default read,write --prefix a/" |> ignore
-        let alice = node.Table.With("Authorization", "Bearer " + asRoot "access token create alice")
-        let anonymous = node.Table.Get "a/k"
+        let alice = (tableAt node).With("Authorization", "Bearer " + asRoot "access token create alice")
+        let anonymous = (tableAt node).Get "a/k"
         isProblem 401 "unauthenticated" anonymous
         Expect.equal (anonymous.Header "www-authenticate") "Bearer" "the challenge"
 
@@ -68,27 +70,28 @@ let private access =
         asRoot "access revoke alice default --prefix a/" |> ignore
         await waiting |> is 403
         Expect.equal (string (stream.Change()).Data?code) "permission_denied" "the stream ends"
-        node.Stop()
+        terminate node
 
         for result in [ "OK"; "PermissionDenied"; "FailedPrecondition" ] do
-            Expect.isMatch (File.ReadAllText(scratch.Sub "audit")) $"alice.*HTTP.PutKey.*default.*{result}" "the audit log")
+            Expect.isMatch (File.ReadAllText(fleet.Path "audit")) $"alice.*HTTP.PutKey.*default.*{result}" "the audit log")
 
 let private history =
     testCase "after a compaction or a restore an event id gets 410, and only ETags of restored values match" (fun () ->
-        use scratch = new Scratch()
-        use node = new Node(Launch.leader, [ "--changelog.max-count"; "1" ])
-        let table = node.Table
+        use fleet = Fleet.Real InProcess
+        let backups = fleet.Path "backups"
+        let node = await (fleet.Leader(patient @ [ "--changelog.max-count"; "1" ]))
+        let table = tableAt node
         let listing = table.List "prefix=idle/"
         let first = listing.EventId
         let kept = List.last [ for value in 1..4 -> table.Put("k", string value).ETag ]
-        regatta node "" $"backup create {scratch.Path}" |> ignore
+        regatta node $"backup create {backups}" |> ignore
         use grpc = table.Grpc()
         until "the changelog is compacted" (fun () -> (await (grpc.Status())).Tables[table.Name].OldestRevision > 1UL)
         table.Watch $"after={first}" |> isProblem 410 "history_gone"
         table.With("If-None-Match", listing.ETag).List "prefix=idle/" |> is 200
         let lost = table.Put("k", "lost").ETag
         let last = table.List("").EventId
-        regatta node "" $"backup restore {scratch.Path} --replace --yes" |> ignore
+        regatta node $"backup restore {backups} --replace --yes" |> ignore
         table.With("If-Match", kept).Put("k", "lost") |> is 200
         table.With("If-Match", lost).Put("k", "x") |> is 412
         table.Watch $"after={last}" |> isProblem 410 "history_gone")

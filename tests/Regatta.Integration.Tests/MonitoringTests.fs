@@ -10,6 +10,7 @@ open System.Threading.Tasks
 open Expecto
 open Regatta.Testing
 open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 let private file (path: string) = Path.Combine(Build.repository, path)
 let private read (path: string) = File.ReadAllText(file path)
@@ -25,27 +26,13 @@ let private metricsOf (address: string) =
     }
 
 /// A node with TLS and backups, which have metrics of their own.
-let private withEverything (scratch: Scratch) (ports: Ports) =
-    let certificates = IssuedCertificates(scratch.Sub "certificates")
+let private withEverything (fleet: Fleet) =
+    let certificates = fleet.Certificates "certificates"
     certificates.Found "ca"
     certificates.Issue("ca", "node", [ "127.0.0.1" ])
     let files = certificates.Files(Some "node", "ca")
-
-    let start =
-        Launch.leader
-            (scratch.Sub "node")
-            ports
-            [ "--tls.cert"
-              files.Certificate
-              "--tls.key"
-              files.Key
-              "--tls.ca"
-              files.Authorities
-              "--backup.storage"
-              scratch.Sub "backups" ]
-
-    let secured (argument: string) = argument.Replace("http://", "https://", StringComparison.Ordinal)
-    Rounds.ready { start with Arguments = List.map secured start.Arguments }
+    let tls = [ "--tls.cert"; files.Certificate; "--tls.key"; files.Key; "--tls.ca"; files.Authorities ]
+    fleet.Leader(tls @ withoutEtcd @ [ "--backup.storage"; fleet.Path "backups" ])
 
 /// Staged tables have metrics of their own.
 let private stageTable (scratch: Scratch) (port: int) =
@@ -129,16 +116,14 @@ let private checkRules (prometheus: Prometheus) =
     }
 
 let private monitored =
-    Case.ofTask "a real Prometheus has data for every expression of the dashboards, and healthy nodes fire no alert" (fun () ->
+    onProcesses "a real Prometheus has data for every expression of the dashboards, and healthy nodes fire no alert" (fun fleet ->
         task {
             Machine.needsCommand "monitoring" "prometheus"
             use scratch = new Scratch()
-            use ports = Ports.Take()
             let! dev, clients = DocumentTests.startDev scratch "regatta dev --sites eu,us"
             use _ = dev
             stageTable scratch clients["8443"]
-            let! other = withEverything scratch ports
-            use _ = other
+            let! other = withEverything fleet
 
             let nodes =
                 [ for found in Regex.Matches(dev.Output, @"^metrics: http://(.*)/metrics$", RegexOptions.Multiline) ->
@@ -146,7 +131,7 @@ let private monitored =
 
             let! texts =
                 Task.WhenAll
-                    [ metricsOf $"http://{nodes[0]}"; metricsOf $"http://{nodes[3]}"; metricsOf $"https://127.0.0.1:{ports.Rest}" ]
+                    [ metricsOf $"http://{nodes[0]}"; metricsOf $"http://{nodes[3]}"; metricsOf other.Rest ]
 
             // The list of metrics, and those that the rules use.
             let metrics = reference (List.ofArray texts)

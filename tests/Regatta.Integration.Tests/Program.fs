@@ -3,12 +3,13 @@ module Program
 open Expecto
 open Regatta.Integration.Tests
 open Regatta.Testing
+open Regatta.Testing.Sites
 
 [<EntryPoint>]
 let main argv =
     use _ = Http.Shared.lifetime
 
-    TestEntry.run
+    runWithWorker
         (testList
             "integration"
             [ HistoryTests.tests

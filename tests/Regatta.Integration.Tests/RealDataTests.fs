@@ -164,14 +164,13 @@ let private wiped =
         task {
             use scratch = new Scratch()
             let archive = archive.Value
-            let directory index = scratch.Sub $"node-{index + 1}"
-            use site = new Site(directory, [])
+            use site = new Site([])
             do! site.StartAll()
             let run index arguments = regattaAt (site.Port index) arguments
             run 0 [ "table"; "create"; packages ] |> ignore
             run 0 [ "kv"; "load"; archive.Lines; "-t"; packages ] |> ignore
             do! site.Kill [ 1 ]
-            Directory.Delete(directory 1, true)
+            Directory.Delete(site.Data 1, true)
             let since = Stopwatch.StartNew()
             site.Start 1
             do! site.Ready()
@@ -191,7 +190,7 @@ let private following what (options: string list) =
     task {
         use scratch = new Scratch()
         let archive = archive.Value
-        use sites = new TwoSites(scratch, options)
+        use sites = new TwoSites(options)
         do! sites.Leader.StartAll()
         let at (site: Site) index arguments = regattaAt (site.Port index) arguments
         at sites.Leader 0 [ "table"; "create"; packages ] |> ignore

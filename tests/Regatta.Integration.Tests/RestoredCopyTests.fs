@@ -10,6 +10,7 @@ open Grpc.Core
 open Regatta.Protocol.V1
 open Regatta.Testing
 open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 let private patience = TimeSpan.FromSeconds 120.0
 
@@ -18,11 +19,10 @@ let private copy (source: string) (target: string) =
     Machine.must "cp" [ "-a"; source; target ] |> ignore
 
 /// A site of three whose nodes are stopped in good order when their directories are changed.
-type private Restorable(scratch: Scratch) =
-    let directory index = scratch.Sub $"node-{index + 1}"
-    let site = new Site(directory, [])
+type private Restorable() =
+    let site = new Site([])
     member _.Site = site
-    member _.Directory(index: int) = directory index
+    member _.Directory(index: int) = site.Data index
 
     member _.Stop(indexes: int list) =
         task {
@@ -32,14 +32,14 @@ type private Restorable(scratch: Scratch) =
 
     member _.Copy(name: string, indexes: int list) =
         for index in indexes do
-            copy (directory index) (directory index + name)
+            copy (site.Data index) (site.Data index + name)
 
     member _.Restore(name: string, indexes: int list) =
         // The specification does not cover restored copies of disks, so traces are not checked.
         site.EndTraces()
 
         for index in indexes do
-            copy (directory index + name) (directory index)
+            copy (site.Data index + name) (site.Data index)
 
     member _.Write(through: int, keys: string list) =
         task {
@@ -77,8 +77,7 @@ let private majority =
         "two of three nodes get older copies, accept writes, and meet the third one: all end equal, and the lost revisions are logged"
         (fun () ->
             task {
-                use scratch = new Scratch()
-                use operator = new Restorable(scratch)
+                use operator = new Restorable()
                 let site = operator.Site
                 do! site.StartAll()
                 let! before = operator.Write(0, keys "before")
@@ -114,8 +113,7 @@ let private majority =
 let private oneNode =
     Case.ofTask "one of three nodes gets an older copy: no acknowledged write is lost" (fun () ->
         task {
-            use scratch = new Scratch()
-            use operator = new Restorable(scratch)
+            use operator = new Restorable()
             let site = operator.Site
             do! site.StartAll()
             let! _ = operator.Write(0, keys "before")
@@ -139,8 +137,7 @@ let private threeMoments =
         "three nodes get copies of different times: they end equal, with everything that a majority of the copies has"
         (fun () ->
             task {
-                use scratch = new Scratch()
-                use operator = new Restorable(scratch)
+                use operator = new Restorable()
                 let site = operator.Site
                 do! site.StartAll()
 
@@ -167,7 +164,7 @@ let private oneTable =
         (fun () ->
             task {
                 use scratch = new Scratch()
-                use operator = new Restorable(scratch)
+                use operator = new Restorable()
                 let site = operator.Site
                 do! site.StartAll()
                 let! _ = operator.Write(0, keys "before")
@@ -194,65 +191,30 @@ let private oneTable =
 
 /// A single node has no peers with newer data, but its follower site has.
 let private alone =
-    Case.ofTask "a single-node leader site gets an older copy: its follower site does not adopt the older state" (fun () ->
+    drill "a single-node leader site gets an older copy: its follower site does not adopt the older state" (fun fleet ->
         task {
-            use scratch = new Scratch()
-            use leaderPorts = Ports.Take()
-            use followerPorts = Ports.Take()
-            let directory = scratch.Sub "leader"
+            let! leader = fleet.Leader()
 
-            let restart () =
+            let stop () =
                 task {
-                    let node = NodeProcess.Start(Launch.leader directory leaderPorts [])
-                    do! node.Ready()
-                    return node
+                    do! leader.Stop()
+                    Expect.equal leader.ExitCode (Some 0) "exit code"
                 }
 
-            let stop (node: NodeProcess) =
-                task {
-                    let! code = node.Terminate patience
-                    Expect.equal code 0 "exit code"
-                    (node :> IDisposable).Dispose()
-                }
-
-            let! first = restart ()
-            use client = Rounds.client leaderPorts
-            let! _ = client.Put("before", "1")
-            do! stop first
-            copy directory (scratch.Sub "old")
-            let! second = restart ()
-            let! lost = client.Put("later", "2")
-
-            use follower =
-                NodeProcess.Start(
-                    Launch.followerNode [ $"http://127.0.0.1:{leaderPorts.Replication}" ] 1 (scratch.Sub "follower") [ followerPorts ] []
-                )
-
-            do! follower.Ready()
-            use reader = new Client(followerPorts.Clients, Launch.table)
+            let! _ = leader.Put("before", "1")
+            do! stop ()
+            let restore = leader.CopyDisk()
+            do! leader.Start()
+            let! lost = leader.Put("later", "2")
+            let! follower = fleet.Follower leader
+            use reader = Rounds.client follower.Ports
             do! reader.Await lost
-            do! stop second
-            copy (scratch.Sub "old") directory
-            use! third = restart ()
-            Expect.stringContains third.Output "is a copy" "the node says what it found"
-
-            let until (state: Following.Types.State) =
-                task {
-                    let since = Stopwatch.StartNew()
-                    let mutable seen = None
-
-                    while seen <> Some state do
-                        let! following = reader.Following()
-                        seen <- Some following.State
-
-                        if seen <> Some state then
-                            if since.Elapsed > patience then follower.Fail $"the follower site says %A{following}, and not %A{state}"
-
-                            do! Task.Delay(Readers.pause, TimeProvider.System)
-                }
-
-            do! until Following.Types.State.Fenced
-            let! next = client.Put("other", "3")
+            do! stop ()
+            restore ()
+            do! leader.Start()
+            do! fleet.Logs "is a copy"
+            do! reader.Following |> eventually "the table is fenced" (fun table -> table.State = Following.Types.State.Fenced)
+            let! next = leader.Put("other", "3")
             Expect.isGreaterThan next (lost + 1_000_000_000L) "the leader site continues after a history break"
             let! _, kept = reader.Get("later", false)
             Expect.equal (kept |> Option.map _.Value) (Some "2") "what the follower site has stays"

@@ -8,6 +8,7 @@ open Expecto
 open Regatta.Protocol.V1
 open Regatta.Testing
 open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 type private Fault =
     | Kill of site: int
@@ -35,37 +36,13 @@ let private kinds =
 let private milliseconds (draw: Random) least most = TimeSpan.FromMilliseconds(float (draw.Next(least, most)))
 
 /// A leader site of three, a follower site of three, and one of one.
-type private ThreeSites(scratch: Scratch) =
-    let clocks = NodeClocks scratch
-    let two = new TwoSites(scratch, [], clocks.Give)
-    let ports = Ports.Take()
-    let start = Launch.followerNode [ for link in two.Links -> link.Address ] 1 (scratch.Sub "far") [ ports ] [] |> clocks.Give
-    let mutable far: NodeProcess option = None
-
+type private ThreeSites(two: TwoSites, far: Node, clocks: NodeClocks) =
+    let nodes = two.Leader.Nodes @ two.Follower.Nodes @ [ far ]
+    do nodes |> List.iter (fun node -> node.Prefix <- clocks.Next())
     member _.Two = two
+    member _.Far = far
     member _.Clocks = clocks
-    member _.FarRest = ports.Rest
-
-    member _.Ports =
-        [ for site in [ two.Leader; two.Follower ] do
-              yield! Site.All |> List.map site.Port ]
-        @ [ ports.Clients ]
-
-    member _.StartFar() =
-        far |> Option.iter (fun node -> (node :> IDisposable).Dispose())
-        far <- Some(NodeProcess.Start start)
-
-    member _.Far = far.Value
-
-    interface IAsyncDisposable with
-        member _.DisposeAsync() =
-            ValueTask(
-                task {
-                    far |> Option.iter (fun node -> (node :> IDisposable).Dispose())
-                    (ports :> IDisposable).Dispose()
-                    do! (two :> IAsyncDisposable).DisposeAsync()
-                }
-            )
+    member _.Ports = nodes |> List.map _.Ports.Clients
 
 let private inflict (sites: ThreeSites) (draw: Random) fault =
     task {
@@ -73,10 +50,9 @@ let private inflict (sites: ThreeSites) (draw: Random) fault =
 
         match fault with
         | Kill 2 ->
-            let! _ = sites.Far.Kill()
+            do! sites.Far.Process.Kill()
             do! Task.Delay(milliseconds draw 1 300, TimeProvider.System)
-            sites.StartFar()
-            do! sites.Far.Ready()
+            do! sites.Far.Start()
         | Kill number ->
             let node = draw.Next 3
             do! (site number).Kill [ node ]
@@ -84,7 +60,7 @@ let private inflict (sites: ThreeSites) (draw: Random) fault =
             (site number).Start node
             do! (site number).Ready()
         | Pause number ->
-            let node = if number = 2 then sites.Far else (site number).Node(draw.Next 3)
+            let node = if number = 2 then sites.Far.Process else (site number).Node(draw.Next 3)
             node.Pause()
 
             do!
@@ -122,17 +98,18 @@ let private inflict (sites: ThreeSites) (draw: Random) fault =
 let private hop () =
     task {
         use scratch = new Scratch()
-        use sites = new ThreeSites(scratch)
+        use two = new TwoSites([])
+        use fleet = Fleet.Real OwnProcesses
+        let sites = ThreeSites(two, fleet.FollowerSite(two.Leader.Nodes, 1, []).Head, NodeClocks scratch)
         let draw = Random Seed.current
         do! sites.Two.Leader.StartAll()
         do! sites.Two.Follower.StartAll()
-        sites.StartFar()
-        do! sites.Far.Ready()
+        do! sites.Far.Start()
 
         if NodeClocks.CanBeSet then
             // The last one, which is the far site's: to see that it works.
             sites.Clocks.Jump(sites.Clocks.Count - 1, TimeSpan.FromHours 1.0)
-            do! sites.Clocks.Shown(sites.FarRest, TimeSpan.FromHours 1.0)
+            do! sites.Clocks.Shown(sites.Far.Ports.Rest, TimeSpan.FromHours 1.0)
         else
             printfn "left out: setting clocks needs libfaketime, which is not installed"
 

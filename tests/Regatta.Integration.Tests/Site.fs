@@ -1,7 +1,6 @@
 namespace Regatta.Integration.Tests
 
 open System
-open System.Collections.Generic
 open System.Diagnostics
 open System.Threading
 open System.Threading.Tasks
@@ -12,24 +11,27 @@ open Regatta.Security
 open Regatta.Testing
 open Regatta.Testing.Tables
 open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
-/// A site of three nodes, each in its own process. Nodes are numbered from 0 here; their ids are one higher. The ports and clients are kept
-/// when nodes restart. At the end all traces of the nodes' groups are checked against the specification.
+/// A fleet's site of three nodes, with clients and checks. Nodes are numbered from 0 here; their ids are one higher. At the end all traces
+/// of the nodes' groups are checked against the specification. By default it is a leader site, and each node has a process.
 type Site
     (
-        launch: int -> string -> Ports list -> string list -> NodeStart,
-        directoryOf: int -> string,
         options: string list,
-        ?certificates: CertificateStore
+        ?upstreamOf: int -> string,
+        ?optionsOf: int -> string list,
+        ?certificates: CertificateStore,
+        ?hosting: NodeHosting
     ) =
     static let size = 3
 
     /// A long timeout for all nodes to reach the same state.
     static let patience = TimeSpan.FromSeconds 120.0
 
-    let ports = List.init size (fun _ -> Ports.Take())
-    let starts = List.init size (fun index -> launch (index + 1) (directoryOf index) ports options)
-    let nodes: NodeProcess option array = Array.create size None
+    let fleet = Fleet.Real(defaultArg hosting OwnProcesses)
+    let options = withoutEtcd @ options
+    let nodes = if upstreamOf.IsSome then fleet.Site("follower", size, options) else fleet.LeaderSite(size, options)
+    let ports = nodes |> List.map _.Ports
     let traces = new Scratch()
     let mutable isTraced = true
     let mutable wasReady = false
@@ -51,24 +53,17 @@ type Site
                 return None
         }
 
-    /// A leader site.
-    new(directoryOf, options) = new Site(Launch.siteNode, directoryOf, options)
-
     static member All = List.init size id
 
     /// The other nodes.
     static member Except(index: int) = Site.All |> List.except [ index ]
 
+    member _.Nodes = nodes
+    member _.Node(index: int) = nodes[index].Process
+    member _.Data(index: int) = nodes[index].Data
     member _.Clients = clients
     member _.Port(index: int) = ports[index].Clients
-
-    /// A node's address for follower sites.
-    member _.Replication(index: int) = ports[index].Replication
-
     member _.Rest(index: int) = ports[index].Rest
-
-    /// A node's address for the other nodes.
-    member _.Raft(index: int) = ports[index].Base + 2
 
     /// The tables that a node serves, by name; none while it does not answer.
     member _.Tables(index: int) =
@@ -84,25 +79,15 @@ type Site
     member _.Status(index: int) = statusOf index
 
     member site.Fail(what: string) : 'a =
-        let outputs =
-            nodes
-            |> Array.mapi (fun index node ->
-                let output = node |> Option.map _.Output |> Option.defaultValue ""
-                $"--- node {index + 1} printed last:{Environment.NewLine}{output}")
-
+        let outputs = nodes |> List.mapi (fun index node -> $"--- node {index + 1} printed last:{Environment.NewLine}{node.Log}")
         failtest (String.concat Environment.NewLine (Seq.append [ $"{what} (seed {Seed.current})" ] outputs))
-
-    member site.Node(index: int) =
-        match nodes[index] with
-        | Some node -> node
-        | None -> failwith $"node {index + 1} was never started"
 
     /// Starts a node that does not run, and returns at once.
     member _.Start(index: int) =
-        nodes[index] |> Option.iter (fun node -> (node :> IDisposable).Dispose())
-        let start = starts[index]
-        let traced = if isTraced then [ "--raft.trace-dir"; traces.Path ] else []
-        nodes[index] <- Some(NodeProcess.Start { start with Arguments = start.Arguments @ traced })
+        nodes[index].Launch
+            [ if upstreamOf.IsSome then yield! [ "--replication.leader-address"; upstreamOf.Value index ]
+              if optionsOf.IsSome then yield! optionsOf.Value index
+              if isTraced then yield! [ "--raft.trace-dir"; traces.Path ] ]
 
     /// The nodes' traces; None after they have ended.
     member _.Traced = if isTraced then Some(Traces.read traces.Path) else None
@@ -119,13 +104,10 @@ type Site
                 Report.fact (Traces.text seen)
 
     /// Waits until every node accepts writes; fails if one exits.
-    member site.Ready() =
+    member _.Ready() =
         task {
-            for index in Site.All do
-                match! site.Node(index).Settled(fun _ -> false) with
-                | Ready -> ()
-                | NotReady _
-                | Ended -> site.Fail $"node {index + 1} ended before it was ready"
+            for node in nodes do
+                do! node.Ready()
 
             wasReady <- true
         }
@@ -225,15 +207,11 @@ type Site
           MoveOn = moveOn }
 
     /// No node runs any more.
-    member _.End() =
-        for index in Site.All do
-            nodes[index] |> Option.iter (fun node -> (node :> IDisposable).Dispose())
-            nodes[index] <- None
+    member _.End() = Task.WhenAll([ for node in nodes -> node.Stop() :> Task ]).GetAwaiter().GetResult()
 
     interface IDisposable with
         member site.Dispose() =
-            site.End()
             clients |> Array.iter (fun client -> (client :> IDisposable).Dispose())
-            ports |> List.iter (fun port -> (port :> IDisposable).Dispose())
+            (fleet :> IDisposable).Dispose()
             use _ = traces
             AsyncDisposal.check site.EndTraces

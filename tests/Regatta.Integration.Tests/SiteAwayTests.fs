@@ -22,9 +22,7 @@ let private victim (site: Site) (draw: Random) round =
 let private wipedNodes =
     Case.ofTask "a node that lost its disk recovers all data automatically, leader and followers in turn" (fun () ->
         task {
-            use scratch = new Scratch()
-            let directory index = scratch.Sub $"node-{index + 1}"
-            use site = new Site(directory, [])
+            use site = new Site([])
             let draw = Random Seed.current
             let load = SiteLoad(site, { Workers = 8; KeysPerWorker = 20; MaxValueBytes = 10_000 }, 6)
             do! site.StartAll()
@@ -35,7 +33,7 @@ let private wipedNodes =
                 do! load.Begin(draw.Next(50, 500))
                 let! lost = victim site draw wipe
                 do! site.Kill [ lost ]
-                Directory.Delete(directory lost, true)
+                Directory.Delete(site.Data lost, true)
                 let! _ = load.GoesOn(Site.Except lost, $"node {lost + 1} was killed")
                 site.Start lost
 
@@ -44,7 +42,7 @@ let private wipedNodes =
                     do! site.Kill [ lost ]
                     again <- again + 1
 
-                    if draw.Next 2 = 0 && Directory.Exists(directory lost) then Directory.Delete(directory lost, true)
+                    if draw.Next 2 = 0 && Directory.Exists(site.Data lost) then Directory.Delete(site.Data lost, true)
 
                     site.Start lost
 
@@ -106,8 +104,7 @@ let private awayForLong =
         "a node that was offline while the log was compacted gets a snapshot, and learns about created and deleted tables"
         (fun () ->
             task {
-                use scratch = new Scratch()
-                use site = new Site((fun index -> scratch.Sub $"node-{index + 1}"), eager)
+                use site = new Site(eager)
                 let draw = Random Seed.current
                 let load = SiteLoad(site, { Workers = 8; KeysPerWorker = 20; MaxValueBytes = 10_000 }, 6)
                 do! site.StartAll()

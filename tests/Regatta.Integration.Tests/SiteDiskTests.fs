@@ -13,7 +13,7 @@ let private patience = TimeSpan.FromSeconds 120.0
 /// A site under load whose nodes have separate disks.
 type private SiteWithDisks(draw: Random) =
     let disks = List.init 3 (fun _ -> new Ext4Disk(1024))
-    let site = new Site((fun index -> Path.Combine(disks[index].Path, "data")), [])
+    let site = new Site([], optionsOf = (fun index -> [ "--data-dir"; Path.Combine(disks[index].Path, "data") ]))
     let load = SiteLoad(site, size, 6)
 
     member _.Site = site
@@ -131,11 +131,10 @@ let private lowDisk =
             task {
                 Machine.needsRoot "a small file system"
                 use disk = new SmallDisk(512)
-                use scratch = new Scratch()
                 let megabyte = 1L <<< 20
                 let mark = 256L * megabyte
-                let directoryOf index = if index = 0 then Path.Combine(disk.Path, "data") else scratch.Sub $"node-{index + 1}"
-                use site = new Site(directoryOf, [ "--disk.low-water-bytes"; string mark ])
+                let onDisk index = if index = 0 then [ "--data-dir"; Path.Combine(disk.Path, "data") ] else []
+                use site = new Site([ "--disk.low-water-bytes"; string mark ], optionsOf = onDisk)
                 let load = SiteLoad(site, size, 6)
                 do! site.StartAll()
                 let! _ = site.Clients[0].MoveLeader 1
@@ -170,9 +169,7 @@ let private lowDisk =
 let private replacements =
     Case.ofTask "every node in turn is replaced by one with an empty disk, under load: no acknowledged write is lost" (fun () ->
         task {
-            use scratch = new Scratch()
-            let directoryOf index = scratch.Sub $"node-{index + 1}"
-            use site = new Site(directoryOf, [])
+            use site = new Site([])
             let load = SiteLoad(site, size, 6)
             do! site.StartAll()
             let mutable longest = TimeSpan.Zero
@@ -183,7 +180,7 @@ let private replacements =
                 if code <> 0 then site.Fail $"node {index + 1} ended with exit code {code}"
                 let! gap = load.GoesOn(Site.Except index, $"node {index + 1} was stopped")
                 longest <- max longest gap
-                Directory.Delete(directoryOf index, true)
+                Directory.Delete(site.Data index, true)
                 site.Start index
                 do! site.Ready()
                 let! _ = load.GoesOn(Site.All, $"node {index + 1} was replaced")

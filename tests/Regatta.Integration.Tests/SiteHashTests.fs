@@ -22,9 +22,8 @@ let private expectSame (site: Site) (count: int) (reply: Regatta.Protocol.V1Ext.
 let private underWrites =
     Case.ofTask "during writes all nodes have the same content at one revision, and nodes that are down are named" (fun () ->
         task {
-            use scratch = new Scratch()
             // No leader is lost for want of a processor.
-            use site = new Site((fun index -> scratch.Sub $"node-{index + 1}"), [ "--raft.election-timeout"; "5s" ])
+            use site = new Site([ "--raft.election-timeout"; "5s" ])
             do! site.StartAll()
             // Patient ones: a node hashes for one caller at a time.
             let clients = [| for index in Site.All -> new Client(site.Port index, Launch.table) |]

@@ -137,8 +137,7 @@ type private Faults(site: Site, load: SiteLoad, draw: Random) =
 let private survives name (options: string list) (kinds: Fault list) (rounds: int) =
     Case.ofTask name (fun () ->
         task {
-            use scratch = new Scratch()
-            use site = new Site((fun index -> scratch.Sub $"node-{index + 1}"), options)
+            use site = new Site(options)
             let draw = Random Seed.current
             do! site.StartAll()
             let load = SiteLoad(site, size, 6)

@@ -76,10 +76,9 @@ let private write (site: Site) (writers: int) (tables: int) (stop: CancellationT
 let private manyTables =
     Case.ofLongTask "many tables: no leader is lost under load, and the cost of idle tables" (fun () ->
         task {
-            use scratch = new Scratch()
             // The long run keeps the usual election time-out, which is what it is about; the short one shares its two cores with other tests.
             let options = if Scale.pick 0 1 = 0 then [ "--raft.election-timeout"; "5s" ] else []
-            use site = new Site((fun index -> scratch.Sub $"node-{index + 1}"), options)
+            use site = new Site(options)
             site.EndTraces()
             do! site.StartAll()
             let tables, idleTables, writers = Scale.pick 12 300, Scale.pick 12 100, Scale.pick 12 200
@@ -138,9 +137,8 @@ let private manyTables =
 let private catchUp =
     Case.ofLongTask "a node that lags far behind catches up while the others serve writes" (fun () ->
         task {
-            use scratch = new Scratch()
             let options = [ "--raft.flush-bytes"; "8MiB"; "--raft.retained-log-bytes"; "1MiB" ]
-            use site = new Site((fun index -> scratch.Sub $"node-{index + 1}"), options)
+            use site = new Site(options)
             do! site.StartAll()
             let megabytes = Scale.pick 20 1024
             let draw = Random Seed.current

@@ -9,9 +9,10 @@ open Expecto
 open Regatta.Protocol.V1
 open Regatta.Testing
 open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
-let private refused (site: Site) (index: int) = $"node {index + 1} (127.0.0.1:{site.Raft index}) cannot be reached: Connection refused"
-let private unheard (site: Site) (index: int) = $"node {index + 1} (127.0.0.1:{site.Raft index}) has not connected yet"
+let private refused (site: Site) (index: int) = $"node {index + 1} (127.0.0.1:{site.Nodes[index].Ports.Raft}) cannot be reached: Connection refused"
+let private unheard (site: Site) (index: int) = $"node {index + 1} (127.0.0.1:{site.Nodes[index].Ports.Raft}) has not connected yet"
 
 /// Generous, as a node's own.
 let private patience = TimeSpan.FromSeconds 120.0
@@ -35,9 +36,7 @@ let private says (site: Site) (index: int) (parts: string list) =
 let private waiting =
     Case.ofTask "a node that waits for others reports in /readyz for which ones, what for, and why they are unreachable" (fun () ->
         task {
-            use scratch = new Scratch()
-            let directory index = scratch.Sub $"node-{index + 1}"
-            use site = new Site(directory, [])
+            use site = new Site([])
             site.Start 0
 
             do!
@@ -62,7 +61,7 @@ let private waiting =
             do! site.Kill [ 2 ]
             site.Start 0
             do! says site 0 [ majority; refused site 1; refused site 2 ]
-            Directory.Delete(directory 2, true)
+            Directory.Delete(site.Data 2, true)
             site.Start 2
 
             do!
@@ -78,14 +77,11 @@ let private waiting =
         })
 
 let private tableless =
-    Case.ofTask "a follower site of a leader site without tables is ready and serves calls, also the nodes that do not pull" (fun () ->
+    drill "a follower site of a leader site without tables is ready and serves calls, also the nodes that do not pull" (fun fleet ->
         task {
-            use scratch = new Scratch()
-            use ports = Ports.Take()
-            let start = Launch.node "leader" 1 (scratch.Sub "leader") ports [ $"127.0.0.1:{ports.Raft}" ] []
-            use! _ = Rounds.ready start
-            let launch = Launch.followerNode [ $"http://127.0.0.1:{ports.Replication}" ]
-            use site = new Site(launch, (fun index -> scratch.Sub $"follower-{index + 1}"), [])
+            let leader = fleet.Site("leader", 1, withoutEtcd).Head
+            do! leader.Start()
+            use site = new Site([], upstreamOf = (fun _ -> leader.AddressForSites), hosting = InProcess)
             do! site.StartAll()
 
             for client in site.Clients do
@@ -101,9 +97,7 @@ let private deletedMeanwhile =
         "a node with a new disk does not wait for a table that is deleted while it is fetched, and keeps none of its files"
         (fun () ->
             task {
-                use scratch = new Scratch()
-                let directory index = scratch.Sub $"node-{index + 1}"
-                use site = new Site(directory, slowly)
+                use site = new Site(slowly)
                 do! site.StartAll()
                 let tables = site.Clients[0].Tables
                 let! created = tables.CreateAsync(CreateTableRequest(Name = "big")).ResponseAsync
@@ -120,7 +114,7 @@ let private deletedMeanwhile =
                 let giver = int status.Tables["big"].Leader - 1
                 let lost = Site.Except giver |> List.last
                 do! site.Kill [ lost ]
-                Directory.Delete(directory lost, true)
+                Directory.Delete(site.Data lost, true)
                 site.Start lost
                 let fetching = $"Group {created.Id}: fetching snapshot"
 
@@ -140,7 +134,7 @@ let private deletedMeanwhile =
                 // A node is ready before it has deleted the files of dropped tables.
                 let isLeft () =
                     try
-                        Directory.EnumerateFileSystemEntries(directory lost, "*", SearchOption.AllDirectories)
+                        Directory.EnumerateFileSystemEntries(site.Data lost, "*", SearchOption.AllDirectories)
                         |> Seq.exists (fun path -> path.Split(Path.DirectorySeparatorChar) |> Array.contains created.Id)
                     with :? DirectoryNotFoundException ->
                         true

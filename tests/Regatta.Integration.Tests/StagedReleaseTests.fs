@@ -8,6 +8,7 @@ open System.Text.RegularExpressions
 open Expecto
 open Regatta.Testing
 open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 
 /// nginx with a server block that `regatta sync --exec` keeps up to date from the table `default`.
 type private SyncedNginx(endpoint: string) =
@@ -148,21 +149,14 @@ let private realPrograms =
             Expect.equal world.Seen [ serving 1; serving 2 ] "the configurations in the last ring"
         })
 
-/// Starts a site of one node with TLS. All sites share one CA.
-let private startSite (scratch: Scratch) (leader: Ports) (name: string) (ports: Ports) =
+/// The options of a site with TLS. All sites share one CA.
+let private withTls (scratch: Scratch) (name: string) =
     let file (name: string) = Path.Join(scratch.Sub "certs", name)
 
     Machine.must "dotnet" [ Build.regatta; "certs"; "create"; "--dir"; file ""; "--nodes"; $"{name}+127.0.0.1"; "--site"; name ]
     |> ignore
 
-    let options =
-        [ "--tls.cert"; file $"{name}.crt"; "--tls.key"; file $"{name}.key"; "--tls.ca"; file "ca.crt" ]
-        @ [ "--memberlist.cluster-name"; name ]
-
-    if ports = leader then
-        NodeProcess.Start(Launch.leader (scratch.Sub name) ports options)
-    else
-        NodeProcess.Start(Launch.followerNode [ $"https://127.0.0.1:{leader.Replication}" ] 1 (scratch.Sub name) [ ports ] options)
+    [ "--tls.cert"; file $"{name}.crt"; "--tls.key"; file $"{name}.key"; "--tls.ca"; file "ca.crt" ] @ named name
 
 /// Runs a command of the tutorial as the identity that it names for the job. Each one has its own saved contexts.
 let private withIdentity (line: string) =
@@ -178,16 +172,10 @@ let private securedTutorial =
         task {
             let page = "docs/tutorials/staged-release.md"
             use scratch = new Scratch()
-            use eu = Ports.Take()
-            use us = Ports.Take()
-            use lab = Ports.Take()
-            use euNode = startSite scratch eu "eu" eu
-            use usNode = startSite scratch eu "us" us
-            use labNode = startSite scratch eu "lab" lab
-
-            for node in [ euNode; usNode; labNode ] do
-                do! node.Ready()
-
+            use fleet = Fleet.Real OwnProcesses
+            let! eu = fleet.Leader(withTls scratch "eu")
+            let! us = fleet.Follower(eu, withTls scratch "us")
+            let! lab = fleet.Follower(eu, withTls scratch "lab")
             let text = DocumentTests.read page
             let lines = DocumentTests.shellLines text
 
@@ -195,9 +183,9 @@ let private securedTutorial =
                 [ lines |> List.find _.StartsWith("export PATH=", StringComparison.Ordinal)
                   "mkdir /tmp/regatta-rings"
                   "regatta certs create --dir /tmp/certs --clients root,ci,app"
-                  for name, (site, ports) in List.allPairs [ "root"; "ci"; "app" ] [ "lab", lab; "us", us; "eu", eu ] do
+                  for name, (site, node) in List.allPairs [ "root"; "ci"; "app" ] [ "lab", lab; "us", us; "eu", eu ] do
                       let credentials = $"--cacert /tmp/certs/ca.crt --cert /tmp/certs/{name}.crt --key /tmp/certs/{name}.key"
-                      $"XDG_CONFIG_HOME=/tmp/{name} regatta context set dev-{site} --endpoints 127.0.0.1:{ports.Clients} {credentials}"
+                      $"XDG_CONFIG_HOME=/tmp/{name} regatta context set dev-{site} --endpoints {node.Endpoint} {credentials}"
                   for grant in Regex.Matches(text, "^regatta access grant .*$", RegexOptions.Multiline) do
                       withIdentity grant.Value
                   // The rules must be in force.

@@ -88,9 +88,8 @@ let private isLate (failure: string) = failure.Contains "another node became the
 let private rollingRestart =
     Case.ofTask "nodes that are restarted one after the other break no write off, and apply none twice" (fun () ->
         task {
-            use scratch = new Scratch()
             // No elections because the machine is busy: they may leave the outcome of a write unknown.
-            use site = new Site((fun index -> scratch.Sub $"node-{index + 1}"), [ "--raft.election-timeout"; "5s" ])
+            use site = new Site([ "--raft.election-timeout"; "5s" ])
             do! site.StartAll()
             let restarts = 60
             let failures = ConcurrentQueue()

@@ -20,15 +20,11 @@ type Position =
     | IsLeftBehind
 
 /// Both sites, with a link to each node of the leader site.
-/// <param name="change">What is done to each node's start.</param>
-type TwoSites(scratch: Scratch, leaderOptions: string list, change: NodeStart -> NodeStart) =
+type TwoSites(leaderOptions: string list) =
     static let patience = TimeSpan.FromSeconds 120.0
-    let changed launch id data ports options : NodeStart = launch id data ports options |> change
-    let leader = new Site(changed Launch.siteNode, (fun index -> scratch.Sub $"leader-{index + 1}"), leaderOptions)
-    let links = [ for _ in Site.All -> new Relay() ]
-    let addresses = [ for link in links -> link.Address ]
-    let directory index = scratch.Sub $"follower-{index + 1}"
-    let follower = new Site(changed (Launch.followerNode addresses), directory, [])
+    let leader = new Site(leaderOptions)
+    let links = [ for node in leader.Nodes -> node.Link.Relay ]
+    let follower = new Site([], upstreamOf = (fun _ -> String.concat "," [ for link in links -> link.Address ]))
     let states = HashSet<string>()
 
     /// As long as the leader site has one history.
@@ -39,12 +35,6 @@ type TwoSites(scratch: Scratch, leaderOptions: string list, change: NodeStart ->
             Expect.isGreaterThan states 0 "states of the follower site"
             Report.fact $"traces: {states} times a node of the follower site went on to a state, each time one of the leader site's"
         | _ -> ()
-
-    let connect () = links |> List.iteri (fun index link -> link.LeadTo(Some(leader.Replication index)))
-
-    do connect ()
-
-    new(scratch, leaderOptions) = new TwoSites(scratch, leaderOptions, id)
 
     member _.Leader = leader
     member _.Follower = follower
@@ -83,25 +73,20 @@ type TwoSites(scratch: Scratch, leaderOptions: string list, change: NodeStart ->
         task {
             do! leader.Kill Site.All
             leader.EndTraces()
-            change [ for index in Site.All -> scratch.Sub $"leader-{index + 1}" ]
-
-            for index in Site.All do
-                leader.Start index
-
-            do! leader.Ready()
+            change (List.map leader.Data Site.All)
+            do! leader.StartAll()
         }
 
     /// Restores the links.
     member _.Join() =
-        for link in links do
-            link.CutAfter None
-
-        connect ()
+        for node in leader.Nodes do
+            node.Link.Relay.CutAfter None
+            node.Reconnect()
 
     /// The snapshots of the leader site that were installed so far, on any node of the follower site. They are named after the hash of their content.
     member _.States =
         for index in Site.All do
-            for table in Directory.GetDirectories(Path.Combine(directory index, "tables")) do
+            for table in Directory.GetDirectories(Path.Combine(follower.Data index, "tables")) do
                 for state in Directory.GetDirectories table do
                     let name = string (Path.GetFileName state)
                     if name.Length > 16 && not (name.Contains '.') then states.Add $"{index} {name}" |> ignore
@@ -153,17 +138,10 @@ type TwoSites(scratch: Scratch, leaderOptions: string list, change: NodeStart ->
             return since.Elapsed
         }
 
-    interface IAsyncDisposable with
-        member _.DisposeAsync() =
-            ValueTask(
-                task {
-                    leader.End()
-                    follower.End()
-                    AsyncDisposal.check compare
-                    (follower :> IDisposable).Dispose()
-                    (leader :> IDisposable).Dispose()
-
-                    for link in links do
-                        do! (link :> IAsyncDisposable).DisposeAsync()
-                }
-            )
+    interface IDisposable with
+        member _.Dispose() =
+            use _ = leader
+            use _ = follower
+            leader.End()
+            follower.End()
+            AsyncDisposal.check compare

@@ -95,21 +95,11 @@ let private reverting =
         })
 
 let private load =
-    drill "load continues when the leader is killed" (fun fleet ->
+    onProcesses "load continues when the leader is killed" (fun fleet ->
         task {
-            use first = Ports.Take()
-            use second = Ports.Take()
-            use third = Ports.Take()
-            let site = [ first; second; third ]
-            let launch id = NodeProcess.Start(Launch.siteNode id (fleet.Path $"node-{id}") site [])
-            use one = launch 1
-            use two = launch 2
-            use three = launch 3
-
-            for node in [ one; two; three ] do
-                do! node.Ready()
-
-            let endpoints = String.concat "," [ for ports in site -> $"127.0.0.1:{ports.Clients}" ]
+            let site = fleet.LeaderSite(3, [])
+            do! Fleet.Start site
+            let endpoints = String.concat "," [ for node in site -> node.Endpoint ]
             let run line = regatta $"{line} --endpoints {endpoints}"
             let count () = output (run "kv range --all --count-only --linearizable")
             let file = fleet.Path "records"
@@ -124,7 +114,7 @@ let private load =
                         return int keys > 100
                     })
 
-            do! one.Kill()
+            do! site.Head.Process.Kill()
             let! report = output loading
             let! keys = count ()
             Expect.equal (report, keys) ("written 10000\nfailed 0", "10000") "report and keys"

@@ -25,10 +25,10 @@ type NodeClocks(scratch: Scratch) =
 
     static member CanBeSet = library.IsSome
 
-    /// The node with a clock of its own, the next one.
-    member _.Give(start: NodeStart) =
+    /// The prefix of a command that gives a node the next clock.
+    member _.Next() =
         match library with
-        | None -> start
+        | None -> []
         | Some path ->
             let file = Path.Combine(scratch.Sub "clocks", string files.Count)
             Directory.CreateDirectory(scratch.Sub "clocks") |> ignore
@@ -44,7 +44,9 @@ type NodeClocks(scratch: Scratch) =
                   // Without it waits for a time by the monotonic clock end at once, and every thread that waits burns a core.
                   "FAKETIME_FORCE_MONOTONIC_FIX=0" ]
 
-            { start with Prefix = "env" :: environment @ start.Prefix }
+            "env" :: environment
+
+    member clocks.Give(start: NodeStart) = { start with Prefix = clocks.Next() @ start.Prefix }
 
     member _.Count = files.Count
 

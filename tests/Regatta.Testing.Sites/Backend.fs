@@ -32,8 +32,8 @@ type Link() =
 /// The machine of one node.
 type internal IMachine =
     abstract Data: string
-    /// Runs `regatta leader` or `regatta follower` with these options until it is interrupted.
-    abstract Run: options: string list * clockSkew: TimeSpan * log: TextWriter * CancellationToken -> Task
+    /// Runs `regatta leader` or `regatta follower` with these options until it is interrupted. Returns the exit code.
+    abstract Run: options: string list * clockSkew: TimeSpan * log: TextWriter * CancellationToken -> Task<int>
     /// Returns a function that puts the copy back.
     abstract CopyDisk: isImage: bool -> (unit -> unit)
     abstract Recover: unit -> Task

@@ -132,3 +132,6 @@ let runAll (run: string -> Task<Outcome>) (lines: string list) =
 
 /// The option for a site's name.
 let named (site: string) = [ "--memberlist.cluster-name"; site ]
+
+/// The option for a node without a port for etcd's API.
+let withoutEtcd = [ "--etcd.listen"; "," ]

@@ -5,25 +5,24 @@ module Regatta.Testing.Sites.Drills
 open System.Threading.Tasks
 open Expecto
 open Regatta.Testing
-open Regatta.Testing.Nodes
 
-let private withFleet (body: Fleet -> Task<unit>) (directory: string) =
+let private using (create: unit -> Fleet) (body: Fleet -> Task<unit>) =
     AsyncDisposal.run (fun () ->
         task {
-            use fleet = new Fleet(directory)
+            use fleet = create ()
             do! body fleet
         })
 
-/// A test on real nodes.
-let drill (name: string) (body: Fleet -> Task<unit>) =
-    testCaseTask name (fun () ->
-        task {
-            use scratch = new Scratch()
-            do! withFleet body scratch.Path
-        })
+let withFleet hosting body = using (fun () -> Fleet.Real hosting) body
+
+/// A test on real nodes in this process.
+let drill (name: string) body = testCaseTask name (fun () -> withFleet InProcess body)
+
+/// A test on real nodes that each have a process.
+let onProcesses (name: string) body = testCaseTask name (fun () -> withFleet OwnProcesses body)
 
 let private inWorker (name: string) body =
-    Worker.tests.Add(name, withFleet body)
+    Worker.tests.Add(name, (fun directory -> using (fun () -> new Fleet(InProcess, directory, ignore)) body))
     testSequencedGroup "simulated" (testCase name (fun () -> Worker.run name))
 
 /// A test in the simulator. The long tier also runs it on real nodes.

@@ -13,25 +13,46 @@ open Regatta.Protocol
 open Regatta.Tables.Hosting
 open Regatta.Tables.Site
 open Regatta.Testing
+open Regatta.Testing.Nodes
+
+/// Where the nodes of a fleet run.
+type NodeHosting =
+    | InProcess
+    /// For signals, limits and measurements. Each start costs seconds of processor time.
+    | OwnProcesses
 
 /// One node. It serves the table `default` through both APIs. Other sites reach it through `Link`.
-type Node internal (machine: IMachine, options: string list, ports: Ports, link: Link) =
+type Node internal (hosting: NodeHosting, machine: IMachine, command: string, options: string list, ports: Ports, link: Link) =
     let log = new Printed()
-    let mutable running: (CancellationTokenSource * Task) option = None
-    let mutable clients = None
-
+    let mutable running: (CancellationTokenSource * Task<int>) option = None
+    let mutable child: NodeProcess option = None
+    let mutable exitCode = None
+    let mutable clients: (Channels.ChannelSet * Channels.ChannelSet) option = None
     let mutable scheme = "http"
 
-    let connect () = clients <- Some(dial ports.Clients None, dial ports.Etcd None)
+    let endProcess () =
+        child |> Option.iter (fun started -> (started :> IDisposable).Dispose())
+        child <- None
 
-    /// Applies from the next start.
+    /// For `InProcess`. Applies from the next start.
     member val ClockSkew = TimeSpan.Zero with get, set
+
+    /// For `OwnProcesses`: the program that runs the node, such as `env` or `prlimit`, with its arguments.
+    member val Prefix: string list = [] with get, set
+
+    /// The process of the latest start.
+    member _.Process: NodeProcess = child |> Option.defaultWith (fun () -> failtest "the node has no process: start it with `OwnProcesses`")
+
+    /// For `InProcess`, after `Stop`.
+    member _.ExitCode: int option = exitCode
 
     member _.Ports = ports
     member _.Link = link
     member _.AddressForSites = link.Address.Replace("http", scheme)
+    member _.Endpoint = $"127.0.0.1:{ports.Clients}"
+    member _.Rest = $"{scheme}://127.0.0.1:{ports.Rest}"
     member _.Data = machine.Data
-    member _.Log = log.ToString()
+    member _.Log = if child.IsSome then child.Value.Output else log.ToString()
     member _.V1 = (fst clients.Value).Current.Invoker
     member _.Etcd = (snd clients.Value).Current.Invoker
 
@@ -39,12 +60,12 @@ type Node internal (machine: IMachine, options: string list, ports: Ports, link:
     member _.ExpectTls() = scheme <- "https"
 
     /// Runs a command with this node as its endpoint.
-    member _.Run(line: string) = regatta $"{line} --endpoints 127.0.0.1:{ports.Clients}"
+    member node.Run(line: string) = regatta $"{line} --endpoints {node.Endpoint}"
 
     /// Undoes `Link.Close`.
     member _.Reconnect() = link.LeadTo(Some ports.Replication)
 
-    member _.Metrics() = http.GetStringAsync $"{scheme}://127.0.0.1:{ports.Rest}/metrics"
+    member node.Metrics() = http.GetStringAsync $"{node.Rest}/metrics"
 
     /// Copies the disk of a site's only node, which is stopped. Returns a function that puts the copy back.
     member _.CopyDisk() = machine.CopyDisk false
@@ -75,49 +96,61 @@ type Node internal (machine: IMachine, options: string list, ports: Ports, link:
                     return false
             })
 
-    member _.IsReady() =
+    member node.IsReady() =
         task {
-            if (snd running.Value).IsCompleted then failtest $"the node has ended: {log}"
+            let hasEnded = if child.IsSome then child.Value.HasExited else (snd running.Value).IsCompleted
+            if hasEnded then failtest $"the node has ended: {node.Log}"
 
             try
-                use! reply = http.GetAsync $"{scheme}://127.0.0.1:{ports.Rest}/readyz"
+                use! reply = http.GetAsync $"{node.Rest}/readyz"
                 return reply.IsSuccessStatusCode
             with :? HttpRequestException ->
                 return false
         }
 
-    member node.Ready() = until "the node is ready" node.IsReady
+    member node.Ready() = if child.IsSome then child.Value.Ready() else until "the node is ready" node.IsReady
 
-    /// Starts the node and returns at once.
+    /// Starts the node and returns at once. Its options override the fleet's directory and addresses.
     member node.Launch(?more: string list) =
-        if List.contains "--tls.cert" (options @ defaultArg more []) then scheme <- "https"
+        let given = options @ defaultArg more []
+        let has name = List.contains name given
+        let byDefault name value = if has name then [] else [ name; value ]
+        if has "--tls.cert" then scheme <- "https"
 
-        let forSites =
-            if options |> List.exists (fun one -> one = "--replication.address" || one = "--replication.enabled=false") then
-                ""
-            else
-                $"--replication.address http://127.0.0.1:{ports.Replication} --replication.advertise-address {node.AddressForSites} "
+        let arguments =
+            [ yield! byDefault "--data-dir" node.Data
+              yield! byDefault "--api.address" $"http://{node.Endpoint}"
+              yield! byDefault "--rest.address" $"http://127.0.0.1:{ports.Rest}"
+              yield! byDefault "--raft.address" $"127.0.0.1:{ports.Raft}"
+              yield! byDefault "--etcd.listen" $"{ports.Etcd}=default"
+              if not (has "--replication.address" || has "--replication.enabled=false") then
+                  yield! [ "--replication.address"; $"http://127.0.0.1:{ports.Replication}" ]
+                  yield! byDefault "--replication.advertise-address" node.AddressForSites
+              yield! given ]
 
-        let addresses =
-            $"--api.address http://127.0.0.1:{ports.Clients} --rest.address http://127.0.0.1:{ports.Rest} "
-            + forSites
-            + $"--raft.address 127.0.0.1:{ports.Raft}"
-            + (if List.contains "--etcd.listen" options then "" else $" --etcd.listen {ports.Etcd}=default")
+        match hosting with
+        | InProcess ->
+            let interrupt = new CancellationTokenSource()
+            running <- Some(interrupt, machine.Run(arguments, node.ClockSkew, log, interrupt.Token))
+        | OwnProcesses ->
+            endProcess ()
+            let start = { Prefix = node.Prefix; Regatta = Build.regatta; Arguments = command :: arguments; Rest = ports.Rest }
+            child <- Some(NodeProcess.Start start)
 
-        let arguments = [ "--data-dir"; node.Data; yield! addresses.Split ' '; yield! options; yield! defaultArg more [] ]
-        let interrupt = new CancellationTokenSource()
-        running <- Some(interrupt, machine.Run(arguments, node.ClockSkew, log, interrupt.Token))
-        node.Reconnect()
-        connect ()
+        // A restart after a crash leaves the link as it is.
+        if clients.IsNone then
+            node.Reconnect()
+            clients <- Some(dial ports.Clients None, dial ports.Etcd None)
 
     member node.Start(?more: string list) =
         node.Launch(?more = more)
         node.Ready()
 
-    /// Cuts the link first, so other sites get nothing more.
+    /// Cuts the link first, so other sites get nothing more. Then interrupts the node, or kills its process.
     member _.Stop() =
         task {
             link.Close()
+            endProcess ()
 
             for v1, etcd in Option.toList clients do
                 (v1 :> IDisposable).Dispose()
@@ -125,32 +158,47 @@ type Node internal (machine: IMachine, options: string list, ports: Ports, link:
 
             for interrupt, ended in Option.toList running do
                 do! interrupt.CancelAsync()
-                do! ended
+                let! code = ended
+                exitCode <- Some code
                 interrupt.Dispose()
 
             running <- None
             clients <- None
         }
 
-/// Owns the nodes of one test.
-type Fleet internal (directory: string) =
+/// The fixture for sites, real or simulated. It owns their nodes, ports, directories and links.
+type Fleet internal (hosting: NodeHosting, directory: string, deleteDirectory: unit -> unit) =
     let nodes = ResizeArray<Node>()
     let running = ConcurrentBag<IAsyncDisposable>()
     let held = ConcurrentBag<IDisposable>()
 
     let log = new Printed()
-    do held.Add(backend.RecordLog log)
+    do if hosting = InProcess then held.Add(backend.RecordLog log)
 
-    let add machine ports options =
-        let node = Node(machine, options, ports, backend.NewLink running.Add)
+    let add machine command ports options =
+        let node = Node(hosting, machine, command, options, ports, backend.NewLink running.Add)
         nodes.Add node
         held.Add ports
         node
 
+    /// Real nodes in a temporary directory.
+    static member Real(hosting: NodeHosting) =
+        let scratch = new Scratch()
+        new Fleet(hosting, scratch.Path, (scratch :> IDisposable).Dispose)
+
+    /// Starts nodes together, and waits until all are ready.
+    static member Start(nodes: Node list) =
+        task {
+            nodes |> List.iter _.Launch()
+
+            for node in nodes do
+                do! node.Ready()
+        }
+
     /// A path for backups and other files.
     member _.Path(name: string) = Path.Combine(directory, name)
 
-    /// What the nodes have logged. On real nodes it includes lines of other tests.
+    /// What the nodes in this process have logged. On real nodes it includes lines of other tests.
     member _.Log = log.ToString()
 
     member fleet.Logs(text: string) : Task = until $"the log says {text}" (fun () -> Task.FromResult(fleet.Log.Contains text))
@@ -166,10 +214,18 @@ type Fleet internal (directory: string) =
         let members = ports |> List.mapi (fun index node -> $"{index + 1}=127.0.0.1:{node.Raft}") |> String.concat ","
 
         [ for index, machine in List.indexed (backend.NewSite(command, size, directory)) ->
-              add machine ports[index] ([ "--raft.node-id"; string (index + 1); "--raft.initial-members"; members ] @ options) ]
+              add machine command ports[index] ([ "--raft.node-id"; string (index + 1); "--raft.initial-members"; members ] @ options) ]
+
+    /// A leader site with the table `default`, not started yet.
+    member fleet.LeaderSite(size: int, options: string list) = fleet.Site("leader", size, [ "--tables.names"; "default" ] @ options)
+
+    /// A site that follows these nodes through their links, not started yet.
+    member fleet.FollowerSite(upstream: Node list, size: int, options: string list) =
+        let addresses = upstream |> List.map _.AddressForSites |> String.concat ","
+        fleet.Site("follower", size, [ "--replication.leader-address"; addresses ] @ options)
 
     /// A node that is not started yet, with all its options but those for addresses.
-    member _.Node(command: string, ports: Ports, options: string list) = add (backend.NewSite(command, 1, directory).Head) ports options
+    member _.Node(command: string, ports: Ports, options: string list) = add (backend.NewSite(command, 1, directory).Head) command ports options
 
     /// For each node of a site, a function that opens its Raft groups without a server.
     member _.Hosts(size: int, changelog) =
@@ -191,7 +247,7 @@ type Fleet internal (directory: string) =
     /// A leader site of one node that is ready.
     member fleet.Leader(?options: string list) =
         task {
-            let node = fleet.Site("leader", 1, [ "--tables.names"; "default" ] @ defaultArg options []).Head
+            let node = fleet.LeaderSite(1, defaultArg options []).Head
             do! node.Start()
             return node
         }
@@ -199,9 +255,7 @@ type Fleet internal (directory: string) =
     /// A follower site of one node that is ready.
     member fleet.Follower(leader: Node, ?options: string list) =
         task {
-            let node =
-                fleet.Site("follower", 1, [ "--replication.leader-address"; leader.AddressForSites ] @ defaultArg options []).Head
-
+            let node = fleet.FollowerSite([ leader ], 1, defaultArg options []).Head
             do! node.Start()
             return node
         }
@@ -213,5 +267,10 @@ type Fleet internal (directory: string) =
                     do! Task.WhenAll [| for node in nodes -> node.Stop() :> Task |]
                     do! Task.WhenAll [| for one in running -> one.DisposeAsync().AsTask() |]
                     held |> Seq.iter _.Dispose()
+                    AsyncDisposal.check deleteDirectory
                 }
             )
+
+    // For tests that block, which simulated ones never do.
+    interface IDisposable with
+        member fleet.Dispose() = (fleet :> IAsyncDisposable).DisposeAsync().AsTask().GetAwaiter().GetResult()

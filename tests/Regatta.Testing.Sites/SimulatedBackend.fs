@@ -15,6 +15,7 @@ let private run (node: Node) (options: string list) (log: TextWriter) (interrupt
     task {
         use _logging = node.Site.World.Logged.Subscribe(fun message -> if message.Node = node then log.WriteLine message.Text)
         do! node.RunAsync(Array.ofList options, interrupted)
+        return if interrupted.IsCancellationRequested then 0 else 1
     }
 
 let private machine (node: Node) =
