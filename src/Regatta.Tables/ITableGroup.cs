@@ -42,8 +42,7 @@ public interface ITableGroup : IAsyncDisposable
     ValueTask WaitForRevisionAsync(long revision, CancellationToken cancellationToken);
 
     /// <summary>As <see cref="WaitForRevisionAsync"/>, for <see cref="ITableReader.Compacted"/>: a compaction takes no revision.</summary>
-    Task WaitForCompactionAsync(long revision, CancellationToken cancellationToken) =>
-        throw new NotSupportedException("This group does not signal compactions.");
+    Task WaitForCompactionAsync(long revision, CancellationToken cancellationToken);
 
     /// <summary>
     /// The table at the end of the first log entry whose revision is at or after <paramref name="revision"/>: the same content on every

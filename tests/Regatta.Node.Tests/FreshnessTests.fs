@@ -58,6 +58,7 @@ let private group (table: Table) =
         member _.LastQuorumContactAsync _ = raise (NotSupportedException())
         member _.WaitForRevisionAsync(_, _) = raise (NotSupportedException())
         member _.OpenViewAsync(_, _) = raise (NotSupportedException())
+        member _.WaitForCompactionAsync(_, _) = raise (NotSupportedException())
         member _.MoveLeaderAsync(_, _) = raise (NotSupportedException())
         member _.Term = 1L
         member _.LeaderNodeId = 1L

@@ -154,6 +154,7 @@ type LeaderSiteTable private (random: Random, incarnation: Core.Incarnation, sta
 
         member _.ProposeAsync(_, _) = raise (NotSupportedException())
         member _.OpenViewAsync(_, _) = raise (NotSupportedException())
+        member _.WaitForCompactionAsync(_, _) = raise (NotSupportedException())
         member _.LastQuorumContactAsync _ = raise (NotSupportedException())
         member _.MoveLeaderAsync(_, _) = raise (NotSupportedException())
         member _.Term = 1L

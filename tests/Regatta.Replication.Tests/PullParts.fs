@@ -62,6 +62,7 @@ type ScriptedGroup(incarnation: Incarnation) =
 
         member _.WaitForRevisionAsync(_, _) = raise (NotSupportedException())
         member _.OpenViewAsync(_, _) = raise (NotSupportedException())
+        member _.WaitForCompactionAsync(_, _) = raise (NotSupportedException())
         member _.LastQuorumContactAsync _ = raise (NotSupportedException())
         member _.MoveLeaderAsync(_, _) = raise (NotSupportedException())
         member _.Term = 1L

@@ -63,6 +63,7 @@ type private Replaceable(first: LeaderSiteTable) =
         member group.WaitForRevisionAsync(revision, token) = group.Now.WaitForRevisionAsync(revision, token)
         member group.ProposeAsync(command, token) = group.Now.ProposeAsync(command, token)
         member group.OpenViewAsync(revision, token) = group.Now.OpenViewAsync(revision, token)
+        member group.WaitForCompactionAsync(revision, token) = group.Now.WaitForCompactionAsync(revision, token)
         member group.LastQuorumContactAsync token = group.Now.LastQuorumContactAsync token
         member group.MoveLeaderAsync(node, token) = group.Now.MoveLeaderAsync(node, token)
         member group.Term = group.Now.Term

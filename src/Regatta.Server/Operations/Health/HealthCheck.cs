@@ -4,6 +4,7 @@ using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Sites.Reports;
+using Regatta.Tables;
 using static Regatta.Protocol.V1Ext.HealthFinding.Types;
 
 namespace Regatta.Server.Operations.Health;
@@ -53,8 +54,11 @@ internal sealed class HealthCheck(
                 Fault = table.Group.Fault ?? table.Group.Withheld ?? "",
                 Following = following[table.Name].FirstOrDefault(),
             };
-            if (access.Allows(call, RequiredAccess.ReadAll(table.Name)) && table.Group.Status is var group)
+            if (access.Allows(call, RequiredAccess.ReadAll(table.Name)))
+            {
+                GroupStatus group = table.Group.Status;
                 (health.Revision, health.DbBytes) = ((ulong)group.Applied.Revision, (ulong)group.StoreBytes);
+            }
             yield return health;
         }
 
