@@ -42,7 +42,7 @@ type Team(fleet: Fleet, oracle: Oracle) =
         let client: ITableClient = V1Table(fleet.EndpointOf site.Nodes[0], table, fleet.Tokens.Admin)
 
         if value = Deleted then
-            fleet.Run(site, $"kv delete {key} --table {table}")
+            fleet.Run(site, $"kv del {key} --table {table}")
         else
             Calls.attempt (fun () -> client.Put(key, textOf value))
 
