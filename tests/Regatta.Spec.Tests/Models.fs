@@ -90,7 +90,7 @@ let agree (models: Model list) (faults: Map<string, 'fault>) (explore: Model -> 
     let refuted =
         [ for model in models do
               match Map.tryFind model.Name faults with
-              | Some fault when model.Outcome.StartsWith '!' && (model.Set = "quick" || Scale.current = Long) ->
+              | Some fault when model.Outcome.StartsWith '!' && (model.Set <> "large" || Scale.current = Long) ->
                   let rule = model.Outcome.Substring 1
 
                   testCase $"{model.Name}: is refuted by {rule}" (fun () ->
