@@ -53,12 +53,17 @@ let private converge (nodes: Node list) =
     eventually "the sites have the same table" (Array.distinct >> Array.length >> (=) 1) (fun () ->
         task {
             let request = TableHashRequest(Table = bytes "default")
-            let! replies = Task.WhenAll [ for node in nodes -> (site node).TableHashAsync(request).ResponseAsync ]
 
-            return
-                replies
-                |> Array.map (fun reply -> Seq.exactlyOne reply.Nodes)
-                |> Array.map (fun it -> it.Revision, it.Hash, it.ChainHash)
+            try
+                let! replies = Task.WhenAll [ for node in nodes -> (site node).TableHashAsync(request).ResponseAsync ]
+
+                return
+                    replies
+                    |> Array.map (fun reply -> Seq.exactlyOne reply.Nodes)
+                    |> Array.map (fun it -> it.Revision, it.Hash, it.ChainHash)
+            with :? RpcException as error when error.StatusCode = StatusCode.Unavailable ->
+                // A snapshot has replaced a table while it was hashed.
+                return [||]
         })
 
 /// A leader site and two follower sites.
@@ -145,6 +150,29 @@ let private planned =
               Expect.equal refused.StatusCode StatusCode.Unimplemented "the former one creates none any more"
               let! _ = Tables.TablesClient(next.V1).DeleteAsync(DeleteTableRequest(Name = "young"))
               do! eventually "the table is gone" ((=) StatusCode.NotFound) (fun () -> statusOf (read former "young" "k" 0UL))
+          })
+
+      simulated "and a table that was just created is found before the new leader site has opened it" (fun fleet ->
+          task {
+              let! first = fleet.Leader()
+              let! second = fleet.Follower first
+
+              // Each site takes a random time to open a table.
+              for round in 1..20 do
+                  let former, next = if round % 2 = 1 then first, second else second, first
+                  let table = $"young{round}"
+                  let! _ = Tables.TablesClient(former.V1).CreateAsync(CreateTableRequest(Name = table), patiently ())
+                  let promoting = promote next false
+                  let mutable isLeader = false
+
+                  while not (isLeader || promoting.IsCompleted) do
+                      let! answer = leads next
+                      isLeader <- answer
+
+                  let range = RangeRequest(Table = bytes table, Key = bytes "k", Linearizable = true)
+                  let reading = KV.KVClient(next.V1).RangeAsync(range, patiently ()).ResponseAsync
+                  let! statuses = Task.WhenAll [ statusOf promoting; statusOf reading; statusOf (put next (table, "k", "v")) ]
+                  Expect.allEqual statuses StatusCode.OK $"the promotion, a read and a write of {table}"
           })
 
       sites "is refused without the leader site, and changes nothing" (fun leader next _ ->
@@ -263,6 +291,15 @@ let private forced =
               Expect.isFalse leads "it follows from the start"
               let! value = read former "default" "k" revision
               Expect.equal value (Some "v") "the new leader site's write"
+          })
+
+      simulated "lets a node stop just after its catalogue has reached the new epoch" (fun fleet ->
+          task {
+              let! former = fleet.Leader()
+              let! next = fleet.Follower former
+              do! former.Stop()
+              do! fleet.StopAt("Site role is Leader after Promote", next, (fun () -> promote next true))
+              Expect.equal next.ExitCode (Some 0) "the exit code"
           }) ]
 
 let tests = testList "a new leader site" [ testList "planned:" planned; testList "after a disaster:" forced ]

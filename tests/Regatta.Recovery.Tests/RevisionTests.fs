@@ -307,6 +307,23 @@ let private copied =
             Expect.equal after (next + 1L) "neither the adoption nor a restart makes another break"
         })
 
+let private copiedEarly =
+    simulated "a table jumps if its directory was copied between its creation and its first revision" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            do! runAll leader.Run [ "table delete --yes default"; "table create default"; "table delete --yes default" ]
+            let create () : Task = V1.Tables.TablesClient(leader.V1).CreateAsync(V1.CreateTableRequest(Name = "default")).ResponseAsync
+            do! fleet.StopAt("opened at revision 0", leader, create)
+            let restore = leader.CopyDisk()
+            do! leader.Start()
+            let! lost = putMany leader 5
+            do! leader.Stop()
+            restore ()
+            do! leader.Start()
+            let! next = leader.Put("other", "1")
+            Expect.isGreaterThan next lost "the next revision"
+        })
+
 let private restoredUnnoticed =
     simulated "a table that a replaced leader site has restored continues above its revisions when the sites meet" (fun fleet ->
         task {
@@ -473,6 +490,7 @@ let tests =
           margins
           Tier.medium repeated
           imported
+          copiedEarly
           Tier.medium unsetClock
           forcedPromotion
           Tier.medium surplusOfRestored

@@ -41,7 +41,8 @@ type Node internal (hosting: NodeHosting, machine: IMachine, command: string, op
     member val Prefix: string list = [] with get, set
 
     /// The process of the latest start.
-    member _.Process: NodeProcess = child |> Option.defaultWith (fun () -> failtest "the node has no process: start it with `OwnProcesses`")
+    member _.Process: NodeProcess =
+        child |> Option.defaultWith (fun () -> failtest "the node has no process: start it with `OwnProcesses`")
 
     /// For `InProcess`, after `Stop`.
     member _.ExitCode: int option = exitCode
@@ -134,7 +135,13 @@ type Node internal (hosting: NodeHosting, machine: IMachine, command: string, op
             running <- Some(interrupt, machine.Run(arguments, node.ClockSkew, log, interrupt.Token))
         | OwnProcesses ->
             endProcess ()
-            let start = { Prefix = node.Prefix; Regatta = Build.regatta; Arguments = command :: arguments; Rest = ports.Rest }
+
+            let start =
+                { Prefix = node.Prefix
+                  Regatta = Build.regatta
+                  Arguments = command :: arguments
+                  Rest = ports.Rest }
+
             child <- Some(NodeProcess.Start start)
 
         // A restart after a crash leaves the link as it is.
@@ -203,6 +210,19 @@ type Fleet internal (hosting: NodeHosting, directory: string, deleteDirectory: u
 
     member fleet.Logs(text: string) : Task = until $"the log says {text}" (fun () -> Task.FromResult(fleet.Log.Contains text))
 
+    /// Stops a node during a call. In the simulator that is within a millisecond after the text is logged.
+    member fleet.StopAt(text: string, node: Node, call: unit -> Task) =
+        task {
+            let before = fleet.Log.Length
+            let calling = call ()
+
+            while not (fleet.Log.Substring(before).Contains text) do
+                if calling.IsCompleted then Expect.stringContains (fleet.Log.Substring before) text "the log of the call"
+                do! sleep 1.
+
+            do! Task.WhenAll(node.Stop() :> Task, statusOf calling)
+        }
+
     /// A link that leads nowhere yet.
     member _.Link() = backend.NewLink running.Add
 
@@ -225,7 +245,8 @@ type Fleet internal (hosting: NodeHosting, directory: string, deleteDirectory: u
         fleet.Site("follower", size, [ "--replication.leader-address"; addresses ] @ options)
 
     /// A node that is not started yet, with all its options but those for addresses.
-    member _.Node(command: string, ports: Ports, options: string list) = add (backend.NewSite(command, 1, directory).Head) command ports options
+    member _.Node(command: string, ports: Ports, options: string list) =
+        add (backend.NewSite(command, 1, directory).Head) command ports options
 
     /// For each node of a site, a function that opens its Raft groups without a server.
     member _.Hosts(size: int, changelog) =
