@@ -20,7 +20,7 @@ let private good () = Hello.Encode("north", 1L, 2L, ours)
 
 let private changed (position: int) =
     let bytes = good ()
-    bytes[position] <- bytes[position] ^^^ 8uy
+    bytes[position] <- bytes[position] ^^^ 64uy
     helloFrame bytes
 
 let private says site me you (key: SiteKey | null) = helloFrame (Hello.Encode(site, me, you, key))
@@ -28,7 +28,7 @@ let private says site me you (key: SiteKey | null) = helloFrame (Hello.Encode(si
 /// First words without a proof of membership, and what node 2 writes to its log.
 let private strangers =
     [ "another magic", changed 0, "does not speak the protocol between nodes"
-      "another version", changed 4, $"format version {Regatta.Core.FormatVersion.Current ^^^ 8}, but"
+      "another version", changed 4, $"format version {Regatta.Core.FormatVersion.Current ^^^ 64}, but"
       "another site's name", says "south" 1L 2L null, "Node 1 belongs to the site 'south', and node 2 to 'north'"
       "a name that looks like lines of a log", says "a\nb" 1L 2L null, "'a?b'"
       "an unknown node", says "north" 9L 2L null, "Node 9 is no other node of this site"
