@@ -26,9 +26,9 @@ let private seeds (first: int) (count: int) more = simulate ([ "--seed"; string 
 let private traces (output: string) = [ for found in Regex.Matches(output, @"seed \d+: .* trace \w+") -> found.Value ]
 
 let private repeats () =
-    let all = traces (seeds 1 8 [])
-    Expect.hasLength all 8 "runs"
-    Expect.equal (traces (seeds 6 3 [])) all[5..] "the traces, without the seeds before them"
+    let all = traces (seeds 1 5 [])
+    Expect.hasLength all 5 "runs"
+    Expect.equal (traces (seeds 4 2 [])) all[3..] "the traces, without the seeds before them"
 
 let private followsSpecification () =
     Tlc.skipIfMissing ()

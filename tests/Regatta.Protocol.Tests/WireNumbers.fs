@@ -6,6 +6,7 @@ open System
 open Expecto
 open Google.Protobuf
 open Google.Protobuf.Reflection
+open Regatta.Testing
 
 let private messages =
     [ "mvcc.v1.KeyValue",
@@ -1267,7 +1268,7 @@ let tests =
               for file in files do
                   let count = everyMessageProto (file.ToProto()) |> List.sumBy (fun message -> message.Field.Count)
 
-                  for index in 0 .. count - 1 do
+                  for index in 0 .. Scale.pick 5 1 .. count - 1 do
                       let proto = file.ToProto().Clone()
                       let fields = everyMessageProto proto |> List.collect (fun message -> List.ofSeq message.Field)
                       let field = fields[index]
