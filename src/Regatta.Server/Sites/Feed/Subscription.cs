@@ -18,6 +18,7 @@ internal sealed class Subscription(ulong id, long credit, Action<Subscription> m
     private volatile SharedFeed? _feed;
     private volatile ServerError? _failure;
     private volatile bool _hasPassedBarrier;
+    private volatile bool _hasCaughtUp;
 
     /// <summary>Its place in the stream's queue; null: it is not due.</summary>
     public LinkedListNode<Subscription>? Place { get; set; }
@@ -35,6 +36,7 @@ internal sealed class Subscription(ulong id, long credit, Action<Subscription> m
                 throw ServerError.Invalid("history_id must be set").ToException();
             (ServedTable table, _check) = gate.Admit(call, from.Table, _position);
             _feed = feeds.Of(table);
+            _ = CatchUpAsync(call, gate, _feed);
             _feed.Join(this);
         }
         catch (ServerException e)
@@ -77,7 +79,7 @@ internal sealed class Subscription(ulong id, long credit, Action<Subscription> m
         try
         {
             if (_failure is null)
-                return _hasPassedBarrier && Volatile.Read(ref _credit) > 0 ? Read(_feed!, mostBytes) : null;
+                return _hasPassedBarrier && _hasCaughtUp && Volatile.Read(ref _credit) > 0 ? Read(_feed!, mostBytes) : null;
         }
         catch (Exception e) when (_feed!.ErrorOf(e) is { } error)
         {
@@ -85,6 +87,20 @@ internal sealed class Subscription(ulong id, long credit, Action<Subscription> m
         }
 
         return new TableUpdate { Id = id, Failure = Failure(_failure!) };
+    }
+
+    private async Task CatchUpAsync(Call call, TableFeeds gate, SharedFeed feed)
+    {
+        try
+        {
+            await gate.CatchUpAsync(call, feed.Table, _position);
+            _hasCaughtUp = true;
+            Wake();
+        }
+        catch (Exception e)
+        {
+            Fail(feed.ErrorOf(e) ?? ServerError.TableClosed);
+        }
     }
 
     private TableUpdate? Read(SharedFeed feed, long mostBytes)

@@ -9,6 +9,7 @@ using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
+using Regatta.Server.Sites.Lifecycle;
 using Regatta.Server.Sites.Relays;
 using Regatta.Tables.Hosting;
 
@@ -20,7 +21,7 @@ namespace Regatta.Server.Sites.Feed;
 /// </summary>
 internal sealed class TableFeeds(
     Authorizer access, ServedTables tables, RelayGate gate, SiteLeadership leadership, IGroupHost groups, CallDeadlines deadlines,
-    ServerOptions options, TimeProvider time)
+    TableReconciler reconciler, ServerOptions options, TimeProvider time)
 {
     /// <summary>The value that Go Regatta uses.</summary>
     private const int ChunkBytes = 1 << 20;
@@ -44,7 +45,7 @@ internal sealed class TableFeeds(
     {
         (ServedTable table, Action<FeedItem> check) = isForPromotion ? AdmitForPromotion(call, name) : Admit(call, name, position);
         if (!isForPromotion)
-            await BarrierAsync(call, table);
+            await Task.WhenAll(BarrierAsync(call, table), CatchUpAsync(call, table, position));
         ChangeFeed feed = new(table.Group, table.Incarnation, (int)options.ReplicationMessageBytes, time);
         await foreach (FeedItem item in feed.ReadAsync(position, follows, cancellationToken))
         {
@@ -77,6 +78,19 @@ internal sealed class TableFeeds(
                 throw ServerError.TableClosed.ToException();
             if (relayed is { } epoch && (RelayRules.IsBehind(item, position, epoch) || gate.IsUnconfirmed(table, item, position)))
                 throw gate.Explain(RelayRefusal.Behind, table.Name).ToException();
+        }
+    }
+
+    /// <summary>
+    /// If the caller has a later incarnation of an admitted table, waits until this node has opened all tables of the leader site. A node
+    /// that merely lags then fails the check of <see cref="Admit"/>, instead of fencing the caller.
+    /// </summary>
+    public async Task CatchUpAsync(Call call, ServedTable table, FeedPosition position)
+    {
+        if (leadership.Leads && position.Incarnation?.Number > table.Incarnation.Number)
+        {
+            using CallDeadline deadline = deadlines.Start(call);
+            await reconciler.CatchUpAsync(deadline);
         }
     }
 
