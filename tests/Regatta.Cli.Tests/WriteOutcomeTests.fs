@@ -19,7 +19,9 @@ let all =
               task {
                   let! leader = fleet.Leader()
                   // Without a link, so that the follower site sees the leader site close its connections and refuse new ones.
-                  let follower = fleet.Site("follower", 1, [ "--replication.leader-address"; $"http://127.0.0.1:{leader.Ports.Replication}" ]).Head
+                  let follower =
+                      fleet.Site("follower", 1, [ "--replication.leader-address"; $"http://127.0.0.1:{leader.Ports.Replication}" ]).Head
+
                   do! follower.Start()
                   let! first = follower.Run "kv put a 1"
                   Expect.equal (first.Code, first.Errors) (ExitCode.Ok, "") "with the leader site"

@@ -64,10 +64,7 @@ let private follows =
             do! becomes configuration "Logging:Level" "Debug"
             Expect.equal configuration["greeting"] "hello" "names have no case"
 
-            Expect.equal
-                (configuration.AsEnumerable() |> Seq.filter (fun pair -> not (isNull pair.Value)) |> Seq.length)
-                2
-                "nothing else"
+            Expect.equal (configuration.AsEnumerable() |> Seq.filter (fun pair -> not (isNull pair.Value)) |> Seq.length) 2 "nothing else"
 
             let! _ = client.Put("shop/Greeting", "good evening")
             do! becomes configuration "Greeting" "good evening"
@@ -125,10 +122,7 @@ let private mistakes =
             use _ = configuration :?> IDisposable
 
             use _ =
-                ChangeToken.OnChange(
-                    (fun () -> configuration.GetReloadToken()),
-                    fun () -> int (nonNull configuration["port"]) |> ignore
-                )
+                ChangeToken.OnChange((fun () -> configuration.GetReloadToken()), fun () -> int (nonNull configuration["port"]) |> ignore)
 
             let! _ = client.Put("shop/port", "eighty")
             Expect.isTrue (SpinWait.SpinUntil((fun () -> not (isNull (status configuration).Problem)), patience)) "there is a problem"
@@ -214,17 +208,7 @@ let private sample =
                     let start =
                         ProcessStartInfo(
                             "dotnet",
-                            [ "run"
-                              "-c"
-                              "Release"
-                              file
-                              "--"
-                              "--site"
-                              follower.Endpoint
-                              "--copy"
-                              copy
-                              "--urls"
-                              url ],
+                            [ "run"; "-c"; "Release"; file; "--"; "--site"; follower.Endpoint; "--copy"; copy; "--urls"; url ],
                             RedirectStandardOutput = true
                         )
 

@@ -125,30 +125,33 @@ let private sameKey =
         })
 
 let private periodic =
-    simulatedSites "a watch without events is told the newest revision, again and again, at api.progress-interval" [ "--api.progress-interval"; "100ms" ] (fun sites ->
-        task {
-            use client = new EtcdClient(sites.Follower.Etcd)
-            use stream = client.Watch.Watch(options ())
+    simulatedSites
+        "a watch without events is told the newest revision, again and again, at api.progress-interval"
+        [ "--api.progress-interval"; "100ms" ]
+        (fun sites ->
+            task {
+                use client = new EtcdClient(sites.Follower.Etcd)
+                use stream = client.Watch.Watch(options ())
 
-            do!
-                stream.RequestStream.WriteAsync(
-                    WatchRequest(CreateRequest = WatchCreateRequest(Key = text "idle", ProgressNotify = true))
-                )
+                do!
+                    stream.RequestStream.WriteAsync(
+                        WatchRequest(CreateRequest = WatchCreateRequest(Key = text "idle", ProgressNotify = true))
+                    )
 
-            let! created = next stream.ResponseStream
+                let! created = next stream.ResponseStream
 
-            // The stream's deadline has room for only six notifications at the default interval.
-            for _ in 1..10 do
-                let! written = put client "other" ""
-                let mutable reported = 0L
+                // The stream's deadline has room for only six notifications at the default interval.
+                for _ in 1..10 do
+                    let! written = put client "other" ""
+                    let mutable reported = 0L
 
-                while reported < written do
-                    let! answer = next stream.ResponseStream
-                    Expect.equal (answer.WatchId, answer.Events.Count) (created.WatchId, 0) "a notification of the watch"
-                    reported <- answer.Header.Revision
+                    while reported < written do
+                        let! answer = next stream.ResponseStream
+                        Expect.equal (answer.WatchId, answer.Events.Count) (created.WatchId, 0) "a notification of the watch"
+                        reported <- answer.Header.Revision
 
-                Expect.equal reported written "the reported revision"
-        })
+                    Expect.equal reported written "the reported revision"
+            })
 
 let private compacted =
     Sites.test "a watch from the compacted revision gets its events without the previous values, which are compacted" (fun () ->
@@ -274,19 +277,22 @@ let private distant =
         })
 
 let private timedOut =
-    simulatedSites "a write that times out with an unknown outcome ends with a status that etcd's Go client does not repeat" [] (fun sites ->
-        task {
-            use far = new EtcdClient(sites.Follower.Etcd)
-            let! _ = put far "key" "first"
-            sites.SetRoundTrip(TimeSpan.FromSeconds 20.)
+    simulatedSites
+        "a write that times out with an unknown outcome ends with a status that etcd's Go client does not repeat"
+        []
+        (fun sites ->
+            task {
+                use far = new EtcdClient(sites.Follower.Etcd)
+                let! _ = put far "key" "first"
+                sites.SetRoundTrip(TimeSpan.FromSeconds 20.)
 
-            try
-                // Without a deadline of the client, api.default-deadline ends the call.
-                let! _ = far.Kv.PutAsync(PutRequest(Key = text "key", Value = text "second")).ResponseAsync
-                failtest "the write was answered"
-            with :? RpcException as e ->
-                Expect.equal (e.StatusCode, e.Status.Detail) (StatusCode.Unknown, "etcdserver: request timed out") "the status"
-        })
+                try
+                    // Without a deadline of the client, api.default-deadline ends the call.
+                    let! _ = far.Kv.PutAsync(PutRequest(Key = text "key", Value = text "second")).ResponseAsync
+                    failtest "the write was answered"
+                with :? RpcException as e ->
+                    Expect.equal (e.StatusCode, e.Status.Detail) (StatusCode.Unknown, "etcdserver: request timed out") "the status"
+            })
 
 let private monotonic =
     simulatedSites "at a distant follower site a serializable read is not older than the linearizable read before it" [] (fun sites ->

@@ -89,8 +89,7 @@ let private replaced =
             issued.Issue("next", "early", [])
             let own = issued.Store(Some "client", "trusted")
 
-            use site =
-                new Site(tls (issued.Files(Some "node", "trusted")), certificates = own)
+            use site = new Site(tls (issued.Files(Some "node", "trusted")), certificates = own)
 
             do! site.StartAll()
             use stop = new CancellationTokenSource()

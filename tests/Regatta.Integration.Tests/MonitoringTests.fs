@@ -129,9 +129,7 @@ let private monitored =
                 [ for found in Regex.Matches(dev.Output, @"^metrics: http://(.*)/metrics$", RegexOptions.Multiline) ->
                       found.Groups[1].Value ]
 
-            let! texts =
-                Task.WhenAll
-                    [ metricsOf $"http://{nodes[0]}"; metricsOf $"http://{nodes[3]}"; metricsOf other.Rest ]
+            let! texts = Task.WhenAll [ metricsOf $"http://{nodes[0]}"; metricsOf $"http://{nodes[3]}"; metricsOf other.Rest ]
 
             // The list of metrics, and those that the rules use.
             let metrics = reference (List.ofArray texts)

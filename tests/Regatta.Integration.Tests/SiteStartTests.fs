@@ -11,7 +11,9 @@ open Regatta.Testing
 open Regatta.Testing.Nodes
 open Regatta.Testing.Sites
 
-let private refused (site: Site) (index: int) = $"node {index + 1} (127.0.0.1:{site.Nodes[index].Ports.Raft}) cannot be reached: Connection refused"
+let private refused (site: Site) (index: int) =
+    $"node {index + 1} (127.0.0.1:{site.Nodes[index].Ports.Raft}) cannot be reached: Connection refused"
+
 let private unheard (site: Site) (index: int) = $"node {index + 1} (127.0.0.1:{site.Nodes[index].Ports.Raft}) has not connected yet"
 
 /// Generous, as a node's own.
