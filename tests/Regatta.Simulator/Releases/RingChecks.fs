@@ -46,7 +46,10 @@ type RingChecks(fleet: Fleet, ledger: Ledger) =
             let epoch = version.Position.Epoch
             let isHandedOver = not epoch.IsForced && epoch.Number = abort.Position.Epoch.Number + 1L
 
-            if version.Holds release && isSameTable && (epoch = abort.Position.Epoch || isHandedOver) then
+            // The history break of a ring that starts from a copied directory still names a decision from before the break.
+            let isRestored () = (ledger.Versions |> Seq.find (fun first -> first.Position.Break = version.Position.Break)).At > abort.At
+
+            if version.Holds release && isSameTable && (epoch = abort.Position.Epoch || isHandedOver) && not (isRestored ()) then
                 journal.Finds("contained", $"{name version} has release {release} after its abort was acknowledged")
 
     let ringWritten (version: TableVersion) (before: Peer.RingState) (after: Peer.RingState) =
