@@ -13,6 +13,12 @@ open Regatta.Testing.Sites
 
 let private bothInCanary () = planOf [ "canary", [ "lab"; "edge" ]; "world", [] ]
 
+/// A ring arrives as a snapshot. Returns the file that blocks the directory for snapshots.
+let private blockRings (data: string) =
+    let obstacle = Path.Combine(data, "snapshots")
+    if Directory.Exists obstacle then Directory.Delete(obstacle, true)
+    File.WriteAllText(obstacle, "")
+    obstacle
 
 let private lateNews =
     simulated "a site that has not heard of init waits for revisions of its own ring, and then refuses those of another" (fun fleet ->
@@ -40,10 +46,7 @@ let private missingRing =
         task {
             let! lab, edge = twoSites fleet
             use! watcher = watch edge 0L
-            // A ring arrives as a snapshot, and this file blocks the directory for snapshots.
-            let obstacle = Path.Combine(edge.Data, "snapshots")
-            if Directory.Exists obstacle then Directory.Delete(obstacle, true)
-            File.WriteAllText(obstacle, "")
+            let obstacle = blockRings edge.Data
             do! lab.Init(bothInCanary ())
             let! planned = revisionAt lab
             let strict = [ globally (); V1.RangeRequest(Linearizable = true); V1.RangeRequest(MaxStalenessMs = 60_000UL) ]
@@ -63,6 +66,23 @@ let private missingRing =
             File.Delete obstacle
             do! waiting
             do! watcher.Sees [ "a=2" ]
+        })
+
+let private restored =
+    drill "a watch that waits for its ring ends as compacted when the table is restored" (fun fleet ->
+        task {
+            let! lab, edge = twoSites fleet
+            blockRings edge.Data |> ignore
+            do! lab.Init(bothInCanary ())
+            let! planned = revisionAt lab
+            do! edge.Reaches planned
+            do! lab.Release("a", "2")
+            let! released = revisionAt lab
+            use! watcher = watch edge (released + 1L)
+            do! succeeds (lab.Run $"""backup create {fleet.Path "backups"}""")
+            do! succeeds (lab.Run $"""backup restore {fleet.Path "backups"} --yes --replace""")
+            let! compacted = watcher.IsCompacted()
+            Expect.isGreaterThan compacted released "the compact revision"
         })
 
 let private missedRelease (megabytes: int) (needsSnapshot: bool) =
@@ -93,4 +113,4 @@ let private missedRelease (megabytes: int) (needsSnapshot: bool) =
         })
 
 let tests =
-    testList "readers that lag" (List.map Tier.medium [ lateNews; missingRing; missedRelease 2 false; missedRelease 5 true ])
+    testList "readers that lag" (List.map Tier.medium [ lateNews; missingRing; restored; missedRelease 2 false; missedRelease 5 true ])

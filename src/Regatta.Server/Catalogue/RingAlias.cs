@@ -23,6 +23,9 @@ internal sealed class RingAlias(
     /// <summary>This node's ring of a staged table; otherwise the table itself.</summary>
     public ServedTable Serving(ServedTable table) => Resolve(table)?.Ring ?? table;
 
+    /// <summary>False once the table has been deleted or replaced.</summary>
+    public bool MayGetRing(ServedTable table) => served.Snapshot.Find(table.Name) == table;
+
     /// <summary>The header with the newest revision that the table's readers see.</summary>
     public ReplyHeader Newest(ServedTable table) =>
         Resolve(table) is { } choice ? table.Header(choice.Shown(choice.Source.Group.Reader.Revision)) : table.Header();

@@ -26,7 +26,7 @@ internal sealed partial class OpenWatch
 
     /// <summary>The watch starts at a revision of the ring, which this node does not have yet.</summary>
     public bool AwaitsRing => Source == Table && !Source.Group.Reader.Staging.CanWatchFrom(Start.Revision)
-        && _alias.Resolve(Table) is { } choice
+        && _alias.MayGetRing(Table) && _alias.Resolve(Table) is { } choice
         && (choice.Ring is not null || choice.Awaits(Start.Revision) || choice.Awaits(Start.Revision - 1));
 
     /// <summary>As <see cref="Watch.Next"/>. For the stream's sending loop.</summary>
