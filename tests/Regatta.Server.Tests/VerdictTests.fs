@@ -273,7 +273,7 @@ let private play (plan: ReleasePlan) (before: string) (after: string) (now: int)
     after.Split(' ', StringSplitOptions.RemoveEmptyEntries) |> Array.iter take
     tally.Prune(at now)
     answers.Describe feedback
-    tally.Describe(feedback, Trial([| bytes "k" |], plan, plan.Rings[0]), answers, at now)
+    tally.Describe(feedback, Trial([| bytes "k" |], [| bytes "k" |], plan, plan.Rings[0]), answers, at now)
     feedback
 
 /// The bake time is 60 s, and a watcher may be away for 15 s. The release is judged at 100 s.
@@ -346,6 +346,19 @@ let private unrelated =
             node.SetChanges [ ValueChange(Key = bytes "k") ]
             Expect.equal (node.Add(2L, rejection).Release) release "the release that it counts for")
 
+let private overridden =
+    testCase "readers of a key that a hotfix overrides owe no answer and give no proof" (fun () ->
+        let node, ring = TableReaders "lab", RingState(Release = Release(Id = 2L))
+        node.Tally.Open(ReaderId("host:1", "shop", span ("k", "l"), false), true, at 0)
+        node.Tally.Open(ReaderId("host:2", "", span ("k", "l"), false), true, at 0)
+
+        for hotfix, expected in [ 1L, (1u, 1u, 1u); 3L, (0u, 0u, 2u) ] do
+            ring.Hotfixes.Add(Hotfix(Id = hotfix, Key = bytes "k"))
+            node.Serve(baking "canary", "t@canary", ring, at 0)
+            if node.NeedsChanges.HasValue then node.SetChanges [ ValueChange(Key = bytes "k") ]
+            let report = nonNull (node.Report(at 100))
+            Expect.equal (report.Proof.Unanswered, report.Proof.Baked, report.Groups[0].Survived) expected $"after hotfix {hotfix}")
+
 let private covers =
     let apart = [ for letter in 'a' .. 'o' -> $"{letter}1", $"{letter}2" ]
     let long = String('k', 63)
@@ -375,4 +388,6 @@ let private applications =
         Expect.equal feedback (withRejection (TableFeedback(Accepted = 9_999u)) "1" "two lines") "feedback")
 
 let tests =
-    testList "verdicts" (verdicts @ evidence @ bakes @ readers @ covers @ [ rollback; oldest; reasons; applications; unrelated ])
+    testList
+        "verdicts"
+        (verdicts @ evidence @ bakes @ readers @ covers @ [ rollback; oldest; reasons; applications; unrelated; overridden ])

@@ -31,7 +31,14 @@ type private Trial(fleet: Fleet, ledger: Ledger, readers: Readers, monitoring: M
         [ for run in readers.Processes do
               if Rings.ofSite plan run.Service.Site = name then run ]
 
-    let canProve (run: Process) = isChanged run && run.Service.Style <> Answers false
+    /// A hotfix from before `time` hides the release's change of its key.
+    let canProve time (run: Process) =
+        let hides (fix: V1Ext.Hotfix) =
+            fix.Id > release
+            && fix.Key.ToStringUtf8() = run.Service.Key
+            && ledger.Find fix.Id |> Option.exists (fun made -> made.At < time)
+
+        isChanged run && run.Service.Style <> Answers false && not (Seq.exists hides decision.Hotfixes)
 
     /// No fault can have hidden or delayed evidence. Sites may have been lost well before the release.
     let isCalmSince (start: Start) =
@@ -52,13 +59,16 @@ type private Trial(fleet: Fleet, ledger: Ledger, readers: Readers, monitoring: M
     let wrong check (reason: string) = journal.Finds(check, $"release {release} passes {ring}, although {reason}")
 
     let checkProof () =
+        let gives (version: TableVersion) = version.Decision |> Option.exists (fun one -> one.Release = release && one.Ring = ring)
+        let entered = (Seq.find gives ledger.Versions).At
+
         if plan.Checks.Count > 0 then
             for name in proving do
                 if
                     not (monitoring.Answers(name, release) |> List.exists (fun (at, health) -> health = Healthy && at >= arrival + bake))
                 then
                     wrong "proof" $"the check of {name} has not passed after the bake time"
-        elif not limits.HasMinReaders && not (processesOf ring |> List.exists (fun run -> canProve run && hasBaked run)) then
+        elif not limits.HasMinReaders && not (processesOf ring |> List.exists (fun run -> canProve entered run && hasBaked run)) then
             wrong "proof" "no reader has lived with it"
 
     let checkRejections name =
@@ -104,7 +114,9 @@ type private Trial(fleet: Fleet, ledger: Ledger, readers: Readers, monitoring: M
         let runs = processesOf name |> List.filter (fun run -> run.Ended > start.First.At - silence)
         let isSteady (run: Process) = run.Started < start.First.At && run.Ended = infinity && run.Objected < start.First.At
         let hasSite = fleet.Sites |> List.exists (fun site -> Rings.ofSite plan site.Name = name && isConnected site.Name)
-        let hasProof = plan.Checks.Count > 0 || runs |> List.exists (fun run -> canProve run && isConnected run.Service.Site)
+
+        let hasProof =
+            plan.Checks.Count > 0 || runs |> List.exists (fun run -> canProve infinity run && isConnected run.Service.Site)
 
         if start.Release.RollbackTo > 0L then
             runs |> List.forall (fun run -> run.Objected < start.First.At)

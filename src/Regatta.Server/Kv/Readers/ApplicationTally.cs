@@ -26,6 +26,9 @@ internal enum AnswerState
 
     /// <summary>It has answered, but may not reject.</summary>
     Unauthorized,
+
+    /// <summary>Hotfixes hide all changes of its keys, so it owes no answer and gives no proof.</summary>
+    Overridden,
 }
 
 /// <summary>The answers of applications about one table's release at one node. A rejection is final. Not thread-safe.</summary>

@@ -136,7 +136,7 @@ internal sealed class ReaderTally
             CountTurnover(group, reader, isGone: mayHaveCrashed && now - reader.Seen(now) >= trial.Grace, trial, now);
             if (reader.Received is null || !reader.IsPresent(now))
                 continue;
-            AnswerState answer = answers.StateOf(id);
+            AnswerState answer = trial.Reaches(id.Keys) ? answers.StateOf(id) : AnswerState.Overridden;
             group.Present++;
             group.Survived += hasBaked && answer != AnswerState.Awaited ? 1u : 0;
             present.Add((id, answer, hasBaked));

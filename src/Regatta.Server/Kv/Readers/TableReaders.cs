@@ -1,3 +1,4 @@
+using Google.Protobuf;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Catalogue;
@@ -42,14 +43,18 @@ internal sealed class TableReaders(string site)
 
         // At a follower site, the ring can get a release before the decision does.
         Tally.IsCounting = served?.Release > decision?.Stable;
-        if (!Tally.IsCounting || served!.Release != _served?.Release)
+        if (!Tally.IsCounting || !served!.Equals(_served))
             _trial = null;
         (_served, _decision, _ring) = (served, decision, ring);
     }
 
     /// <param name="changes">Of the release that <see cref="NeedsChanges"/> names, in key order.</param>
-    public void SetChanges(IEnumerable<ValueChange> changes) =>
-        _trial = new Trial([.. changes.Select(static change => change.Key)], _decision!.Plan, _decision.Plan.RingOf(site));
+    public void SetChanges(IEnumerable<ValueChange> changes)
+    {
+        ByteString[] keys = [.. changes.Select(static change => change.Key)];
+        IEnumerable<ByteString> overridden = _ring!.Hotfixes.Where(fix => fix.Id > _served!.Release).Select(static fix => fix.Key);
+        _trial = new Trial(keys, [.. keys.Except(overridden)], _decision!.Plan, _decision.Plan.RingOf(site));
+    }
 
     /// <param name="revision">Must be one that the node's ring has had.</param>
     public AcknowledgeResponse Add(long revision, Answer answer)

@@ -5,8 +5,9 @@ namespace Regatta.Server.Kv.Readers;
 
 /// <summary>The terms on which a node counts the readers of one release. Immutable.</summary>
 /// <param name="changed">The release's keys, in order.</param>
+/// <param name="effective">Those that no later hotfix overrides.</param>
 /// <param name="ring">The ring of the node's site.</param>
-internal sealed class Trial(ByteString[] changed, ReleasePlan plan, RingPlan ring)
+internal sealed class Trial(ByteString[] changed, ByteString[] effective, ReleasePlan plan, RingPlan ring)
 {
     // Even without a bake time, a reader must have had the time to crash.
     private const ulong ShortestBakeMs = 2_000;
@@ -22,6 +23,9 @@ internal sealed class Trial(ByteString[] changed, ReleasePlan plan, RingPlan rin
     /// <summary>How long a watcher may be away: a quarter of the longest bake time. A new one has stayed after half of that.</summary>
     public TimeSpan Grace { get; } =
         TimeSpan.FromMilliseconds((long)Math.Clamp(plan.Rings.Max(static one => one.BakeMs) / 4, ShortestGraceMs, LongestGraceMs));
+
+    /// <summary>Whether a reader of the range gets any of the release's changes.</summary>
+    public bool Reaches(KeySpan keys) => keys.Find(effective) is var (first, end) && first < end;
 
     /// <summary>A number that is the same for all ranges with the same changed keys; null: the range has none.</summary>
     public uint? GroupOf(KeySpan keys) =>
