@@ -31,12 +31,14 @@ type private Commit = { Chain: ChainHash; At: int64 }
 type private Table() =
     let mutable oldest = 1
     member val Commits = List<Commit>() with get
+    member val Break = HistoryBreak() with get, set
     member table.Count = table.Commits.Count
     member table.Compact(revision: int) = oldest <- max oldest (min revision table.Count)
 
     interface ITableReader with
         member table.Revision = int64 table.Count
         member _.Epoch = SiteEpoch()
+        member table.Break = table.Break
 
         member table.ReadChain revision =
             match int revision with
@@ -236,7 +238,7 @@ let private stopped =
         let node = Node clock
         let own = FreshnessWatermark(0L, ChainHash(), clock.Now - 20_000L)
         node.Freshness.Confirm &own
-        let freshness = Freshness((fun _ -> true), (fun () -> null), (fun () -> true), clock)
+        let freshness = Freshness((fun _ -> true), (fun () -> null), (fun () -> true), (fun () -> SiteEpoch()), clock)
         use deadline = new CallDeadline(CallDeadlines(TimeSpan.FromMinutes 1.0, TimeProvider.System))
         let mutable reads = 0
 
@@ -258,7 +260,7 @@ let private notAccepted =
         use deadline = new CallDeadline(CallDeadlines(TimeSpan.FromMinutes 1.0, TimeProvider.System))
 
         let read accepts consistency =
-            let freshness = Freshness((fun _ -> accepts), (fun () -> null), (fun () -> true), clock)
+            let freshness = Freshness((fun _ -> accepts), (fun () -> null), (fun () -> true), (fun () -> SiteEpoch()), clock)
             freshness.WaitAsync(Recency(consistency, 0L, 0UL), node.Served, deadline).AsTask().GetAwaiter().GetResult()
 
         let refused =
@@ -268,6 +270,32 @@ let private notAccepted =
         Expect.equal (read false ReadConsistency.Site) TableFreshness.Unknown "linearizable in this site, and no more"
         Expect.equal (read true ReadConsistency.Global) clock.Now "it has everything")
 
+let private replaced =
+    testCase "watermarks of a replaced leader site do not count, before or after the history break" (fun () ->
+        let clock = Clock()
+        let node = Node clock
+        let home, east = Guid(Array.create 16 1uy), Guid(Array.create 16 2uy)
+
+        let isKnownIn (latest: SiteEpoch) =
+            Freshness((fun _ -> false), (fun () -> null), (fun () -> true), (fun () -> latest), clock).Staleness(node.Served).HasValue
+
+        let former = FreshnessWatermark(0L, ChainHash(), clock.Now)
+        node.Freshness.Confirm &former
+        Expect.isTrue (isKnownIn (SiteEpoch(1L, east, home))) "after a handover"
+        Expect.isFalse (isKnownIn (SiteEpoch(1L, east, east))) "after a forced promotion"
+        Expect.isFalse (isKnownIn (SiteEpoch(2L, home, east))) "after a missed epoch"
+
+        node.Table.Commits.Add { Chain = ChainHash UInt128.One; At = 0L }
+        node.Table.Break <- HistoryBreak(1L, 0L, 0L)
+        Expect.equal node.Freshness.Timestamp TableFreshness.Unknown "after the break"
+        Expect.isTrue node.Freshness.HasMatched "a relay may still send snapshots"
+        node.Freshness.Observe &former
+        node.Freshness.Confirm &former
+        Expect.equal node.Freshness.Timestamp TableFreshness.Unknown "the same watermark again"
+        let next = FreshnessWatermark(1L, ChainHash UInt128.One, clock.Now - 1L)
+        node.Freshness.Observe &next
+        Expect.equal node.Freshness.Timestamp next.Timestamp "an earlier watermark of the successor")
+
 let tests =
     testList
         "Freshness"
@@ -275,4 +303,5 @@ let tests =
           fallsBehind
           stopped
           notAccepted
+          replaced
           otherHistory ]

@@ -88,7 +88,8 @@ internal static class ServerServices
             (SiteLeadership leadership, LeaderSiteProbe probe) = (parts.Get<SiteLeadership>(), parts.Get<LeaderSiteProbe>());
             TableCatalogue catalogue = parts.Get<TableCatalogue>();
             return new Freshness(
-                leadership.Accepts, () => leadership.Leads ? null : probe, () => !catalogue.FollowsGoRegatta, parts.Get<TimeProvider>());
+                leadership.Accepts, () => leadership.Leads ? null : probe, () => !catalogue.FollowsGoRegatta, () => leadership.Latest,
+                parts.Get<TimeProvider>());
         })
         .AddLoop<SiteFollower>(static follower => follower.RunAsync)
         .AddLoop<TableArrivals>(static arrivals => arrivals.RunAsync)

@@ -32,18 +32,27 @@ public sealed class TableFreshness(ITableGroup group)
     /// </summary>
     private long _reached;
 
+    /// <summary>
+    /// The revision of the table's latest history break. Watermarks below it do not count: a replaced leader site may have made them while
+    /// its successor accepted writes.
+    /// </summary>
+    private long _break;
+
+    private volatile bool _hasMatched;
     private FreshnessWatermark? _latest;
 
     /// <summary>
     /// A timestamp, or <see cref="Unknown"/>. Reads after this call contain everything committed before it. Goes back only if the state is
-    /// replaced by an older one: check it before and after a read.
+    /// replaced by an older one, or passes a history break: check it before and after a read.
     /// </summary>
     public long Timestamp
     {
         get
         {
-            long revision = group.Reader.Revision;
-            if (Volatile.Read(ref _nextRevision) <= revision || revision < Volatile.Read(ref _reached))
+            ITableReader reader = group.Reader;
+            long revision = reader.Revision;
+            if (Volatile.Read(ref _nextRevision) <= revision || revision < Volatile.Read(ref _reached)
+                || reader.Break.Revision != Volatile.Read(ref _break))
             {
                 lock (_gate)
                     Settle();
@@ -52,6 +61,9 @@ public sealed class TableFreshness(ITableGroup group)
             return Volatile.Read(ref _timestamp);
         }
     }
+
+    /// <summary>Whether the table's history has matched a watermark, also one before a history break.</summary>
+    public bool HasMatched => Timestamp != Unknown || _hasMatched;
 
     /// <summary>The latest watermark of the leader site's table, reached or not; null: none.</summary>
     public FreshnessWatermark? Latest
@@ -87,7 +99,9 @@ public sealed class TableFreshness(ITableGroup group)
         lock (_gate)
         {
             Remember(own);
-            Reach(own);
+            ForgetIfOutdated(group.Reader);
+            if (own.Revision >= _break)
+                Reach(own);
         }
     }
 
@@ -100,8 +114,7 @@ public sealed class TableFreshness(ITableGroup group)
     private void Settle()
     {
         ITableReader reader = group.Reader;
-        if (reader.Revision < _reached)
-            Forget();
+        ForgetIfOutdated(reader);
         for (int i = _waiting.Count - 1; i >= 0; i--)
         {
             FreshnessWatermark watermark = _waiting[i];
@@ -109,7 +122,7 @@ public sealed class TableFreshness(ITableGroup group)
                 continue;
             _waiting.RemoveAt(i);
             // If its revision was compacted, a later watermark will do.
-            if (watermark.IsIn(reader))
+            if (watermark.Revision >= _break && watermark.IsIn(reader))
             {
                 Reach(watermark);
                 return;
@@ -123,6 +136,7 @@ public sealed class TableFreshness(ITableGroup group)
     {
         if (watermark.Timestamp > _timestamp)
         {
+            _hasMatched = true;
             Volatile.Write(ref _reached, watermark.Revision);
             Volatile.Write(ref _timestamp, watermark.Timestamp);
         }
@@ -131,11 +145,17 @@ public sealed class TableFreshness(ITableGroup group)
         Rearm();
     }
 
-    /// <summary>The state was replaced by an older one: nothing is known until it reaches a watermark.</summary>
-    private void Forget()
+    /// <summary>After a history break, or with an older state than before, nothing is known until a watermark is reached.</summary>
+    private void ForgetIfOutdated(ITableReader reader)
     {
+        long latestBreak = reader.Break.Revision;
+        if (reader.Revision >= _reached && latestBreak == _break)
+            return;
+        if (reader.Revision < _reached)
+            _hasMatched = false;
         Volatile.Write(ref _timestamp, Unknown);
         Volatile.Write(ref _reached, 0);
+        Volatile.Write(ref _break, latestBreak);
         if (_latest is { } latest && !_waiting.Contains(latest))
             _waiting.Add(latest);
     }

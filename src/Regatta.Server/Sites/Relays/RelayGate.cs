@@ -51,7 +51,7 @@ internal sealed class RelayGate(
     /// </summary>
     public bool IsUnconfirmed(ServedTable table, FeedItem answer, FeedPosition caller) =>
         answer is FeedItem.UseSnapshot && caller.Next > 1 && table != Catalogue && leadership.Role != SiteRole.HandedOver
-        && freshness.Staleness(table) is null;
+        && !table.Freshness.HasMatched;
 
     /// <summary>The error for the caller.</summary>
     public ServerError Explain(RelayRefusal refusal, string table) => refusal switch

@@ -1,3 +1,4 @@
+using Regatta.Core;
 using Regatta.Replication.Freshness;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
@@ -13,7 +14,9 @@ namespace Regatta.Server.Sites.Staleness;
 /// <param name="accepts">Whether this site accepts writes to the given table. If it does, no other site has newer writes.</param>
 /// <param name="probe">Returns the client that asks the leader site for watermarks; null while this site is the leader site.</param>
 /// <param name="isKnown">Returns false while the leader site runs Go Regatta, which reports no staleness.</param>
-internal sealed class Freshness(Func<ServedTable, bool> accepts, Func<LeaderSiteProbe?> probe, Func<bool> isKnown, TimeProvider time)
+/// <param name="latestEpoch">Returns the latest epoch that this node has heard of.</param>
+internal sealed class Freshness(
+    Func<ServedTable, bool> accepts, Func<LeaderSiteProbe?> probe, Func<bool> isKnown, Func<SiteEpoch> latestEpoch, TimeProvider time)
 {
     private static readonly ServerError NotKnown = new(
         ErrorKind.Unimplemented,
@@ -48,7 +51,7 @@ internal sealed class Freshness(Func<ServedTable, bool> accepts, Func<LeaderSite
     /// <summary>
     /// Upper bound of the table's staleness on this node; null: unknown. Reads, metrics, readiness and the site's status report this value.
     /// </summary>
-    public TimeSpan? Staleness(ServedTable table) => Age(table.Freshness.Timestamp);
+    public TimeSpan? Staleness(ServedTable table) => Age(TimestampOf(table));
 
     /// <summary>
     /// Upper bound of the staleness of a state that was read after the watermark <paramref name="timestamp"/>; null: unknown, or an older
@@ -57,7 +60,7 @@ internal sealed class Freshness(Func<ServedTable, bool> accepts, Func<LeaderSite
     public TimeSpan? StalenessSince(long timestamp, ServedTable table)
     {
         NoteDemand();
-        return table.Freshness.Timestamp < timestamp ? null : Age(timestamp);
+        return TimestampOf(table) < timestamp ? null : Age(timestamp);
     }
 
     /// <summary>As <see cref="Staleness"/>, as of a read barrier that has just succeeded.</summary>
@@ -108,7 +111,18 @@ internal sealed class Freshness(Func<ServedTable, bool> accepts, Func<LeaderSite
             await RevisionAsync(recency.MinRevision, table.Group, deadline);
         if (recency.MaxStalenessMs > 0)
             await StalenessAsync(recency.MaxStalenessMs, table, deadline);
-        return table.Freshness.Timestamp;
+        return TimestampOf(table);
+    }
+
+    /// <summary>
+    /// The time of the table's watermark. It is unknown while a forced promotion may lie between the table's epoch and the latest one: the
+    /// replaced leader site has made watermarks without knowing of its successor's writes.
+    /// </summary>
+    private long TimestampOf(ServedTable table)
+    {
+        (SiteEpoch latest, SiteEpoch own) = (latestEpoch(), table.Group.Reader.Epoch);
+        bool isHandover = latest.Number == own.Number + 1 && !latest.IsForced && (own.Number == 0 || latest.By == own.Site);
+        return own == latest || isHandover || own > latest ? table.Freshness.Timestamp : TableFreshness.Unknown;
     }
 
     private TimeSpan? Age(long timestamp) => timestamp == TableFreshness.Unknown ? null : time.GetElapsedTime(timestamp);
@@ -147,7 +161,7 @@ internal sealed class Freshness(Func<ServedTable, bool> accepts, Func<LeaderSite
             obstacle = "newer changes did not arrive within the deadline";
         }
 
-        if (table.Freshness.Timestamp >= arrived || IsMet(most, table))
+        if (TimestampOf(table) >= arrived || IsMet(most, table))
             return;
         string missing = Staleness(table) is { } staleness
             ? $"the table is up to {Math.Ceiling(staleness.TotalMilliseconds)} ms stale on this node, but max_staleness_ms is {most}"
