@@ -82,6 +82,11 @@ type Fleet(world: World, plan: Plan, journal: Journal) =
     member _.Table(node: Node, name: string) =
         node.Tables |> Seq.tryPick (fun (struct (other, store)) -> if other = name then Some store else None)
 
+    /// Whether the site was recovered from a disk on which the recreated table had not begun, and asks the operator to give that table up.
+    member fleet.AwaitsGivingUp(site: Site) =
+        fleet.Table(site.Nodes[0], Layout.recreated) |> Option.exists (fun table -> table.Revision = 0L)
+        && site.Nodes[0].NotReadyReasons |> Seq.exists _.EndsWith($"--give-up-tables {Layout.recreated}")
+
     member _.Sleep(seconds: float) = Task.Delay(TimeSpan.FromSeconds seconds, world.Clock)
 
     /// Returns what is still wrong when the time is up.

@@ -8,7 +8,7 @@ let all =
       "healed-leader", [ "two leader sites"; "takeover" ], SlowHandshake
       "copy-restore-freezes-rules", [ "one history"; "convergence" ], RolledBack
       "slow-edge-orphaned", [ "convergence" ], SlowSuccessor
-      "slow-edge-below-relay", [ "convergence" ], SlowRelay ]
+      "slow-edge-below-relay", [ "convergence"; "progress" ], SlowRelay ]
 
 let nameOf (finding: Finding) =
     all

@@ -22,6 +22,9 @@ type Routes(fleet: Fleet, oracle: Oracle) =
     /// When a link between two sites was last too slow for a trace.
     let slowAt = Dictionary<Site * Site, float>()
 
+    /// When a site was last too far from a relay to get its offer.
+    let slowRelayAt = Dictionary<Site, float>()
+
     let relayOf (site: Site) = fleet.Sites |> List.tryFind (fun other -> site.Nodes |> Seq.forall (fun node -> node.Relay = other.Name))
 
     let isInCycle (site: Site) (from: float) =
@@ -41,6 +44,7 @@ type Routes(fleet: Fleet, oracle: Oracle) =
             oracle.CouldAsk(site, leader, journal.Seconds - float bound)
             && oracle.IsNear(site, leader)
             && (oracle.Circumstances site).IsEmpty
+            && not (fleet.AwaitsGivingUp leader)
         then
             match fleet.Table(site.Nodes[0], Layout.kept) with
             | Some own when
@@ -49,7 +53,9 @@ type Routes(fleet: Fleet, oracle: Oracle) =
                 && own.Epoch = due.Epoch
                 && own.Revision < due.Revision
                 ->
-                journal.Finds("progress", $"{site.Name} lacks revision {due.Revision} after {bound} s, although {leader.Name} answers")
+                let text = $"{site.Name} lacks revision {due.Revision} after {bound} s, although {leader.Name} answers"
+                let wasSlow = slowRelayAt.GetValueOrDefault(site, -infinity) > journal.Seconds - float bound
+                journal.Finds("progress", text, [ if wasSlow then SlowRelay ])
             | _ -> ()
 
     let look () =
@@ -59,6 +65,7 @@ type Routes(fleet: Fleet, oracle: Oracle) =
             if not (oracle.IsNear pair) then slowAt[pair] <- journal.Seconds
 
         for site in fleet.Sites do
+            if List.contains SlowRelay (oracle.Circumstances site) then slowRelayAt[site] <- journal.Seconds
             List.tryItem bound positions |> Option.flatten |> Option.iter (checkProgress site)
             cycleSeconds[site] <- if isInCycle site journal.Seconds then cycleSeconds.GetValueOrDefault(site, 0) + 1 else 0
             if cycleSeconds[site] > bound then journal.Finds("cycle", $"{site.Name} has been in a cycle of relays for {bound} s")
