@@ -75,8 +75,12 @@ public sealed class ChannelSet : IDisposable
 
     public void Dispose()
     {
-        foreach (Lazy<ChannelBase> channel in _channels.Values.Where(static channel => channel.IsValueCreated))
-            ((IDisposable)channel.Value).Dispose();
+        // Sorted, because hashes differ between processes, and a simulated run must be repeatable.
+        foreach ((_, Lazy<ChannelBase> channel) in _channels.ToArray().OrderBy(static pair => pair.Key.AbsoluteUri, StringComparer.Ordinal))
+        {
+            if (channel.IsValueCreated)
+                ((IDisposable)channel.Value).Dispose();
+        }
     }
 
     internal ReadActivity ActivityOf(Uri address) => _activity.GetOrAdd(address, static _ => new ReadActivity());

@@ -53,7 +53,7 @@ internal sealed partial class TableSizes(
 
     private async Task StopAsync(IEnumerable<ServedTable> tables)
     {
-        foreach (ServedTable table in tables)
+        foreach (ServedTable table in tables.OrderBy(static table => table.Group.GroupId))
         {
             if (!_sizes.TryRemove(table, out TableSize? size))
                 continue;
