@@ -63,14 +63,14 @@ let private rareStates =
 
 let private enoughSeeds = 1000
 
-let private many (plans: Plan seq) (until: string) (epochsFile: string) =
+let private many (plans: Plan seq) verbosity (until: string) (epochsFile: string) =
     let states, epochs = ResizeArray<string>(), ResizeArray<string>()
     let hasFound = ref false
     let mutable played = 0
     let mutable seconds = 0.0
 
     for plan in plans |> Seq.takeWhile (fun _ -> not hasFound.Value) do
-        let run = Run.play Run.Quiet plan
+        let run = Run.play verbosity plan
         summarize run
         hasFound.Value <- run.Journal.Findings |> List.exists (fun finding -> isNew finding && finding.Check = until)
         played <- played + 1
@@ -123,7 +123,7 @@ let main arguments =
                 Scale.run (tree parsed)
                 true
             elif seeds parsed > 1 then
-                many (Seq.init (seeds parsed) ((+) plan.Seed >> planOf)) (until parsed) (epochs parsed)
+                many (Seq.init (seeds parsed) ((+) plan.Seed >> planOf)) verbosity (until parsed) (epochs parsed)
             else
                 one { plan with Steps = List.filter isChosen plan.Steps } verbosity (output parsed)
 
