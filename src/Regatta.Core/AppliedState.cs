@@ -23,6 +23,9 @@ public readonly record struct AppliedState(long Index, long Term, long Revision,
     /// <summary>Set by the last <see cref="ReleaseCommand"/>. Derived from the history, so it is not compared.</summary>
     public Staging Staging { get; init; }
 
+    /// <summary>See <see cref="RetireCommand"/>. Not compared, because it changes without a revision.</summary>
+    public bool IsRetiring { get; init; }
+
     public bool Equals(AppliedState other) =>
         (Index, Term, Revision, Incarnation, Chain) == (other.Index, other.Term, other.Revision, other.Incarnation, other.Chain);
 

@@ -59,6 +59,9 @@ public interface ITableReader
     /// <summary>As <see cref="AppliedState.Staging"/>, of the newest state. It changes before <see cref="Revision"/> does.</summary>
     Staging Staging => default;
 
+    /// <summary>A <see cref="RetireCommand"/> was applied.</summary>
+    bool IsRetiring => false;
+
     /// <summary>No watch may deliver an event below this revision, because it may belong to an aborted release. 0: no limit.</summary>
     long Retracted => Staging is { IsStaged: true } staging && Compacted >= staging.Since ? Compacted : 0;
 

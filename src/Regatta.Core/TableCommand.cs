@@ -11,7 +11,8 @@ namespace Regatta.Core;
 /// Exceptions to that rule: <see cref="ReplicatedBatch"/> contains several commands. <see cref="InstallCommand"/> replaces the state.
 /// <see cref="BreakCommand"/> and <see cref="ReleaseCommand"/> jump to a later revision.
 /// Transactions of etcd's API (<see cref="TxnCommand.IsEtcd"/>) and <c>RevokeLeaseCommand</c> take a revision only if they change a key.
-/// <see cref="CompactCommand"/>, <see cref="GrantLeaseCommand"/> and commands that are skipped because another site leads take none.
+/// <see cref="CompactCommand"/>, <see cref="GrantLeaseCommand"/>, <see cref="RetireCommand"/> and commands that are skipped because another
+/// site leads take none.
 /// </remarks>
 public abstract record TableCommand
 {
@@ -77,6 +78,11 @@ public sealed record DummyCommand : TableCommand;
 /// own.
 /// </summary>
 public sealed record CompactCommand(long Revision) : TableCommand;
+
+/// <summary>
+/// Tells the nodes of this site that the table may be deleted or replaced from now on. Takes no revision, and refuses no later command.
+/// </summary>
+public sealed record RetireCommand : TableCommand;
 
 /// <summary>Grants a lease: keys that are put with it are deleted when it ends. Takes no revision.</summary>
 /// <param name="Id">The lease's id: not 0, and not in use.</param>

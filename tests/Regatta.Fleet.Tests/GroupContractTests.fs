@@ -83,6 +83,7 @@ let private restarted =
             let! _ = applied group (put "kept")
             let! granted = applied group (GrantLeaseCommand(5L, 60L))
             Expect.equal granted.Revision 1L "a lease takes no revision"
+            let! _ = applied group (RetireCommand())
             let waiting = group.WaitForRevisionAsync(2L, never).AsTask()
             do! host.DisposeAsync()
             do! throws<TableClosedException> "a wait ends with the group" (fun () -> waiting)
@@ -93,7 +94,7 @@ let private restarted =
             let! host, group = start node
             do! passesBarrier group
             let leases = [ for lease in group.Reader.ReadLeases false -> lease.Id, lease.Ttl ]
-            Expect.equal (valueAt group, leases) ("kept", [ 5L, 60L ]) "after the restart"
+            Expect.equal (valueAt group, leases, group.Reader.IsRetiring) ("kept", [ 5L, 60L ], true) "after the restart"
             do! host.DropAsync(group.GroupId, never)
             Expect.isEmpty host.OnDisk "groups on the disk after a drop"
         })
@@ -156,6 +157,7 @@ let private snapshot =
         task {
             let! source, original = start (alone fleet)
             let! _ = applied original (put "copied")
+            let! _ = applied original (RetireCommand())
 
             let stage (host: IGroupHost) =
                 let asker = Guid.NewGuid()
@@ -172,6 +174,7 @@ let private snapshot =
                 Expect.equal (box result) (box (ReplicatedResult(1L, isFirst))) "the result of the installation"
 
             Expect.equal (valueAt group, group.Reader.ReadChain(1L).Chain) ("copied", original.Reader.ReadChain(1L).Chain) "the copy"
+            Expect.isFalse group.Reader.IsRetiring "only the original is retiring"
             do! throws<IOException> "the same snapshot is refused" (fun () -> stage host)
             let! other, _ = startAs (specOf 2L) (alone fleet)
             do! throws<InvalidDataException> "another incarnation is refused" (fun () -> stage other)

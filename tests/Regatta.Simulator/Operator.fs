@@ -163,8 +163,7 @@ type Operator(fleet: Fleet, oracle: Oracle, team: Releases.Team option) =
             let began = history.Now
             if not (Directory.Exists backups) then do! run (leader ()) $"backup create {backups}"
             do! run (leader ()) $"backup restore {backups} --replace --yes"
-            // Other nodes of the site may serve the replaced table a little longer.
-            restores.Add { Began = began; Ended = history.Now + 2_000_000L }
+            restores.Add { Began = began; Ended = history.Now }
         }
 
     let recreate (site: Site) : Task =

@@ -128,12 +128,13 @@ let tests =
                       Epoch = epoch,
                       Compacted = 4L,
                       Break = HistoryBreak(7L, 6L, 5L),
-                      Staging = Staging(31, 8L, 9L)
+                      Staging = Staging(31, 8L, 9L),
+                      IsRetiring = true
                   )
 
               let encode hasHistory = AppliedRecord.Encode(Span(Array.zeroCreate AppliedRecord.Bytes), &ring, hasHistory).ToArray()
               let decode (bytes: byte array) : bool * AppliedState = AppliedRecord.TryDecode(ReadOnlySpan bytes)
-              let fields (state: AppliedState) = state, state.Epoch, state.Compacted, state.Break, state.Staging
+              let fields (state: AppliedState) = state, state.Epoch, state.Compacted, state.Break, state.Staging, state.IsRetiring
               golden "applied" (encode true)
               Expect.equal (ofGolden "applied" |> decode |> snd |> fields) (fields ring) "the state"
               refusesEveryFlip (encode true) (decode >> fst)

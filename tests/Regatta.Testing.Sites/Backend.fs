@@ -37,6 +37,7 @@ type internal IMachine =
     /// Returns a function that puts the copy back.
     abstract CopyDisk: isImage: bool -> (unit -> unit)
     abstract Recover: unit -> Task
+    abstract DelayCatalogue: TimeSpan -> unit
     /// Only the Raft groups of a node. `own` gets what must be disposed after them.
     abstract OpenGroups: GroupHostOptions * own: (IDisposable -> unit) -> Task<IGroupHost>
 

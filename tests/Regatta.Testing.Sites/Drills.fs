@@ -21,15 +21,16 @@ let drill (name: string) body = testCaseTask name (fun () -> withFleet InProcess
 /// A test on real nodes that each have a process.
 let onProcesses (name: string) body = testCaseTask name (fun () -> withFleet OwnProcesses body)
 
-let private inWorker (name: string) body =
+/// A test with a fault that only the simulator can inject.
+let onlySimulated (name: string) body =
     Worker.tests.Add(name, (fun directory -> using (fun () -> new Fleet(InProcess, directory, ignore)) body))
     testSequencedGroup "simulated" (testCase name (fun () -> Worker.run name))
 
 /// A test in the simulator. The long tier also runs it on real nodes.
-let simulated (name: string) body = TestList([ inWorker name body; Tier.long (drill $"{name}, on real nodes" body) ], Normal)
+let simulated (name: string) body = TestList([ onlySimulated name body; Tier.long (drill $"{name}, on real nodes" body) ], Normal)
 
 /// A test that real and simulated nodes must both pass, in every tier.
-let contract (name: string) body = TestList([ inWorker name body; drill $"{name}, on real nodes" body ], Normal)
+let contract (name: string) body = TestList([ onlySimulated name body; drill $"{name}, on real nodes" body ], Normal)
 
 /// The `main` of a project with simulated tests.
 let runWithWorker (root: Test) (argv: string array) = if argv = [| Worker.argument |] then Worker.serve () else TestEntry.run root argv

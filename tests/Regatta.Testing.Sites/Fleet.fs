@@ -77,6 +77,9 @@ type Node internal (hosting: NodeHosting, machine: IMachine, command: string, op
     /// `regatta site recover` on the stopped node.
     member _.Recover() = machine.Recover()
 
+    /// For so long, only one node of this node's site applies changes of the catalogue: their Raft leader.
+    member _.DelayCatalogue duration = machine.DelayCatalogue duration
+
     /// Puts a key through etcd's API, and returns the revision.
     member node.Put(key: string, value: string, ?lease: int64) =
         task {

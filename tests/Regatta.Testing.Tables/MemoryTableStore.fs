@@ -269,6 +269,7 @@ type MemoryTableStore(incarnation: Incarnation) =
         member _.Compacted = state.Applied.Compacted
         member _.Break = state.Applied.Break
         member _.Staging = state.Applied.Staging
+        member _.IsRetiring = state.Applied.IsRetiring
 
         member _.Get(key, withValue) =
             let read = current ()

@@ -71,6 +71,7 @@ public sealed class TableMachine(ITableStore store, int pageBytes, Guid site)
                 Compacted = _step.Compacted,
                 Break = _step.Break,
                 Staging = _step.Staging,
+                IsRetiring = _step.IsRetiring,
             };
             store.Write(batch, next);
             _last = next;

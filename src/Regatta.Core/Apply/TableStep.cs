@@ -50,6 +50,9 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
     /// <summary>The last history break up to <see cref="Revision"/>.</summary>
     public HistoryBreak Break { get; private set; }
 
+    /// <summary>See <see cref="RetireCommand"/>.</summary>
+    public bool IsRetiring { get; private set; }
+
     /// <summary>Index and Raft term of the entry that is being applied.</summary>
     public (long Index, long Term) Entry { private get; set; }
 
@@ -68,6 +71,7 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
         Compacted = applied.Compacted;
         Break = applied.Break;
         Staging = applied.Staging;
+        IsRetiring = applied.IsRetiring;
         _changes.BeginStep();
         _batch = batch;
         view.Begin(stored);
@@ -96,6 +100,7 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
         BreakCommand jump => Begin(jump, wantResult),
         ReleaseCommand release => Begin(release, wantResult),
         CompactCommand compact => Answer(Compact(compact), wantResult),
+        RetireCommand => Retire(wantResult),
         GrantLeaseCommand grant => AcceptsWrites ? Answer(Grant(grant), wantResult) : NotLeading(wantResult),
         _ => AcceptsWrites ? Apply(command, wantResult) : NotLeading(wantResult),
     };
@@ -147,6 +152,12 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
             return TxnRefusal.Compacted;
         Compacted = command.Revision;
         return null;
+    }
+
+    private CommandResult? Retire(bool wantResult)
+    {
+        IsRetiring = true;
+        return Answer(refusal: null, wantResult);
     }
 
     private TxnRefusal? Grant(GrantLeaseCommand command)

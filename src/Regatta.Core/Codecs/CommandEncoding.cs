@@ -32,6 +32,7 @@ internal enum CommandKind : byte
 
     Break = 16,
     Release = 17,
+    Retire = 18,
 }
 
 /// <summary>The type tag (first byte) of an encoded transaction operation. The numbers are stored on disk.</summary>
@@ -141,6 +142,9 @@ internal static class CommandEncoding
                 writer.Byte((byte)CommandKind.Compact);
                 writer.Signed(compact.Revision);
                 break;
+            case RetireCommand:
+                writer.Byte((byte)CommandKind.Retire);
+                break;
             case GrantLeaseCommand grant:
                 writer.Byte((byte)CommandKind.GrantLease);
                 writer.Signed(grant.Id);
@@ -235,7 +239,7 @@ internal static class CommandEncoding
 
     private static CommandKind Known(byte kind, in ByteReader reader) =>
         (CommandKind)kind is >= CommandKind.Put and <= CommandKind.Install or CommandKind.Epoch
-            or (>= CommandKind.EtcdTxn and <= CommandKind.RevokeLease) or CommandKind.Break or CommandKind.Release
+            or (>= CommandKind.EtcdTxn and <= CommandKind.RevokeLease) or (>= CommandKind.Break and <= CommandKind.Retire)
         ? (CommandKind)kind
         : throw reader.Corrupt($"unknown kind of command {kind}");
 
@@ -246,6 +250,7 @@ internal static class CommandEncoding
         CommandKind.Txn => ReadTxn(ref reader, isEtcd: false),
         CommandKind.EtcdTxn => ReadTxn(ref reader, isEtcd: true),
         CommandKind.Compact => new CompactCommand(reader.Signed()),
+        CommandKind.Retire => new RetireCommand(),
         CommandKind.GrantLease => new GrantLeaseCommand(reader.Signed(), reader.Natural()),
         CommandKind.RevokeLease => new RevokeLeaseCommand(reader.Signed(), reader.Natural(), reader.Natural()),
         CommandKind.Replicated => ReadBatch(ref reader),

@@ -52,7 +52,7 @@ public ref struct EntryReader
         {
             ReplicatedBatch batch => batch.Follows(incarnation, before) ? batch.Commands.Aggregate(before, AfterReplicated) : before,
             InstallCommand install => install.Advances(incarnation, before, default) ? install.Revision : before,
-            CompactCommand or GrantLeaseCommand => before,
+            CompactCommand or GrantLeaseCommand or RetireCommand => before,
             ReleaseCommand release => Math.Max(before, release.Revision),
             BreakCommand jump => Math.Max(before, jump.Revision + Staging.Stride),
             EpochCommand => before + Staging.Stride,

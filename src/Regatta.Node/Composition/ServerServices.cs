@@ -164,7 +164,7 @@ internal static class ServerServices
             .AddAll(typeof(SiteInventory), typeof(PromotionCatchUp), typeof(GoHandover), typeof(GoComparison))
             .AddAll(
                 typeof(Readiness), typeof(NodeStatus), typeof(SiteReports), typeof(NodeTables), typeof(TableCopies), typeof(TableRestores),
-                typeof(StagedRestores), typeof(HiddenTables))
+                typeof(StagedRestores), typeof(HiddenTables), typeof(TableRetirement))
             .AddAll(typeof(TablePositions), typeof(RevisionSites), typeof(RecentMetrics))
             .AddAll(typeof(HealthCheck), typeof(LatestReports))
             .AddAll(typeof(SiteReporter), typeof(PeerReports), typeof(UpstreamReports), typeof(DownstreamReports))

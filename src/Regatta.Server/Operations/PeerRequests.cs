@@ -7,6 +7,7 @@ using Regatta.Server.Kv.Leases;
 using Regatta.Server.Operations.Health;
 using Regatta.Server.Options;
 using Regatta.Server.Sites.FollowerSite;
+using Regatta.Server.Sites.Lifecycle;
 using Regatta.Server.Sites.Members;
 using Regatta.Server.Sites.Relays;
 using Regatta.Server.Sites.Reports;
@@ -19,7 +20,7 @@ namespace Regatta.Server.Operations;
 internal sealed class PeerRequests(
     SiteNodes nodes, NodeAddresses addresses, ServedTables tables, TableHashing hashing, SiteFollower follower, SiteFollowing following,
     FreshnessProbes probes, Lessor lessor, HotKeys hotKeys, TableArrivals arrivals, GoWrites goWrites,
-    NodeCheck check, PeerReports peerReports, CycleTrace cycles, ServerOptions options)
+    NodeCheck check, PeerReports peerReports, CycleTrace cycles, TableRetirement retirement, ServerOptions options)
 {
     private readonly PendingRequests _pending = new();
 
@@ -57,6 +58,7 @@ internal sealed class PeerRequests(
         { HotKeys: not null } => new() { HotKeys = hotKeys.Latest() },
         { Arrivals: { } groups } => new() { Arrivals = arrivals.Answer(groups) },
         { HoldWrites: { } hold } => Hold(hold.Holds),
+        { Retire: { } retire } => await retirement.AnswerAsync(retire, token),
         _ => throw ServerError.Invalid("the request between nodes is unknown").ToException(),
     };
 

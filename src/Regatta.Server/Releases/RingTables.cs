@@ -22,7 +22,7 @@ namespace Regatta.Server.Releases;
 internal sealed partial class RingTables(
     StagedTables staged, ServedTables served, Decisions decisions, TableCatalogue catalogue, HiddenTables copies, IGroupHost groups,
     HistoryBreaks breaks, SiteLeadership leadership, CallDeadlines deadlines, ServerOptions options, TimeProvider time,
-    ILogger<RingTables> logger)
+    TableRetirement retirement, ILogger<RingTables> logger)
 {
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
 
@@ -127,8 +127,10 @@ internal sealed partial class RingTables(
 
     private async Task DeleteAsync(ServedTable table, CallDeadline deadline)
     {
-        if (catalogue.Find(table.Name) is { } entry && entry.Number == table.Incarnation.Number)
-            ThrowIfFailed(await catalogue.DeleteAsync(entry, table.Group.Reader.Revision, deadline.Token), deadline);
+        if (catalogue.Find(table.Name) is not { } entry || entry.Number != table.Incarnation.Number)
+            return;
+        await retirement.AnnounceAsync(entry, deadline.Token);
+        ThrowIfFailed(await catalogue.DeleteAsync(entry, table.Group.Reader.Revision, deadline.Token), deadline);
     }
 
     private static void ThrowIfFailed(in ProposalOutcome outcome, CallDeadline deadline)

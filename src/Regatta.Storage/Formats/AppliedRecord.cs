@@ -26,14 +26,15 @@ namespace Regatta.Storage.Formats;
 /// 137 u8    1 if the table keeps earlier versions of its keys
 /// 138 u8    staging: slot
 /// 139 i64   staging: since, then fork (147)
-/// 155 u64   checksum of the bytes before it
+/// 155 u8    1 if the table is retiring
+/// 156 u64   checksum of the bytes before it
 /// </code>
 /// </remarks>
 internal static class AppliedRecord
 {
     internal const int Bytes = CheckOffset + sizeof(ulong);
     private const int HasHistoryOffset = 137;
-    private const int CheckOffset = 155;
+    private const int CheckOffset = 156;
 
     /// <param name="target"><see cref="Bytes"/> long.</param>
     /// <returns>The record, a part of <paramref name="target"/>.</returns>
@@ -58,6 +59,7 @@ internal static class AppliedRecord
         target[138] = (byte)state.Staging.Slot;
         BinaryPrimitives.WriteInt64LittleEndian(target[139..], state.Staging.Since);
         BinaryPrimitives.WriteInt64LittleEndian(target[147..], state.Staging.Fork);
+        target[155] = state.IsRetiring ? (byte)1 : (byte)0;
         BinaryPrimitives.WriteUInt64LittleEndian(target[CheckOffset..], XxHash3.HashToUInt64(target[..CheckOffset]));
         return target[..Bytes];
     }
@@ -79,6 +81,7 @@ internal static class AppliedRecord
             Compacted = Number(record, 105),
             Break = new HistoryBreak(Number(record, 113), Number(record, 121), Number(record, 129)),
             Staging = new Staging(record[138], Number(record, 139), Number(record, 147)),
+            IsRetiring = record[155] == 1,
         };
         return true;
     }

@@ -71,6 +71,8 @@ public sealed class TableStore : ITableStore, IDisposable
 
     public long Compacted => _applied.State.Compacted;
 
+    public bool IsRetiring => _applied.State.IsRetiring;
+
     public HistoryBreak Break => _applied.State.Break;
 
     public Staging Staging => _applied.State.Staging;
@@ -192,7 +194,7 @@ public sealed class TableStore : ITableStore, IDisposable
         string full = Path.GetFullPath(directory);
         using TableDatabase database = TableDatabase.Open(full, environment, create: false);
         using DatabaseLease lease = database.Lease();
-        AppliedState rebased = change(StoredState.Read(database, database.PointOptions));
+        AppliedState rebased = change(StoredState.Read(database, database.PointOptions)) with { IsRetiring = false };
         var batch = new TableBatch(database, static _ => { });
         // A ring takes over the readers of its staged table, including those that read at an earlier revision.
         StoredState.Put(batch, rebased, hasHistory: rebased.Staging.IsStaged && StoredState.HasHistory(database));

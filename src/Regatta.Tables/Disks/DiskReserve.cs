@@ -13,7 +13,7 @@ internal static class DiskReserve
     /// </summary>
     public static bool Admits(TableCommand command) => command switch
     {
-        DeleteRangeCommand or DummyCommand or ReplicatedBatch or InstallCommand or EpochCommand or BreakCommand => true,
+        DeleteRangeCommand or DummyCommand or ReplicatedBatch or InstallCommand or EpochCommand or BreakCommand or RetireCommand => true,
         // A full disk must not prevent an abort or a hotfix. The server starts no release while space is low.
         ReleaseCommand => true,
         TxnCommand txn => !txn.Operations.Any(static operation => operation is TxnOp.Put),

@@ -30,6 +30,8 @@ internal sealed class ReplaceableStore(TableStore first, Func<bool> isDiskLow) :
 
     public long Compacted => _current.Compacted;
 
+    public bool IsRetiring => _current.IsRetiring;
+
     public HistoryBreak Break => _current.Break;
 
     public Staging Staging => _current.Staging;

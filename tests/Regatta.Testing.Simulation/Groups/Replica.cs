@@ -62,7 +62,7 @@ internal sealed class Replica : ICommandResults
         MemoryState state = install.IsErasure
             ? next.State.At(next.State.Position with { Compacted = Applied.Revision })
             : _host.Snapshots[install.Files];
-        next.State = state.At(state.Position with { Index = index, Term = term });
+        next.State = state.At(state.Position with { Index = index, Term = term, IsRetiring = false });
         ReplacedHistory? surplus = ReplacedHistory.GivenUp(Spec.Name, Store, next, _host.Machine.GetUtcNow());
         if (surplus is not null)
             _host.Disk.Quarantine(Spec.GroupId, Store.State, surplus);

@@ -17,7 +17,7 @@ namespace Regatta.Server.Operations.Admin;
 /// </summary>
 internal sealed class TableAdmin(
     Authorizer access, TableCatalogue catalogue, TableReconciler reconciler, TableAdmission admission, ServedTables served,
-    SiteLeadership leadership, CallDeadlines deadlines)
+    TableRetirement retirement, SiteLeadership leadership, CallDeadlines deadlines)
 {
     /// <returns>The id of the table's Raft group.</returns>
     public async Task<long> CreateAsync(Call call, string name)
@@ -137,6 +137,7 @@ internal sealed class TableAdmin(
             await catalogue.Group.BarrierBeforeWriteAsync(deadline);
             CatalogueTable table = catalogue.Find(name) ?? throw ServerError.Invalid("table not found").ToException();
             await ThrowIfStagedAsync(name, deadline);
+            await retirement.AnnounceAsync(table, deadline.Token);
             ProposalOutcome outcome = await catalogue.DeleteAsync(
                 table, served.Snapshot.Find(name)?.Group.Reader.Revision ?? 0, deadline.Token);
             if (outcome.Result is not TxnResult deleted)

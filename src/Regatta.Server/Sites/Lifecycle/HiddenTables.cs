@@ -19,7 +19,7 @@ namespace Regatta.Server.Sites.Lifecycle;
 /// </summary>
 internal sealed partial class HiddenTables(
     TableCatalogue catalogue, TableReconciler reconciler, TableAdmission admission, IGroupHost groups, ServerOptions options,
-    TimeProvider time, ILogger<HiddenTables> logger)
+    TableRetirement retirement, TimeProvider time, ILogger<HiddenTables> logger)
 {
     private static readonly TimeSpan GiveUpTimeout = TimeSpan.FromSeconds(30);
 
@@ -177,6 +177,7 @@ internal sealed partial class HiddenTables(
     {
         // An attempt with an unknown outcome can still be applied after a barrier, so no later error may say that nothing was changed.
         int unknownAttempts = 0;
+        long announced = 0;
         try
         {
             while (true)
@@ -193,6 +194,14 @@ internal sealed partial class HiddenTables(
                 // Incarnations of a name only grow, or sessions and watches would take the old table for the new one.
                 if (present?.Number > restore.Number)
                     throw IsNewer.ToException();
+                if (present is not null && present.Number != announced)
+                {
+                    await retirement.AnnounceAsync(present, cancellationToken);
+                    announced = present.Number;
+                    // That took time, so an objection may have come up.
+                    continue;
+                }
+
                 unknownAttempts++;
                 ProposalOutcome outcome = await catalogue.EndRestoreAsync(restore, present, cancellationToken);
                 if (outcome.Result is TxnResult { Succeeded: true })

@@ -238,7 +238,7 @@ internal sealed partial class TableReconciler(
         };
         ITableGroup group = await host.StartAsync(spec, cancellationToken);
         LogStarted(table.Name, table.GroupId, group.Reader.Revision);
-        return new ServedTable(table.Name, incarnation, group, options.RaftNodeId)
+        return new ServedTable(table.Name, incarnation, new ListedGroup(group, catalogue), options.RaftNodeId)
         {
             First = table.First,
             GoShard = table.GoShard,

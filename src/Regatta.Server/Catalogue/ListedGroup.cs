@@ -1,0 +1,84 @@
+using System.Runtime.CompilerServices;
+using Regatta.Core;
+using Regatta.RaftLog;
+using Regatta.Tables;
+
+namespace Regatta.Server.Catalogue;
+
+/// <summary>
+/// A table's Raft group that confirms no write, read barrier or watermark after the table was deleted or replaced, even if this node's
+/// catalogue lags. Thread-safe.
+/// </summary>
+/// <remarks>
+/// A <see cref="RetireCommand"/> is committed before the catalogue drops a table. So a call that begins after the drop has applied that
+/// command when it completes. Only then does it need a read barrier on the catalogue. See decision 0061.
+/// </remarks>
+internal sealed class ListedGroup(ITableGroup group, TableCatalogue catalogue) : ITableGroup
+{
+    private static readonly BarrierOutcome Dropped = new(GroupFailure.Stopped, "the table was deleted or replaced while the call ran");
+
+    public long GroupId => group.GroupId;
+
+    public ITableReader Reader => group.Reader;
+
+    public long Term => group.Term;
+
+    public long LeaderNodeId => group.LeaderNodeId;
+
+    public string? Fault => group.Fault;
+
+    public string? Withheld => group.Withheld;
+
+    public GroupStatus Status => group.Status;
+
+    [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
+    public async ValueTask<ProposalOutcome> ProposeAsync(TableCommand command, CancellationToken cancellationToken)
+    {
+        ProposalOutcome outcome = await group.ProposeAsync(command, cancellationToken);
+        // Unknown, because readers may have seen the write before the drop.
+        return outcome.Result is not null && Reader.IsRetiring && await ConfirmAsync(cancellationToken) is { Succeeded: false } failed
+            ? new ProposalOutcome(Result: null, GroupFailure.Unknown, failed.Reason)
+            : outcome;
+    }
+
+    [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
+    public async ValueTask<BarrierOutcome> ReadBarrierAsync(CancellationToken cancellationToken)
+    {
+        BarrierOutcome outcome = await group.ReadBarrierAsync(cancellationToken);
+        return outcome.Succeeded && Reader.IsRetiring ? await ConfirmAsync(cancellationToken) : outcome;
+    }
+
+    public async ValueTask<long?> LastQuorumContactAsync(CancellationToken cancellationToken) =>
+        await group.LastQuorumContactAsync(cancellationToken) is { } contact
+            && (!Reader.IsRetiring || (await ConfirmAsync(cancellationToken)).Succeeded)
+            ? contact
+            : null;
+
+    public ValueTask WaitForRevisionAsync(long revision, CancellationToken cancellationToken) =>
+        group.WaitForRevisionAsync(revision, cancellationToken);
+
+    public Task WaitForCompactionAsync(long revision, CancellationToken cancellationToken) =>
+        group.WaitForCompactionAsync(revision, cancellationToken);
+
+    public ValueTask<ExactView?> OpenViewAsync(long revision, CancellationToken cancellationToken) =>
+        group.OpenViewAsync(revision, cancellationToken);
+
+    public ValueTask<string?> MoveLeaderAsync(long nodeId, CancellationToken cancellationToken) =>
+        group.MoveLeaderAsync(nodeId, cancellationToken);
+
+    public ValueTask DisposeAsync() => group.DisposeAsync();
+
+    private async ValueTask<BarrierOutcome> ConfirmAsync(CancellationToken cancellationToken)
+    {
+        BarrierOutcome outcome = await catalogue.Group.ReadBarrierAsync(cancellationToken);
+        try
+        {
+            return outcome.Succeeded && catalogue.FindTombstone(GroupId) is not null ? Dropped : outcome;
+        }
+        catch (TableClosedException)
+        {
+            // The exception would tell a writer that nothing was written.
+            return new BarrierOutcome(GroupFailure.Stopped, "this node is stopping");
+        }
+    }
+}

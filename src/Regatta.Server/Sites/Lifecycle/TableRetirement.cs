@@ -1,0 +1,82 @@
+using Regatta.Core;
+using Regatta.Protocol.Peer;
+using Regatta.RaftLog;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Server.Sites.Members;
+using Regatta.Tables;
+using Regatta.Tables.Hosting;
+
+namespace Regatta.Server.Sites.Lifecycle;
+
+/// <summary>The step before a table is deleted or replaced, on which <see cref="ListedGroup"/> relies. Thread-safe.</summary>
+internal sealed class TableRetirement(IGroupHost groups, TableReconciler reconciler, SiteRpc site, ServerOptions options, TimeProvider time)
+{
+    private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(30);
+
+    /// <summary>
+    /// Completes when the table's log has a <see cref="RetireCommand"/>, or when too few nodes can run its group to commit anything.
+    /// All nodes are asked, because the table may be damaged here.
+    /// </summary>
+    /// <exception cref="ServerException">Neither is known. The table stays usable.</exception>
+    public async Task AnnounceAsync(CatalogueTable table, CancellationToken cancellationToken)
+    {
+        RetireRequest request = new() { GroupId = table.GroupId, ListedAt = table.Written };
+        using TimeLimit limit = new(AskTimeout, time, cancellationToken);
+        using CancellationTokenSource asking = CancellationTokenSource.CreateLinkedTokenSource(limit.Token);
+        Task<NodeResponse?>[] answers = [.. site.Nodes.Select(node => AskAsync(node, request, asking.Token))];
+        int able = answers.Length;
+        ServerError? refusal = null;
+        await foreach (Task<NodeResponse?> next in Task.WhenEach(answers))
+        {
+            if (await next is not { } answer)
+                continue;
+            refusal ??= SiteRpc.ErrorOf(answer);
+            if (answer.HasRetired && (answer.Retired || --able <= answers.Length / 2))
+            {
+                await asking.CancelAsync();
+                return;
+            }
+        }
+
+        throw (refusal ?? ServerError.Unavailable(
+            $"table '{table.Name}' was not changed, because no majority of its nodes answered: start the nodes that are down, "
+                + "and try again")).ToException();
+    }
+
+    /// <summary>This node's part. An empty answer means that the outcome is unknown.</summary>
+    public async Task<NodeResponse> AnswerAsync(RetireRequest request, CancellationToken cancellationToken)
+    {
+        if (!groups.TryGet(request.GroupId, out _))
+            await reconciler.WaitAsync(request.ListedAt, cancellationToken);
+        if (!groups.TryGet(request.GroupId, out ITableGroup? group) || group.Fault is not null)
+            return new() { Retired = false };
+        while (!group.Reader.IsRetiring)
+        {
+            cancellationToken.ThrowIfCancellationRequested();
+            ProposalOutcome outcome = await group.ProposeAsync(new RetireCommand(), cancellationToken);
+            if (outcome.Failure == GroupFailure.DiskFull)
+                return new() { Refusal = new() { Code = (int)ErrorKind.DiskFull, Message = outcome.Reason } };
+            if (outcome.Result is not null)
+                break;
+            if (outcome.Failure != GroupFailure.Unknown)
+                return new();
+        }
+
+        return new() { Retired = true };
+    }
+
+    private async Task<NodeResponse?> AskAsync(long node, RetireRequest request, CancellationToken cancellationToken)
+    {
+        try
+        {
+            return node == options.RaftNodeId
+                ? await AnswerAsync(request, cancellationToken)
+                : await site.AskAsync(node, new NodeRequest { Retire = request }, cancellationToken);
+        }
+        catch (Exception e) when (e is IOException or OperationCanceledException or TableClosedException)
+        {
+            return null;
+        }
+    }
+}

@@ -1,0 +1,82 @@
+/// Decision 0061: no node confirms anything in a table that was deleted or replaced.
+module Regatta.Recovery.Tests.RetirementTests
+
+open System
+open System.IO
+open System.Text.RegularExpressions
+open System.Threading.Tasks
+open Expecto
+open Regatta.Testing
+open Regatta.Testing.Sites
+
+let private lag = TimeSpan.FromSeconds 2.
+
+let private siteWithBackup (fleet: Fleet) (place: string) =
+    task {
+        let nodes = fleet.LeaderSite(3, [])
+        do! Task.WhenAll [ for node in nodes -> node.Start() :> Task ]
+        do! runAll nodes.Head.Run [ "kv put a saved"; $"backup create {place}"; "kv put a former" ]
+        return nodes
+    }
+
+/// `opened`: how often nodes open a table before the command can do without them.
+let private lagging (operation: string) (command: string -> string) (opened: int) =
+    onlySimulated $"a node whose catalogue lags confirms no write or read in the former table after {operation}" (fun fleet ->
+        task {
+            let place = fleet.Path "backups"
+            let! nodes = siteWithBackup fleet place
+            let mutable hasLagged = false
+
+            // The command overtakes the other nodes only if it runs at the catalogue's Raft leader.
+            for node in nodes do
+                let logged = fleet.Log.Length
+                let running = node.Run(command place)
+
+                while Regex.Count(fleet.Log.Substring logged, "opened at revision") < opened && not running.IsCompleted do
+                    do! sleep 1.
+
+                node.DelayCatalogue lag
+                let elapsed = stopwatch ()
+                do! succeeds running
+                hasLagged <- hasLagged || elapsed () < lag / 2.
+                let other = List.find ((<>) node) nodes
+                do! sleep 500.
+                let writing = other.Run "kv put b late"
+                let! reads = Task.WhenAll(other.Run "kv get a --consistency global", other.Run "kv get a --max-staleness 400ms")
+                Expect.all reads (fun read -> not (read.Output.Contains "former")) "reads after the command"
+                let! write = writing
+                let! kept = node.Run "kv get b --consistency global"
+                Expect.isTrue (write.Code <> 0 || kept.Output.Contains "late") "an acknowledged write is kept"
+                do! sleep lag.TotalMilliseconds
+                do! runAll node.Run [ $"backup restore {place} --replace --yes"; "kv put a former" ]
+                do! sleep lag.TotalMilliseconds
+
+            Expect.isTrue hasLagged "a command ended while other nodes lagged"
+        })
+
+let private damaged (count: int) (asked: int) =
+    drill $"a table that is damaged at the first {count} of 3 nodes can be replaced at node {asked}" (fun fleet ->
+        task {
+            let place = fleet.Path "backups"
+            let! nodes = siteWithBackup fleet place
+
+            for node in List.take count nodes do
+                do! node.Stop()
+                let files = Directory.GetFiles(node.Data, "FLUSHED", SearchOption.AllDirectories)
+                File.WriteAllText(files |> Array.find (fun file -> Path.GetRelativePath(node.Data, file).Contains "1000"), "damaged")
+                node.Launch()
+                do! untilPrints "cannot be opened" (fun () -> node.Run "kv get a")
+
+            do! nodes[asked - 1].Run $"backup restore {place} --replace --yes" |> succeeds
+
+            for node in nodes do
+                do! untilPrints "saved" (fun () -> node.Run "kv get a")
+        })
+
+let tests =
+    testList
+        "retirement"
+        [ lagging "a deletion" (fun _ -> "table delete default --yes") 0
+          lagging "a restore" (fun place -> $"backup restore {place} --replace --yes") 3
+          Tier.medium (damaged 1 1)
+          Tier.medium (damaged 2 3) ]
