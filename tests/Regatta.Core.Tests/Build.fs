@@ -7,6 +7,7 @@ open System.Text
 open Expecto
 open Regatta.Core
 open Regatta.Core.Apply
+open Regatta.Core.Changes
 open Regatta.Core.Codecs
 open Regatta.Core.Queries
 open Regatta.Testing.Tables
@@ -14,6 +15,8 @@ open Regatta.Testing.Tables
 let bytes (text: string) = ReadOnlyMemory(Encoding.UTF8.GetBytes text)
 let text (memory: ReadOnlyMemory<byte>) = Encoding.UTF8.GetString memory.Span
 let incarnation = Incarnation(Guid "6f0e9d5c-3a41-4c5e-9a1b-2f7d8c3b4a59", 7L)
+let ours = Guid(1, 0s, 0s, Array.zeroCreate 8)
+let theirs = Guid(2, 0s, 0s, Array.zeroCreate 8)
 
 let single key = KeyRange.Single(bytes key)
 let interval first last = KeyRange.Interval(bytes first, bytes last)
@@ -25,6 +28,9 @@ let delete range = DeleteRangeCommand(range, true, true) :> TableCommand
 
 let txn compares success failure =
     TxnCommand([| yield! compares |].ToImmutableArray(), [| yield! success |].ToImmutableArray(), [| yield! failure |].ToImmutableArray())
+
+let etcd (compares: Compare list) (success: TxnOp list) =
+    TxnCommand(compares.ToImmutableArray(), success.ToImmutableArray(), ImmutableArray.Empty, IsEtcd = true)
 
 let doing success = txn [] success [] :> TableCommand
 
@@ -51,7 +57,7 @@ type private Receiver() =
 /// A table in memory with its machine, one entry per call.
 type TableUnderTest(pageBytes: int, site: Guid) =
     let store = MemoryTableStore incarnation
-    let machine = TableMachine(store, pageBytes, site)
+    let mutable machine = TableMachine(store, pageBytes, site)
     new(site: Guid) = TableUnderTest(PageSize.Default, site)
     new(pageBytes: int) = TableUnderTest(pageBytes, Guid.Empty)
     new() = TableUnderTest PageSize.Default
@@ -67,12 +73,33 @@ type TableUnderTest(pageBytes: int, site: Guid) =
 
     member this.One command = this.Apply [ command ] |> List.exactlyOne
 
+    /// Forgets all that is not in the store.
+    member _.Restart() = machine <- TableMachine(store, pageBytes, site)
+
+    /// Applies the leader site's new changes as one batch.
+    member this.Follow(leader: TableUnderTest) =
+        let commands =
+            [ for struct (_, part, record) in leader.Memory.Changes(this.Applied.Revision + 1L) do
+                  if part = 0 then ChangeCodec.Read(ReadOnlyMemory record).ToCommand() ]
+
+        this.One(ReplicatedBatch(incarnation, this.Applied.Revision, commands.ToImmutableArray())) |> ignore
+
     /// Keys with create revision, mod revision, version and value.
     member _.Content =
         use view = (store :> ITableReader).OpenView()
         use reader = new RangeReader(view, RangeQuery(KeyRange.From ReadOnlyMemory.Empty, 0L, false, false), Int32.MaxValue)
         let page = Expect.wantSome (Option.ofObj (reader.NextPage())) "there is a page"
         [ for r in page.Records -> text r.Key, (r.Header.CreateRevision, r.Header.ModRevision, r.Header.Version), text r.Value ]
+
+/// A table that has applied each command as an entry.
+let tableAfter (commands: TableCommand list) =
+    let table = TableUnderTest()
+    List.iter (table.One >> ignore) commands
+    table
+
+/// Repeats a step until it returns true, and counts the calls.
+let stepsUntil (step: unit -> bool) =
+    Expect.wantSome (seq { 1..1_000 } |> Seq.tryFind (fun _ -> step ())) "the work ends within 1,000 steps"
 
 /// A result as the type that it must have.
 let wanted<'result when 'result :> CommandResult> (result: CommandResult) =
@@ -88,10 +115,13 @@ let keysOf (result: TxnOpResult) =
     | :? TxnOpResult.Range as range -> [ for record in range.Records -> text record.Key ]
     | other -> failtestf "a %s where a range is due" (other.GetType().Name)
 
-/// An action that must refuse data, with a message that contains the text.
-let refuses (text: string) action =
+/// An action that must throw, with a message that contains the text.
+let throws<'error when 'error :> exn> (text: string) (action: unit -> unit) =
     try
         action ()
-        failtestf "nothing was refused; expected: %s" text
-    with :? IO.InvalidDataException as refusal ->
-        Expect.stringContains refusal.Message text "the reason"
+        failtestf "nothing was thrown; expected: %s" text
+    with :? 'error as error ->
+        Expect.stringContains error.Message text "the reason"
+
+/// An action that must refuse data.
+let refuses text action = throws<IO.InvalidDataException> text action

@@ -20,6 +20,10 @@ let private states =
           Expect.isFalse ((install 5L).Advances(incarnation, 5L, SiteEpoch())) "one that has come as far"
           Expect.isFalse ((install 5L).Advances(Incarnation(incarnation.History, 8L), 4L, SiteEpoch())) "one of another life")
 
+      testCase "an erasure applies to any table that has a revision" (fun () ->
+          let erases revision = InstallCommand.Erasure(incarnation).Advances(incarnation, revision, SiteEpoch())
+          Expect.equal (erases 0L, erases 1L) (false, true) "at revisions 0 and 1")
+
       testCase "a replicated batch applies to tables that are at its first revision" (fun () ->
           Expect.isTrue ((batch 5L).Follows(incarnation, 5L)) "there"
           Expect.isFalse ((batch 5L).Follows(incarnation, 4L)) "behind"
@@ -29,7 +33,15 @@ let private ranges =
     [ testCase "an interval without a key between its ends is empty" (fun () ->
           Expect.isTrue (interval "a" "a").IsEmpty "the same"
           Expect.isTrue (interval "b" "a").IsEmpty "the wrong way round"
-          Expect.isFalse (interval "a" "b").IsEmpty "one key at least") ]
+          Expect.isFalse (interval "a" "b").IsEmpty "one key at least")
+
+      testCase "the range of a prefix has exactly the keys that start with it" (fun () ->
+          let keys = [ [| 0uy |]; [| 1uy |]; [| 1uy; 255uy |]; [| 1uy; 255uy; 0uy |]; [| 2uy |]; [| 255uy |]; [| 255uy; 1uy |] ]
+
+          for prefix, key in List.allPairs ([||] :: keys) keys do
+              let range = KeyRange.WithPrefix(ReadOnlyMemory prefix)
+              Expect.isFalse range.Start.IsEmpty "it starts at a valid key"
+              Expect.equal (range.Contains(ReadOnlySpan key)) (Array.truncate prefix.Length key = prefix) (Convert.ToHexString key)) ]
 
 let private others =
     [ testCase "commands for other sites do not request previous records" (fun () ->
@@ -57,9 +69,35 @@ let private numbers =
     [ testCase "negative numbers cannot be encoded, and are not written as large ones" (fun () ->
           let before = Incarnation(incarnation.History, -1L)
           refused "an installation's revision" (install -1L)
+          refused "an epoch" (EpochCommand(SiteEpoch(-1L, ours, ours), incarnation))
+          refused "a time" (DummyCommand(Origin = CommandOrigin("", -1L)))
           refused "where a batch begins" (batch -1L)
           refused "an installation's life" (InstallCommand(before, 1L, ChainHash(UInt128.One), UInt128.One))
           refused "a batch's life" (ReplicatedBatch(before, 1L, [||].ToImmutableArray())))
+
+      testCase "commands without keys are decoded as they were encoded, and have the computed size and highest revision" (fun () ->
+          let epoch = SiteEpoch(300L, ours, theirs)
+
+          let commands: (TableCommand * int64) list =
+              [ EpochCommand(epoch, incarnation), 74L
+                BreakCommand(1_000L, epoch, incarnation, After = 200L), 1_064L
+                GrantLeaseCommand(-300L, 200L), 10L
+                RevokeLeaseCommand(-300L, 200L, 20_000L), 11L
+                CompactCommand 300L, 10L ]
+
+          for command, highest in commands do
+              let entry = payload [ command ]
+              Expect.equal (Decoded.entry entry) [ command ] "decoded"
+              Expect.equal (int (EntryWriter.Measure command)) (entry.Length - EntryWriter.HeaderBytes) $"the size of {command}"
+              let mutable reader = EntryReader entry
+              Expect.equal (reader.RevisionAfter(incarnation, 10L)) highest $"the revision after {command}")
+
+      testCase "another format version is reported as missing, older or newer" (fun () ->
+          Expect.isNull (FormatVersion.Mismatch("it", FormatVersion.Current)) "the current one"
+
+          for version, words in
+              [ 0, "it states no"; FormatVersion.Current - 1, "it has the older"; FormatVersion.Current + 1, "it has the newer" ] do
+              Expect.stringStarts (nonNull (FormatVersion.Mismatch("it", version))) words "the message")
 
       testCase "a batch within a batch is refused" (fun () ->
           let nested = ReplicatedBatch(incarnation, 1L, [| batch 1L :> TableCommand |].ToImmutableArray())

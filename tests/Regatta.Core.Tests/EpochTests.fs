@@ -1,7 +1,6 @@
 /// Tests of site epochs: which site's writes a table accepts, and that all sites come to the same history.
 module Regatta.Core.Tests.EpochTests
 
-open System
 open System.Collections.Immutable
 open Expecto
 open FsCheck.FSharp
@@ -9,8 +8,6 @@ open Regatta.Core
 open Regatta.Core.Tests.Build
 open Regatta.Testing
 
-let private ours = Guid(1, 0s, 0s, Array.zeroCreate 8)
-let private theirs = Guid(2, 0s, 0s, Array.zeroCreate 8)
 let private epoch number site by = SiteEpoch(int64 number, site, by)
 let private epochOf incarnation epoch = EpochCommand(epoch, incarnation) :> TableCommand
 let private begins = epochOf incarnation
@@ -47,7 +44,7 @@ let private play (commands: TableCommand list) =
         let before = alone.Applied.Revision
         let result = alone.One command
         if takesRevision then applied.Add command
-        Expect.equal (alone.Applied.Revision - before) (if takesRevision then 1L else 0L) $"the revision of %A{command} in %O{now}"
+        Expect.equal (alone.Applied.Revision - before) (if takesRevision then 1L else 0L) $"the revision of {command} in %O{now}"
         Expect.equal (result :? NotLeadingResult) (not takesRevision && not (command :? EpochCommand)) "only a client's write is refused so"
         Expect.equal alone.Applied.Epoch next "the epoch"
         now <- next
@@ -73,6 +70,14 @@ let tests =
               commands
               shrink
               play
+
+          testCase "epochs are ordered by number, then by site, and a forced one wins" (fun () ->
+              let ordered = List.indexed [ SiteEpoch(); epoch 1 ours theirs; epoch 1 ours ours; epoch 1 theirs ours; epoch 2 ours theirs ]
+              Expect.equal [ for _, one in ordered -> one.IsForced ] [ false; false; true; false; false ] "forced"
+
+              for (i, a), (j, b) in List.allPairs ordered ordered do
+                  Expect.equal (SiteEpoch.op_LessThan (a, b), SiteEpoch.op_LessThanOrEqual (a, b)) (i < j, i <= j) $"{i} before {j}"
+                  Expect.equal (SiteEpoch.op_GreaterThan (a, b), SiteEpoch.op_GreaterThanOrEqual (a, b)) (i > j, i >= j) $"{i} after {j}")
 
           testCase "a site that has handed over accepts nothing more, and cannot hand over again" (fun () ->
               let table = TableUnderTest ours

@@ -108,6 +108,10 @@ let private writes =
           let result = wanted<DeleteRangeResult>(table.One(delete everything))
           Expect.equal [ for r in result.Previous -> text r.Key ] keys "previous")
 
+      testCase "a range delete of more than 1,000 keys removes all of them and no other" (fun () ->
+          let table = tableAfter [ doing [ for key in 1000..2003 -> putOp (string key) "" ]; delete (interval "1001" "2003") ]
+          Expect.equal [ for key, _, _ in table.Content -> key ] [ "1000"; "2003" ] "keys")
+
       testCase "the end of a range is not in it, and an inverted range is empty" (fun () ->
           let table = TableUnderTest()
           table.Apply [ for key in [ "a"; "b"; "c" ] -> put key key ] |> ignore

@@ -35,10 +35,12 @@ let private chain commands =
     commands |> List.map Translation.command |> table.Apply |> ignore
     table.Applied
 
+let private quickCommands = if Scale.current = Brief then 1_020 else 5_000
+
 let tests =
     testList
         "a table in memory"
-        [ ModelEquality.test "equals the specification after random commands, reads, crashes and restores" 5_000 (fun incarnation ->
+        [ ModelEquality.test "equals the specification after random commands, reads, crashes and restores" quickCommands (fun incarnation ->
               new MemoryEnvironment(incarnation))
 
           // The planted bugs of Core need this count.

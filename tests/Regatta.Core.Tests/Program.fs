@@ -4,26 +4,31 @@ open Expecto
 open Regatta.Core.Tests
 open Regatta.Testing
 
+// Fast tests come first: a mutant's run ends at its first failure.
 [<EntryPoint>]
 let main argv =
     TestEntry.run
         (testList
             "core"
-            [ EntryTests.tests
-              ResultTests.tests
-              ChangeTests.tests
-              ReplicatedTests.tests
-              HashTests.tests
-              MachineTests.tests
-              QueryTests.tests
-              OverlayTests.tests
-              RecentTests.tests
-              TxnWorkTests.tests
+            [ CommandTests.tests
               ValidationTests.tests
-              CommandTests.tests
-              EpochTests.tests
+              BreakTests.tests
+              EtcdTests.tests
+              HistoryTests.tests
+              QueryTests.tests
+              MachineTests.tests
               StagingTests.tests
+              EntryTests.tests
+              ChangeTests.tests
+              ResultTests.tests
+              HashTests.tests
               ViewComparisonTests.tests
+              EpochTests.tests
+              OverlayTests.tests
+              ReplicatedTests.tests
+              EtcdTests.model
+              TxnWorkTests.tests
               ModelTests.tests
+              RecentTests.tests
               Tier.medium StateGraphTests.tests ])
         argv

@@ -18,7 +18,7 @@ let private pagesOf (table: TableUnderTest) (query: RangeQuery) bytes =
     use view = table.Store.OpenView()
     use reader = new RangeReader(view, query, bytes)
     let next () = reader.NextPage() |> Option.ofObj |> Option.map (fun page -> page, ())
-    [ for page in List.unfold next () -> String.concat "" [ for r in page.Records -> text r.Key ], page.More, page.Count ]
+    [ for page in Seq.unfold next () |> Seq.truncate 10 -> String.concat "" [ for r in page.Records -> text r.Key ], page.More, page.Count ]
 
 let private pages query bytes = pagesOf (filled ()) query bytes
 
@@ -78,16 +78,12 @@ let private paging =
 
           for query in [ all; RangeQuery(everything, 0L, false, true); RangeQuery(everything, 2L, true, false) ] do
               use reader = new RangeReader(view, query, 332)
-              let mutable pieces = 0
-
-              while not (reader.Advance 1L) do
-                  pieces <- pieces + 1
-
+              let pieces = stepsUntil (fun () -> reader.Advance 1L)
               let page = reader.Take()
               let whole = TableQueries.Range(view, query, 332)
               Expect.equal (page.More, page.Count) (whole.More, whole.Count) "the page"
               Expect.sequenceEqual [ for r in page.Records -> text r.Key ] [ for r in whole.Records -> text r.Key ] "its records"
-              Expect.isGreaterThan pieces 1 "in pieces")
+              Expect.isGreaterThan pieces 2 "in pieces")
 
       testCase "readers and views leave nothing open" (fun () ->
           let table = filled ()

@@ -32,7 +32,7 @@ let tests =
               let recent = RecentHeaders()
               let stored = Dictionary<string, int64>()
 
-              for step in 1L .. 100_000L do
+              for step in 1L .. int64 (Scale.pick 100_000 100_000) do
                   // Few keys and many: growing, full, and pushing out.
                   let key = $"key{random.Next(1 <<< random.Next 14)}"
 

@@ -6,13 +6,10 @@ open System.Collections.Immutable
 open Expecto
 open FsCheck.FSharp
 open Regatta.Core
-open Regatta.Core.Changes
 open Regatta.Core.Codecs
 open Regatta.Core.Tests.Build
 open Regatta.Testing
 
-let private ours = Guid(1, 0s, 0s, Array.zeroCreate 8)
-let private theirs = Guid(2, 0s, 0s, Array.zeroCreate 8)
 let private slot3 = Staging(3, 64L, 64L)
 let private stage = ReleaseCommand(incarnation, 0L, 64L, Staging(0, 64L, 0L))
 let private applies (table: TableUnderTest) (command: TableCommand) = (wanted<ReplicatedResult>(table.One command)).IsApplied
@@ -107,7 +104,10 @@ let private applying =
       testCase "compacts the table only if it retracts" (fun () ->
           let table = ring ()
           table.Apply [ release 70L 134L true; release 134L 198L false ] |> ignore
-          Expect.equal (table.Applied.Revision, table.Applied.Compacted) (198L, 134L) "revision and compacted revision")
+          Expect.equal (table.Applied.Revision, table.Applied.Compacted) (198L, 134L) "revision and compacted revision"
+          let ordinary = tableAfter [ put "k" "v"; CompactCommand 1L ]
+          let staged = tableAfter [ put "k" "v"; CompactCommand 1L; stage ]
+          Expect.equal [ for one in [ table; ordinary; staged ] -> one.Store.Retracted ] [ 134L; 0L; 0L ] "a compaction is no retraction")
 
       testCase "does not stage a table that has leases, or has reached its revision" (fun () ->
           let leased, busy = TableUnderTest(), TableUnderTest()
@@ -135,10 +135,6 @@ let private applying =
 
           Expect.equal (results |> List.map _.Revision) [ 1030L; 1094L; 1158L ] "the revisions"
 
-          let changelog =
-              [ for struct (_, part, record) in leader.Memory.Changes 1L do
-                    if part = 0 then ChangeCodec.Read(ReadOnlyMemory record).ToCommand() ]
-
           let state (table: TableUnderTest) =
               let applied = table.Applied
 
@@ -151,7 +147,7 @@ let private applying =
               table.Content,
               hidden table
 
-          follower.One(ReplicatedBatch(incarnation, 0L, changelog.ToImmutableArray())) |> ignore
+          follower.Follow leader
           Expect.equal (state follower) (state leader) "the follower site's table"
           let next = release 1158L 1222L false
           Expect.equal (applies leader next, applies follower next) (false, true) "only the new leader site releases")
@@ -167,4 +163,15 @@ let private applying =
           let predicted = reader.RevisionAfter(incarnation, 0L)
           Expect.equal (predicted, (List.last (TableUnderTest().Apply entry)).Revision) (6406L, 6406L) "predicted and applied") ]
 
-let tests = testList "a release command" (encoding @ applying)
+let private numbers =
+    testCase
+        "a ring owns the staged table's revisions up to its fork and then those of its slot, and shows its first as the fork"
+        (fun () ->
+            let ring, staged, revisions = Staging(3, 64L, 128L), Staging(0, 64L, 0L), [ 62L .. 200L ]
+            Expect.equal (List.filter ring.Owns revisions) [ 62L; 63L; 64L; 128L; 134L; 198L ] "owned"
+            Expect.equal (List.filter ring.CanWatchFrom [ 100L .. 195L ]) [ 128L; 129L; 134L; 135L ] "starts of watches"
+            Expect.all revisions (fun revision -> Staging().Owns revision) "an ordinary table"
+            Expect.equal (ring.Shown 134L, ring.Shown 198L, staged.Shown 64L) (128L, 198L, 64L) "shown"
+            Expect.equal (ring.Stored 128L, ring.Stored 198L, staged.Stored 0L) (134L, 198L, 0L) "stored")
+
+let tests = TestList([ testList "a release command" (encoding @ applying); numbers ], Normal)

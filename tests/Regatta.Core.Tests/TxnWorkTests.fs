@@ -13,9 +13,12 @@ open Regatta.Testing.Tables
 let private records = 50
 let private parts = 400
 
+/// A scan of all records costs 280 KB of the 64 MiB that a transaction may read.
+let private value = String.replicate 1_000 "value"
+
 let private filled () =
     let table = TableUnderTest()
-    table.Apply [ for i in 1..records -> put $"k%03d{i}" "value" ] |> ignore
+    table.Apply [ for i in 1..records -> put $"k%03d{i}" value ] |> ignore
     table
 
 /// The result of a transaction on a table of 50 records, and how many records it read.
@@ -43,9 +46,7 @@ let private isTooLarge (transaction: TxnCommand) =
         use view = table.Store.OpenView()
         use load = new TxnLoad(view, transaction, PageSize.Default)
         // In pieces, as a node does it.
-        while not (load.Advance 1_000_000L) do
-            ()
-
+        stepsUntil (fun () -> load.Advance 1_000_000L) |> ignore
         load.IsTooLarge
 
     Expect.equal table.Memory.OpenHandles 0 "nothing stays open"
@@ -78,10 +79,7 @@ let private together =
 
             let holds compares =
                 use reader = new TxnReader(view, txn compares [] [], PageSize.Default)
-
-                while not (reader.Advance 1L) do
-                    ()
-
+                stepsUntil (fun () -> reader.Advance 1L) |> ignore
                 reader.Take().Succeeded
 
             let expected = compares |> List.forall (List.singleton >> holds)
@@ -100,7 +98,7 @@ let tests =
           reads
               1
               "400 compares of one key's value read it once"
-              (txn [ for _ in 1..parts -> compareValue (single "k001") CompareOperator.Equal "value" ] [] [])
+              (txn [ for _ in 1..parts -> compareValue (single "k001") CompareOperator.Equal value ] [] [])
               succeeds
 
           reads
@@ -118,7 +116,7 @@ let tests =
               succeeds
 
           testCase "a count adds no cost to the previous compare of the same range" (fun () ->
-              let pairs first = txn (List.concat (many 1_500 [ first; hasKeys records everything ])) [] []
+              let pairs first = txn (List.concat (many 150 [ first; hasKeys records everything ])) [] []
               Expect.isFalse (isTooLarge (pairs (exists everything))) "the same range"
               Expect.isTrue (isTooLarge (pairs (exists (from "k001")))) "another range"
               Expect.isTrue (isTooLarge (pairs (hasKeys records everything))) "only counts")
@@ -127,23 +125,31 @@ let tests =
 
           testCase "a transaction whose compares and ranges read too much is refused before it is in the log" (fun () ->
               Expect.isFalse (isTooLarge (txn (many 10 (exists everything)) (many 10 (count everything)) [])) "20 times 50 records"
-              Expect.isTrue (isTooLarge (txn (many 5_000 (exists everything)) [] [])) "compares"
-              Expect.isTrue (isTooLarge (txn [] [] (many 5_000 (count everything)))) "ranges of either branch"
+              Expect.isTrue (isTooLarge (txn (many 500 (exists everything)) [] [])) "compares"
+              Expect.isTrue (isTooLarge (txn [] [] (many 500 (count everything)))) "ranges of either branch"
+              Expect.isTrue (isTooLarge (etcd [] (many 500 (TxnOp.Select(Selection(everything, 0L, 0L, true)))))) "reads of etcd's API"
               // Each finds the page full, and reads one record.
               let page = TxnOp.Range(everything, 0L, false, false) :> TxnOp
-              Expect.isFalse (isTooLarge (txn [] (many 5_000 page) [])) "ranges that one answer has no room for")
+              Expect.isFalse (isTooLarge (txn [] (many 500 page) [])) "ranges that one answer has no room for")
 
           testCase "a transaction that names few keys and no range is not measured" (fun () ->
               let measured transaction = TxnLoad.IsToBeMeasured(transaction, Limits.Default)
               Expect.isFalse (measured (txn [ exists (single "a") ] [ putOp "a" "1"; deleteOp everything ] [])) "a key"
               Expect.isTrue (measured (txn [ exists everything ] [] [])) "a range in a compare"
               Expect.isTrue (measured (txn [] [] [ count everything ])) "a range in a branch"
+              Expect.isTrue (measured (etcd [] [ TxnOp.Txn(etcd [ exists everything ] []) ])) "a nested compare"
+
+              Expect.isTrue
+                  (measured (etcd [ exists (single "a") ] [ TxnOp.Txn(etcd [] [ TxnOp.Select(Selection everything) ]) ]))
+                  "a nested read"
+
+              Expect.isFalse (measured (txn (many 32 (exists (single "a"))) [] [])) "32 keys"
               Expect.isTrue (measured (txn (many 33 (exists (single "a"))) [] [])) "33 keys, which may hold 2 MiB each")
 
           testCase "if a table has grown since a transaction was measured, its ranges end early with more set" (fun () ->
-              let result, read = run (txn [] (many 10_000 (count everything)) [])
-              let last = result.Responses[9_999] :?> TxnOpResult.Range
+              let result, read = run (txn [] (many 1_000 (count everything)) [])
+              let last = result.Responses[999] :?> TxnOpResult.Range
               Expect.equal (last.More, last.Count < int64 records) (true, true) "there is more"
               let first = result.Responses[0] :?> TxnOpResult.Range
               Expect.equal (first.More, first.Count) (false, int64 records) "the first one has all"
-              Expect.isLessThan read 300_000L "of 500,000") ]
+              Expect.isLessThan read 30_000L "of 50,000") ]

@@ -83,6 +83,17 @@ let private commands =
 
           Expect.equal (compared (compareNumber (single "a") CompareOperator.NotEqual CompareTarget.ModRevision 0L)) None "nothing wrong")
 
+      testCase "limits: only etcd's API compares leases, only ours counts, and nested reads are checked" (fun () ->
+          let inBoth target =
+              let compares = [ compareNumber (single "a") CompareOperator.Equal target 0L ]
+              commandLimits (etcd compares []), commandLimits (txn compares [] [])
+
+          Expect.equal (inBoth CompareTarget.Lease) (None, Some ViolationKind.UnknownCompare) "lease"
+          Expect.equal (inBoth CompareTarget.Count) (Some ViolationKind.UnknownCompare, None) "count"
+          let nested range = inTxn (TxnOp.Txn(etcd [] [ TxnOp.Select(Selection range) ]))
+          Expect.equal (nested (interval "" "abcd")) (both ViolationKind.KeyMissing) "no key"
+          Expect.equal (nested (single "abcd")) (both ViolationKind.KeyTooLong) "key")
+
       testCase "limits: the number of compares and of operations in each branch" (fun () ->
           let ops count = List.replicate count (putOp "a" "")
           let compares count = List.replicate count (compareValue (single "a") CompareOperator.Equal "")

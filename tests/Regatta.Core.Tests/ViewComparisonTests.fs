@@ -22,11 +22,7 @@ let private compares (first: Map<string, string>, second: Map<string, string>, s
     use after = viewOf second
     let found = ResizeArray()
     use comparison = new ViewComparison(before, after, fun old now -> found.Add(Option.ofObj old, Option.ofObj now))
-    let mutable steps = 1
-
-    while not (comparison.Advance(int64 stepBytes)) do
-        steps <- steps + 1
-
+    let steps = stepsUntil (fun () -> comparison.Advance(int64 stepBytes))
     let pair = Option.map (fun (record: KeyRecord) -> text record.Key, text record.Value)
     let entry key content = Map.tryFind key content |> Option.map (fun value -> key, value)
     let expected = [ for key in keys -> entry key first, entry key second ] |> List.filter (fun (old, now) -> old <> now)
@@ -38,7 +34,7 @@ let private compares (first: Map<string, string>, second: Map<string, string>, s
 let tests =
     Property.test
         "a comparison of two views finds exactly the differing values, in steps of any size"
-        (Scale.pick 300 20_000)
+        (Scale.pick 500 20_000)
         (Gen.zip3 contents contents (Gen.elements [ 1; 5; 1000 ]))
         (fun _ -> Seq.empty)
         compares

@@ -396,32 +396,6 @@ let private fencing =
                 Expect.isGreaterThan next lost $"the next fencing number of the lock that was {name}"
         })
 
-let private clock =
-    testCase "a break is above an earlier one that it knows nothing of, and above the known revision at any time" (fun () ->
-        let above known (time: DateTimeOffset) = Regatta.Core.HistoryBreak.Above(known, time, 0L)
-        let now = DateTimeOffset(2026, 12, 27, 0, 0, 0, TimeSpan.Zero)
-        let first = above 14L now
-        let missed = above (first + 5L) (now.AddSeconds 1.)
-        Expect.isGreaterThan (above (first + 3L) (now.AddSeconds 2.)) (missed + 50_000L) "a site that has missed the second break"
-        Expect.isGreaterThan (above first now) (first + 1L) "at the same time"
-        Expect.isGreaterThanOrEqual (above first (now.AddDays -1.)) (first + margin) "with a clock that is behind"
-        Expect.isGreaterThanOrEqual (above 14L DateTimeOffset.UnixEpoch) margin "with a clock that was never set"
-        Expect.isLessThan (above first DateTimeOffset.MaxValue) (1L <<< 53) "with a clock that is far ahead")
-
-let private digits =
-    testCase "a break has at most 14 digits until 2057, which Lua's JSON keeps" (fun () ->
-        let late = DateTimeOffset(2057, 1, 1, 0, 0, 0, TimeSpan.Zero)
-        Expect.isLessThan (Regatta.Core.HistoryBreak.Above(14L, late, 0L)) (pown 10L 14) "the revision")
-
-let private margins =
-    testCase "the margins of repeated breaks do not add up, because each break waits for the clock" (fun () ->
-        let next (known, now: DateTimeOffset) _ =
-            let revision = Regatta.Core.HistoryBreak.Above(known, now, 0L)
-            revision, now + Regatta.Core.HistoryBreak.Delay(revision, now, 0L)
-
-        let revision, now = List.fold next (14L, DateTimeOffset(2027, 1, 1, 0, 0, 0, TimeSpan.Zero)) [ 1..1000 ]
-        Expect.equal revision (Regatta.Core.RevisionClock.At now) "the last break")
-
 let private repeated =
     simulated "a table that is recreated in quick succession does not outrun the clock" (fun fleet ->
         task {
@@ -485,10 +459,7 @@ let private planned =
 let tests =
     testList
         "revisions"
-        [ clock
-          digits
-          margins
-          Tier.medium repeated
+        [ Tier.medium repeated
           imported
           copiedEarly
           Tier.medium unsetClock

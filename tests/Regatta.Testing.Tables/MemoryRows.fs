@@ -55,8 +55,8 @@ type internal MemoryCursor(rows: Row array, range: KeyRange, handles: Handles) =
     do handles.Take()
 
     let leave () =
-        Array.fill key 0 key.Length 0xeeuy
-        Array.fill value 0 value.Length 0xeeuy
+        key.AsSpan().Fill 0xeeuy
+        value.AsSpan().Fill 0xeeuy
         onRecord <- false
 
     let require () = if not onRecord then invalidOp "the cursor does not stand on a record"

@@ -1,0 +1,123 @@
+/// Tests of what only etcd's API has: sorted reads, leases, compaction and nested transactions.
+module Regatta.Core.Tests.EtcdTests
+
+open System
+open Expecto
+open Regatta.Core
+open Regatta.Core.Codecs
+open Regatta.Core.Queries
+open Regatta.Core.Tests.Build
+open Regatta.Testing
+open Regatta.Testing.Tables
+
+/// Keys, versions, create revisions, mod revisions and values have five different orders.
+let private filled () = tableAfter [ put "c" "0"; put "a" "0"; put "b" "2"; put "c" "0"; put "c" "1"; put "a" "3"; put "d" "2" ]
+
+let private selected (selection: Selection) =
+    let page = List.exactlyOne (responses (filled().One(etcd [] [ TxnOp.Select selection ]))) :?> TxnOpResult.Range
+    String.concat " " [ for record in page.Records -> text record.Key + text record.Value ], page.More, page.Count
+
+let private reads =
+    [ testCase "a read sorts by its target, then by key, before it applies the limit" (fun () ->
+          for target, ascending, descending in
+              [ SelectionTarget.Key, "a3 b2 c1 d2", "d c b"
+                SelectionTarget.Version, "b2 d2 a3 c1", "c a d"
+                SelectionTarget.CreateRevision, "c1 a3 b2 d2", "d b a"
+                SelectionTarget.ModRevision, "b2 c1 a3 d2", "d a c"
+                SelectionTarget.Value, "c1 b2 d2 a3", "a d b" ] do
+              Expect.equal (selected (Selection(everything, 4L, Target = target))) (ascending, false, 4L) $"by {target}"
+              let lastKeys = Selection(everything, 3L, 0L, true, Target = target, Order = SelectionOrder.Descending)
+              Expect.equal (selected lastKeys) (descending, true, 4L) $"by {target}, descending")
+
+      testCase "revision filters include both ends, and do not change the count" (fun () ->
+          Expect.equal (selected (Selection(everything, MinModRevision = 5L, MaxModRevision = 6L))) ("a3 c1", false, 4L) "mod"
+          Expect.equal (selected (Selection(everything, MinCreateRevision = 2L, MaxCreateRevision = 3L))) ("a3 b2", false, 4L) "create")
+
+      testCase "a read works in steps, and is refused if the records that it keeps are too large" (fun () ->
+          use view = filled().Store.OpenView()
+
+          let steps most selection =
+              use reader = new SelectionReader(view, selection, most)
+              stepsUntil (fun () -> reader.Advance 1L)
+
+          // A record counts 48 bytes, its key and its value.
+          for size, selection in [ 200L, Selection everything; 100L, Selection(everything, 2L); 196L, Selection(everything, 0L, 0L, true) ] do
+              Expect.equal (steps size selection) 5 "one step for each record, and one for the end"
+              throws<AnswerTooLargeException> $"more than {size - 1L} bytes" (fun () -> steps (size - 1L) selection |> ignore))
+
+      testCase "a read-only transaction is refused outside the kept revisions, and one that writes is not evaluated" (fun () ->
+          use view = filled().Store.OpenView()
+
+          let refusal compacted revision =
+              match TableQueries.EvaluateEtcd(view, etcd [] [ TxnOp.Select(Selection(everything, 0L, revision)) ], compacted) with
+              | :? TxnRefusedResult as refused -> string refused.Reason
+              | _ -> ""
+
+          Expect.equal
+              (List.map (refusal 3L) [ -1L; 0L; 2L; 3L; 7L; 8L ])
+              [ "Compacted"; ""; "Compacted"; ""; ""; "FutureRevision" ]
+              "from 3"
+
+          Expect.equal (List.map (refusal 0L) [ -2L; -1L ]) [ "Compacted"; "" ] "before the first compaction"
+          let writes = etcd [] [ TxnOp.Select(Selection everything); putOp "a" "" ]
+          throws<ArgumentException> "that writes" (fun () -> TableQueries.EvaluateEtcd(view, writes, 0L) |> ignore)) ]
+
+let private leased key lease : TableCommand = etcd [] [ TxnOp.Put(bytes key, bytes "v", false, Lease = lease) ]
+
+let private leasesOf (table: TableUnderTest) =
+    [ for lease in table.Store.ReadLeases true -> lease.Id, lease.Ttl, [ for key in lease.Keys -> text key ] ]
+
+let private leases =
+    [ testCase "an expiry ends a lease only in its own term and for its own grant, also after a restart" (fun () ->
+          let table = tableAfter [ GrantLeaseCommand(7L, 5L); leased "a" 7L; leased "b" 7L; put "b" "free" ]
+          table.Restart()
+          let expires (term, granted) = table.One(RevokeLeaseCommand(7L, term, granted)) :? AcceptedResult
+          Expect.equal (List.map expires [ 2L, 1L; 1L, 2L; 1L, 1L; 1L, 1L ]) [ false; false; true; false ] "accepted"
+          Expect.equal (table.Content, table.Applied.Revision) ([ "b", (2L, 3L, 2L), "free" ], 4L) "content and revision")
+
+      testCase "a lease keeps its keys across a history break, and is marked as older" (fun () ->
+          let table = tableAfter [ GrantLeaseCommand(7L, 5L); leased "a" 7L; BreakCommand(100L, SiteEpoch(), incarnation) ]
+          Expect.equal (Seq.exactlyOne (table.Store.ReadLeases false)).Granted TableLease.BeforeBreak "the mark"
+          table.One(RevokeLeaseCommand(7L, 0L, 0L)) |> ignore
+          Expect.isEmpty table.Content "content after the lease has ended")
+
+      testCase "a follower site has a lease from its first key to its last" (fun () ->
+          for removal in [ put "b" "free"; delete (single "b"); delete everything ] do
+              let leader = tableAfter [ GrantLeaseCommand(7L, 5L); leased "a" 7L; leased "b" 7L; delete (single "a"); leased "b" 7L ]
+              let follower = TableUnderTest()
+              follower.Follow leader
+              Expect.equal (leasesOf follower) [ 7L, 5L, [ "b" ] ] "with a key"
+              leader.One removal |> ignore
+              follower.Follow leader
+              Expect.equal (leasesOf leader, leasesOf follower) ([ 7L, 5L, [] ], []) "without keys") ]
+
+let tests = testList "etcd's API" (reads @ leases)
+
+let private run steps =
+    let table, follower, counted, scanned = TableUnderTest(), TableUnderTest(), SizeCounter(), SizeCounter()
+    table.Memory.KeepsHistory <- true
+    table.Store.StartCounting(counted).Dispose()
+
+    let execute command =
+        Expect.equal (int (EntryWriter.Measure command)) ((payload [ command ]).Length - EntryWriter.HeaderBytes) "the command's size"
+        CommandResultEncoding.Decode(CommandResultEncoding.Encode(table.One command))
+
+    EtcdModel.run (fun () -> table.Store) execute (fun _ -> table.Restart()) steps
+    Expect.equal table.Memory.OpenHandles 0 "open handles"
+    follower.Follow table
+    Expect.equal follower.Applied.Chain table.Applied.Chain "the history of a follower site"
+    use cursor = table.Store.Latest.Scan everything
+    Expect.equal (stepsUntil (fun () -> SizeScan.Advance(cursor, scanned, 1L))) (table.Content.Length + 1) "steps of a size scan"
+
+    let size =
+        table.Content |> List.sumBy (fun (key, _, value) -> int64 (SizeCounter.RecordOverhead + key.Length + value.Length))
+
+    Expect.equal (counted.Bytes, scanned.Bytes) (size, size) "the table's size"
+
+let model =
+    Property.test
+        "random commands of etcd's API do what the specification says, and keep the table's size and a follower site exact"
+        (Scale.pick 50 20_000)
+        EtcdModel.scripts
+        EtcdModel.shrink
+        run

@@ -1,0 +1,113 @@
+/// Tests of reading earlier revisions.
+module Regatta.Core.Tests.HistoryTests
+
+open System
+open Expecto
+open Regatta.Core
+open Regatta.Core.Queries
+open Regatta.Core.Tests.Build
+
+let private describe (record: KeyRecord | null) =
+    match record with
+    | null -> "none"
+    | record -> $"{text record.Value}@{record.Header.ModRevision}"
+
+let private historyOf key (table: TableUnderTest) =
+    let history, found = KeyHistory(table.Store, bytes key, 1L), ResizeArray()
+    stepsUntil (fun () -> not (history.Advance(1, found))) |> ignore
+    [ for change in found -> change.Revision, describe change.Record, Option.ofObj change.Origin ]
+
+let private pastOf (table: TableUnderTest) revision until =
+    let past = PastRecords(table.Store, revision, until)
+    stepsUntil (fun () -> not (past.Advance 1)) |> ignore
+    [ for KeyValue(key, record) in past.Records -> text key, describe record ], past.KeyBytes, past.Bytes
+
+/// The changelog starts at revision 3. Revision 3 has not saved the value that it replaced; revision 6 has.
+let private compacted () =
+    let first = doing [ putOp "saved" "old"; putOp "lost" "old" ]
+    let table = tableAfter [ first; put "k" "1"; put "lost" "new"; put "k" "2"; put "k" "3"; put "saved" "new"; put "k" "4" ]
+    table.Memory.CompactChangelog 5L
+    table
+
+let tests =
+    testList
+        "the past"
+        [ testCase "a key's history has the last change of each revision, with its author" (fun () ->
+              let origin = CommandOrigin("", 5L, Message = "a reason")
+
+              let table =
+                  tableAfter
+                      [ PutCommand(bytes "k", bytes "1", false, Origin = origin)
+                        doing [ putOp "kk" "k"; deleteOp (single "kk"); putOp "kk" "k"; deleteOp (from "kk") ]
+                        doing [ deleteOp everything; putOp "k" "2" ]
+                        doing [ putOp "k" "3"; putOp "l" "3"; deleteOp everything ]
+                        put "k" "4"
+                        DeleteRangeCommand(single "k", false, false, Origin = origin)
+                        put "k" "5"
+                        delete everything ]
+
+              Expect.equal
+                  (historyOf "k" table)
+                  [ 1L, "1@1", Some origin
+                    3L, "2@3", None
+                    4L, "none", None
+                    5L, "4@5", None
+                    6L, "none", Some origin
+                    7L, "5@7", None
+                    8L, "none", None ]
+                  "the changes")
+
+          testCase "a key's history has a saved value once, before and after a compaction" (fun () ->
+              let whole = tableAfter [ put "saved" "old"; yield! List.replicate 4 (put "k" ""); put "saved" "new" ]
+
+              for table in [ whole; compacted () ] do
+                  Expect.equal (historyOf "saved" table) [ 1L, "old@1", None; 6L, "new@6", None ] "the changes"
+
+              Expect.equal (historyOf "save" (compacted ())) [] "another key")
+
+          testCase "earlier records come from the changelog or from saved values, up to the given revision" (fun () ->
+              Expect.equal (pastOf (compacted ()) 4L 6L) ([ "k", "2@4"; "saved", "old@1" ], 6L, 4L) "up to 6"
+              Expect.equal (pastOf (compacted ()) 4L 5L) ([ "k", "2@4" ], 1L, 1L) "up to 5")
+
+          testCase "earlier records that are compacted, lost or given up are refused with the reason" (fun () ->
+              let refused reason table revision =
+                  throws<RevisionCompactedException> reason (fun () -> pastOf table revision 100L |> ignore)
+
+              refused "begins at revision 3" (compacted ()) 1L
+              refused "lost a value of revision 1" (compacted ()) 2L
+              let recovered = tableAfter [ put "k" "1"; BreakCommand(100L, SiteEpoch(), incarnation) ]
+              refused "given up the revisions from 2 on" recovered 2L
+              Expect.equal (pastOf recovered 1L 100L) ([], 0L, 0L) "the revision before the break")
+
+          testCase "an earlier value is found where it was written or replaced, and is cached until it is forgotten" (fun () ->
+              let table = compacted ()
+              let values = PastValues(fun from parts -> table.Store.OpenChanges(from, parts))
+
+              let find key written replaced =
+                  let before = values.BytesRead
+                  describe (values.Find(bytes key, written, replaced)), sign (values.BytesRead - before)
+
+              Expect.equal [ find "k" 4L 5L; find "k" 4L 5L ] [ "2@4", 1; "2@4", 0 ] "in the changelog"
+              Expect.equal [ find "saved" 1L 6L; find "saved" 1L 6L ] [ "old@1", 1; "old@1", 0 ] "saved"
+              values.Forget()
+              Expect.equal (find "saved" 1L 6L) ("old@1", 1) "read again"
+              Expect.equal [ find "lost" 1L 3L; find "saved" 1L 3L ] [ "none", 0; "none", 0 ] "not saved by that revision")
+
+          testCase "an earlier view merges unchanged and replaced records, and hides later ones" (fun () ->
+              let start = [ doing [ for key in "abcdf" -> putOp (string key) "old" ]; put "e" "later" ]
+              let table = tableAfter (start @ [ delete (single "a"); put "c" "new"; put "cc" "new"; delete (from "e") ])
+              let replaced = tableAfter (start @ [ delete (single "b"); delete (single "d") ])
+              let view = new PastView(table.Store.OpenView(), 1L, fun range -> replaced.Store.Latest.Scan range)
+
+              let read range keysOnly =
+                  let page = TableQueries.Range(view, RangeQuery(range, 0L, keysOnly, false), PageSize.Default)
+                  [ for record in page.Records -> text record.Key, describe record ]
+
+              Expect.equal (read everything false) [ for key in "abcdf" -> string key, "old@1" ] "a range"
+
+              for keysOnly, expected in [ false, "old@1"; true, "@1" ] do
+                  let found = [ "a"; "b"; "c"; "cc"; "e" ] |> List.collect (fun key -> read (single key) keysOnly)
+                  Expect.equal found [ for key in "abc" -> string key, expected ] "single keys"
+
+              (view :> IDisposable).Dispose()
+              Expect.equal (table.Memory.OpenHandles, replaced.Memory.OpenHandles) (0, 0) "open handles") ]
