@@ -9,6 +9,8 @@ open FsCheck.FSharp
 module Property =
     let private describe (show: 'a -> string) (arguments: obj list) =
         match arguments with
+        // Printing a case often takes longer than finding it.
+        | _ when Scale.current = Brief -> "(not printed in a brief run)"
         | [ :? 'a as case ] -> show case
         | other -> sprintf "%A" other
 
@@ -38,7 +40,7 @@ module Property =
                 | TestResult.Failed(data, original, shrunk, outcome, _, _, _) ->
                     failtest (failed show name cases data original shrunk (Exception(string outcome))) }
 
-    /// Runs `body` with `cases` random cases of `gen`. It throws if a case fails (as Expecto's `Expect` does). `show` prints a case. Quick
+    /// Runs `body` with `cases` random cases of `gen`. It throws if a case fails (as Expecto's `Expect` does). `show` prints a case. Brief
     /// runs do not shrink. Cases grow from FsCheck's size 1 to size 100 during the run, for generators that use it.
     let checkShown (show: 'a -> string) name cases (gen: Gen<'a>) (shrink: 'a -> 'a seq) (body: 'a -> unit) =
         let config =
