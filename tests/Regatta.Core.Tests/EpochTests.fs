@@ -1,7 +1,6 @@
 /// Tests of site epochs: which site's writes a table accepts, and that all sites come to the same history.
 module Regatta.Core.Tests.EpochTests
 
-open System.Collections.Immutable
 open Expecto
 open FsCheck.FSharp
 open Regatta.Core
@@ -37,13 +36,11 @@ let private shrink (commands: TableCommand list) = seq { for at in 0 .. commands
 let private play (commands: TableCommand list) =
     let alone = TableUnderTest ours
     let mutable now = SiteEpoch()
-    let applied = ResizeArray<TableCommand>()
 
     for command in commands do
         let next, takesRevision = expected now command
         let before = alone.Applied.Revision
         let result = alone.One command
-        if takesRevision then applied.Add command
         Expect.equal (alone.Applied.Revision - before) (if takesRevision then 1L else 0L) $"the revision of {command} in %O{now}"
         Expect.equal (result :? NotLeadingResult) (not takesRevision && not (command :? EpochCommand)) "only a client's write is refused so"
         Expect.equal alone.Applied.Epoch next "the epoch"
@@ -53,7 +50,7 @@ let private play (commands: TableCommand list) =
     if not commands.IsEmpty then together.Apply commands |> ignore
     // A follower site has the same history, no matter which site leads.
     let follower = TableUnderTest theirs
-    follower.One(ReplicatedBatch(incarnation, 0L, applied.ToImmutableArray())) |> ignore
+    follower.Follow alone
 
     for other in [ together; follower ] do
         Expect.equal

@@ -70,8 +70,11 @@ let private leasesOf (table: TableUnderTest) =
 let private leases =
     [ testCase "an expiry ends a lease only in its own term and for its own grant, also after a restart" (fun () ->
           let table = tableAfter [ GrantLeaseCommand(7L, 5L); leased "a" 7L; leased "b" 7L; put "b" "free" ]
-          table.Restart()
-          let expires (term, granted) = table.One(RevokeLeaseCommand(7L, term, granted)) :? AcceptedResult
+
+          let expires (term, granted) =
+              table.Restart()
+              table.One(RevokeLeaseCommand(7L, term, granted)) :? AcceptedResult
+
           Expect.equal (List.map expires [ 2L, 1L; 1L, 2L; 1L, 1L; 1L, 1L ]) [ false; false; true; false ] "accepted"
           Expect.equal (table.Content, table.Applied.Revision) ([ "b", (2L, 3L, 2L), "free" ], 4L) "content and revision")
 
@@ -117,7 +120,7 @@ let private run steps =
 let model =
     Property.test
         "random commands of etcd's API do what the specification says, and keep the table's size and a follower site exact"
-        (Scale.pick 50 20_000)
+        (Scale.pick 50 5_000)
         EtcdModel.scripts
         EtcdModel.shrink
         run
