@@ -189,7 +189,9 @@ public sealed class Certificates
         {
             using X509Certificate2 read = X509Certificate2.CreateFromPem(File.ReadAllText(file), File.ReadAllText(keyFile));
             // TLS on Windows cannot use a key that was read from PEM. One from PKCS #12 works on every system.
-            certificate = X509CertificateLoader.LoadPkcs12(read.Export(X509ContentType.Pkcs12), password: null);
+            // The export stays in memory and has no password, so more iterations would only cost time.
+            PbeParameters cheapest = new(PbeEncryptionAlgorithm.TripleDes3KeyPkcs12, HashAlgorithmName.SHA1, iterationCount: 1);
+            certificate = X509CertificateLoader.LoadPkcs12(read.ExportPkcs12(cheapest, password: null), password: null);
         }
         catch (Exception e) when (e is CryptographicException or ArgumentException)
         {
