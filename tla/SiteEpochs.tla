@@ -8,6 +8,7 @@ EXTENDS Naturals, Sequences, FiniteSets
 CONSTANTS
     Sites,      \* 0 .. n - 1; site 0 has founded the history
     MaxEpoch,   \* the largest number of an epoch
+    ForcedStep, \* what a forced promotion adds to the number
     MaxWrites,
     Disasters,  \* how often an operator may promote a site without the leader site
     Broken      \* the injected bug; "nothing" is the correct system
@@ -74,9 +75,9 @@ Appoint(s, successor) ==
 Promote(s) ==
     /\ ~(Leads(s) /\ HasBegun(s))
     /\ disasters < Disasters
-    /\ Latest(s).number < MaxEpoch
+    /\ Latest(s).number + ForcedStep <= MaxEpoch
     /\ disasters' = disasters + 1
-    /\ catalogue' = [catalogue EXCEPT ![s] = Append(@, [number |-> Latest(s).number + 1, site |-> s, by |-> s])]
+    /\ catalogue' = [catalogue EXCEPT ![s] = Append(@, [number |-> Latest(s).number + ForcedStep, site |-> s, by |-> s])]
     /\ UNCHANGED <<table, heard, surplus, answered>>
 
 (* The site that has begun an epoch in the catalogue does so in each table. *)

@@ -198,4 +198,34 @@ let private moved =
             do! first.Reaches revision
         })
 
-let tests = testList "forced promotion" (List.map Tier.medium [ ahead; missing; replaced; deposed; moved ])
+let private missed =
+    simulated "a forced promotion is not undone by planned ones that the site has missed" (fun fleet ->
+        task {
+            let! first = fleet.Leader()
+            let! second = fleet.Follower(first, named "second")
+            let! absent = fleet.Follower first
+            do! knows absent "second"
+            do! absent.Stop()
+            do! second.Run "site promote" |> succeeds
+            do! first.Run "site promote" |> succeeds
+            do! first.Stop()
+            do! second.Stop()
+            do! absent.Start()
+            do! runAll absent.Run [ "site promote --force --yes"; "kv put key forced" ]
+
+            for node in [ second; first ] do
+                do! node.Start()
+                do! has node "default" "key" "forced"
+        })
+
+let private living =
+    simulated "a leader site that answers has stopped leading when a forced promotion returns" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let! next = fleet.Follower leader
+            do! next.Run "site promote --force --yes" |> succeeds
+            let! follows = isFollower leader
+            Expect.isTrue follows "the former leader site follows"
+        })
+
+let tests = testList "forced promotion" ([ missed; living ] @ List.map Tier.medium [ ahead; missing; replaced; deposed; moved ])

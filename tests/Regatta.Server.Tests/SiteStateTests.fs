@@ -146,7 +146,7 @@ let private proposals =
     testCase "a proposed epoch follows all that the site knows" (fun () ->
         Expect.equal ((after follower [ apply forced ]).EpochToAppoint high) (epoch 2 high me) "planned"
         let state = after follower [ hear later ]
-        Expect.equal (state.EpochToPromote 1L, state.EpochToPromote 5L) (epoch 3 me me, epoch 6 me me) "forced")
+        Expect.equal (state.EpochToPromote 1L, state.EpochToPromote 5L) (epoch 102 me me, epoch 105 me me) "forced")
 
 let private obstacle =
     testCase "a failed takeover keeps the role and notes the reason" (fun () ->

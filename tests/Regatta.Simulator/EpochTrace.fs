@@ -47,7 +47,7 @@ type EpochTrace(fleet: Fleet, oracle: Oracle) =
                 relyOn site (fun _ -> true)
                 add (if isCatalogue then "PullCatalogue" else "PullTable") site histories[now.Chain]
         elif now.Epoch <> entry.Before.Epoch && isCatalogue then
-            relyOn site (fun epoch -> now.Epoch.IsForced && epoch.Number < now.Epoch.Number)
+            relyOn site (fun epoch -> now.Epoch.IsForced && epoch.Number + SiteEpoch.ForcedStep <= now.Epoch.Number)
             originate (if now.Epoch.IsForced then "Promote" else "Appoint") (show now.Epoch)
         elif now.Epoch <> entry.Before.Epoch then
             originate "Begin" (show now.Epoch)

@@ -89,9 +89,12 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
     /// <summary>The epoch that a leader site proposes to its catalogue to hand over.</summary>
     public SiteEpoch EpochToAppoint(Guid successor) => new(Own.Number + 1, successor, Site);
 
-    /// <summary>The epoch that a site proposes to its catalogue to lead by force.</summary>
+    /// <summary>
+    /// The epoch that a site proposes to its catalogue to lead by force. A recovered site takes the smallest step: its disk may be old.
+    /// </summary>
     /// <param name="inTables">The highest epoch number of any table. It may be ahead: a restart forgets what was heard.</param>
-    public SiteEpoch EpochToPromote(long inTables) => new(Math.Max(Latest.Number, inTables) + 1, Site, Site);
+    public SiteEpoch EpochToPromote(long inTables) =>
+        new(Math.Max(Latest.Number, inTables) + (Role == SiteRole.Recovered ? 1 : SiteEpoch.ForcedStep), Site, Site);
 
     /// <summary>The event that it is for this site when its catalogue reaches an epoch.</summary>
     public SiteEvent EventOf(SiteEpoch applied) =>

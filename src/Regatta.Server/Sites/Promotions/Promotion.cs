@@ -200,13 +200,15 @@ internal sealed partial class Promotion(
         _ = breaks.Above(known: 0, request.BumpRevision);
         breaks.ThrowIfClockIsWrong(request.BumpRevision);
         bool isRecovered = leadership.Role == SiteRole.Recovered;
-        PromotionPlan plan = await catchUp.RunAsync(request, deadline);
+        (PromotionPlan plan, Uri[] leading) = await catchUp.RunAsync(request, deadline);
         if (isRecovered && leadership.Role != SiteRole.Recovered)
             throw new ServerError(ErrorKind.Aborted, "another site was promoted meanwhile, and this one follows it").ToException();
         if (request.BumpRevision > 0)
             _ = breaks.Above(plan.Tables.Max(static table => (long)table.FormerLeaderRevision), request.BumpRevision);
         long inTables = served.Snapshot.Tables.Select(static table => table.Group.Reader.Epoch.Number).DefaultIfEmpty().Max();
         await BeginAsync(leadership.Current.EpochToPromote(inTables), deadline, (long)request.BumpRevision);
+        // A former leader site that still answers must stop before the operator hears of success.
+        await gossip.ExchangeAsync(leading, deadline.Token);
         // The epoch does not begin in these tables. So after a crash they are still missing, and the command can be repeated.
         foreach (PlannedTable missing in plan.Tables.Where(static table => table.Missing.Length > 0))
         {
@@ -308,7 +310,8 @@ internal sealed partial class Promotion(
             catch (LeaderSiteException e)
             {
                 throw ServerError.Precondition(
-                    $"{e.Message}. Try again; if the leader site is lost, use --force: writes that only it has are given up").ToException();
+                    $"{e.Message}. `regatta status` shows which site leads. If that site is lost, use --force: "
+                        + "writes that only it has are given up").ToException();
             }
         }
     }

@@ -71,9 +71,9 @@ internal sealed partial class PromotionCatchUp(
     }
 
     /// <summary>Catches up with all trusted sites that answer: the catalogue first, then its tables.</summary>
-    /// <returns>What this site has afterwards.</returns>
+    /// <returns>What this site has afterwards, and the nodes that have answered that their site leads.</returns>
     /// <exception cref="ServerException">A newer copy could not be fetched, or the result is worse than the request allows.</exception>
-    public async Task<PromotionPlan> RunAsync(PromoteRequest request, CallDeadline deadline)
+    public async Task<(PromotionPlan Plan, Uri[] Leading)> RunAsync(PromoteRequest request, CallDeadline deadline)
     {
         List<AskedNode> others = [];
         KnownCopy newest;
@@ -103,7 +103,7 @@ internal sealed partial class PromotionCatchUp(
             await PullAsync(table.Group, table.Incarnation, copies.Best(listed), deadline);
             arrivals.Hear([(table.Group.GroupId, Math.Min(complete, table.Group.Reader.Revision))]);
         });
-        return plan;
+        return (plan, [.. others.Where(static node => node.Answer is { Leads: true }).Select(static node => node.Address)]);
     }
 
     private static void ThrowUnlessAccepted(PromotionPlan plan, PromoteRequest request)
