@@ -36,6 +36,7 @@ let private choices =
       "does not move to an upstream that is staler than itself", move [ 3. ] 0 [ offer []; offer [ 9. ] ], None
       "leaves for one table although another is stale everywhere", move [ 99.; 3. ] 0 [ offer [ 99.; 3. ]; offer [ 99.; 0. ] ], Some(1, 1)
       "leaves a relay that lacks a table", move [ 0.; 9. ] 0 [ offer [ 0. ]; offer [ 0.; 0. ] ], Some(1, 1)
+      "leaves a failed relay that alone has deleted tables", move [ 9.; 9.; 9. ] 0 [ offer [ 9.; 9.; 9. ]; offer [ 0. ] ], Some(1, 1)
       "waits for a relay that fetches a table", move [ 0.; 9. ] 0 [ fetching; offer [ 0.; 0. ] ], Some(1, 30)
       "returns to the preferred upstream", move [ 0. ] 1 [ offer [ 0.5 ]; offer [ 0. ] ], Some(0, 2)
       "does not return to one that nearly lags", move [ 0. ] 1 [ offer [ 1.5 ]; offer [ 0. ] ], None ]

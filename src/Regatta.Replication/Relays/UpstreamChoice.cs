@@ -65,6 +65,9 @@ public sealed class UpstreamChoice(TimeSpan margin)
             return null;
         Dictionary<long, TimeSpan> best =
             own.Staleness.Keys.ToDictionary(table => table, table => candidates.Min(one => one.Offer.Of(table)));
+        // A table that the leader site has deleted is offered only by relays that have failed, and must not keep the node there.
+        TimeSpan fresh = best.Values.DefaultIfEmpty().Min() + margin;
+        best = best.Where(table => table.Value <= fresh || table.Value + margin < own.Of(table.Key)).ToDictionary();
         int freshest = usable.MinBy(index => (Lags(index, margin).Length, candidates[index].Rank));
         if (current < 0)
             return (freshest, TimeSpan.Zero);
