@@ -69,8 +69,13 @@ internal sealed partial class SiteLeadership
     /// </summary>
     public bool IsCurrent(ServedTable table) => table.Group.Reader.Epoch == Latest;
 
-    /// <summary>Whether this site has created the table with this incarnation number, and has led since.</summary>
-    public bool HasCreated(long number) => Current is { Leads: true } state && CatalogueKeys.EpochOf(number) == state.Own.Number;
+    /// <summary>Whether this site has created the table with this incarnation number, and has led since or just handed over.</summary>
+    public bool HasCreated(long number) => Current switch
+    {
+        { Role: SiteRole.Leader, Own: var own } => CatalogueKeys.EpochOf(number) == own.Number,
+        { Role: SiteRole.HandedOver, Own: var own } => CatalogueKeys.EpochOf(number) == own.Number - 1,
+        _ => false,
+    };
 
     /// <summary>Returns the table if this site accepts writes to it.</summary>
     /// <exception cref="ServerException"><see cref="ErrorKind.NotLeaderSite"/>.</exception>

@@ -113,14 +113,9 @@ internal sealed partial class TableReconciler(
     /// </summary>
     public async Task PassAsync(CancellationToken cancellationToken)
     {
-        SiteEpoch epoch = catalogue.Epoch;
-        CatalogueState state = Read();
-        _seen = new CataloguePlace(epoch, state.Revision);
-        ForgetRenamed(state);
+        CatalogueState state = await OpenListedAsync(cancellationToken);
         Dictionary<long, ServedTable> before =
             _running.Values.Concat(Replacing.Select(static table => table.Replaced!)).ToDictionary(static table => table.Group.GroupId);
-        await QuarantineUnknownAsync(state, cancellationToken);
-        await StartMissingAsync(state, isServedUncompared: false, cancellationToken);
         ImmutableArray<long> gone = [.. _running.Keys.Except(state.Groups.Select(table => table.GroupId))];
         foreach (long groupId in gone)
             _running.Remove(groupId);
@@ -158,6 +153,24 @@ internal sealed partial class TableReconciler(
     /// <summary>There will be no further pass: ends all waits.</summary>
     public void Close() => _reconciled.Close();
 
+    /// <returns>A state of the catalogue whose tables are all open, or have a fault.</returns>
+    private async Task<CatalogueState> OpenListedAsync(CancellationToken cancellationToken)
+    {
+        while (true)
+        {
+            SiteEpoch epoch = catalogue.Epoch;
+            CatalogueState state = Read();
+            _seen = new CataloguePlace(epoch, state.Revision);
+            ForgetRenamed(state);
+            await QuarantineUnknownAsync(state, cancellationToken);
+            if (await StartMissingAsync(state, isServedUncompared: false, cancellationToken))
+                return state;
+            // Another table may have that name now, so the name must not be published as missing.
+            while (!(await catalogue.Group.ReadBarrierAsync(cancellationToken)).Succeeded)
+                cancellationToken.ThrowIfCancellationRequested();
+        }
+    }
+
     /// <summary>A group's number may belong to another table, if the catalogue's state was replaced by that of another history.</summary>
     private void ForgetRenamed(CatalogueState state)
     {
@@ -168,13 +181,15 @@ internal sealed partial class TableReconciler(
         }
     }
 
-    private async Task StartMissingAsync(CatalogueState state, bool isServedUncompared, CancellationToken cancellationToken)
+    /// <returns>False: a table was deleted or replaced while it was being opened.</returns>
+    private async Task<bool> StartMissingAsync(CatalogueState state, bool isServedUncompared, CancellationToken cancellationToken)
     {
         ImmutableArray<CatalogueTable> missing = Openable([.. state.Groups.Where(
             table => !_running.ContainsKey(table.GroupId)
                 && !(_faults.TryGetValue(table.Name, out var fault) && fault.GroupId == table.GroupId))]);
         if (missing.IsEmpty)
-            return;
+            return true;
+        bool isCurrent = true;
         HashSet<long> onDisk = [.. host.OnDisk];
         arrivals.Expect(
             [.. missing.Where(table => !onDisk.Contains(table.GroupId) && !leadership.HasCreated(table.Number))
@@ -200,12 +215,13 @@ internal sealed partial class TableReconciler(
             }
             catch (OperationCanceledException) when (starts.Deleted(table).IsCancellationRequested && !token.IsCancellationRequested)
             {
-                // The next pass deletes its files.
+                isCurrent = false;
                 LogGivenUp(table.Name, table.GroupId);
             }
         });
         foreach (ServedTable table in started)
             _running.Add(table.Group.GroupId, table);
+        return isCurrent;
     }
 
     /// <summary>
