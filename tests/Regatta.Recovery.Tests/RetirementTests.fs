@@ -14,7 +14,7 @@ let private lag = TimeSpan.FromSeconds 2.
 let private siteWithBackup (fleet: Fleet) (place: string) =
     task {
         let nodes = fleet.LeaderSite(3, [])
-        do! Task.WhenAll [ for node in nodes -> node.Start() :> Task ]
+        do! Fleet.Start nodes
         do! runAll nodes.Head.Run [ "kv put a saved"; $"backup create {place}"; "kv put a former" ]
         return nodes
     }
@@ -54,6 +54,23 @@ let private lagging (operation: string) (command: string -> string) (opened: int
             Expect.isTrue hasLagged "a command ended while other nodes lagged"
         })
 
+let private draft =
+    simulated "release remove keeps every acknowledged write to the draft" (fun fleet ->
+        task {
+            let! node = fleet.Leader()
+            let plan = fleet.Path "plan.yaml"
+            File.WriteAllText(plan, "rings: [{ name: world, sites: ['*'] }]")
+
+            for delay in 0..2..30 do
+                do! runAll node.Run [ $"table create t{delay}"; $"release init t{delay} --plan {plan}" ]
+                let removing = node.Run $"release remove t{delay} --yes"
+                do! sleep (float delay)
+                let! write = node.Run $"kv put a precious -t t{delay}@draft"
+                let! removal = removing
+                let! read = node.Run $"kv get a -t t{delay}@draft"
+                Expect.isTrue (write.Code <> 0 || (removal.Code <> 0 && read.Code = 0)) $"a write after {delay} ms is kept and reported"
+        })
+
 let private damaged (count: int) (asked: int) =
     drill $"a table that is damaged at the first {count} of 3 nodes can be replaced at node {asked}" (fun fleet ->
         task {
@@ -78,5 +95,6 @@ let tests =
         "retirement"
         [ lagging "a deletion" (fun _ -> "table delete default --yes") 0
           lagging "a restore" (fun place -> $"backup restore {place} --replace --yes") 3
+          Tier.medium draft
           Tier.medium (damaged 1 1)
           Tier.medium (damaged 2 3) ]

@@ -1,3 +1,5 @@
+using Regatta.Core;
+using Regatta.Protocol.V1Ext;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Sites.Lifecycle;
@@ -5,7 +7,7 @@ using Regatta.Server.Sites.Lifecycle;
 namespace Regatta.Server.Kv;
 
 /// <summary>Refuses the writes and lease calls of clients while their table is staged or being imported. Thread-safe.</summary>
-internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler reconciler)
+internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, StagedTables staged)
 {
     /// <summary>Costs two volatile reads unless the table is read-only.</summary>
     /// <exception cref="ServerException">The table is read-only.</exception>
@@ -13,6 +15,27 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
         table.IsReadOnly ? ConfirmAsync(table, deadline)
         : table.Group.Reader.Staging.IsStaged ? ConfirmStagedAsync(table, deadline)
         : ValueTask.CompletedTask;
+
+    /// <summary>After a write to a retiring draft: <c>release remove</c> may have missed it, and be about to delete the draft.</summary>
+    /// <exception cref="ServerException">The write must not be acknowledged.</exception>
+    public async Task ConfirmDraftAsync(ServedTable draft, CallDeadline deadline)
+    {
+        try
+        {
+            // The draft's barrier comes last: it fails if the removal has finished meanwhile.
+            if (served.Snapshot.Find(StagedName.TableOf(draft.Name)) is { } table
+                && (await table.Group.ReadBarrierAsync(deadline.Token)).Succeeded
+                && staged.DecisionOf(table)?.Phase != ReleasePhase.Removing
+                && (await draft.Group.ReadBarrierAsync(deadline.Token)).Succeeded)
+                return;
+        }
+        catch (TableClosedException)
+        {
+            // This exception would tell the client that nothing was written.
+        }
+
+        throw new ServerException(ErrorKind.Unknown, $"table '{draft.Name}' is being deleted: {Failures.FateUnknown}");
+    }
 
     private static async ValueTask ConfirmStagedAsync(ServedTable table, CallDeadline deadline)
     {

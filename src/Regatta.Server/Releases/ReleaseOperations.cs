@@ -35,13 +35,21 @@ internal sealed class ReleaseOperations(
         {
             await decisions.CommitAsync(table, ActorOf(call), BeginAsync, deadline);
             await WaitAsync(() => !table.Group.Reader.Staging.IsStaged && !staged.NamedAfter(table).Any(), table, deadline);
-            return new RemoveReleasesResponse();
+            return request.DiscardDraft || drafts.FindDraft(table.Name) is not { } kept || table.Group.Reader.Staging.IsStaged
+                ? new RemoveReleasesResponse()
+                : throw new ServerException(
+                    ErrorKind.DraftExists,
+                    $"staged releases are removed, but '{kept.Name}' changed meanwhile and is kept; copy what you need, then delete it",
+                    WriteOutcome.Applied);
 
             async Task BeginAsync(NextDecision next)
             {
                 next.BeginRemoval();
-                if (!request.DiscardDraft && drafts.FindDraft(table.Name) is not null
-                    && (await drafts.CompareAsync(next.Table, next.Decision, deadline)).Changes.Count > 0)
+                if (request.DiscardDraft || drafts.FindDraft(table.Name) is null)
+                    return;
+                DraftChanges draft = await drafts.CompareAsync(next.Table, next.Decision, deadline);
+                next.Decision.RemovableDraft = draft.Revision;
+                if (draft.Changes.Count > 0)
                     throw ServerError.Precondition("the draft has unreleased changes; release them, or use --discard-draft").ToException();
             }
         });

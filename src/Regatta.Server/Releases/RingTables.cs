@@ -116,7 +116,7 @@ internal sealed partial class RingTables(
     private async Task UnstageAsync(ServedTable table, Decision decision, CallDeadline deadline)
     {
         if (decision.Table == table.Name && served.Snapshot.Find(StagedName.DraftOf(table.Name)) is { } draft)
-            await DeleteAsync(draft, deadline);
+            await DeleteAsync(draft, deadline, decision.HasRemovableDraft ? decision.RemovableDraft : null);
         // The table is about to use all revision numbers again. A ring may still take one more command.
         long used = staged.NamedAfter(table).Select(static ring => ring.Group.Reader.Revision).Append(decision.Mark).Max();
         await breaks.EnsureAboveAsync(table, (ulong)(used + Staging.Stride), deadline);
@@ -125,11 +125,20 @@ internal sealed partial class RingTables(
             ThrowIfFailed(await table.Group.ProposeAsync(RingCommands.Unstage(view), deadline.Token), deadline);
     }
 
-    private async Task DeleteAsync(ServedTable table, CallDeadline deadline)
+    /// <param name="onlyAt">The table is kept unless it has this revision.</param>
+    private async Task DeleteAsync(ServedTable table, CallDeadline deadline, long? onlyAt = null)
     {
         if (catalogue.Find(table.Name) is not { } entry || entry.Number != table.Incarnation.Number)
             return;
         await retirement.AnnounceAsync(entry, deadline.Token);
+        if (onlyAt is not null)
+        {
+            // No write after the announcement is acknowledged: see ReadOnlyCheck.ConfirmDraftAsync.
+            await table.Group.BarrierBeforeWriteAsync(deadline);
+            if (table.Group.Reader.Revision != onlyAt)
+                return;
+        }
+
         ThrowIfFailed(await catalogue.DeleteAsync(entry, table.Group.Reader.Revision, deadline.Token), deadline);
     }
 

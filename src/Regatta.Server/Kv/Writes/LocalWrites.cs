@@ -52,6 +52,8 @@ internal sealed class LocalWrites(
             PutResult or DeleteRangeResult or AcceptedResult => outcome.Result,
             _ => throw Failures.Proposal(outcome, deadline),
         };
+        if (reader.IsRetiring && StagedName.IsDraft(table.Name))
+            await readOnly.ConfirmDraftAsync(table, deadline);
         return new WriteResult(table.Header(result.Revision), result);
     }
 
