@@ -93,8 +93,21 @@ type Ledger(fleet: Fleet) =
     let start (site: Site) (version: TableVersion) (decision: Peer.Decision) (release: V1Ext.Release) =
         let isRollback = release.RollbackTo > 0L
 
+        /// A rollback undoes releases, not hotfixes: such a key gets the value that the first later release has found.
+        let withHotfix (content: Content) (key: string) =
+            let found =
+                decision.Releases
+                |> Seq.filter (fun one -> one.Id > release.RollbackTo && one.State = V1Ext.Release.Types.State.Completed)
+                |> Seq.map (fun one -> starts[one.Id])
+                |> Seq.tryFind (fun later -> List.exists (fst >> (=) key) later.Changes)
+                |> Option.fold (fun _ later -> later.First) version
+
+            content.Change(key, fun _ -> found.Content.TryFind key)
+
+        let hotfixed = versions.Values |> Seq.choose _.Decision |> Seq.collect _.Hotfixes |> Seq.map _.Key.ToStringUtf8() |> Seq.distinct
+
         let source =
-            if isRollback then starts[release.RollbackTo].Content
+            if isRollback then Seq.fold withHotfix starts[release.RollbackTo].Content hotfixed
             elif release.DraftRevision > 0L then drafts[(site, release.DraftRevision)]
             else version.Content
 
