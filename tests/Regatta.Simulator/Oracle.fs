@@ -64,14 +64,15 @@ type Oracle(fleet: Fleet) =
 
     let isNear site other = 4.0 * roundTrip site other < 1.0
 
+    let isSlowRelay site relay = relay <> leaders.Head && max (roundTrip site relay) (roundTrip relay leaders.Head) >= 1.0
+
     let circumstances (site: Site) =
         [ if fleet.Refused.Contains site then Refused
           if journal.Reached.Contains "rolled back" then RolledBack
           if journal.Reached.Contains "refusal ignored" then RefusalIgnored
           if not (isNear site leaders.Head) then SlowHandshake
           if latest.Number > 0L && roundTrip site leaders.Head >= 1.0 then SlowSuccessor
-          if fleet.UpstreamsOf site |> List.exists (fun relay -> relay <> leaders.Head && roundTrip site relay >= 1.0) then
-              SlowRelay ]
+          if fleet.UpstreamsOf site |> List.exists (isSlowRelay site) then SlowRelay ]
 
     /// Since when the site could have asked the leader site without a break.
     let couldAskSince (site: Site) =

@@ -104,7 +104,8 @@ type Ledger(fleet: Fleet) =
 
             content.Change(key, fun _ -> found.Content.TryFind key)
 
-        let hotfixed = versions.Values |> Seq.choose _.Decision |> Seq.collect _.Hotfixes |> Seq.map _.Key.ToStringUtf8() |> Seq.distinct
+        let hotfixed =
+            versions.Values |> Seq.choose _.Decision |> Seq.collect _.Hotfixes |> Seq.map _.Key.ToStringUtf8() |> Seq.distinct
 
         let source =
             if isRollback then Seq.fold withHotfix starts[release.RollbackTo].Content hotfixed
