@@ -22,11 +22,12 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
     {
         try
         {
+            string name = StagedName.TableOf(draft.Name);
+            bool isKept = served.Snapshot.Find(name) is { } table
+                ? (await table.Group.ReadBarrierAsync(deadline.Token)).Succeeded && staged.DecisionOf(table)?.Phase != ReleasePhase.Removing
+                : catalogue.Find(name) is null;
             // The draft's barrier comes last: it fails if the removal has finished meanwhile.
-            if (served.Snapshot.Find(StagedName.TableOf(draft.Name)) is { } table
-                && (await table.Group.ReadBarrierAsync(deadline.Token)).Succeeded
-                && staged.DecisionOf(table)?.Phase != ReleasePhase.Removing
-                && (await draft.Group.ReadBarrierAsync(deadline.Token)).Succeeded)
+            if (isKept && (await draft.Group.ReadBarrierAsync(deadline.Token)).Succeeded)
                 return;
         }
         catch (TableClosedException)
