@@ -1,5 +1,6 @@
 using System.Collections.Immutable;
 using System.Globalization;
+using Regatta.Core;
 using Regatta.Protocol.Channels;
 using Regatta.Storage;
 
@@ -49,6 +50,10 @@ internal sealed record ServerError(ErrorKind Kind, string Message)
 
     public static ServerError OtherRing(long revision) =>
         new(ErrorKind.Compacted, $"revision {revision} is not a revision of this site's ring; read the table at its latest revision");
+
+    public static ServerError GivenUp(long revision, HistoryBreak jump) => Precondition(
+        $"a recovery has given up or skipped revision {revision}: revisions jumped to {jump.Revision}, "
+            + $"and the last one before the jump is {jump.Previous}");
 
     public static ServerError Precondition(string message) => new(ErrorKind.FailedPrecondition, message);
 

@@ -73,7 +73,7 @@ internal sealed class PeerNetwork : IAsyncDisposable
         .. _links.Values.Where(link => !link.IsConnected).OrderBy(link => link.NodeId).Select(
             link =>
                 $"node {link.NodeId} ({_members.GetValueOrDefault(link.NodeId)}) "
-                + $"{_journal.Reason(link.NodeId) ?? "has not connected yet"}"),
+                + $"{_journal.Reason(link.NodeId) ?? "is not connected"}"),
     ];
 
     /// <summary>Starts to listen and to dial. Does not wait for connections. Does nothing if it has started.</summary>

@@ -14,7 +14,7 @@ open Regatta.Testing.Sites
 let private refused (site: Site) (index: int) =
     $"node {index + 1} (127.0.0.1:{site.Nodes[index].Ports.Raft}) cannot be reached: Connection refused"
 
-let private unheard (site: Site) (index: int) = $"node {index + 1} (127.0.0.1:{site.Nodes[index].Ports.Raft}) has not connected yet"
+let private unheard (site: Site) (index: int) = $"node {index + 1} (127.0.0.1:{site.Nodes[index].Ports.Raft}) is not connected"
 
 /// Generous, as a node's own.
 let private patience = TimeSpan.FromSeconds 120.0

@@ -228,4 +228,5 @@ let private living =
             Expect.isTrue follows "the former leader site follows"
         })
 
-let tests = testList "forced promotion" ([ missed; living ] @ List.map Tier.medium [ ahead; missing; replaced; deposed; moved ])
+let tests =
+    testList "forced promotion" ([ missed; living ] @ List.map Tier.medium [ ahead; missing; replaced; deposed; moved ])

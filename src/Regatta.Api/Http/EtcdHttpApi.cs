@@ -8,6 +8,7 @@ using Regatta.Api.Transport;
 using Regatta.Server;
 using Regatta.Server.Access;
 using Regatta.Server.Kv;
+using Regatta.Server.Options;
 using Regatta.Server.Sites.Reports;
 
 namespace Regatta.Api.Http;
@@ -15,7 +16,7 @@ namespace Regatta.Api.Http;
 /// <summary>Serves what an etcd port has beside gRPC: the version, health checks, metrics and the JSON gateway. Thread-safe.</summary>
 /// <param name="metrics">Answers /metrics.</param>
 internal sealed class EtcdHttpApi(
-    Readiness readiness, LeaderPresence leaders, Authorizer access, RequestDelegate metrics, TimeProvider time)
+    Readiness readiness, LeaderPresence leaders, Authorizer access, RequestDelegate metrics, ServerOptions options, TimeProvider time)
 {
     private const string UnknownMethod = "Method is unimplemented.";
 
@@ -28,7 +29,7 @@ internal sealed class EtcdHttpApi(
     /// <param name="addServices">Adds the gRPC services that the gateway calls.</param>
     public RequestDelegate For(string table, Port port, Action<IServicePort> addServices)
     {
-        JsonApi json = new(port, Gateway, access, needsName: false, time);
+        JsonApi json = new(port, Gateway, access, needsName: false, options.MaxRequestBytes, time);
         addServices(json);
         RequestDelegate guardedMetrics = CallMemory.Counting(http => MetricsAsync(http, table, port), Gateway.RefuseAsync);
         return http => (HttpMethods.IsPost(http.Request.Method), http.Request.Path.Value) switch

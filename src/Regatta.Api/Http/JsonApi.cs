@@ -20,7 +20,8 @@ namespace Regatta.Api.Http;
 /// True if anonymous calls must be refused, because the gRPC port for clients requires a client certificate and this port asks for none.
 /// Its callers then need a token.
 /// </param>
-internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer access, bool needsName, TimeProvider time)
+/// <param name="maxRequestBytes">Of a request in its binary form.</param>
+internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer access, bool needsName, long maxRequestBytes, TimeProvider time)
     : ServiceBinderBase, IServicePort
 {
     /// <summary>In the body of one stream. Each takes a hundred times the memory of its shortest text.</summary>
@@ -149,13 +150,16 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
             throw HttpAdmission.NoName.ToRpcException();
     }
 
-    /// <exception cref="RpcException">INVALID_ARGUMENT: it is no such message.</exception>
+    /// <exception cref="RpcException">INVALID_ARGUMENT: it is no such message. RESOURCE_EXHAUSTED: it is too large.</exception>
     private T Parse<T>(ReadOnlyMemory<byte> json)
     {
         MessageDescriptor type = ((IMessage)Activator.CreateInstance<T>()!).Descriptor;
         try
         {
-            return (T)protocol.Parser.Parse(json.IsEmpty ? "{}" : WithExactIntegers(json.Span), type);
+            IMessage request = protocol.Parser.Parse(json.IsEmpty ? "{}" : WithExactIntegers(json.Span), type);
+            return request.CalculateSize() <= maxRequestBytes
+                ? (T)request
+                : throw new ServerError(ErrorKind.RequestTooLarge, $"the request has more than {maxRequestBytes} bytes").ToRpcException();
         }
         catch (Exception e) when (e is InvalidProtocolBufferException or InvalidJsonException or JsonException or FormatException)
         {

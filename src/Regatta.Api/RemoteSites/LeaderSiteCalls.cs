@@ -140,6 +140,9 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeaders
         && (e.StatusCode == StatusCode.DeadlineExceeded
             || (e.StatusCode == StatusCode.Cancelled && deadline.Token.IsCancellationRequested));
 
+    /// <summary>This node has closed the connection, because it stops or the leader site has changed.</summary>
+    private static bool IsClosedHere(RpcException e) => e.StatusCode == StatusCode.Cancelled && !IsAnswer(e.Trailers);
+
     private static ServerException WriteFailed(RpcException e, ChannelRoute route, ForwardedCall call, CallDeadline deadline)
     {
         string cause = LeaderSiteEndpoints.Describe(e, route.Address);
@@ -149,7 +152,7 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeaders
             return Refusal(e, route, call);
         if (IsLate(e, deadline))
             return deadline.Expired("the leader site did not answer in time; " + Failures.FateUnknown);
-        if (BrokenCall.Broke(e))
+        if (BrokenCall.Broke(e) || IsClosedHere(e))
             return new ServerException(ErrorKind.Unknown, $"{cause}: {Failures.FateUnknown}");
         return e.StatusCode == StatusCode.Unavailable
             ? new ServerException(ErrorKind.Unknown, $"leader error: {e.Status.Detail}: {Failures.FateUnknown}")
@@ -163,7 +166,7 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeaders
         WriteOutcome.Applied);
 
     private static ServerException ReadFailed(RpcException e, ChannelRoute route, ForwardedCall call) =>
-        BrokenCall.NeverSent(e) || BrokenCall.Broke(e)
+        BrokenCall.NeverSent(e) || BrokenCall.Broke(e) || IsClosedHere(e)
             ? new ServerException(ErrorKind.Unavailable, $"{LeaderSiteEndpoints.Describe(e, route.Address)}; {HereInstead}")
             : Refusal(e, route, call);
 

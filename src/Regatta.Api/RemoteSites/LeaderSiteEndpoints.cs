@@ -54,6 +54,7 @@ internal static class LeaderSiteEndpoints
         {
             _ when BrokenCall.NeverSent(e) => $"no node of the leader site answers at {address.Authority} ({BrokenCall.Cause(e)})",
             _ when BrokenCall.Cause(e) is { } cause => $"the connection to the leader site's node at {address.Authority} broke ({cause})",
+            { StatusCode: StatusCode.Cancelled } => $"the call to the leader site's node at {address.Authority} was cancelled",
             { Status.Detail: { Length: > 0 } detail } => $"the leader site's node at {address.Authority} says: {detail}",
             _ => $"the leader site's node at {address.Authority} answers {e.StatusCode} without a reason",
         };

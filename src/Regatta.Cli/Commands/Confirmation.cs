@@ -22,6 +22,9 @@ internal sealed class Confirmation
 
     public bool IsDryRun(Invocation run) => run.Get(_dryRun);
 
+    /// <summary>The operator is asked, and may answer long after the plan was made.</summary>
+    public bool Asks(Invocation run) => !run.Get(_yes);
+
     /// <summary>Prints the plan and asks. The plan is the output of a dry run; otherwise it goes to standard error.</summary>
     /// <param name="plan">One fact per line: what happens, what is lost, and where a better copy is.</param>
     /// <param name="answer">What the operator types to confirm, such as the name of the table.</param>

@@ -1,5 +1,6 @@
 using System.CommandLine;
 using Regatta.Cli.Input;
+using Regatta.Cli.Running;
 using Regatta.Client;
 using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
@@ -38,13 +39,12 @@ internal static class TableCommands
         return common.Runs(command, async (run, token) =>
         {
             string table = run.Get(name);
-            string[] plan =
-            [
-                $"delete table {table}, which has {await KeyCount.ReadAsync(run, table, KeySelection.All, token)}, at every site",
-                "only a backup can bring it back",
-            ];
+            KeyCount keys = await KeyCount.ReadAsync(run, table, KeySelection.All, token);
+            string[] plan = [$"delete table {table}, which has {keys}, at every site", "only a backup can bring it back"];
             if (!await confirmation.ConfirmAsync(run, plan, table, token))
                 return;
+            if (confirmation.Asks(run) && (await KeyCount.ReadAsync(run, table, KeySelection.All, token)).TableId != keys.TableId)
+                throw new CommandException(ExitCode.Failed, "the table may have been replaced; nothing was deleted", "repeat the command");
             await run.Client.Tables.DeleteAsync(table, token);
             await run.PrintFieldsAsync(("deleted", table));
         });

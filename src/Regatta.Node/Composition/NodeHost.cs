@@ -169,7 +169,7 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
     {
         GrpcPorts ports = parts.Get<GrpcPorts>();
         bool needsName = certificates.Api is { NeedsClientCertificate: true };
-        JsonApi json = new(ports.V1, ConnectProtocol.Instance, parts.Get<Authorizer>(), needsName, time);
+        JsonApi json = new(ports.V1, ConnectProtocol.Instance, parts.Get<Authorizer>(), needsName, options.MaxRequestBytes, time);
         parts.Get<V1Services>().AddTo(json);
         StalenessGauge staleness = parts.Get<StalenessGauge>();
         SiteLeadership leadership = parts.Get<SiteLeadership>();

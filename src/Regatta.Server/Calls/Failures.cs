@@ -57,6 +57,7 @@ internal static class Failures
     private static ServerException Of(GroupFailure failure, string? reason) => new(
         failure switch
         {
+            GroupFailure.NoLeader => ErrorKind.NoLeader,
             GroupFailure.Overloaded => ErrorKind.Overloaded,
             GroupFailure.DiskFull => ErrorKind.DiskFull,
             _ => ErrorKind.Unavailable,

@@ -5,13 +5,15 @@ using Regatta.Protocol.Channels;
 using Regatta.Protocol.Sessions;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
 using Regatta.Server.Kv.Reads;
 using Regatta.Server.Kv.Writes;
 
 namespace Regatta.Server.Kv.History;
 
 /// <summary>Writes an earlier value of one key again. This is a conditional write, so it works at any site. Thread-safe.</summary>
-internal sealed class KeyReverts(Authorizer access, ReadPipeline reads, WritePipeline writes, TableHistory history, TimeProvider time)
+internal sealed class KeyReverts(
+    Authorizer access, ReadPipeline reads, WritePipeline writes, TableHistory history, ServedTables tables, TimeProvider time)
 {
     private const string Choose = "choose a revision from `regatta kv history`";
 
@@ -37,6 +39,9 @@ internal sealed class KeyReverts(Authorizer access, ReadPipeline reads, WritePip
         if ((state as EarlierState.AtRevision)?.Revision > revision
             || (state as EarlierState.AtTime)?.Milliseconds / 1000 > time.GetUtcNow().ToUnixTimeSeconds())
             throw new ServerException(ErrorKind.FutureRevision, $"that is in the future: the table is at revision {revision}; {Choose}");
+        if (state is EarlierState.AtRevision at && tables.Get(table).Group.Reader.Break is { Previous: > 0 } jump
+            && jump.Skips(at.Revision))
+            throw ServerError.GivenUp(at.Revision, jump).ToException();
 
         KeyChange earlier = await FindAsync(history.KeyAsync(call, table, key), state, revision, plannedAt);
         KeyDifference found = new(key, read.Page!.Records.FirstOrDefault(), earlier.Record);

@@ -85,9 +85,7 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
                 }
                 catch (RevisionCompactedException) when (table.Break is { Previous: > 0 } jump && jump.Skips(revision))
                 {
-                    throw ServerError.Precondition(
-                        $"a recovery has given up or skipped revision {revision}: revisions jumped to {jump.Revision}, "
-                            + $"and the last one before the jump is {jump.Previous}").ToException();
+                    throw ServerError.GivenUp(revision, jump).ToException();
                 }
                 catch (RevisionCompactedException e)
                 {

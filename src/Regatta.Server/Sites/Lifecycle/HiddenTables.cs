@@ -131,7 +131,7 @@ internal sealed partial class HiddenTables(
         }
         catch (Exception) when (!isFilled && catalogue.FindTombstone(restore.Table.GroupId) is not null)
         {
-            throw Cancelled.ToException();
+            throw Cancelled.ToException(WriteOutcome.NotApplied);
         }
         catch
         {
@@ -188,12 +188,12 @@ internal sealed partial class HiddenTables(
                 if (present?.Number == restore.Number)
                     return;
                 if (await table.ObjectAsync(present) is { } objection)
-                    throw objection.ToException();
+                    throw objection.ToException(WriteOutcome.NotApplied);
                 if (table.IsDryRun)
                     return;
                 // Incarnations of a name only grow, or sessions and watches would take the old table for the new one.
                 if (present?.Number > restore.Number)
-                    throw IsNewer.ToException();
+                    throw IsNewer.ToException(WriteOutcome.NotApplied);
                 if (present is not null && present.Number != announced)
                 {
                     await retirement.AnnounceAsync(present, cancellationToken);
@@ -214,7 +214,7 @@ internal sealed partial class HiddenTables(
                     throw new IOException($"the table could not get its name: {outcome.Reason}");
                 // The name has changed hands, so look again; or somebody has ended the restore.
                 if (outcome.Failure == GroupFailure.None && !catalogue.Read().Restores.Contains(restore))
-                    throw Cancelled.ToException();
+                    throw Cancelled.ToException(WriteOutcome.NotApplied);
                 cancellationToken.ThrowIfCancellationRequested();
             }
         }

@@ -72,7 +72,7 @@ internal sealed class Router(
         if (leadership.Leads)
             throw ServerError.NotLeaderSite.ToException();
         if (comparesHistory && !isToGo && tables.Find(table) is { } here)
-            state = leadership.IsCurrent(here) ? StateOf(here) : throw ServerError.NotLeaderSite.ToException();
+            state = leadership.IsCurrent(here) ? StateOf(here) : throw NotCurrent(here).ToException();
         return new ForwardedCall(call, table, catalogue.History, access.CallerOf(call), state) { IsToGoRegatta = isToGo };
     }
 
@@ -84,6 +84,10 @@ internal sealed class Router(
         bool awaitsTable = leadership.Leads && tables.Find(name) is { } table && !leadership.HasBegun(table, next);
         return next.WaitAsync(awaitsTable ? NextChange.Unsignalled : RetryDelay, time, deadline.Token);
     }
+
+    private static ServerError NotCurrent(ServedTable table) => table.HasArrived
+        ? ServerError.NotLeaderSite
+        : ServerError.NotLeaderSite with { Message = $"{table.NotArrived}; {Failures.NothingHappened}" };
 
     /// <summary>Null: this node may have a different state than its site.</summary>
     private static FollowedState? StateOf(ServedTable table)
