@@ -8,7 +8,7 @@ EXTENDS Naturals, Sequences, FiniteSets
 CONSTANTS
     Sites,      \* 0 .. n - 1; site 0 has founded the history
     MaxEpoch,   \* the largest number of an epoch
-    ForcedStep, \* what a forced promotion adds to the number
+    MaxJump,    \* the most that a forced promotion adds to the number; nodes take it from their clock
     MaxWrites,
     Disasters,  \* how often an operator may promote a site without the leader site
     Broken      \* the injected bug; "nothing" is the correct system
@@ -72,12 +72,12 @@ Appoint(s, successor) ==
     /\ UNCHANGED <<table, heard, surplus, answered, disasters>>
 
 (* After a disaster: an operator's word, whatever the leader site does. *)
-Promote(s) ==
+Promote(s, number) ==
     /\ ~(Leads(s) /\ HasBegun(s))
     /\ disasters < Disasters
-    /\ Latest(s).number + ForcedStep <= MaxEpoch
+    /\ Latest(s).number < number /\ number <= Latest(s).number + MaxJump
     /\ disasters' = disasters + 1
-    /\ catalogue' = [catalogue EXCEPT ![s] = Append(@, [number |-> Latest(s).number + ForcedStep, site |-> s, by |-> s])]
+    /\ catalogue' = [catalogue EXCEPT ![s] = Append(@, [number |-> number, site |-> s, by |-> s])]
     /\ UNCHANGED <<table, heard, surplus, answered>>
 
 (* The site that has begun an epoch in the catalogue does so in each table. *)
@@ -126,7 +126,8 @@ PullTable(s, other) ==
     /\ UNCHANGED <<catalogue, heard, answered, disasters>>
 
 Step ==
-    \/ \E s \in Sites : Write(s) \/ Promote(s) \/ Begin(s) \/ Restart(s)
+    \/ \E s \in Sites : Write(s) \/ Begin(s) \/ Restart(s)
+    \/ \E s \in Sites : \E number \in 1..MaxEpoch : Promote(s, number)
     \/ \E s, other \in Sites : Appoint(s, other) \/ Hear(s, other) \/ PullCatalogue(s, other) \/ PullTable(s, other)
 
 Spec == Init /\ [][Step]_vars

@@ -18,7 +18,7 @@ MayPull(s, ours, theirs) == IsPrefix(ours, theirs) \/ Pulled(s, ours, theirs) = 
 Happens(e) ==
     CASE e.action = "Write" -> Write(e.site) /\ table'[e.site] = e.history
       [] e.action = "Begin" -> Begin(e.site) /\ table'[e.site] = e.history
-      [] e.action = "Promote" -> Promote(e.site) /\ catalogue'[e.site] = e.history
+      [] e.action = "Promote" -> Promote(e.site, EpochOf(e.history).number) /\ catalogue'[e.site] = e.history
       [] e.action = "Appoint" -> Appoint(e.site, EpochOf(e.history).site) /\ catalogue'[e.site] = e.history
       [] e.action = "Hear" ->
             /\ heard' = [heard EXCEPT ![e.site] = EpochOf(e.history)]

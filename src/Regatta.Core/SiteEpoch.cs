@@ -11,9 +11,6 @@ namespace Regatta.Core;
 /// </param>
 public readonly record struct SiteEpoch(long Number, Guid Site, Guid By) : IComparable<SiteEpoch>
 {
-    /// <summary>What an operator's forced promotion adds to the number, so that it outranks handovers that its site has missed.</summary>
-    public const long ForcedStep = 100;
-
     /// <summary>The site has begun the epoch itself, perhaps without some writes of the former leader site.</summary>
     public bool IsForced => Number > 0 && By == Site;
 

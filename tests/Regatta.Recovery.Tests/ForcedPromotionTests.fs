@@ -199,7 +199,7 @@ let private moved =
         })
 
 let private missed =
-    simulated "a forced promotion is not undone by planned ones that the site has missed" (fun fleet ->
+    simulated "a forced promotion is not undone by promotions that the site has missed" (fun fleet ->
         task {
             let! first = fleet.Leader()
             let! second = fleet.Follower(first, named "second")
@@ -207,7 +207,9 @@ let private missed =
             do! knows absent "second"
             do! absent.Stop()
             do! second.Run "site promote" |> succeeds
-            do! first.Run "site promote" |> succeeds
+            do! first.Run "site promote --force --yes" |> succeeds
+            let forced = stopwatch ()
+            do! until "the clock has advanced" (fun () -> task { return forced().TotalSeconds > 1. })
             do! first.Stop()
             do! second.Stop()
             do! absent.Start()

@@ -62,8 +62,8 @@ let private announcements =
     let known = [ hearAt [ here ] foreign ]
 
     [ "of epoch 0 is ignored", [ hearAt [ here ] first ], SiteEffects.None, []
-      "of the highest epoch counts", [ hearAt [ here ] (epoch 1_048_576 low low) ], changed, [ here ]
-      "above the highest epoch is ignored", [ hearAt [ here ] (epoch 1_048_577 low low) ], SiteEffects.None, []
+      "of the highest epoch counts", [ hearAt [ here ] (epoch 2_147_483_646 low low) ], changed, [ here ]
+      "above the highest epoch is ignored", [ hearAt [ here ] (epoch 2_147_483_647 low low) ], SiteEffects.None, []
       "of an older epoch is ignored", known @ [ hearAt [ there ] forced ], SiteEffects.None, [ here ]
       "that is repeated is ignored", known @ known, SiteEffects.None, [ here ]
       "without addresses keeps the known ones", known @ [ hear foreign ], SiteEffects.None, [ here ]
@@ -146,7 +146,15 @@ let private proposals =
     testCase "a proposed epoch follows all that the site knows" (fun () ->
         Expect.equal ((after follower [ apply forced ]).EpochToAppoint high) (epoch 2 high me) "planned"
         let state = after follower [ hear later ]
-        Expect.equal (state.EpochToPromote 1L, state.EpochToPromote 5L) (epoch 102 me me, epoch 105 me me) "forced")
+        let year number = DateTimeOffset(number, 1, 1, 0, 0, 0, TimeSpan.Zero)
+
+        for site, inTables, now, expected in
+            [ state, 1L, 2020, 3
+              state, 5L, 2020, 6
+              state, 5L, 2027, 365 * 86_400
+              state, 5L, 3000, 2_000_000_000
+              after recovered [], 0L, 2027, 1 ] do
+            Expect.equal (site.EpochToPromote(inTables, year now)) (epoch expected me me) $"forced in {now}")
 
 let private obstacle =
     testCase "a failed takeover keeps the role and notes the reason" (fun () ->

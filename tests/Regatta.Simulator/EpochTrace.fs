@@ -12,7 +12,11 @@ open Regatta.Testing.Simulation.Groups
 type EpochTrace(fleet: Fleet, oracle: Oracle) =
     let ids = fleet.Sites |> List.map _.Id
     let numberOf (id: Guid) = (List.sort ids |> List.findIndex ((=) id)) - (List.sort ids |> List.findIndex ((=) ids.Head))
-    let show (epoch: SiteEpoch) = $"[number |-> {epoch.Number}, site |-> {numberOf epoch.Site}, by |-> {numberOf epoch.By}]"
+
+    /// Forced epochs jump to the clock. Without the seconds before this run, they fit into TLC's integers.
+    let skipped = RevisionClock.At(fleet.World.Clock.GetUtcNow().AddHours -1.0) / RevisionClock.PerSecond
+
+    let show (epoch: SiteEpoch) = $"[number |-> {epoch.Number % skipped}, site |-> {numberOf epoch.Site}, by |-> {numberOf epoch.By}]"
 
     let histories = Dictionary<ChainHash, string list>()
     let reached = Dictionary<Site * int64, int64>()
@@ -47,7 +51,7 @@ type EpochTrace(fleet: Fleet, oracle: Oracle) =
                 relyOn site (fun _ -> true)
                 add (if isCatalogue then "PullCatalogue" else "PullTable") site histories[now.Chain]
         elif now.Epoch <> entry.Before.Epoch && isCatalogue then
-            relyOn site (fun epoch -> now.Epoch.IsForced && epoch.Number + SiteEpoch.ForcedStep <= now.Epoch.Number)
+            relyOn site (fun epoch -> now.Epoch.IsForced && epoch.Number < now.Epoch.Number)
             originate (if now.Epoch.IsForced then "Promote" else "Appoint") (show now.Epoch)
         elif now.Epoch <> entry.Before.Epoch then
             originate "Begin" (show now.Epoch)

@@ -98,12 +98,7 @@ type Operator(fleet: Fleet, oracle: Oracle, team: Releases.Team option) =
 
             // It must have caught up with every trusted site that it could ask.
             match fleet.Table(site.Nodes[0], Layout.kept) with
-            | Some own when
-                outcome.Code = 0
-                && own.Epoch.IsForced
-                && own.Epoch.Site = site.Id
-                && own.Epoch.Number = before.Number + Regatta.Core.SiteEpoch.ForcedStep
-                ->
+            | Some own when outcome.Code = 0 && own.Epoch.IsForced && own.Epoch.Site = site.Id && oracle.Preceding own.Epoch = before ->
                 for other, copy in copies do
                     let isTrusted = fleet.PlanOf(other).MayLead && fleet.Refused.Count = 0 && limited.Count = 0
                     let isNewer = copy.Incarnation = own.Applied.Incarnation && copy.Epoch = before && copy.Revision > own.Break.Previous

@@ -21,6 +21,7 @@ type Oracle(fleet: Fleet) =
     let seen = HashSet<struct (Guid * ChainHash)>()
     let bootedAt = Dictionary<Site, float>()
     let linkedSince = Dictionary<Site * Site, float>()
+    let preceding = Dictionary<SiteEpoch, SiteEpoch>()
     let forcing = HashSet<Site>()
     let mutable latest = SiteEpoch()
     let mutable latestSince = 0.0
@@ -91,7 +92,8 @@ type Oracle(fleet: Fleet) =
     let begins (site: Site) (entry: AppliedEntry) (epoch: SiteEpoch) =
         journal.Reaches(if epoch.IsForced then "forced epoch" else "planned epoch")
         if epoch.IsForced && fleet.Refused.Contains site then journal.Reaches "refusal ignored"
-        if epoch.Number <= latest.Number then journal.Reaches "rival epochs"
+        preceding[epoch] <- latest
+        if entry.Before.Epoch <> latest then journal.Reaches "rival epochs"
 
         if epoch.IsForced && not (forcing.Contains site) && site <> leaders.Head && couldKnow site entry then
             journal.Finds(
@@ -167,6 +169,9 @@ type Oracle(fleet: Fleet) =
     member _.Leaders = leaders
 
     member _.Latest = latest
+
+    /// The epoch that was the latest when this one began.
+    member _.Preceding(epoch: SiteEpoch) = preceding.GetValueOrDefault(epoch, epoch)
 
     /// The sites at which an operator has asked for a forced promotion.
     member _.Forcing = forcing

@@ -26,7 +26,7 @@ internal static class CatalogueKeys
     private const long FirstTableGroup = 10_000;
 
     // Bits of a table's number that hold the catalogue revision. The site epoch is above them.
-    private const int RevisionBits = 40;
+    private const int RevisionBits = 32;
 
     public static ReadOnlyMemory<byte> Tables { get; } = "table/"u8.ToArray();
 

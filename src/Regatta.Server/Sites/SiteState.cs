@@ -34,8 +34,11 @@ internal enum SiteRole
 /// <param name="Succeeds">The epoch in which this site led under another id, before <c>regatta site recover</c>; null: none.</param>
 internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds)
 {
-    // More changes of the leader site than there can be. A wrong number could not be taken back: later epochs have higher ones.
-    private const long MostNumber = 1 << 20;
+    // The highest number that fits into the ids of tables. A wrong one could not be taken back: later epochs have higher ones.
+    private const long MostNumber = int.MaxValue - 1;
+
+    // In the year 2089. A wrong clock must not use up the numbers.
+    private const long LastSecond = 2_000_000_000;
 
     public SiteRole Role { get; private init; }
 
@@ -90,11 +93,15 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
     public SiteEpoch EpochToAppoint(Guid successor) => new(Own.Number + 1, successor, Site);
 
     /// <summary>
-    /// The epoch that a site proposes to its catalogue to lead by force. A recovered site takes the smallest step: its disk may be old.
+    /// The epoch that a site proposes to its catalogue to lead by force. Its number jumps to the seconds since 2026, and so outranks
+    /// promotions that the site has missed. That of a recovered site does not: no operator has chosen its disk over other sites.
     /// </summary>
     /// <param name="inTables">The highest epoch number of any table. It may be ahead: a restart forgets what was heard.</param>
-    public SiteEpoch EpochToPromote(long inTables) =>
-        new(Math.Max(Latest.Number, inTables) + (Role == SiteRole.Recovered ? 1 : SiteEpoch.ForcedStep), Site, Site);
+    public SiteEpoch EpochToPromote(long inTables, DateTimeOffset now)
+    {
+        long second = Role == SiteRole.Recovered ? 0 : Math.Min(RevisionClock.At(now) / RevisionClock.PerSecond, LastSecond);
+        return new(Math.Max(Math.Max(Latest.Number, inTables) + 1, second), Site, Site);
+    }
 
     /// <summary>The event that it is for this site when its catalogue reaches an epoch.</summary>
     public SiteEvent EventOf(SiteEpoch applied) =>

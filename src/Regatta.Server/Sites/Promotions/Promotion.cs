@@ -206,7 +206,7 @@ internal sealed partial class Promotion(
         if (request.BumpRevision > 0)
             _ = breaks.Above(plan.Tables.Max(static table => (long)table.FormerLeaderRevision), request.BumpRevision);
         long inTables = served.Snapshot.Tables.Select(static table => table.Group.Reader.Epoch.Number).DefaultIfEmpty().Max();
-        await BeginAsync(leadership.Current.EpochToPromote(inTables), deadline, (long)request.BumpRevision);
+        await BeginAsync(leadership.Current.EpochToPromote(inTables, time.GetUtcNow()), deadline, (long)request.BumpRevision);
         // A former leader site that still answers must stop before the operator hears of success.
         await gossip.ExchangeAsync(leading, deadline.Token);
         // The epoch does not begin in these tables. So after a crash they are still missing, and the command can be repeated.
