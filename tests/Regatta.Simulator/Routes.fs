@@ -30,6 +30,7 @@ type Routes(fleet: Fleet, oracle: Oracle) =
     let isInCycle (site: Site) (from: float) =
         let answers one relay =
             oracle.CouldAsk(one, relay, from)
+            && not (fleet.Refused.Contains one)
             && oracle.IsNear(one, relay)
             && slowAt.GetValueOrDefault((one, relay), -infinity) < from
 
