@@ -32,13 +32,13 @@ let private lag (positions: (string * AppliedState) list) (node: Node) =
     |> Option.orElseWith (fun () -> Seq.tryHead node.NotReadyReasons |> Option.map ((+) "is not ready: "))
     |> Option.map (fun text -> node.Site, $"{node.Name} {text}")
 
-/// A site must return to the relay that it prefers, unless that could close a cycle.
+/// A site must return to the relay that it prefers, unless that could close a cycle, or the relay is far from the leader site and so lags.
 let private detour (fleet: Fleet) (oracle: Oracle) (site: Site) =
     match fleet.UpstreamsOf site with
     | relay :: _ when oracle.Latest.Number = 0L && fleet.UpstreamsOf relay = oracle.Leaders && oracle.IsNear(site, relay) ->
         let isConfigured = site.Options["replication.leader-address"].StartsWith relay.Addresses
 
-        if isConfigured && site.Nodes[0].Relay <> relay.Name then
+        if isConfigured && oracle.IsNear(relay, oracle.Leaders.Head) && site.Nodes[0].Relay <> relay.Name then
             Some(site, $"{site.Name} has not returned to {relay.Name}")
         else
             None
