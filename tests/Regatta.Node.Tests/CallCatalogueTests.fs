@@ -28,7 +28,9 @@ let private check (row: Row) =
             match (nonNull call.Exception).InnerException with
             // A watch ends with a message of its stream.
             | :? RpcException as e when row.Call <> "Watch" ->
-                Expect.isNotEmpty (Regatta.Protocol.Channels.ErrorDetails.Of(e).Reason) "the reason"
+                let reason = Regatta.Protocol.Channels.ErrorDetails.Of(e).Reason
+                Expect.isNotEmpty reason "the reason"
+                if row.Message = "the group has no leader" && row.Call = "Put" then Expect.equal reason "NO_LEADER" "the reason"
                 Expect.equal (int (Regatta.Api.Messages.V1Errors.Read e).General) (int row.Code) "the status of the reason"
             | _ -> ()
     }

@@ -120,4 +120,15 @@ let private load =
             Expect.equal (report, keys) ("written 10000\nfailed 0", "10000") "report and keys"
         })
 
-let tests = testList "keys" [ history; reverting; Tier.medium load ]
+let private oversized =
+    drill "a request in JSON has the same size limit as a binary one" (fun fleet ->
+        task {
+            let! node = fleet.Leader()
+            let put = V1.PutRequest(Table = bytes "default", Key = bytes "a", Value = bytes (String.replicate 4_500_000 "x"))
+            use body = new System.Net.Http.StringContent(string put, System.Text.Encoding.UTF8, "application/json")
+            use! reply = http.PostAsync($"{node.Rest}/regatta.v1.KV/Put", body)
+            let! text = reply.Content.ReadAsStringAsync()
+            Expect.stringContains text "the request has more than" "the refusal"
+        })
+
+let tests = testList "keys" [ history; reverting; Tier.medium load; Tier.medium oversized ]

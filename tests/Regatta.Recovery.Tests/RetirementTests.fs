@@ -59,7 +59,7 @@ let private draft =
         task {
             let! node = fleet.Leader()
             let plan = fleet.Path "plan.yaml"
-            File.WriteAllText(plan, "rings: [{ name: canary, sites: [west], bake: 1s }, { name: world, bake: 1s }]")
+            File.WriteAllText(plan, "rings: [{ name: canary, sites: [default], bake: 1s }, { name: world, bake: 1s }]")
 
             for delay in 0..2..30 do
                 do! runAll node.Run [ $"table create t{delay}"; $"release init t{delay} --plan {plan}" ]

@@ -2,6 +2,7 @@ using Google.Protobuf;
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
 using Regatta.Protocol.Peer;
+using Regatta.Protocol.V1Ext;
 using Regatta.Server.Calls;
 using Regatta.Server.Options;
 
@@ -25,6 +26,9 @@ internal sealed class RingAlias(
 
     /// <summary>False once the table has been deleted or replaced.</summary>
     public bool MayGetRing(ServedTable table) => served.Snapshot.Find(table.Name) == table;
+
+    /// <summary>Staged releases are being removed from the table, and with them the names of its draft and rings.</summary>
+    public bool IsEnding(ServedTable table) => staged.DecisionOf(table)?.Phase == ReleasePhase.Removing;
 
     /// <summary>The header with the newest revision that the table's readers see.</summary>
     public ReplyHeader Newest(ServedTable table) =>

@@ -1,5 +1,4 @@
 using Regatta.Core;
-using Regatta.Protocol.V1Ext;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Sites.Lifecycle;
@@ -7,7 +6,7 @@ using Regatta.Server.Sites.Lifecycle;
 namespace Regatta.Server.Kv;
 
 /// <summary>Refuses the writes and lease calls of clients while their table is staged or being imported. Thread-safe.</summary>
-internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, StagedTables staged)
+internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, RingAlias alias)
 {
     /// <summary>Costs two volatile reads unless the table is read-only.</summary>
     /// <exception cref="ServerException">The table is read-only.</exception>
@@ -24,7 +23,7 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
         {
             string name = StagedName.TableOf(draft.Name);
             bool isKept = served.Snapshot.Find(name) is { } table
-                ? (await table.Group.ReadBarrierAsync(deadline.Token)).Succeeded && staged.DecisionOf(table)?.Phase != ReleasePhase.Removing
+                ? (await table.Group.ReadBarrierAsync(deadline.Token)).Succeeded && !alias.IsEnding(table)
                 : catalogue.Find(name) is null;
             // The draft's barrier comes last: it fails if the removal has finished meanwhile.
             if (isKept && (await draft.Group.ReadBarrierAsync(deadline.Token)).Succeeded)
