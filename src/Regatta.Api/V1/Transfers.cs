@@ -24,8 +24,10 @@ internal static class Transfers
             {
                 throw ServerError.Invalid(e.Message).ToException();
             }
-            catch (Exception e) when (e is IOException or TimeoutException && !token.IsCancellationRequested)
+            catch (Exception e) when (e is IOException or TimeoutException)
             {
+                // A proposal that was cancelled fails in the same way.
+                token.ThrowIfCancellationRequested();
                 throw ServerError.Unavailable(e.Message).ToException();
             }
         });
