@@ -82,10 +82,13 @@ type Fleet(world: World, plan: Plan, journal: Journal) =
     member _.Table(node: Node, name: string) =
         node.Tables |> Seq.tryPick (fun (struct (other, store)) -> if other = name then Some store else None)
 
-    /// Whether the site was recovered from a disk on which the recreated table had not begun, and asks the operator to give that table up.
-    member fleet.AwaitsGivingUp(site: Site) =
-        fleet.Table(site.Nodes[0], Layout.recreated) |> Option.exists (fun table -> table.Revision = 0L)
-        && site.Nodes[0].NotReadyReasons |> Seq.exists _.EndsWith($"--give-up-tables {Layout.recreated}")
+    /// A new table that had not begun on the disk from which the site was recovered. The site asks the operator to give it up.
+    member _.TableToGiveUp(site: Site) =
+        let isNamed (table: string) = site.Nodes[0].NotReadyReasons |> Seq.exists _.EndsWith($"--give-up-tables {table}")
+
+        site.Nodes[0].Tables
+        |> Seq.tryPick (fun (struct (name, store)) ->
+            if (name = Layout.recreated || name.StartsWith "new-") && store.Revision = 0L && isNamed name then Some name else None)
 
     member _.Sleep(seconds: float) = Task.Delay(TimeSpan.FromSeconds seconds, world.Clock)
 

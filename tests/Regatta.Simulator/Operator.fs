@@ -308,9 +308,9 @@ type Operator(fleet: Fleet, oracle: Oracle, team: Releases.Team option) =
     /// Does what the guides say to sites that cannot catch up by themselves. Repeat it until they agree.
     member _.Repair() =
         task {
-            if fleet.AwaitsGivingUp(leader ()) then
-                do! run (leader ()) $"site promote --force --yes --give-up-tables {Layout.recreated}"
-                do! run (leader ()) $"table create {Layout.recreated}"
+            for table in Option.toList (fleet.TableToGiveUp(leader ())) do
+                do! run (leader ()) $"site promote --force --yes --give-up-tables {table}"
+                do! run (leader ()) $"table create {table}"
 
             for site in List.ofSeq (Seq.distinct (Seq.append fleet.Refused limited)) do
                 do! run (leader ()) $"site unset {site.Name} --yes"

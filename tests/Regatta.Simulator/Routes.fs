@@ -45,7 +45,7 @@ type Routes(fleet: Fleet, oracle: Oracle) =
             oracle.CouldAsk(site, leader, journal.Seconds - float bound)
             && oracle.IsNear(site, leader)
             && (oracle.Circumstances site).IsEmpty
-            && not (fleet.AwaitsGivingUp leader)
+            && (fleet.TableToGiveUp leader).IsNone
         then
             match fleet.Table(site.Nodes[0], Layout.kept) with
             | Some own when
