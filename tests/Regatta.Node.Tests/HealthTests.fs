@@ -51,6 +51,11 @@ let tests =
                       node.Host.Set("t", Refuses(GroupFailure.NoLeader, "no leader"))
                       let! third = next call
                       Expect.equal third (Some notServing) "without leader"
+                      let! refusal = Status.ofCall (node.Clients.Tables.DeleteAsync(DeleteTableRequest(Name = "t")).ResponseAsync)
+                      Expect.stringContains refusal.Detail "was not changed" "a deletion that cannot be announced"
+                      node.Host.Set("t", Works)
+                      let! healed = next call
+                      Expect.equal healed (Some serving) "with a leader again"
                       let! _ = node.Clients.Tables.DeleteAsync(DeleteTableRequest(Name = "t"))
                       let! fourth = next call
                       Expect.equal fourth (Some unknown) "deleted"

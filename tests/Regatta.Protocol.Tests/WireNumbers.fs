@@ -880,7 +880,8 @@ let private messages =
         "20 is_approved bool"
         "21 is_reported_stuck bool"
         "22 kept regatta.peer.KeptEvidence"
-        "23 failures repeated regatta.peer.FailedRelease" ]
+        "23 failures repeated regatta.peer.FailedRelease"
+        "24 removable_draft optional int64" ]
       "regatta.peer.WebhookCursor", [ "1 done int64"; "2 dropped int64"; "3 problem string" ]
       "regatta.peer.KeptEvidence",
       [ "1 release int64"

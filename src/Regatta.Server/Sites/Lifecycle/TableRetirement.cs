@@ -10,9 +10,13 @@ using Regatta.Tables.Hosting;
 namespace Regatta.Server.Sites.Lifecycle;
 
 /// <summary>The step before a table is deleted or replaced, on which <see cref="ListedGroup"/> relies. Thread-safe.</summary>
-internal sealed class TableRetirement(IGroupHost groups, TableReconciler reconciler, SiteRpc site, ServerOptions options, TimeProvider time)
+internal sealed class TableRetirement(
+    IGroupHost groups, TableCatalogue catalogue, TableReconciler reconciler, SiteRpc site, ServerOptions options, TimeProvider time)
 {
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(30);
+
+    // A table that a majority has lost never opens, and only its deletion ends that wait.
+    private static readonly TimeSpan OpenTimeout = TimeSpan.FromSeconds(2);
 
     /// <summary>
     /// Completes when the table's log has a <see cref="RetireCommand"/>, or when too few nodes can run its group to commit anything.
@@ -48,7 +52,13 @@ internal sealed class TableRetirement(IGroupHost groups, TableReconciler reconci
     public async Task<NodeResponse> AnswerAsync(RetireRequest request, CancellationToken cancellationToken)
     {
         if (!groups.TryGet(request.GroupId, out _))
-            await reconciler.WaitAsync(request.ListedAt, cancellationToken);
+        {
+            await catalogue.Group.WaitForRevisionAsync(request.ListedAt, cancellationToken);
+            using TimeLimit opening = new(OpenTimeout, time, cancellationToken);
+            await reconciler.WaitAsync(request.ListedAt, opening.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            cancellationToken.ThrowIfCancellationRequested();
+        }
+
         if (!groups.TryGet(request.GroupId, out ITableGroup? group) || group.Fault is not null)
             return new() { Retired = false };
         while (!group.Reader.IsRetiring)
