@@ -51,9 +51,10 @@ internal sealed record ServerError(ErrorKind Kind, string Message)
     public static ServerError OtherRing(long revision) =>
         new(ErrorKind.Compacted, $"revision {revision} is not a revision of this site's ring; read the table at its latest revision");
 
-    public static ServerError GivenUp(long revision, HistoryBreak jump) => Precondition(
-        $"a recovery has given up or skipped revision {revision}: revisions jumped to {jump.Revision}, "
-            + $"and the last one before the jump is {jump.Previous}");
+    public static ServerError GivenUp(long revision, HistoryBreak jump) => Precondition(jump.Skips(revision)
+        ? $"a recovery has given up or skipped revision {revision}: revisions jumped to {jump.Revision}, "
+            + $"and the last one before the jump is {jump.Previous}"
+        : $"an earlier recovery may have given up revision {revision}; choose a time, or a revision from {jump.Earlier} on");
 
     public static ServerError Precondition(string message) => new(ErrorKind.FailedPrecondition, message);
 

@@ -324,6 +324,27 @@ let private copiedEarly =
             Expect.isGreaterThan next lost "the next revision"
         })
 
+let private twoBreaks =
+    simulated "a lost revision is refused after a second history break, and a kept one is not" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let! kept = leader.Put("key", "kept")
+
+            for _ in 1..2 do
+                do! leader.Stop()
+                let restore = leader.CopyDisk()
+                do! leader.Start()
+                let! _ = leader.Put("key", "lost")
+                do! leader.Stop()
+                restore ()
+                do! leader.Start()
+
+            for command in [ "kv get key --min-revision"; "kv revert key --to" ] do
+                let! refused = leader.Run $"{command} {kept + 1L}"
+                Expect.stringContains refused.Errors "given up" command
+                do! leader.Run $"{command} {kept}" |> succeeds
+        })
+
 let private restoredUnnoticed =
     simulated "a table that a replaced leader site has restored continues above its revisions when the sites meet" (fun fleet ->
         task {
@@ -462,6 +483,7 @@ let tests =
         [ Tier.medium repeated
           imported
           copiedEarly
+          twoBreaks
           Tier.medium unsetClock
           forcedPromotion
           Tier.medium surplusOfRestored

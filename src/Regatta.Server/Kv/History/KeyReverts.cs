@@ -39,9 +39,9 @@ internal sealed class KeyReverts(
         if ((state as EarlierState.AtRevision)?.Revision > revision
             || (state as EarlierState.AtTime)?.Milliseconds / 1000 > time.GetUtcNow().ToUnixTimeSeconds())
             throw new ServerException(ErrorKind.FutureRevision, $"that is in the future: the table is at revision {revision}; {Choose}");
-        if (state is EarlierState.AtRevision at && tables.Get(table).Group.Reader.Break is { Previous: > 0 } jump
-            && jump.Skips(at.Revision))
-            throw ServerError.GivenUp(at.Revision, jump).ToException();
+        if (state is EarlierState.AtRevision at && tables.Get(table).Group.Reader is { Break.Previous: > 0 } reader
+            && reader.MayHaveGivenUp(at.Revision))
+            throw ServerError.GivenUp(at.Revision, reader.Break).ToException();
 
         KeyChange earlier = await FindAsync(history.KeyAsync(call, table, key), state, revision, plannedAt);
         KeyDifference found = new(key, read.Page!.Records.FirstOrDefault(), earlier.Record);

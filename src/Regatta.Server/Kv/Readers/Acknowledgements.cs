@@ -31,7 +31,7 @@ internal sealed class Acknowledgements(
         using CallDeadline deadline = request.Rejected ? deadlines.Start(call, RejectionDeadline) : deadlines.Start(call);
         await WaitAsync(
             ring, request.Revision, deadline, $"this node does not have revision {request.Revision}; check the number, or try again");
-        if (ring.Group.Reader.Break.Skips(request.Revision))
+        if (ring.Group.Reader.MayHaveGivenUp(request.Revision))
             return new AcknowledgeResponse();
 
         // Even a rejection that is refused must keep the release from passing.

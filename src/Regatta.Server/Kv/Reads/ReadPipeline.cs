@@ -45,7 +45,7 @@ internal sealed class ReadPipeline(
                         : await local.ReadAsync(call, source, query, needed);
                     await confirmed;
                     rings.Verify(call, table, choice, query, needed, result.Header);
-                    return Finish(call, table, choice, query, needed, result);
+                    return Finish(call, table, choice, query, recency, needed, result);
                 }
                 catch (Exception e) when (rings.ShouldRepeat(call, table, choice, e))
                 {
@@ -95,7 +95,7 @@ internal sealed class ReadPipeline(
                 if (!hasSent)
                     rings.Verify(call, table, choice, query, needed, page.Header);
                 hasSent = true;
-                return send(Finish(call, table, choice, query, needed, page), cancellationToken);
+                return send(Finish(call, table, choice, query, recency, needed, page), cancellationToken);
             }
         }
     }
@@ -106,7 +106,8 @@ internal sealed class ReadPipeline(
         hotKeys.Count(table, query);
     }
 
-    private ReadResult Finish(Call call, ByteString table, RingChoice? choice, Query query, in Recency recency, ReadResult result)
+    private ReadResult Finish(
+        Call call, ByteString table, RingChoice? choice, Query query, in Recency asked, in Recency needed, ReadResult result)
     {
         // The table may have been erased while the read waited.
         if (result.Header.Revision == 0)
@@ -118,7 +119,10 @@ internal sealed class ReadPipeline(
 
         if (choice is not null)
             result = RingReads.Present(choice, result);
-        sessions.ThrowIfGivenUp(call, table, recency.MinRevision);
+        sessions.ThrowIfGivenUp(call, table, needed.MinRevision);
+        // The session's later revision says nothing about the one that the caller has named.
+        if (asked.MinRevision < needed.MinRevision)
+            sessions.ThrowIfGivenUp(call, table, asked.MinRevision);
         sessions.Note(call, table, result.Header);
         if (choice is not null)
             feedback.Read(call, choice.Table.Name, query, result);

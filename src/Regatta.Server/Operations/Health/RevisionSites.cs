@@ -49,12 +49,9 @@ internal sealed class RevisionSites(
             return $"revision {requested} is not a revision of this site's ring; ask at the site where you read it";
         if (requested > (ulong)table.Revision)
             return $"this node has the table only up to revision {table.Revision}; check the number, or ask at the leader site";
-        long revision = (long)requested;
-        // A skipped revision has the chain hash of its break, and so has the revision after it.
-        bool isKept = !table.Break.MaySkip(revision) || (!table.Break.Skips(revision)
-            && table.ReadChain(revision) is { Found: true } at && table.ReadChain(revision + 1) is { Found: true } next
-            && at.Chain != next.Chain);
-        return isKept ? null : $"revision {revision} may have been given up in a recovery; ask about {table.Break.Revision} or a later one";
+        return table.MayHaveGivenUp((long)requested)
+            ? $"revision {requested} may have been given up in a recovery; ask about {table.Break.Revision} or a later one"
+            : null;
     }
 
     /// <summary>Decides whether another site has a revision that this node has.</summary>

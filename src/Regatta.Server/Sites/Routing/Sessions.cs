@@ -26,7 +26,7 @@ internal sealed class Sessions(
     public bool Allows(Call call, ByteString name, ServedTable replaced) => call.Session is not { } session
         || (session.Find(_history, name.Span) is { } seen
             ? seen.Number == replaced.Incarnation.Number && alias.Serving(replaced).Group.Reader is var reader
-                && seen.Revision <= reader.Revision && !reader.Break.MaySkip(seen.Revision) && reader.Staging.Owns(seen.Revision)
+                && seen.Revision <= reader.Revision && !reader.MayHaveGivenUp(seen.Revision) && reader.Staging.Owns(seen.Revision)
             : session.HasRoomFor(_history, name.Span) && session.OtherHistory(_history, name.Span) is null);
 
     /// <summary>Adds what a reply shows to the call's session, if it has one.</summary>
@@ -51,7 +51,7 @@ internal sealed class Sessions(
     public void ThrowIfGivenUp(Call call, ByteString name, long revision)
     {
         if (revision > 0 && tables.Find(name) is { } table)
-            ThrowIfGivenUp(call, name, table, revision, byAnyBreak: false);
+            ThrowIfGivenUp(call, name, table, revision);
     }
 
     private async ValueTask<long> SeenAsync(Call call, SessionToken session, ByteString name)
@@ -71,7 +71,7 @@ internal sealed class Sessions(
                 return 0;
             if (table.Incarnation.Number != seen.Number)
                 throw Refused(call, name, table, "the table that the session has seen was deleted and created again");
-            ThrowIfGivenUp(call, name, table, seen.Revision, byAnyBreak: true);
+            ThrowIfGivenUp(call, name, table, seen.Revision);
             return seen.Revision;
         }
 
@@ -107,32 +107,30 @@ internal sealed class Sessions(
         }
     }
 
-    /// <param name="byAnyBreak">Also if a break before the latest one may have skipped the revision.</param>
-    private void ThrowIfGivenUp(Call call, ByteString name, ServedTable table, long revision, bool byAnyBreak)
+    private void ThrowIfGivenUp(Call call, ByteString name, ServedTable table, long revision)
     {
         RingChoice? choice = alias.Resolve(table);
         // Only the client's ring can tell, and this node does not have it or does not know which one it is.
         if (choice is not null && (call.IsFromSite || choice.Awaits(revision)))
             return;
-        HistoryBreak jump = (choice?.Source ?? table).Group.Reader.Break;
-        if (byAnyBreak ? jump.MaySkip(revision) : jump.Skips(revision))
-        {
-            throw Refused(
-                call, name, table,
-                $"revision {revision} may have been given up in a recovery: the table continues at revision {jump.Revision}");
-        }
-
-        if (choice?.IsForeign(revision) == true)
-            throw Refused(call, name, table, $"revision {revision} is from another ring, and this site may serve a different release");
+        ITableReader reader = (choice?.Source ?? table).Group.Reader;
+        string? why = reader.MayHaveGivenUp(revision)
+            ? $"revision {revision} may have been given up in a recovery: the table continues at revision {reader.Break.Revision}"
+            : choice?.IsForeign(revision) == true ? $"revision {revision} is from another ring, and this site may serve a different release"
+            : null;
+        if (why is null)
+            return;
+        // A session that is past the revision is not the cause, and must not go back.
+        throw call.Session is null || call.Session.Find(_history, name.Span)?.Revision > revision
+            ? ServerError.Precondition($"{why}; read without min_revision").ToException()
+            : Refused(call, name, table, why);
     }
 
     private ServerException Refused(Call call, ByteString name, ServedTable table, string why)
     {
-        if (call.Session is null)
-            return ServerError.Precondition($"{why}; read without min_revision").ToException();
         ServedTable source = call.IsFromSite ? table : alias.Serving(table);
         SeenTable restart = new(_history, table.Incarnation.Number, source.Group.Reader.Break.Revision);
-        call.Session = call.Session.Instead(name.Span, restart);
+        call.Session = call.Session!.Instead(name.Span, restart);
         return ServerError.Precondition($"{why}; to continue, use the token in the trailer {SessionToken.MetadataName} of this reply")
             .ToException();
     }
