@@ -54,12 +54,31 @@ let private lagging (operation: string) (command: string -> string) (opened: int
             Expect.isTrue hasLagged "a command ended while other nodes lagged"
         })
 
+let private writePlan (fleet: Fleet) =
+    let plan = fleet.Path "plan.yaml"
+    File.WriteAllText(plan, "rings: [{ name: canary, sites: [default], bake: 1m }, { name: world, bake: 1m }]")
+    plan
+
+let private abort =
+    onlySimulated "an abort that a restore overtakes is not acknowledged" (fun fleet ->
+        task {
+            let! node = fleet.Leader()
+            let place = fleet.Path "backups"
+            do! runAll node.Run [ $"release init default --plan {writePlan fleet}"; "kv put a bad -t default@draft" ]
+            do! runAll node.Run [ "release start default --yes"; $"backup create {place}" ]
+            List.iter (fun ring -> node.DelayCommits($"default@{ring}", lag)) [ "canary"; "world" ]
+            let aborting = node.Run "release abort default"
+            do! fleet.Logs "Aborted"
+            do! node.Run $"backup restore {place} --replace --yes" |> succeeds
+            let! outcome = aborting
+            Expect.stringContains outcome.Errors "the step may not last" "the abort"
+        })
+
 let private draft =
     simulated "release remove keeps every acknowledged write to the draft" (fun fleet ->
         task {
             let! node = fleet.Leader()
-            let plan = fleet.Path "plan.yaml"
-            File.WriteAllText(plan, "rings: [{ name: canary, sites: [default], bake: 1s }, { name: world, bake: 1s }]")
+            let plan = writePlan fleet
 
             for delay in 0..2..30 do
                 do! runAll node.Run [ $"table create t{delay}"; $"release init t{delay} --plan {plan}" ]
@@ -95,6 +114,7 @@ let tests =
         "retirement"
         [ lagging "a deletion" (fun _ -> "table delete default --yes") 0
           lagging "a restore" (fun place -> $"backup restore {place} --replace --yes") 3
+          Tier.medium abort
           Tier.medium draft
           Tier.medium (damaged 1 1)
           Tier.medium (damaged 2 3) ]

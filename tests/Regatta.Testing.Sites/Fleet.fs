@@ -78,7 +78,10 @@ type Node internal (hosting: NodeHosting, machine: IMachine, command: string, op
     member _.Recover() = machine.Recover()
 
     /// For so long, only one node of this node's site applies changes of the catalogue: their Raft leader.
-    member _.DelayCatalogue duration = machine.DelayCatalogue duration
+    member _.DelayCatalogue duration = machine.Stall("catalogue", Regatta.Testing.Simulation.Groups.GroupStall.FollowersLag, duration)
+
+    /// For so long, this node's site commits nothing to the table.
+    member _.DelayCommits(table, duration) = machine.Stall(table, Regatta.Testing.Simulation.Groups.GroupStall.CommitsLate, duration)
 
     /// Puts a key through etcd's API, and returns the revision.
     member node.Put(key: string, value: string, ?lease: int64) =

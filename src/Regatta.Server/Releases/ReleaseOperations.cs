@@ -18,7 +18,7 @@ namespace Regatta.Server.Releases;
 internal sealed class ReleaseOperations(
     ReleaseAccess access, ReleaseRouter router, ServedTables served, StagedTables staged, Decisions decisions, RingUpdates rings,
     DraftComparison drafts, ReleaseQueries queries, SiteLeadership leadership, ReleaseAdmission admission, ReleaseChecks checks,
-    StagedRestores restores, TimeProvider time)
+    StagedRestores restores, TableCatalogue catalogue, TimeProvider time)
 {
     public Task<ReleaseStatus> InitAsync(Call call, InitReleasesRequest request)
     {
@@ -35,7 +35,11 @@ internal sealed class ReleaseOperations(
         {
             await decisions.CommitAsync(table, ActorOf(call), BeginAsync, deadline);
             await WaitAsync(() => !table.Group.Reader.Staging.IsStaged && !staged.NamedAfter(table).Any(), table, deadline);
-            return request.DiscardDraft || drafts.FindDraft(table.Name) is not { } kept || table.Group.Reader.Staging.IsStaged
+            // This node may not have seen the draft's deletion yet.
+            if (!(await catalogue.Group.ReadBarrierAsync(deadline.Token)).Succeeded)
+                throw deadline.Expired("staged releases are removed; `regatta table list` shows if the draft is", WriteOutcome.Applied);
+            return request.DiscardDraft || catalogue.Find(StagedName.DraftOf(table.Name)) is not { } kept
+                || table.Group.Reader.Staging.IsStaged
                 ? new RemoveReleasesResponse()
                 : throw new ServerException(
                     ErrorKind.DraftExists,

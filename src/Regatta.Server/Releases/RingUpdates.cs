@@ -19,7 +19,7 @@ internal sealed class RingUpdates(StagedTables staged, SiteLeadership leadership
     private readonly ConditionalWeakTable<ServedTable, Tuple<long, long>> _lagging = [];
 
     /// <summary>Returns once every ring exists and has recorded this decision or a later one.</summary>
-    /// <exception cref="ServerException">The deadline passed first. The controller finishes the work.</exception>
+    /// <exception cref="ServerException">The table was replaced, or the deadline passed and the controller takes over.</exception>
     public async Task CompleteAsync(ServedTable table, Decision decision, CallDeadline deadline)
     {
         await Task.WhenAll(decision.Rings.Select(async target =>
@@ -39,6 +39,13 @@ internal sealed class RingUpdates(StagedTables staged, SiteLeadership leadership
                     await Task.Delay(RetryDelay, time, deadline.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             }
         }));
+
+        // The rings of a restored table have later marks, but need not know this decision.
+        if (await table.Group.ReadBarrierAsync(deadline.Token) is { Succeeded: false } failed)
+        {
+            throw new ServerException(
+                ErrorKind.Unknown, $"the step may not last ({failed.Reason?.TrimEnd('.')}); see `regatta release status {table.Name}`");
+        }
     }
 
     /// <summary>Makes one attempt for each ring that exists and disagrees.</summary>
