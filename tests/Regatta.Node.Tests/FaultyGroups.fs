@@ -217,6 +217,7 @@ type FaultyHost(inner: IGroupHost) =
     member _.Damage(table: string, reason: string) = damaged[table] <- reason
     /// Starting the table's group waits until it is given up, as for another node that is away.
     member val Waits: string option = None with get, set
+    member val HasLostDisk = false with get, set
     /// Completes when one waits so.
     member val HasToWait = TaskCompletionSource TaskCreationOptions.RunContinuationsAsynchronously
     /// The disk fails when the table's group is to be started, and one waits.
@@ -239,6 +240,7 @@ type FaultyHost(inner: IGroupHost) =
         member _.Membership = inner.Membership
         member _.OnDisk = inner.OnDisk
         member _.HasUsableState(groupId, withWholeLog) = inner.HasUsableState(groupId, withWholeLog)
+        member host.MustFetch _ = host.HasLostDisk
         member _.Disks = inner.Disks
         member _.DiskShortage = inner.DiskShortage
         member _.Replaced = inner.Replaced

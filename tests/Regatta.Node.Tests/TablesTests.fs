@@ -308,6 +308,9 @@ let tests =
                   use! node = Nodes.startWith (fun host -> host.Waits <- Some "waits") scratch.Path []
                   let creating = node.Create "waits"
                   do! node.Host.HasToWait.Task
+                  let! refusal = Status.ofCall (drop node "waits")
+                  Expect.stringContains refusal.Detail "was not changed" "a table that may still open"
+                  node.Host.HasLostDisk <- true
                   let! _ = drop node "waits"
                   let! _ = creating
                   let! _ = node.Create "next"

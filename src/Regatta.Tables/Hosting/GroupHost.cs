@@ -165,6 +165,8 @@ public sealed class GroupHost : IGroupHost
 
     public bool HasUsableState(long groupId, bool withWholeLog) => _lifecycle.HasUsableState(groupId, withWholeLog);
 
+    public bool MustFetch(long groupId) => _lifecycle.MustFetch(groupId);
+
     public bool TryGet(long groupId, [NotNullWhen(true)] out ITableGroup? group)
     {
         group = Groups.TryGetSlot(groupId, out GroupSlot? slot) ? slot.Group : null;

@@ -94,6 +94,10 @@ internal sealed partial class GroupLifecycle(
         }
     }
 
+    /// <inheritdoc cref="IGroupHost.MustFetch"/>
+    public bool MustFetch(long groupId) =>
+        directory.Identity.State == NodeState.Recovering && !directory.States(groupId).Holds(StateOf(groupId) ?? TableStates.First);
+
     /// <inheritdoc cref="IGroupHost.DropAsync"/>
     /// <remarks>
     /// Deletes the log first (one synced write), then the state's directory (one rename). A crash in between leaves a state without a log,
@@ -244,8 +248,7 @@ internal sealed partial class GroupLifecycle(
 
     private async Task<TableGroup> OpenGroupAsync(GroupSlot slot, GroupSpec spec, CancellationToken cancellationToken)
     {
-        bool isLost = directory.Identity.State == NodeState.Recovering
-            && !directory.States(spec.GroupId).Holds(StateOf(spec.GroupId) ?? TableStates.First);
+        bool isLost = MustFetch(spec.GroupId);
         if (isLost && network is not null)
         {
             // This may wait for other nodes without a limit. It must end when the host closes or the disk fails.

@@ -68,6 +68,9 @@ public interface IGroupHost : IAsyncDisposable
     /// <param name="withWholeLog">The state must also contain every command of this node's log.</param>
     bool HasUsableState(long groupId, bool withWholeLog);
 
+    /// <summary>Whether this node began with an empty disk, and cannot start the group until it has fetched it from a leader.</summary>
+    bool MustFetch(long groupId);
+
     bool TryGet(long groupId, [NotNullWhen(true)] out ITableGroup? group);
 
     /// <summary>

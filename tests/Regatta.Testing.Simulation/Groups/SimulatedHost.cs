@@ -82,6 +82,8 @@ internal sealed partial class SimulatedHost(
         !_isCopy && Disk.Tables.GetValueOrDefault(groupId) is { Flushed.Position.Revision: > 0 and var flushed } table
         && (!withWholeLog || table.Logged.Position.Revision == flushed);
 
+    public bool MustFetch(long groupId) => false;
+
     public bool TryGet(long groupId, [NotNullWhen(true)] out ITableGroup? group) =>
         (group = _groups.GetValueOrDefault(groupId)) is not null;
 

@@ -45,7 +45,7 @@ internal sealed class TableRetirement(
 
         throw (refusal ?? ServerError.Unavailable(
             $"table '{table.Name}' was not changed, because no majority of its nodes answered: start the nodes that are down, "
-                + "and try again")).ToException();
+                + "wait until they are ready, and try again")).ToException();
     }
 
     /// <summary>This node's part. An empty answer means that the outcome is unknown.</summary>
@@ -57,6 +57,9 @@ internal sealed class TableRetirement(
             using TimeLimit opening = new(OpenTimeout, time, cancellationToken);
             await reconciler.WaitAsync(request.ListedAt, opening.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             cancellationToken.ThrowIfCancellationRequested();
+            // A table that is only slow to open will commit writes.
+            if (reconciler.Reached < request.ListedAt && !groups.MustFetch(request.GroupId) && !groups.TryGet(request.GroupId, out _))
+                return new();
         }
 
         if (!groups.TryGet(request.GroupId, out ITableGroup? group) || group.Fault is not null)
