@@ -125,6 +125,12 @@ let private racingRevert =
         Expect.stringContains errors "others wrote to the table after the plan" "the warning"
         Expect.isFalse (shell.Run("table revert default --to 1 -y").Errors.Contains "others wrote") "no warning without a race")
 
+let private racingDelete =
+    oneSite "a table that was replaced after the plan is not deleted" (fun shell ->
+        let replace () = List.iter shell.Do [ "table delete default -y"; "table create default"; "kv put a new" ]
+        let code, errors = shell.Confirm("table delete default", replace, "default")
+        Expect.equal (code, shell.Keys) (ExitCode.Failed, "a=new") errors)
+
 let private expectTooLarge (shell: Shell) (apply: string) (reason: string) =
     let result = shell.Run apply
     Expect.stringContains result.Errors reason apply
@@ -217,6 +223,7 @@ let all =
           conflicts
           racingPrunes
           racingRevert
+          racingDelete
           large
           Tier.medium raisedLimit
           limitOfLeaderSite

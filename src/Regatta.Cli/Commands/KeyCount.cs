@@ -9,8 +9,7 @@ namespace Regatta.Cli.Commands;
 /// <summary>How many keys a command is about to delete or replace, for its plan.</summary>
 /// <param name="Text">Such as "12 keys at revision 40", or why the number is unknown.</param>
 /// <param name="IsDenied">The caller may not read these keys.</param>
-/// <param name="TableId">Null: unknown.</param>
-internal sealed record KeyCount(string Text, bool IsDenied, ulong? TableId = null)
+internal sealed record KeyCount(string Text, bool IsDenied)
 {
     /// <summary>Unreadable keys are no error: a damaged table can be replaced, and a client that may only write can delete.</summary>
     /// <exception cref="RegattaException">The table does not exist.</exception>
@@ -27,7 +26,7 @@ internal sealed record KeyCount(string Text, bool IsDenied, ulong? TableId = nul
         try
         {
             RangeResponse reply = await run.Client.Kv.RangeAsync(request, token);
-            return new($"{Of(reply.Count)} at revision {reply.Header.Revision}", IsDenied: false, reply.Header.ShardId);
+            return new($"{Of(reply.Count)} at revision {reply.Header.Revision}", IsDenied: false);
         }
         catch (RegattaException e) when (e.Status != StatusCode.NotFound)
         {

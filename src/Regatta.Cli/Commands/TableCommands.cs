@@ -39,14 +39,19 @@ internal static class TableCommands
         return common.Runs(command, async (run, token) =>
         {
             string table = run.Get(name);
+            string? id = await FindIdAsync();
             KeyCount keys = await KeyCount.ReadAsync(run, table, KeySelection.All, token);
             string[] plan = [$"delete table {table}, which has {keys}, at every site", "only a backup can bring it back"];
             if (!await confirmation.ConfirmAsync(run, plan, table, token))
                 return;
-            if (confirmation.Asks(run) && (await KeyCount.ReadAsync(run, table, KeySelection.All, token)).TableId != keys.TableId)
-                throw new CommandException(ExitCode.Failed, "the table may have been replaced; nothing was deleted", "repeat the command");
+            if (await FindIdAsync() != id)
+                throw new CommandException(ExitCode.Failed, "the table was replaced or deleted; nothing was changed", "repeat the command");
             await run.Client.Tables.DeleteAsync(table, token);
             await run.PrintFieldsAsync(("deleted", table));
+
+            async Task<string?> FindIdAsync() => confirmation.Asks(run)
+                ? (await run.Client.Tables.ListAsync(token)).Tables.FirstOrDefault(listed => listed.Name == table)?.Id
+                : null;
         });
     }
 
