@@ -206,7 +206,7 @@ let private messages =
         "8 gives_up_own bool"
         "9 equal_keys uint64" ]
       "regatta.v1ext.AskedSite", [ "1 name string"; "2 problem string"; "3 leads bool" ]
-      "regatta.v1ext.PromoteResponse", [ "1 tables repeated regatta.v1ext.PromotedTable" ]
+      "regatta.v1ext.PromoteResponse", [ "1 tables repeated regatta.v1ext.PromotedTable"; "2 unconfirmed_addresses repeated string" ]
       "regatta.v1ext.PromotedTable", [ "1 name string"; "2 revision uint64"; "3 former_leader_revision uint64" ]
       "regatta.v1ext.SurplusRequest", [ "1 table string" ]
       "regatta.v1ext.SurplusResponse", [ "1 writes repeated regatta.v1ext.SurplusWrite" ]

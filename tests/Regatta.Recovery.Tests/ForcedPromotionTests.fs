@@ -225,10 +225,43 @@ let private living =
         task {
             let! leader = fleet.Leader()
             let! next = fleet.Follower leader
-            do! next.Run "site promote --force --yes" |> succeeds
+            let! outcome = next.Run "site promote --force --yes"
+            Expect.equal (outcome.Code, outcome.Errors.Contains "has not confirmed") (0, false) outcome.Errors
             let! follows = isFollower leader
             Expect.isTrue follows "the former leader site follows"
         })
 
+let private unconfirmed =
+    onlySimulated "a forced promotion names a leader site that has answered, but not confirmed it" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let! next = fleet.Follower leader
+            leader.Link.Delay(System.TimeSpan.FromMilliseconds 100.)
+            let promoting = next.Run "site promote --force --yes"
+            do! fleet.StopAt("of the catalogue", leader, fun () -> promoting)
+            let! outcome = promoting
+            Expect.stringContains outcome.Errors $"{leader.AddressForSites} has not confirmed" "the warning"
+        })
+
+let private unfinished =
+    onlySimulated "a site that has not handed over all tables can be neither forgotten nor limited" (fun fleet ->
+        task {
+            let! leader = fleet.Leader(named "former")
+            let! next = fleet.Follower(leader, named "next")
+            leader.DelayCommits("default", System.TimeSpan.FromSeconds 4.)
+            let promoting = next.Run "site promote"
+            do! fleet.Logs "Leader after PullCatalogue"
+            let commands = [ "site set former --tables other --yes"; "site forget former --force --yes" ]
+
+            for command in commands do
+                let! refused = next.Run command
+                Expect.stringContains refused.Errors "has not handed over table 'default'" command
+
+            do! succeeds promoting
+            do! runAll next.Run commands
+        })
+
 let tests =
-    testList "forced promotion" ([ missed; living ] @ List.map Tier.medium [ ahead; missing; replaced; deposed; moved ])
+    testList
+        "forced promotion"
+        ([ missed; living; unconfirmed; unfinished ] @ List.map Tier.medium [ ahead; missing; replaced; deposed; moved ])

@@ -74,6 +74,8 @@ internal static class SitePromoteCommand
             await run.PrintRowsAsync(
                 Columns, reply.Tables.Select(static object?[] (table) => [table.Name, table.Revision, table.FormerLeaderRevision]));
             await run.Context.Error.WriteLineAsync($"{site} is now the leader site");
+            foreach (string address in reply.UnconfirmedAddresses)
+                run.Warn($"the former leader site's node at {address} has not confirmed this; stop it, or it may accept and lose writes");
             PromotedTable[] lacking = [.. reply.Tables.Where(static table => table.Revision < table.FormerLeaderRevision)];
             foreach (PromotedTable table in lacking)
                 run.Warn(

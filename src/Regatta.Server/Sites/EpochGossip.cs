@@ -29,6 +29,7 @@ internal sealed partial class EpochGossip(
 
     private static readonly TimeSpan RefusedInterval = TimeSpan.FromSeconds(30);
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan AnnouncementTimeout = TimeSpan.FromSeconds(5);
 
     // Long enough to give up on the leader site, and to go through a relay instead.
     private static readonly TimeSpan RegistrationTimeout = TimeSpan.FromSeconds(5);
@@ -89,6 +90,16 @@ internal sealed partial class EpochGossip(
     /// <summary>Exchanges epochs with these nodes once. Takes at most a second.</summary>
     public Task ExchangeAsync(IEnumerable<Uri> nodes, CancellationToken cancellationToken) => Task.WhenAll(
         nodes.Select(node => ExchangeAsync((message, token) => sites.GossipAsync(node, message, token), Timeout, cancellationToken)));
+
+    /// <summary>Tells these nodes the catalogue's epoch. Takes at most five seconds.</summary>
+    /// <returns>The addresses of those that have not answered with that epoch or a later one.</returns>
+    public async Task<IEnumerable<string>> AnnounceAsync(Uri[] nodes, CancellationToken cancellationToken)
+    {
+        SiteEpoch epoch = catalogue.Epoch;
+        SiteEpoch?[] answers = await Task.WhenAll(nodes.Select(
+            node => ExchangeAsync((message, token) => sites.GossipAsync(node, message, token), AnnouncementTimeout, cancellationToken)));
+        return nodes.Where((_, index) => answers[index] is not { } known || known < epoch).Select(Text);
+    }
 
     /// <summary>Gets this node's address into the catalogue, unless it is there.</summary>
     /// <param name="checksIdentity">Also if only the names in the node's certificate differ.</param>
@@ -177,20 +188,24 @@ internal sealed partial class EpochGossip(
                 cancellationToken);
     }
 
-    private async Task ExchangeAsync(
+    /// <returns>The latest epoch that the other node knows; null: no answer.</returns>
+    private async Task<SiteEpoch?> ExchangeAsync(
         Func<Meeting, CancellationToken, Task<Meeting>> call, TimeSpan timeout, CancellationToken cancellationToken)
     {
         if (catalogue.FollowsGoRegatta)
-            return;
+            return null;
         using TimeLimit limit = new(timeout, time, cancellationToken);
         try
         {
-            Hear(await call(Message(), limit.Token));
+            Meeting answer = await call(Message(), limit.Token);
+            Hear(answer);
+            return CommandMessages.Read(answer.Epoch);
         }
         catch (Exception e) when (e is LeaderSiteException or OperationCanceledException or InvalidDataException)
         {
             // The next round tries again. A site of another history or format version never answers.
             cancellationToken.ThrowIfCancellationRequested();
+            return null;
         }
     }
 

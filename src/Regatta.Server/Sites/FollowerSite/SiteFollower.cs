@@ -78,7 +78,11 @@ internal sealed class SiteFollower
             if (_leadership.Current is { Role: SiteRole.Recovered } state)
                 return "this site was recovered, and is being promoted" + (state.TakeoverObstacle is { } why ? ": " + why : "");
             if (_leadership.Leads)
-                return _served.Snapshot.Tables.All(_leadership.HasBegun) ? null : "waiting for the last writes of the former leader site";
+            {
+                return _served.Snapshot.Tables.All(_leadership.HasBegun) ? null : "waiting for the last writes of the former leader site; "
+                    + "if it is lost or was recovered, give them up with `regatta site promote --force`";
+            }
+
             return _reconciler.IsCurrent ? null : "opening new tables";
         }
     }

@@ -17,7 +17,7 @@ namespace Regatta.Server.Sites.LeaderSite;
 /// </summary>
 internal sealed partial class AccessAdmin(
     TableCatalogue catalogue, AccessControl control, Authorizer access, SiteLeadership leadership, CallDeadlines deadlines,
-    TimeProvider time)
+    ServedTables served, TimeProvider time)
 {
     private const int TokenBytes = 32;
 
@@ -39,7 +39,7 @@ internal sealed partial class AccessAdmin(
         return ChangeAsync(
             policy =>
             {
-                ThrowIfLockedOut([.. policy.Rules.Where(other => !IsSame(other, rule)), rule], call);
+                ThrowIfHarmful(policy with { Rules = [.. policy.Rules.Where(other => !IsSame(other, rule)), rule] }, call);
                 // Anybody could have created tokens for any name before the first rule.
                 TxnOp[] deletions = policy.IsOpen ? Deletions(policy, static _ => true, call) : [];
                 return [new TxnOp.Put(AccessRecords.KeyOf(rule), AccessRecords.Encode(rule), WantPrevious: false), .. deletions];
@@ -55,7 +55,7 @@ internal sealed partial class AccessAdmin(
             {
                 if (!policy.Rules.Any(other => IsSame(other, rule)))
                     throw NoRule.ToException();
-                ThrowIfLockedOut(policy.Rules.RemoveAll(other => IsSame(other, rule)), call);
+                ThrowIfHarmful(policy with { Rules = policy.Rules.RemoveAll(other => IsSame(other, rule)) }, call);
                 return [TableCatalogue.Delete(AccessRecords.KeyOf(rule))];
             },
             call);
@@ -114,6 +114,30 @@ internal sealed partial class AccessAdmin(
     {
         if (AccessPolicy.LockOut(rules, access.CallerOf(call)) is { } lockOut)
             throw lockOut.ToException();
+    }
+
+    /// <summary>A limited site erases tables. Until a handover ends, the former leader site has the only copy of some writes.</summary>
+    public void ThrowIfHandoverIsAtRisk(AccessPolicy after)
+    {
+        if (catalogue.Epoch is not { Number: > 0, IsForced: false } epoch || catalogue.SiteNodes()
+            .FirstOrDefault(node => node.Site == epoch.By && after.LimitOf(SitePlacements.IdentityOf(node)) is not null) is not { } former
+            || control.Policy.LimitOf(SitePlacements.IdentityOf(former)) is not null)
+            return;
+        if (catalogue.Read().Tables.FirstOrDefault(IsAwaited) is { } awaited)
+        {
+            throw ServerError.Precondition(
+                $"site '{former.SiteName}' has not handed over table '{awaited.Name}' yet, and could erase it; nothing was changed. Wait "
+                    + "until this site is ready, or give up the missing writes with `regatta site promote --force`").ToException();
+        }
+
+        bool IsAwaited(CatalogueTable listed) => !leadership.HasCreated(listed.Number) && !served.Snapshot.Faults.ContainsKey(listed.Name)
+            && (served.Snapshot.Find(listed.Name) is not { } table || !leadership.HasBegun(table));
+    }
+
+    private void ThrowIfHarmful(AccessPolicy after, Call call)
+    {
+        ThrowIfLockedOut(after.Rules, call);
+        ThrowIfHandoverIsAtRisk(after);
     }
 
     /// <summary>

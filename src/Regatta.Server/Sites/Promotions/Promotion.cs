@@ -88,11 +88,13 @@ internal sealed partial class Promotion(
         {
             await Turn.WaitAsync(deadline.Token);
             isTurn = true;
-            FollowingResponse before = await (request.Force ? ForceAsync(request, deadline)
+            PromoteResponse reply = new();
+            FollowingResponse before = await (request.Force ? ForceAsync(request, reply, deadline)
                 : request.FromGoRegatta ? TakeOverFromGoAsync(request, deadline)
                 : AskForHandoverAsync(deadline));
             await NextChange.UntilAsync(LeadsAll, time, deadline.Token);
-            return Describe(before, deadline.Token);
+            AddTables(reply, before, deadline.Token);
+            return reply;
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {
@@ -193,7 +195,7 @@ internal sealed partial class Promotion(
     }
 
     /// <returns>The revisions that this site had before its epoch, and those of the former leader site.</returns>
-    private async Task<FollowingResponse> ForceAsync(PromoteRequest request, CallDeadline deadline)
+    private async Task<FollowingResponse> ForceAsync(PromoteRequest request, PromoteResponse reply, CallDeadline deadline)
     {
         if (!await NeedsForceAsync(deadline))
             return new FollowingResponse();
@@ -208,7 +210,7 @@ internal sealed partial class Promotion(
         long inTables = served.Snapshot.Tables.Select(static table => table.Group.Reader.Epoch.Number).DefaultIfEmpty().Max();
         await BeginAsync(leadership.Current.EpochToPromote(inTables, time.GetUtcNow()), deadline, (long)request.BumpRevision);
         // A former leader site that still answers must stop before the operator hears of success.
-        await gossip.ExchangeAsync(leading, deadline.Token);
+        reply.UnconfirmedAddresses.AddRange(await gossip.AnnounceAsync(leading, deadline.Token));
         // The epoch does not begin in these tables. So after a crash they are still missing, and the command can be repeated.
         foreach (PlannedTable missing in plan.Tables.Where(static table => table.Missing.Length > 0))
         {
@@ -316,9 +318,8 @@ internal sealed partial class Promotion(
         }
     }
 
-    private PromoteResponse Describe(FollowingResponse before, CancellationToken deadline)
+    private void AddTables(PromoteResponse reply, FollowingResponse before, CancellationToken deadline)
     {
-        PromoteResponse reply = new();
         foreach (ServedTable table in served.Snapshot.Tables)
         {
             deadline.ThrowIfCancellationRequested();
@@ -332,8 +333,6 @@ internal sealed partial class Promotion(
                     FormerLeaderRevision = Math.Max((ulong)last, row?.Following.LeaderRevision ?? 0),
                 });
         }
-
-        return reply;
     }
 
     /// <summary>The revision before the epoch's beginning; null: not in the changelog.</summary>
