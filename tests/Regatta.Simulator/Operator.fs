@@ -208,6 +208,15 @@ type Operator(fleet: Fleet, oracle: Oracle, team: Releases.Team option) =
             if outcome.Code = 0 then history.Add("operator", began, Revoked owner)
         }
 
+    /// `site recover` has used a disk that lacks the site's promotion, or the end of its handover. Then no site leads all tables.
+    let needsForce () =
+        let node, epoch = (leader ()).Nodes[0], oracle.Latest
+        let isGone id = fleet.Sites |> List.forall (fun site -> site.Id <> id)
+        let lacksEpoch (struct (_, store: Regatta.Core.ITableStore)) = store.Epoch <> epoch
+
+        (epoch.Number > 0L && node.IsServing)
+        && if isGone epoch.Site then Seq.forall lacksEpoch node.Tables else isGone epoch.By && Seq.exists lacksEpoch node.Tables
+
     /// The site of a step, and how it is done.
     let resolve step : Site * (unit -> Task) =
         let at target (work: Site -> Task) = let site = siteOf target in site, fun () -> work site
@@ -308,6 +317,8 @@ type Operator(fleet: Fleet, oracle: Oracle, team: Releases.Team option) =
     /// Does what the guides say to sites that cannot catch up by themselves. Repeat it until they agree.
     member _.Repair() =
         task {
+            if needsForce () then do! force (leader ())
+
             for table in Option.toList (fleet.TableToGiveUp(leader ())) do
                 do! run (leader ()) $"site promote --force --yes --give-up-tables {table}"
                 do! run (leader ()) $"table create {table}"

@@ -130,8 +130,8 @@ type Oracle(fleet: Fleet) =
         let now, isNew = entry.Store.Applied, seen.Add(struct (node.Site.Id, entry.Store.Applied.Chain))
 
         let known = since knowsSince node.Site
-        // Older writes may have been on their way.
-        let isLate = known + 1.0 < journal.Seconds || known < writtenAt.GetValueOrDefault(now.Chain, 0.0)
+        // Older writes may have been on their way, or in the log of a site without a majority.
+        let isLate = known + 1.0 < entry.Proposed.TotalSeconds || known < writtenAt.GetValueOrDefault(now.Chain, 0.0)
 
         match fleet.Table(leaders.Head.Nodes[0], entry.Table.Name) with
         | Some led when isNew && isLate && not (forcing.Contains node.Site) ->

@@ -105,8 +105,10 @@ type RingChecks(fleet: Fleet, ledger: Ledger) =
     let served (site: Site, version: TableVersion) =
         let from, until = outages.GetValueOrDefault(site, (infinity, 0.0))
 
+        // An earlier abort was lost when the leader site started from copies.
         let hadRetracted (other: string) =
             ledger.Versions
+            |> Seq.filter (fun later -> later.At >= version.At)
             |> Seq.exists (fun later -> later.Retracts version && later.Served.GetValueOrDefault(other, infinity) < until)
 
         if from < version.At && version.At < until && version.Served.Keys |> Seq.except [ site.Name ] |> Seq.forall hadRetracted then
