@@ -280,8 +280,9 @@ let tests =
                   let silent = [ for _ in 1..300 -> new RawPeer(two.ListensAt) ]
                   let! one = site.Start(1L, echo)
                   do! connected one 2L
-                  // The last ones may stay until their time is over.
-                  do! soon (Task.WhenAll [| for stranger in List.take 100 silent -> stranger.Ended() :> Task |])
+                  // Some stay until their time is over. Handshakes begin in any order, so those need not be the last ones.
+                  let ends = Task.WhenEach(silent |> List.map _.Ended())
+                  do! soon (Linq.AsyncEnumerable.ElementAtAsync(ends, 99).AsTask())
                   silent |> List.iter (fun stranger -> (stranger :> IDisposable).Dispose())
               }
 

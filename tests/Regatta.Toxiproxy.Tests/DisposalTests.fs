@@ -2,7 +2,6 @@ module Regatta.Toxiproxy.Tests.DisposalTests
 
 open System
 open System.Net
-open System.Net.Http
 open System.Net.Sockets
 open System.Threading
 open Expecto
@@ -27,12 +26,12 @@ let tests =
                   let! server = ToxiproxyServer.StartAsync(None, Deadline.token ())
                   use listener = new TcpListener(IPAddress.Loopback, 0)
                   listener.Start()
-                  use http = new HttpClient()
-                  let client = ToxiproxyClient(http, server.Url)
+                  use subject = new Subject(server.Url)
+                  let client = subject.Client
 
                   let proxy =
                       { Name = "p"
-                        Listen = "127.0.0.1:0"
+                        Listen = subject.Reserve()
                         Upstream = string listener.LocalEndpoint
                         Enabled = true }
 

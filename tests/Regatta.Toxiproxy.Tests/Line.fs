@@ -73,7 +73,7 @@ module Line =
                 Subject.ok (
                     subject.Client.CreateProxyAsync(
                         { Name = Line.Name
-                          Listen = "127.0.0.1:0"
+                          Listen = subject.Reserve()
                           Upstream = string listener.LocalEndpoint
                           Enabled = true },
                         Deadline.token ()

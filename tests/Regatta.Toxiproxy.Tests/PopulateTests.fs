@@ -12,11 +12,11 @@ let private names (reply: RawReply) =
 let private field (reply: RawReply) (name: string) = Raw.json(reply)[name] |> string
 let private shown (subject: Subject) name = subject.SendAsync("GET", $"/proxies/{name}")
 
-/// Enabled, on a port that the system chose.
+/// Enabled.
 let private make (subject: Subject) name =
     task {
         let! made =
-            subject.SendAsync("POST", "/proxies", $$"""{"name":"{{name}}","listen":"127.0.0.1:0","upstream":"127.0.0.1:9"}""")
+            subject.SendAsync("POST", "/proxies", $$"""{"name":"{{name}}","listen":"{{subject.Reserve()}}","upstream":"127.0.0.1:9"}""")
 
         let! _ = subject.SendAsync("POST", $"/proxies/{name}/toxics", """{"type":"noop"}""")
         return field made "listen"

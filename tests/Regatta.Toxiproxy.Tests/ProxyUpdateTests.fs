@@ -8,7 +8,9 @@ let private field (reply: RawReply) (name: string) = Raw.json(reply)[name] |> st
 
 let private create (subject: Subject) =
     task {
-        let! made = subject.SendAsync("POST", "/proxies", """{"name":"p","listen":"127.0.0.1:0","upstream":"127.0.0.1:9"}""")
+        let! made =
+            subject.SendAsync("POST", "/proxies", $$"""{"name":"p","listen":"{{subject.Reserve()}}","upstream":"127.0.0.1:9"}""")
+
         Raw.isJson made 201
         return field made "listen"
     }

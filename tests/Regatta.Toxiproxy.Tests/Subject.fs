@@ -16,8 +16,15 @@ type RawReply = { Status: int; ContentType: string; Body: string }
 type Subject(url: Uri) =
     let http = new HttpClient(BaseAddress = url)
     let client = ToxiproxyClient(http, url)
+    let reserved = ResizeArray<IDisposable>()
 
     member _.Client = client
+
+    /// An address that stays free while its proxy is disabled. A port that the system chose may go to another test meanwhile.
+    member _.Reserve() =
+        let ports = Ports.Take()
+        reserved.Add ports
+        $"127.0.0.1:{ports.Base}"
 
     member _.SendAsync(method: string, path: string, ?body: string, ?userAgent: string) =
         task {
@@ -33,7 +40,9 @@ type Subject(url: Uri) =
         }
 
     interface IDisposable with
-        member _.Dispose() = http.Dispose()
+        member _.Dispose() =
+            http.Dispose()
+            reserved.ForEach _.Dispose()
 
 module Subject =
     /// Selects the server under test: one in this process, or that of TOXIPROXY_URL.
