@@ -139,9 +139,21 @@ let private hint =
             Expect.stringContains secret.Errors "is not at this site" "another table"
         })
 
+let private revoked =
+    simulated "a forced promotion stops if a trusted site refuses this site, until the operator skips it" (fun fleet ->
+        task {
+            let! ca, home, standby, _ = threeSites fleet "edge" []
+            do! standby.Stop()
+            do! ca.Root home "access revoke standby *" |> succeeds
+            do! standby.Start()
+            let! refused = ca.Root standby "site promote --force --yes"
+            Expect.stringContains refused.Errors "site home is running and refuses this site" "the error"
+            do! ca.Root standby "site promote --force --yes --skip-sites home" |> succeeds
+        })
+
 let private edges = [ "an edge", []; "a limited edge", limit ]
 
 let tests =
-    List.map promoted edges @ List.map recovered edges @ [ surplus; trusted; hint ]
+    List.map promoted edges @ List.map recovered edges @ [ surplus; trusted; hint; revoked ]
     |> List.map Tier.medium
     |> testList "trust in edges"

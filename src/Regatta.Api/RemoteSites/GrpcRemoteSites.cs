@@ -110,7 +110,9 @@ internal sealed partial class GrpcRemoteSites(
         catch (RpcException e)
         {
             cancellationToken.ThrowIfCancellationRequested();
-            throw new LeaderSiteException(LeaderSiteFailure.Unreachable, BrokenCall.Cause(e) ?? e.Status.Detail, e);
+            bool isRefused = e.StatusCode is StatusCode.PermissionDenied or StatusCode.Unauthenticated && !BrokenCall.Broke(e);
+            throw new LeaderSiteException(
+                isRefused ? LeaderSiteFailure.Refused : LeaderSiteFailure.Unreachable, BrokenCall.Cause(e) ?? e.Status.Detail, e);
         }
     }
 

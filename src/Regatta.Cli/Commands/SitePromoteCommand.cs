@@ -70,7 +70,7 @@ internal static class SitePromoteCommand
             if (hasPlan && !await ConfirmAsync(run, confirmation, request, site, token))
                 return ExitCode.Ok;
             using RegattaClient client = PatientClient.Of(run, hasPlan ? PatientClient.FetchTimeout : TimeSpan.Zero);
-            PromoteResponse reply = await client.Site.PromoteAsync(request, token);
+            PromoteResponse reply = await PromoteAsync(client, request, token);
             await run.PrintRowsAsync(
                 Columns, reply.Tables.Select(static object?[] (table) => [table.Name, table.Revision, table.FormerLeaderRevision]));
             await run.Context.Error.WriteLineAsync($"{site} is now the leader site");
@@ -84,6 +84,19 @@ internal static class SitePromoteCommand
             // Only the plan of a forced promotion has said that writes may be lost.
             return request.FromGoRegatta && lacking.Length > 0 ? ExitCode.Failed : ExitCode.Ok;
         });
+    }
+
+    private static async Task<PromoteResponse> PromoteAsync(RegattaClient client, PromoteRequest request, CancellationToken token)
+    {
+        try
+        {
+            return await client.Site.PromoteAsync(request, token);
+        }
+        catch (RegattaException e) when (e.Kind is FailureKind.TimedOut or FailureKind.Unreachable)
+        {
+            const string Hint = "the promotion may have begun, and writes wait until it ends: repeat the command, or see `regatta status`";
+            throw new RegattaException(e.Kind, e.Status, e.Message, Hint, e.InnerException);
+        }
     }
 
     /// <summary>Shows the plan, and adds it to the request.</summary>

@@ -58,6 +58,7 @@ internal sealed class SiteInventory(
 
     /// <summary>Asks all known nodes of other sites, except for those that were asked before.</summary>
     /// <param name="skipped">Names of sites whose answers do not count.</param>
+    /// <exception cref="ServerException">A trusted site refuses this one, and so would not follow it.</exception>
     public async Task<AskedNode[]> AskAsync(IEnumerable<AskedNode> before, IList<string> skipped, CancellationToken cancellationToken)
     {
         SiteTrust trust = Trust();
@@ -106,6 +107,15 @@ internal sealed class SiteInventory(
                 _ = CommandMessages.Read(table.Epoch);
             site = trust.UntrustedName(address) ?? NameOf(CommandMessages.Id(answer.Node.Site), answer.Node.SiteName);
             return skipped.Contains(site) ? new AskedNode(address, site, null, Skipped) : new AskedNode(address, site, answer);
+        }
+        catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.Refused)
+        {
+            // An untrusted site must not be able to prevent a promotion. Nobody can grant a recovered site a right until it leads.
+            return trust.UntrustedName(address) is not null || leadership.Role == SiteRole.Recovered
+                ? new AskedNode(address, site, null, $"it refuses this site ({e.Message})")
+                : throw ServerError.Precondition(
+                    $"site {site} is running and refuses this site ({e.Message}); nothing was changed. It would not follow, so two sites "
+                        + $"could accept writes. Promote another site, or give that one up with --skip-sites {site}").ToException();
         }
         catch (Exception e) when (e is LeaderSiteException or InvalidDataException or OperationCanceledException)
         {
