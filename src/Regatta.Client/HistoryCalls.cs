@@ -17,8 +17,8 @@ public sealed class HistoryCalls
         _runner.StreamAsync((invoker, options) => new History.HistoryClient(invoker).Compare(state, options), token);
 
     /// <summary>Writes earlier content as one new revision.</summary>
-    public Task<RevertResponse> RevertAsync(PastState state, CancellationToken token) =>
-        _runner.WriteAsync((invoker, options) => new History.HistoryClient(invoker).RevertAsync(state, options), token);
+    public Task<RevertResponse> RevertAsync(PastState state, CancellationToken token) => _runner.WriteAsync(
+        _runner.SessionOf(state.Table), (invoker, options) => new History.HistoryClient(invoker).RevertAsync(state, options), token);
 
     /// <summary>The changes of a key that the changelog has, oldest first, in pages.</summary>
     public IAsyncEnumerable<KeyHistoryResponse> KeyAsync(KeyHistoryRequest request, CancellationToken token) =>

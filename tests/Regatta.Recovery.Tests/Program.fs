@@ -4,7 +4,7 @@ open Expecto
 open Regatta.Recovery.Tests
 open Regatta.Testing
 
-let private revisions = [ RevisionTests.tests; RetirementTests.tests; Tier.medium FencingTests.tests ]
+let private revisions = [ RevisionTests.tests; RetirementTests.tests; SessionTests.tests; Tier.medium FencingTests.tests ]
 
 let private missingData = [ ArrivalTests.tests; Tier.medium PromotionTests.tests; ForcedPromotionTests.tests ]
 

@@ -1,4 +1,5 @@
 using Microsoft.Extensions.Primitives;
+using Regatta.Core;
 using Regatta.Protocol.Sessions;
 using Regatta.Server;
 
@@ -35,7 +36,7 @@ internal sealed class ParsedTokens
             foreach (Range part in value.AsSpan().Split(','))
             {
                 token = SessionToken.TryParse(value.AsSpan(part).Trim(), out SessionToken? one, out string? problem)
-                    ? token.Merge(one)
+                    ? token.Count == 0 ? one : token.Join(one, HistoryBreak.Lowest)
                     : throw ServerError.Invalid(
                         $"{SessionToken.MetadataName} is not a session token: {problem}; "
                             + "send the value of the trailer of that name unchanged")

@@ -15,7 +15,8 @@ namespace Regatta.Protocol.Sessions;
 /// <remarks>
 /// The text is base64url without padding. Its bytes: the version (1); then for each history id (random id of the leader site) that id (16
 /// bytes, big endian) and the number of its tables (varint); then for each of these tables, sorted, XXH3-64 of its name (8 bytes, big
-/// endian), the incarnation's number (varint) and the revision (varint).
+/// endian), the incarnation's number (varint) and the revision (varint). The note of <see cref="Join"/> is such an entry, with the
+/// complements of the hash and the revision.
 /// </remarks>
 public sealed class SessionToken
 {
@@ -122,7 +123,7 @@ public sealed class SessionToken
     {
         ulong name = NameOf(table);
         SortedList<Key, SeenTable> all = new(_seen);
-        foreach (Key key in _seen.Keys.Where(key => key.Name == name))
+        foreach (Key key in _seen.Keys.Where(key => key.Name == name || key.Name == ~name))
             all.Remove(key);
         all.Add(new Key(seen.History, name), seen);
         return new SessionToken(all);
@@ -138,6 +139,32 @@ public sealed class SessionToken
             all[key] = all.TryGetValue(key, out SeenTable before) ? SeenTable.Later(before, seen) : seen;
         return new SessionToken(all);
     }
+
+    /// <summary>
+    /// Merges the tokens of different sessions. A later revision includes an earlier one only if no history break lies between them. So
+    /// the result notes each table's lowest revision, for a node that has the table to check: see <see cref="FindLowest"/>.
+    /// </summary>
+    /// <param name="lowestBreak">Revisions below this one need no note.</param>
+    public SessionToken Join(SessionToken other, long lowestBreak)
+    {
+        SortedList<Key, SeenTable> notes = [];
+        foreach ((Key key, SeenTable seen) in other._seen)
+        {
+            if (seen.Number != SeenTable.NoIncarnation && _seen.TryGetValue(key, out SeenTable own) && own != seen
+                && Math.Max(own.Revision, seen.Revision) >= lowestBreak)
+            {
+                // A merge keeps the higher number, and so the lower revision.
+                long complement = long.MaxValue - Math.Min(own.Revision, seen.Revision);
+                notes.Add(key with { Name = ~key.Name }, new SeenTable(key.History, SeenTable.NoIncarnation, complement));
+            }
+        }
+
+        return Merge(other).Merge(new SessionToken(notes));
+    }
+
+    /// <summary>The revision that <see cref="Join"/> has noted for a table; null: none. <see cref="Instead"/> removes it.</summary>
+    public long? FindLowest(Guid history, ReadOnlySpan<byte> table) =>
+        _seen.TryGetValue(new Key(history, ~NameOf(table)), out SeenTable note) ? long.MaxValue - note.Revision : null;
 
     /// <summary>
     /// The token's text: at most <see cref="MaxLength"/> characters if <see cref="HasRoomFor"/> was checked before each table was added.

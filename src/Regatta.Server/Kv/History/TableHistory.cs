@@ -10,6 +10,7 @@ using Regatta.Server.Kv.Reads;
 using Regatta.Server.Kv.Writes;
 using Regatta.Server.Sites;
 using Regatta.Server.Sites.Members;
+using Regatta.Server.Sites.Routing;
 using Regatta.Tables;
 
 namespace Regatta.Server.Kv.History;
@@ -30,7 +31,8 @@ internal abstract record EarlierState
 /// <summary>Compares a table with an earlier state, reverts it to one, and lists the changes of a key. Thread-safe.</summary>
 internal sealed class TableHistory(
     Authorizer access, ServedTables tables, ISiteCalls site, SiteLeadership leadership, PastComparison comparison, ReadScheduler scheduler,
-    WriteOrigins origins, ReadOnlyCheck readOnly, QuotaCheck quotas, RingAlias alias, CallDeadlines deadlines, TimeProvider time)
+    WriteOrigins origins, ReadOnlyCheck readOnly, QuotaCheck quotas, RingAlias alias, CallDeadlines deadlines, TimeProvider time,
+    Sessions sessions)
 {
     private const int PageBytes = 1 << 20;
 
@@ -76,6 +78,7 @@ internal sealed class TableHistory(
         using CallDeadline deadline = deadlines.Start(call);
         await readOnly.ThrowIfReadOnlyAsync(table, deadline);
         await table.Group.BarrierAsync(deadline);
+        await sessions.BeginAsync(call, name);
         PastDifference found;
         try
         {
@@ -97,12 +100,18 @@ internal sealed class TableHistory(
             if (outcome.Result is not TxnResult written)
                 throw Failures.Proposal(outcome, deadline);
             if (written.Succeeded)
-                return (table.Header(written.Revision), found with { Keys = left });
+                return Reply(table.Header(written.Revision));
             // Somebody has written to some of the keys since they were compared: those keep what was written.
             left = [.. left.Where(one => ModRevision(table.Group.Reader, one.Key) == (one.Now?.Header.ModRevision ?? 0))];
         }
 
-        return (table.Header(), found with { Keys = [] });
+        return Reply(table.Header());
+
+        (ReplyHeader, PastDifference) Reply(ReplyHeader header)
+        {
+            sessions.Note(call, name, header);
+            return (header, found with { Keys = left });
+        }
     }
 
     /// <summary>The changes of a key in pages, oldest first, each with the time by which it was written; null: not known.</summary>

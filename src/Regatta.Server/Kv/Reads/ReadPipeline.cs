@@ -133,6 +133,9 @@ internal sealed class ReadPipeline(
     private async ValueTask<(RingChoice?, Recency)> ChooseAsync(Call call, ByteString table, Query query, Recency recency)
     {
         ServedTable? found = tables.Find(table);
+        // Only the leader site can tell that a table does not exist, rather than that it is too new for this node.
+        if (found is null && (recency.MaxStalenessMs > 0 || recency.MinRevision > 0))
+            recency = recency with { Consistency = ReadConsistency.Global };
         if (found is null && recency.Consistency != ReadConsistency.Local
             && (leadership.Leads || recency.Consistency == ReadConsistency.Site))
         {

@@ -4,6 +4,8 @@ using Regatta.Protocol.Sessions;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Sites.Lifecycle;
+using Regatta.Server.Sites.Staleness;
+using Regatta.Tables;
 
 namespace Regatta.Server.Sites.Routing;
 
@@ -25,7 +27,8 @@ internal sealed class Sessions(
     /// <summary>Whether the call's session has seen nothing that is newer than a table which a restore has replaced.</summary>
     public bool Allows(Call call, ByteString name, ServedTable replaced) => call.Session is not { } session
         || (session.Find(_history, name.Span) is { } seen
-            ? seen.Number == replaced.Incarnation.Number && alias.Serving(replaced).Group.Reader is var reader
+            ? seen.Number == replaced.Incarnation.Number && session.FindLowest(_history, name.Span) is null
+                && alias.Serving(replaced).Group.Reader is var reader
                 && seen.Revision <= reader.Revision && !reader.MayHaveGivenUp(seen.Revision) && reader.Staging.Owns(seen.Revision)
             : session.HasRoomFor(_history, name.Span) && session.OtherHistory(_history, name.Span) is null);
 
@@ -70,8 +73,14 @@ internal sealed class Sessions(
             if (await FindAsync(call, name, seen.Number) is not { } table)
                 return 0;
             if (table.Incarnation.Number != seen.Number)
-                throw Refused(call, name, table, "the table that the session has seen was deleted and created again");
+            {
+                string fate = table.Incarnation.Number > seen.Number ? "deleted and created again" : "given up in a recovery";
+                throw Refused(call, name, table, $"the table that the session has seen was {fate}");
+            }
+
             ThrowIfGivenUp(call, name, table, seen.Revision);
+            if (session.FindLowest(_history, name.Span) is { } lowest)
+                await CheckJoinedAsync(call, name, table, lowest, seen);
             return seen.Revision;
         }
 
@@ -86,11 +95,26 @@ internal sealed class Sessions(
         return found?.Revision ?? 0;
     }
 
+    /// <summary>Refuses merged tokens with a history break between them, because the earlier ones may have seen lost writes.</summary>
+    private async Task CheckJoinedAsync(Call call, ByteString name, ServedTable table, long lowest, SeenTable seen)
+    {
+        ITableGroup group = alias.Serving(table).Group;
+        using CallDeadline deadline = deadlines.Start(call);
+        await Freshness.RevisionAsync(seen.Revision, group, deadline);
+        HistoryBreak latest = group.Reader.Break;
+        if (lowest < (seen.Revision < latest.Revision ? latest.Earlier : latest.Revision))
+            throw Refused(call, name, table, "some of the merged tokens are from before a recovery, which may have given up their writes");
+        call.Session = call.Session!.Instead(name.Span, seen);
+    }
+
     private async ValueTask<ServedTable?> FindAsync(Call call, ByteString name, long number)
     {
         ServedTable? table = tables.Find(name);
         if (table?.Incarnation.Number >= number || tables.Closed is not null)
             return table;
+        // A catalogue has all tables of earlier epochs that it will ever get.
+        if (CatalogueKeys.EpochOf(number) < catalogue.Epoch.Number && reconciler.IsCurrent)
+            return tables.Find(name);
         using CallDeadline deadline = deadlines.Start(call);
         try
         {

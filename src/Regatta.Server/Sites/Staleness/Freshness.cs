@@ -172,7 +172,9 @@ internal sealed class Freshness(
             : new ServerException(ErrorKind.Unavailable, $"{missing}; {obstacle}; try again later, or with a higher limit");
     }
 
-    private static async ValueTask RevisionAsync(long revision, ITableGroup group, CallDeadline deadline)
+    /// <summary>Waits until this node has a revision.</summary>
+    /// <exception cref="ServerException">It belongs to another ring, or the deadline has passed.</exception>
+    public static async ValueTask RevisionAsync(long revision, ITableGroup group, CallDeadline deadline)
     {
         try
         {
