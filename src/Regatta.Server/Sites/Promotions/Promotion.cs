@@ -257,10 +257,14 @@ internal sealed partial class Promotion(
         LogBegun(epoch.Number, epoch.Site, begun.Revision);
     }
 
-    /// <summary>The table does not get the leader site's changes at present.</summary>
-    private static bool Lags(FollowedTable table) =>
+    /// <summary>
+    /// The table does not get the leader site's changes at present, or is in an earlier epoch. It may then have writes to give up, which
+    /// takes a history break, and no site can make one during a handover.
+    /// </summary>
+    private bool Lags(FollowedTable table) =>
         table.Following.State is not (Following.Types.State.Following or Following.Types.State.CatchingUp)
-            || table.Following.Reason.Length > 0;
+            || table.Following.Reason.Length > 0 || catalogue.Epoch != leadership.Latest
+            || (served.Snapshot.Find(table.Name) is { Group.Reader.Revision: > 0 } own && !leadership.IsCurrent(own));
 
     private void ThrowUnlessFit()
     {
