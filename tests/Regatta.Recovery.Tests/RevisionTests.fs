@@ -369,6 +369,28 @@ let private restoredUnnoticed =
             Expect.isGreaterThan next highest "the new leader site's revisions"
         })
 
+let private recoveredUnnoticed =
+    simulated "a table that the successor has recreated continues above a break that the replaced site has made" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let! follower = fleet.Follower leader
+            do! leader.Stop()
+            follower.Link.Close()
+            do! runAll follower.Run [ "site promote --force --yes"; "table delete default --yes"; "table create default" ]
+            let! recreated = follower.Put("key", "kept")
+            let since = stopwatch ()
+            do! until "the clock has advanced" (fun () -> task { return since().TotalSeconds > 1. })
+            do! follower.Stop()
+            leader.CopyDisk () ()
+            do! leader.Start()
+            let! highest = leader.Put("key", "lost")
+            Expect.isGreaterThan highest recreated "the replaced site's revision"
+            do! follower.Start()
+            do! untilPrints "kept" (fun () -> leader.Run "kv get key")
+            let! next = follower.Put("key", "new")
+            Expect.isGreaterThan next highest "the leader site's revisions"
+        })
+
 let private waiter =
     simulated "a lock that was awaited across a history break is not granted with its old fencing number" (fun fleet ->
         task {
@@ -484,6 +506,7 @@ let tests =
           imported
           copiedEarly
           twoBreaks
+          Tier.medium recoveredUnnoticed
           Tier.medium unsetClock
           forcedPromotion
           Tier.medium surplusOfRestored

@@ -37,16 +37,16 @@ internal sealed class RevokingSnapshots(
     }
 
     /// <summary>
-    /// A table that this site has restored or recreated unnoticed goes with the catalogue. The leader site's table of that name must
-    /// continue above it.
+    /// A table that either site has restored or recreated unnoticed goes with the catalogue. If its revisions have ever jumped, they may
+    /// be the higher ones, and the leader site's table of that name must continue above them.
     /// </summary>
     private async Task AskForBreaksAsync(CancellationToken cancellationToken)
     {
-        foreach (ServedTable table in served.Snapshot.Tables.Where(static table => table.First > 0 && table.HasArrived))
+        foreach (ServedTable table in served.Snapshot.Tables.Where(static table => table.HasArrived))
         {
             long revision = table.Group.Reader.Revision;
-            // Such a table follows the new leader site already.
-            if (leadership.IsCurrent(table))
+            // A current table follows the new leader site already.
+            if (leadership.IsCurrent(table) || table is { First: 0, Group.Reader.Break.Revision: 0 })
                 continue;
             try
             {
