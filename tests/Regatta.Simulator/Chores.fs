@@ -73,9 +73,12 @@ let perform (fleet: Fleet) (site: Site) : Task =
     let draw = fleet.World.Scheduler.Random
     let files = System.IO.Path.Combine(fleet.World.Files, $"chore-{fleet.Journal.Steps.Count}")
 
+    // That would give the name of a forgotten site to a new one, and lock the old one out for good.
+    let reusesName line = fleet.Refused |> Seq.exists (fun refused -> line = $"site invite {refused.Name}")
+
     let follow (lines: string list) : Task =
         task {
-            for line in lines do
+            for line in Seq.filter (not << reusesName) lines do
                 let! outcome = fleet.Run(site, line)
                 if outcome.Errors.Contains "the nodes differ" then fleet.Journal.Finds("one history", outcome.Errors)
         }
