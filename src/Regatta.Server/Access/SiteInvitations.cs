@@ -30,7 +30,7 @@ internal sealed class SiteInvitations(IEnumerable<(byte[] Key, InvitationRecord 
         : new ServerError(ErrorKind.PermissionDenied, $"the certificate of {site} was revoked, or is not known here yet; if this lasts, "
             + "start the node with a new token from `regatta site invite`");
 
-    public bool AdmitsSameAs(SiteInvitations other) => Keys.SequenceEqual(other.Keys);
+    public bool AdmitsSameAs(SiteInvitations other) => Keys.ToHashSet().SetEquals(other.Keys);
 
     private bool Admits(Caller site) => site.JoinedKey is { } key
         ? _bySite[site.Name].Any(one => one.Record.KeyHash == key)
