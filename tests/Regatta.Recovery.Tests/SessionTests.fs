@@ -87,7 +87,7 @@ let private newTable =
         task {
             do! runAll leader.Run [ "table create new"; "kv put key 1 -t new" ]
 
-            for bound in [ "--max-staleness 1ms"; "--min-revision 1" ] do
+            for bound in [ "--max-staleness 1ms"; "--min-revision 1 --forward" ] do
                 do! follower.Run $"kv get key -t new {bound}" |> fails "leader site"
         })
 

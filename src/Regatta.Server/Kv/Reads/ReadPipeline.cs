@@ -134,7 +134,7 @@ internal sealed class ReadPipeline(
     {
         ServedTable? found = tables.Find(table);
         // Only the leader site can tell that a table does not exist, rather than that it is too new for this node.
-        if (found is null && (recency.MaxStalenessMs > 0 || recency.MinRevision > 0))
+        if (found is null && (recency.MaxStalenessMs > 0 || (recency.MinRevision > 0 && call.AllowsForwarding)))
             recency = recency with { Consistency = ReadConsistency.Global };
         if (found is null && recency.Consistency != ReadConsistency.Local
             && (leadership.Leads || recency.Consistency == ReadConsistency.Site))
