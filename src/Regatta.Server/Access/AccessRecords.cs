@@ -7,6 +7,7 @@ using System.Text.Json;
 using System.Text.Json.Serialization;
 using Google.Protobuf;
 using Regatta.Core;
+using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using AccessCopy = Regatta.Protocol.V1Ext.AccessCopy;
 
@@ -173,6 +174,23 @@ internal sealed partial class AccessRecords : JsonSerializerContext
                 pending.Add(record.ToString());
             return record;
         }
+    }
+
+    /// <summary>The rules and placements after a put or a deletion of one key of the catalogue. Tokens stay as they are.</summary>
+    public static AccessPolicy Apply(AccessPolicy policy, TxnOp change)
+    {
+        ReadOnlyMemory<byte> key = change.Keys().Start;
+        TxnOp.Put? put = change as TxnOp.Put;
+        if (SitesIn(key.Span) is { } sites)
+        {
+            ImmutableDictionary<string, Placement> others = policy.Placements.Remove(sites);
+            return policy with { Placements = put is null ? others : others.Add(sites, DecodePlacement(put.Value.Span)) };
+        }
+
+        if (!key.Span.StartsWith(Rules))
+            return policy;
+        ImmutableArray<AccessRule> kept = policy.Rules.RemoveAll(rule => key.Span.SequenceEqual(KeyOf(rule)));
+        return policy with { Rules = put is null ? kept : kept.Add(DecodeRule(put.Value.Span)) };
     }
 
     /// <summary>The rules and tokens as a backup has them.</summary>

@@ -58,9 +58,8 @@ internal sealed partial class SiteAdmin(
     private static string Names(string[] names) =>
         string.Join(", ", names.Take(MostNames)) + (names.Length > MostNames ? $" and {names.Length - MostNames} more" : "");
 
-    private void ThrowIfLimited(Call call, AccessPolicy after)
+    private static void ThrowIfLimited(Call call, AccessPolicy after)
     {
-        admin.ThrowIfHandoverIsAtRisk(after);
         if (after.LimitOf(call) is not null)
             throw ServerError.Precondition("afterwards your certificate could not undo this: use a client's certificate").ToException();
     }

@@ -39,7 +39,7 @@ internal sealed partial class AccessAdmin(
         return ChangeAsync(
             policy =>
             {
-                ThrowIfHarmful(policy with { Rules = [.. policy.Rules.Where(other => !IsSame(other, rule)), rule] }, call);
+                ThrowIfLockedOut([.. policy.Rules.Where(other => !IsSame(other, rule)), rule], call);
                 // Anybody could have created tokens for any name before the first rule.
                 TxnOp[] deletions = policy.IsOpen ? Deletions(policy, static _ => true, call) : [];
                 return [new TxnOp.Put(AccessRecords.KeyOf(rule), AccessRecords.Encode(rule), WantPrevious: false), .. deletions];
@@ -55,7 +55,7 @@ internal sealed partial class AccessAdmin(
             {
                 if (!policy.Rules.Any(other => IsSame(other, rule)))
                     throw NoRule.ToException();
-                ThrowIfHarmful(policy with { Rules = policy.Rules.RemoveAll(other => IsSame(other, rule)) }, call);
+                ThrowIfLockedOut(policy.Rules.RemoveAll(other => IsSame(other, rule)), call);
                 return [TableCatalogue.Delete(AccessRecords.KeyOf(rule))];
             },
             call);
@@ -117,27 +117,26 @@ internal sealed partial class AccessAdmin(
     }
 
     /// <summary>A limited site erases tables. Until a handover ends, the former leader site has the only copy of some writes.</summary>
-    public void ThrowIfHandoverIsAtRisk(AccessPolicy after)
+    private void ThrowIfHandoverIsAtRisk(AccessPolicy before, TxnOp[] changes)
     {
-        if (catalogue.Epoch is not { Number: > 0, IsForced: false } epoch || catalogue.SiteNodes()
-            .FirstOrDefault(node => node.Site == epoch.By && after.LimitOf(SitePlacements.IdentityOf(node)) is not null) is not { } former
-            || control.Policy.LimitOf(SitePlacements.IdentityOf(former)) is not null)
+        if (catalogue.Epoch is not { Number: > 0, IsForced: false } epoch
+            || catalogue.Read().Tables.FirstOrDefault(IsAwaited) is not { } awaited)
             return;
-        if (catalogue.Read().Tables.FirstOrDefault(IsAwaited) is { } awaited)
+        AccessPolicy after = changes.Aggregate(before, AccessRecords.Apply);
+        if (catalogue.SiteNodes().FirstOrDefault(node => node.Site == epoch.By && Loses(SitePlacements.IdentityOf(node))) is { } former)
         {
+            string remedy = served.Snapshot.Faults.ContainsKey(awaited.Name)
+                ? "This node cannot open the table to check that: use another node, or delete the table"
+                : "Wait until this site is ready, or give up the missing writes with `regatta site promote --force`";
             throw ServerError.Precondition(
-                $"site '{former.SiteName}' has not handed over table '{awaited.Name}' yet, and could erase it; nothing was changed. Wait "
-                    + "until this site is ready, or give up the missing writes with `regatta site promote --force`").ToException();
+                $"site '{former.SiteName}' has not handed over table '{awaited.Name}' yet, and could erase it; nothing was changed. "
+                    + remedy).ToException();
         }
 
-        bool IsAwaited(CatalogueTable listed) => !leadership.HasCreated(listed.Number) && !served.Snapshot.Faults.ContainsKey(listed.Name)
-            && (served.Snapshot.Find(listed.Name) is not { } table || !leadership.HasBegun(table));
-    }
+        bool IsAwaited(CatalogueTable listed) =>
+            !leadership.HasCreated(listed.Number) && (served.Snapshot.Find(listed.Name) is not { } table || !leadership.HasBegun(table));
 
-    private void ThrowIfHarmful(AccessPolicy after, Call call)
-    {
-        ThrowIfLockedOut(after.Rules, call);
-        ThrowIfHandoverIsAtRisk(after);
+        bool Loses(Caller site) => after.LimitOf(site) is { } limit && !(before.LimitOf(site) is { } had && limit.Includes(had));
     }
 
     /// <summary>
@@ -176,6 +175,7 @@ internal sealed partial class AccessAdmin(
             TxnOp[] wanted = changes(policy);
             if (wanted.Length == 0)
                 return catalogue.Group.Reader.Revision;
+            ThrowIfHandoverIsAtRisk(policy, wanted);
             Compare unchanged = new(KeyRange.Single(AccessRecords.VersionKey), CompareOperator.Equal, CompareTarget.ModRevision, default,
                 version.Found ? version.Header.ModRevision : 0);
             TxnCommand transaction = new(
