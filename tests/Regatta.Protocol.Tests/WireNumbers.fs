@@ -194,7 +194,10 @@ let private messages =
         "6 is_connected bool" ]
       "regatta.v1ext.PlanPromotionRequest", [ "1 skip_sites repeated string"; "2 from_go_regatta bool"; "3 trust_sites repeated string" ]
       "regatta.v1ext.PromotionPlan",
-      [ "1 leads bool"; "2 tables repeated regatta.v1ext.PlannedTable"; "3 sites repeated regatta.v1ext.AskedSite" ]
+      [ "1 leads bool"
+        "2 tables repeated regatta.v1ext.PlannedTable"
+        "3 sites repeated regatta.v1ext.AskedSite"
+        "4 unconfirmed_addresses repeated string" ]
       "regatta.v1ext.PlannedTable",
       [ "1 name string"
         "2 revision uint64"

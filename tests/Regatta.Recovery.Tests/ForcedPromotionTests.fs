@@ -241,11 +241,23 @@ let private unconfirmed =
             do! fleet.StopAt("of the catalogue", leader, fun () -> promoting)
             let! outcome = promoting
             Expect.stringContains outcome.Errors $"{leader.AddressForSites} has not confirmed" "the warning"
+            let! repeated = next.Run "site promote --force --yes"
+            Expect.stringContains repeated.Errors $"{leader.AddressForSites} has not confirmed" "the warning of a second run"
+            do! leader.Start()
+            let! last = next.Run "site promote --force --yes"
+            Expect.isFalse (last.Errors.Contains "has not confirmed") last.Errors
         })
 
 let private unfinished =
     onlySimulated "a site that has not handed over all tables can be neither forgotten nor limited" (fun fleet ->
         task {
+            let! other = fleet.Leader()
+            let! token = other.Run "access token create root" |> output
+            let backups = fleet.Path "backups"
+
+            for line in [ "access grant root * admin"; "site set former --tables other --yes"; $"backup create {backups}" ] do
+                do! other.Run $"{line} --token={token}" |> succeeds
+
             let! leader = fleet.Leader(named "former")
             let! next = fleet.Follower(leader, named "next")
             leader.DelayCommits("default", System.TimeSpan.FromSeconds 4.)
@@ -253,7 +265,7 @@ let private unfinished =
             do! fleet.Logs "Leader after PullCatalogue"
             let commands = [ "site set former --tables other --yes"; "site forget former --force --yes" ]
 
-            for command in commands do
+            for command in $"backup restore {backups} --tables default --as copy --token={token}" :: commands do
                 let! refused = next.Run command
                 Expect.stringContains refused.Errors "has not handed over table 'default'" command
 

@@ -74,8 +74,7 @@ internal static class SitePromoteCommand
             await run.PrintRowsAsync(
                 Columns, reply.Tables.Select(static object?[] (table) => [table.Name, table.Revision, table.FormerLeaderRevision]));
             await run.Context.Error.WriteLineAsync($"{site} is now the leader site");
-            foreach (string address in reply.UnconfirmedAddresses)
-                run.Warn($"the former leader site's node at {address} has not confirmed this; stop it, or it may accept and lose writes");
+            WarnOfUnconfirmed(run, reply.UnconfirmedAddresses);
             PromotedTable[] lacking = [.. reply.Tables.Where(static table => table.Revision < table.FormerLeaderRevision)];
             foreach (PromotedTable table in lacking)
                 run.Warn(
@@ -84,6 +83,12 @@ internal static class SitePromoteCommand
             // Only the plan of a forced promotion has said that writes may be lost.
             return request.FromGoRegatta && lacking.Length > 0 ? ExitCode.Failed : ExitCode.Ok;
         });
+    }
+
+    private static void WarnOfUnconfirmed(Invocation run, IEnumerable<string> addresses)
+    {
+        foreach (string address in addresses)
+            run.Warn($"the node at {address} has not confirmed the promotion; if its site led before, stop it, or it may lose writes");
     }
 
     private static async Task<PromoteResponse> PromoteAsync(RegattaClient client, PromoteRequest request, CancellationToken token)
@@ -110,6 +115,7 @@ internal static class SitePromoteCommand
         if (plan.Leads)
         {
             run.Warn("this site is the leader site and accepts writes; nothing was changed");
+            WarnOfUnconfirmed(run, plan.UnconfirmedAddresses);
             return false;
         }
 

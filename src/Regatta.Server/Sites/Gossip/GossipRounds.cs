@@ -1,6 +1,7 @@
 using System.Collections.Immutable;
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
+using Regatta.Replication;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
 using Regatta.Server.Sites.Reports;
@@ -49,6 +50,14 @@ internal sealed class GossipRounds(
     {
         GossipPartners all = Partners(static _ => true);
         await gossip.ExchangeAsync(leadership.Leads ? all.Most() : all.Many(), cancellationToken);
+    }
+
+    /// <summary>After a forced promotion: tells the epoch to the sites that may lead, unless they have reported that they follow.</summary>
+    /// <inheritdoc cref="EpochGossip.AnnounceAsync"/>
+    public async Task<IEnumerable<string>> AnnounceAgainAsync(CancellationToken cancellationToken)
+    {
+        GossipPartners doubted = Partners(site => reports.Find(CommandMessages.Id(site)) is not { Report.Leads: false });
+        return catalogue.Epoch.IsForced ? await gossip.AnnounceAsync([.. doubted.Promotable], cancellationToken) : [];
     }
 
     /// <summary>Makes the next round a large one: there are signs that another site leads.</summary>

@@ -10,6 +10,7 @@ using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Sites.FollowerSite;
+using Regatta.Server.Sites.Gossip;
 using Regatta.Server.Sites.Lifecycle;
 using Regatta.Tables;
 using SiteEpoch = Regatta.Core.SiteEpoch;
@@ -27,7 +28,8 @@ namespace Regatta.Server.Sites.Promotions;
 internal sealed partial class Promotion(
     SiteLeadership leadership, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served,
     SiteFollowing following, EpochGossip gossip, IRemoteSites sites, Authorizer access, CallDeadlines deadlines, TimeProvider time,
-    HistoryBreaks breaks, PromotionCatchUp catchUp, GoHandover fromGo, SitePlacements placements, ILogger<Promotion> logger)
+    HistoryBreaks breaks, PromotionCatchUp catchUp, GoHandover fromGo, SitePlacements placements, GossipRounds rounds,
+    ILogger<Promotion> logger)
 {
     // Before other nodes are asked again.
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(10);
@@ -49,7 +51,7 @@ internal sealed partial class Promotion(
         try
         {
             if (request.FromGoRegatta ? !await FollowsGoAsync(deadline) : !await NeedsForceAsync(deadline))
-                return new PromotionPlan { Leads = true };
+                return new PromotionPlan { Leads = true, UnconfirmedAddresses = { await rounds.AnnounceAgainAsync(deadline.Token) } };
             return await (request.FromGoRegatta
                 ? fromGo.PlanAsync([], deadline.Token)
                 : catchUp.PlanAsync(request, deadline.Token));
@@ -198,7 +200,11 @@ internal sealed partial class Promotion(
     private async Task<FollowingResponse> ForceAsync(PromoteRequest request, PromoteResponse reply, CallDeadline deadline)
     {
         if (!await NeedsForceAsync(deadline))
+        {
+            reply.UnconfirmedAddresses.AddRange(await rounds.AnnounceAgainAsync(deadline.Token));
             return new FollowingResponse();
+        }
+
         _ = breaks.Above(known: 0, request.BumpRevision);
         breaks.ThrowIfClockIsWrong(request.BumpRevision);
         bool isRecovered = leadership.Role == SiteRole.Recovered;
