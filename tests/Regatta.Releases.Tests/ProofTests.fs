@@ -131,6 +131,30 @@ let private durable =
             do! leader |> EvidenceTests.abortedFor "2 rejected (first: no)"
         })
 
+let private afterBreaks =
+    simulated "a rejection counts after two history breaks, although the changelog has lost its revision" (fun fleet ->
+        task {
+            let short = [ "--changelog.max-count"; "1" ]
+            let! leader = fleet.Leader(named "hq" @ short)
+            let! lab = fleet.Follower(leader, named "lab" @ short)
+            do! leader.Init(twoRings ())
+            do! leader.Release("pay", "bad")
+            do! lab.Gets("default", "pay=bad")
+            let! read = V1.KV.KVClient(lab.V1).RangeAsync(V1.RangeRequest(Table = bytes "default", Key = bytes "pay"), patiently ())
+
+            for next in [ lab; leader; lab ] do
+                do! untilPrints "Healthy" (fun () -> next.Run "status")
+                do! next.Run "site promote --force --yes" |> succeeds
+
+            do! lab |> statusSays "interrupted"
+            do! sleep 10_000.
+            do! lab.Resume()
+            let answer = AcknowledgeRequest(Table = "default", Application = "shop", Rejected = true, Reason = "no")
+            answer.Revision <- int64 read.Header.Revision
+            let! _ = lab.Releases.AcknowledgeAsync(answer, patiently ())
+            do! lab |> EvidenceTests.abortedFor "1 rejected (shop: no)"
+        })
+
 let private deadCheck =
     simulated "a check of an earlier ring that cannot be reached holds the release, and the status shows it" (fun fleet ->
         task {
@@ -166,4 +190,4 @@ let private siteDown =
             do! node.Has("default@world", "pay=200")
         })
 
-let tests = testList "proof" [ retry; diluted; poller; denied; durable; deadCheck; siteDown ] |> Tier.medium
+let tests = testList "proof" [ retry; diluted; poller; denied; durable; afterBreaks; deadCheck; siteDown ] |> Tier.medium

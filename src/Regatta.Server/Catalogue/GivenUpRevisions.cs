@@ -10,13 +10,18 @@ internal static class GivenUpRevisions
     /// enough: one recovery can make several. Reads the changelog only for revisions before the last two breaks.
     /// </summary>
     /// <exception cref="TableClosedException">The changelog is needed, and the table is closed.</exception>
-    public static bool MayHaveGivenUp(this ITableReader table, long revision)
+    public static bool MayHaveGivenUp(this ITableReader table, long revision) => table.HasGivenUp(revision) != false;
+
+    /// <summary>The same, but null if the changelog is too short to tell.</summary>
+    public static bool? HasGivenUp(this ITableReader table, long revision)
     {
         HistoryBreak latest = table.Break;
-        return latest.MaySkip(revision) && (latest.Skips(revision) || !IsLogged(table, revision));
-    }
+        if (latest.Skips(revision) || !latest.MaySkip(revision))
+            return latest.Skips(revision);
 
-    // A skipped revision has the chain hash of its break, and so has the revision after it.
-    private static bool IsLogged(ITableReader table, long revision) =>
-        table.ReadChain(revision) is { Found: true } at && table.ReadChain(revision + 1) is { Found: true } next && at.Chain != next.Chain;
+        // A skipped revision has the chain hash of its break, and so has the revision after it.
+        return table.ReadChain(revision) is { Found: true } at && table.ReadChain(revision + 1) is { Found: true } next
+            ? at.Chain == next.Chain
+            : null;
+    }
 }

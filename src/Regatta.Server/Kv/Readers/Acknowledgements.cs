@@ -31,7 +31,9 @@ internal sealed class Acknowledgements(
         using CallDeadline deadline = request.Rejected ? deadlines.Start(call, RejectionDeadline) : deadlines.Start(call);
         await WaitAsync(
             ring, request.Revision, deadline, $"this node does not have revision {request.Revision}; check the number, or try again");
-        if (ring.Group.Reader.MayHaveGivenUp(request.Revision))
+
+        // In doubt a rejection counts, and an acceptance does not.
+        if (ring.Group.Reader.HasGivenUp(request.Revision) ?? !request.Rejected)
             return new AcknowledgeResponse();
 
         // Even a rejection that is refused must keep the release from passing.
