@@ -114,4 +114,42 @@ let private certificates =
                 |> expect ExitCode.Failed [ "a certificate expires at .*node.crt"; @"\dh left" ]
         })
 
-let tests = testList "health status" [ Tier.medium nodes; Tier.medium sites; rights; backups; certificates ]
+let private revoked =
+    simulated "says at a forgotten site that it is refused, and does not call the leader site down" (fun fleet ->
+        task {
+            let issued = fleet.Certificates "certificates"
+            issued.Found "ca"
+            let files name = issued.Files(Some name, "ca")
+
+            for name in [ "home"; "edge" ] do
+                issued.Issue("ca", name, [ "127.0.0.1" ])
+
+            let! home = fleet.Leader(SiteRightsTests.tls (files "home") @ named "home")
+            let! edge = fleet.Follower(home, SiteRightsTests.tls (files "edge") @ named "edge")
+            let run = SiteRightsTests.runAs (files "home")
+            do! untilPrints "home" (fun () -> run edge "site list")
+            do! run home "site forget edge --force --yes" |> succeeds
+            do! untilPrints "its reports cannot reach this node" (fun () -> run edge "status")
+            let! status = run edge "status"
+            Expect.stringContains status.Output "may not connect" "the cause"
+            Expect.isFalse (status.Output.Contains "is down" || status.Output.Contains "site promote") status.Output
+        })
+
+let private interrupted =
+    onlySimulated "blames the successor that has died during a handover, not the sites on the way to it" (fun fleet ->
+        task {
+            let! eu = fleet.Leader(named "eu")
+            let! us = fleet.Follower(eu, named "us")
+            let! relay = fleet.Follower(eu, named "hub")
+            let! edge = fleet.Follower(relay, named "edge")
+            do! shows edge "Healthy: 4 sites"
+            do! fleet.StopAt("HandedOver", us, fun () -> us.Run "site promote")
+
+            for node in [ edge; relay; eu ] do
+                do! shows node "us: the leader site is down"
+                let! status = node.Run "status"
+                Expect.isFalse (status.Output.Contains ": the site is down") status.Output
+        })
+
+let tests =
+    testList "health status" [ Tier.medium nodes; Tier.medium sites; rights; revoked; interrupted; backups; certificates ]

@@ -110,9 +110,8 @@ internal sealed partial class GrpcRemoteSites(
         catch (RpcException e)
         {
             cancellationToken.ThrowIfCancellationRequested();
-            bool isRefused = e.StatusCode is StatusCode.PermissionDenied or StatusCode.Unauthenticated && !BrokenCall.Broke(e);
-            throw new LeaderSiteException(
-                isRefused ? LeaderSiteFailure.Refused : LeaderSiteFailure.Unreachable, BrokenCall.Cause(e) ?? e.Status.Detail, e);
+            LeaderSiteFailure failure = LeaderSiteEndpoints.IsDenial(e) ? LeaderSiteFailure.Refused : LeaderSiteFailure.Unreachable;
+            throw new LeaderSiteException(failure, BrokenCall.Cause(e) ?? e.Status.Detail, e);
         }
     }
 

@@ -45,7 +45,12 @@ internal static class LeaderSiteEndpoints
     public static LeaderSiteException Failure(RpcException e, Uri address) => new(KindOf(e), Describe(e, address), e);
 
     /// <summary>Whether the next request should go to another node, which may also have undamaged data.</summary>
-    public static bool IsFaultOfNode(RpcException e) => KindOf(e) == LeaderSiteFailure.Unreachable || e.StatusCode == StatusCode.DataLoss;
+    public static bool IsFaultOfNode(RpcException e) =>
+        KindOf(e) == LeaderSiteFailure.Unreachable || e.StatusCode == StatusCode.DataLoss || IsDenial(e);
+
+    /// <summary>The other node has answered, and does not admit this site. A failed handshake is no answer.</summary>
+    public static bool IsDenial(RpcException e) =>
+        e.StatusCode is StatusCode.PermissionDenied or StatusCode.Unauthenticated && !BrokenCall.Broke(e);
 
     /// <summary>Describes the failure of a node for the operator.</summary>
     public static string Describe(RpcException e, Uri address)
@@ -65,6 +70,6 @@ internal static class LeaderSiteEndpoints
         StatusCode.NotFound => LeaderSiteFailure.NoTable,
         StatusCode.InvalidArgument or StatusCode.FailedPrecondition or StatusCode.Unimplemented or StatusCode.ResourceExhausted
             or StatusCode.DataLoss => LeaderSiteFailure.Refused,
-        _ => LeaderSiteFailure.Unreachable,
+        _ => IsDenial(e) ? LeaderSiteFailure.Refused : LeaderSiteFailure.Unreachable,
     };
 }

@@ -29,6 +29,7 @@ internal sealed class SiteReporter(
 
     private readonly ReportSender _sender = new(latest, remote.SendReportsAsync, time);
     private SiteReport _last = new();
+    private Guid _upstream;
     private TimeSpan _due;
 
     // News is reported ahead of time, but at most once per RelayInterval.
@@ -44,6 +45,10 @@ internal sealed class SiteReporter(
         // A report names the port for clients, which the system may not have chosen yet.
         if (addresses.Api.Port == 0)
             return WantedInterval;
+
+        // A new upstream may never send a receipt. The former one is not to blame then.
+        if ((leadership.Upstream.Relay?.Id ?? leadership.Current.Source) is { } upstream && upstream != _upstream)
+            (_upstream, _sender.Upstream) = (upstream, CommandMessages.Id(upstream));
         if (MakesReports && (latest.Now + ShortestDelay >= _due || HasNews()))
             await MakeReportAsync(stopping);
         if (!leadership.Leads && !catalogue.FollowsGoRegatta && !(await TrySendAsync(stopping) && HearsLeaderSite()))

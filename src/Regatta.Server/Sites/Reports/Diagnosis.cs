@@ -1,5 +1,7 @@
 using Google.Protobuf;
 using Regatta.Protocol.V1Ext;
+using Regatta.Replication.Pull;
+using static Regatta.Protocol.V1.Following.Types;
 using static Regatta.Protocol.V1Ext.HealthFinding.Types;
 using static Regatta.Protocol.V1Ext.HealthResponse.Types;
 
@@ -23,6 +25,7 @@ internal static class Diagnosis
     {
         HealthResponse health = new() { Sites = { own.Clone() } };
         bool lacksMajority = own.Findings.Any(static one => one.Kind == Kind.NoMajority);
+        bool isRefused = own.Stalest.Any(static one => one is { Name: LeaderSiteTables.Catalogue, Following.State: State.Refused });
         bool isInterrupted = own.Findings.Any(static one => one.Kind == Kind.LeaderSiteUnreachable);
         // Reports of other follower sites come by way of the leader site.
         bool lacksLeaderSite = !own.Leads && (isPartial || !others.Any(static site => site.Leads && !IsSilent(site)) || isInterrupted);
@@ -39,7 +42,7 @@ internal static class Diagnosis
             SiteReport judged = site.Clone();
             judged.Findings.Clear();
             bool isNear = site.Leads ? !nearest.Any(silentRelays.Contains) : !site.Id.IsEmpty && nearest.Contains(site.Id);
-            bool isCutOff = lacksMajority || (lacksLeaderSite && !isNear);
+            bool isCutOff = lacksMajority || isRefused || (lacksLeaderSite && !isNear);
             SiteReport? relay = isNear ? null : silentRelays[site.Upstream].FirstOrDefault();
             judged.Findings.AddRange(IsSilent(site) ? [Silence(site, relay, isCutOff, uptime)] : site.Findings);
             if (site.Leads && isInterrupted && !IsSilent(site))

@@ -27,8 +27,8 @@ internal sealed class ReportSender(LatestReports latest, Func<ReportBatch, Cance
     // The clock of the upstream's node in its last receipt, and when that arrived.
     private (ClockReading? Reading, TimeSpan Arrived) _clock;
 
-    /// <summary>The id of the site that sent the last receipt; empty: there was none.</summary>
-    public ByteString Upstream { get; private set; } = ByteString.Empty;
+    /// <summary>The id of the site that gets the reports. Each receipt corrects it. Empty: not known.</summary>
+    public ByteString Upstream { get; set; } = ByteString.Empty;
 
     /// <summary>Completes a report of this site, and keeps it for <see cref="SendAsync"/>. Do not change it afterwards.</summary>
     /// <param name="made">On the clock of <see cref="LatestReports.Now"/>.</param>
