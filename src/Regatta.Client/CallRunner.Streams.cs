@@ -79,7 +79,7 @@ internal sealed partial class CallRunner
         }
         catch (RpcException e)
         {
-            Note(attempt, e.Trailers, e);
+            Note(attempt, e.Trailers);
             return !hasStarted && RestartsSession(attempt, e) ? Step.TryNext : throw FailureOf(attempt, e, isWrite: false);
         }
     }

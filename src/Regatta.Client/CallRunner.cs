@@ -134,7 +134,7 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
                 // The call is not repeated, but the next one should avoid the endpoint that did not answer.
                 if (e.StatusCode == StatusCode.DeadlineExceeded || Failure.IsUnavailable(e))
                     Leave(attempt, e);
-                Note(attempt, e.Trailers, e);
+                Note(attempt, e.Trailers);
                 if (!RestartsSession(attempt, e))
                     throw FailureOf(attempt, e, isWrite);
             }
@@ -170,11 +170,10 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
         return headers;
     }
 
-    /// <param name="refused">With FAILED_PRECONDITION the session forgets what caused the refusal.</param>
-    private void Note(in Attempt attempt, Metadata trailers, RpcException? refused = null)
+    private void Note(in Attempt attempt, Metadata trailers)
     {
         if (attempt.Session is { } session && trailers.GetValue(SessionToken.MetadataName) is { } token)
-            session.Take(token, refused?.StatusCode == StatusCode.FailedPrecondition ? attempt.Sent : null);
+            session.Take(token, attempt.Sent);
         if ((options.Answered is not null || ClientTelemetry.Staleness.Enabled) && Provenance.Of(trailers) is { } provenance)
         {
             options.Answered?.Invoke(provenance);

@@ -47,16 +47,14 @@ public sealed class Session
             ? new Session(seen, changed)
             : throw new FormatException($"this is not a session token: {problem}");
 
-    /// <summary>Merges the token of an answer.</summary>
-    /// <param name="replaces">
-    /// The token of a refused call: the answer's token has less in it and replaces what was sent. Null: only merge.
-    /// </param>
-    internal void Take(string text, string? replaces)
+    /// <summary>Takes the token of an answer. It replaces the one that was sent, because the node may have removed something.</summary>
+    /// <param name="sent">If the session has advanced past this token meanwhile, the two are merged.</param>
+    internal void Take(string text, string? sent)
     {
         lock (_gate)
         {
             if (text != _token && SessionToken.TryParse(text, out SessionToken? news, out _))
-                Become(replaces == _token ? news : _seen.Merge(news));
+                Become(sent == _token ? news : _seen.Merge(news));
         }
     }
 

@@ -87,8 +87,105 @@ let private newTable =
         task {
             do! runAll leader.Run [ "table create new"; "kv put key 1 -t new" ]
 
-            for bound in [ "--max-staleness 1ms"; "--min-revision 1 --forward" ] do
-                do! follower.Run $"kv get key -t new {bound}" |> fails "leader site"
+            for bound in [ "--max-staleness 1ms"; "--min-revision 1 --forward"; "--min-revision 1"; "--revision 1" ] do
+                do! follower.Run $"kv get key -t new {bound} --timeout 2s" |> fails "leader site"
+
+            use watch = V1.KV.KVClient(follower.V1).Watch(patiently ())
+            let create = V1.CreateWatch(WatchId = 1L, Table = bytes "new", Key = bytes "key", StartRevision = 1UL)
+            do! watch.RequestStream.WriteAsync(V1.WatchRequest(Create = create))
+            let! _ = watch.ResponseStream.MoveNext System.Threading.CancellationToken.None
+            Expect.stringContains (string watch.ResponseStream.Current) "does not know the table yet" "a watch from a revision"
+
+            let waiting = follower.Run "kv get key -t new --min-revision 1"
+            do! sleep 500.
+            leader.Reconnect()
+            let! value = output waiting
+            Expect.equal value "1" "the read that has waited for the table"
+            do! follower.Run "kv get key -t typo --min-revision 1" |> fails "not found"
         })
 
-let tests = testList "sessions" [ reverts; merged; lostTable; newTable ]
+/// Reads `key` with a session's file and `min_revision`.
+let private readBoth (node: Node) (session: string) (least: int64) (forwards: bool) : Task =
+    let headers = Metadata()
+    headers.Add("regatta-session", File.ReadAllText(session).Trim())
+    if forwards then headers.Add("regatta-forward", "true")
+    let request = V1.RangeRequest(Table = bytes "default", Key = bytes "key", MinRevision = uint64 least)
+    V1.KV.KVClient(node.V1).RangeAsync(request, headers, deadlineIn patience).ResponseAsync
+
+let private bothBounds =
+    onlySimulated "a lagging node checks both the session and min_revision for a lost write, whichever is lower" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let! next = fleet.Follower leader
+            let! lagging = fleet.Follower leader
+            do! untilPrints "3 sites" (fun () -> next.Run "status")
+            leader.Link.Close()
+            let lostSession, keptSession = fleet.Path "lost", fleet.Path "kept"
+            let! lost = leader.Put("key", "lost")
+            do! leader.Run $"kv put key lost --session {lostSession}" |> succeeds
+            do! leader.Stop()
+            lagging.DelayCommits("default", System.TimeSpan.FromSeconds 20.)
+            do! runAll next.Run [ promote; $"kv put key kept --session {keptSession}" ]
+            let! kept = next.Put("key", "kept")
+            do! untilPrints "kept" (fun () -> lagging.Run "kv get key --consistency global")
+            let! forwarded = readBoth lagging keptSession lost true |> fullStatusOf
+            Expect.stringEnds forwarded.Detail "read without min_revision" "the lost revision, at the leader site"
+            let! waited = readBoth lagging lostSession kept false |> fullStatusOf
+            Expect.stringContains waited.Detail "given up" "the lost session, after the wait"
+        })
+
+let private manyMerged =
+    partitioned "tokens of many recovered tables can be merged, and a client's session drops the notes" (fun fleet _ follower ->
+        task {
+            do! follower.Run promote |> succeeds
+            let tables = [ for index in 1..25 -> $"t{index}" ]
+            do! runAll follower.Run [ for table in tables -> $"table create {table}" ]
+            let files = [ fleet.Path "first"; fleet.Path "second" ]
+
+            do!
+                runAll
+                    follower.Run
+                    [ for file in files do
+                          for table in tables -> $"kv put key 1 -t {table} --session {file}" ]
+
+            let first, second = File.ReadAllText(files[0]).Trim(), File.ReadAllText(files[1]).Trim()
+            let headers = Metadata()
+            headers.Add("regatta-session", $"{first},{second}")
+            use call = V1.KV.KVClient(follower.V1).RangeAsync(V1.RangeRequest(Table = bytes "t1", Key = bytes "key"), headers)
+            let! _ = call.ResponseAsync
+            Expect.equal (call.GetTrailers().GetValue "regatta-session") second "the merged token"
+
+            let files = [ fleet.Path "third"; fleet.Path "fourth" ]
+            do! runAll follower.Run [ for file in files -> $"kv put key 1 -t t1 --session {file}" ]
+            let texts = [ for file in files -> File.ReadAllText(file).Trim() ]
+
+            let parse (text: string) =
+                let _, token, _ = Sessions.SessionToken.TryParse(System.MemoryExtensions.AsSpan text)
+                nonNull token
+
+            File.WriteAllText(files[0], string ((parse texts[0]).Join(parse texts[1], 0L)))
+            do! follower.Run $"kv get key -t t1 --session {files[0]}" |> succeeds
+            Expect.equal (File.ReadAllText(files[0]).Trim()) texts[1] "the client's token"
+        })
+
+let private fenced =
+    simulated "a revert at a fenced site says that the histories differ" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let! follower = fleet.Follower leader
+            let! _ = leader.Put("key", "first")
+            do! leader.Stop()
+            let restore = leader.ImageDisk()
+            do! leader.Start()
+            let! lost = leader.Put("key", "lost")
+            do! follower.Reaches lost
+            do! follower.Stop()
+            do! leader.Stop()
+            restore ()
+            do! leader.Start()
+            do! runAll leader.Run [ "kv put key other"; "kv put key last" ]
+            do! follower.Start()
+            do! follower.Run "kv revert key --timeout 5s" |> fails "restored from an older backup"
+        })
+
+let tests = testList "sessions" [ reverts; merged; lostTable; newTable; bothBounds; manyMerged; fenced ]

@@ -112,7 +112,7 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeaders
 
     private static SeenTable Seen(ForwardedCall call) =>
         (call.IgnoresSession ? null : call.Client.Session?.Find(call.History, call.Table.Span))
-            ?? new SeenTable(call.History, SeenTable.NoIncarnation, 0);
+            ?? new SeenTable(call.History, SeenTable.NoIncarnation, call.SeenRevision);
 
     private static CallOptions Options(ForwardedCall call, DateTime deadline, CancellationToken cancellationToken)
     {

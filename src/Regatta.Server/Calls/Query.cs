@@ -41,6 +41,15 @@ internal readonly record struct Recency(ReadConsistency Consistency, long MinRev
 {
     /// <summary>The group of the table that answers the read although a restore has replaced it; 0: the present table answers.</summary>
     public long ReplacedGroup { get; init; }
+
+    /// <summary>The caller's <c>min_revision</c>, once <see cref="MinRevision"/> also covers the session; 0: none.</summary>
+    public long NamedRevision { get; init; }
+
+    /// <summary>The revision that the caller's session has seen; 0: none.</summary>
+    public long SeenRevision { get; init; }
+
+    /// <summary>A global read fails if this site's table has diverged from that of the leader site.</summary>
+    public bool ComparesHistory { get; init; }
 }
 
 /// <summary>

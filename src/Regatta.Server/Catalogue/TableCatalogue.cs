@@ -103,6 +103,9 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
         return Recovery is not null ? 0 : null;
     }
 
+    /// <summary>Whether a table of that name was ever deleted.</summary>
+    public bool HasDeleted(string name) => Written(CatalogueKeys.Deleted(name)) > 0;
+
     /// <summary>The revision for a history break that is made now.</summary>
     public long BreakAbove(long known) => HistoryBreak.Above(known, time.GetUtcNow(), ClockOffset);
 

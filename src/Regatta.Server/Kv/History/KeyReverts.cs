@@ -31,7 +31,7 @@ internal sealed class KeyReverts(
         // The session makes later steps fail if the table is recreated, and its revisions mean something else.
         call.Session ??= SessionToken.Empty;
         Query.Paged query = new(new RangeQuery(KeyRange.Single(key), Limit: 0, KeysOnly: false, CountOnly: false), At: 0);
-        ReadResult read = await reads.ExecuteAsync(call, table, query, new Recency(ReadConsistency.Global));
+        ReadResult read = await reads.ExecuteAsync(call, table, query, new Recency(ReadConsistency.Global) { ComparesHistory = true });
         long revision = read.Header.Revision;
         // A follower site may not have the latest changes yet.
         await reads.ExecuteAsync(call, table, query, new Recency(ReadConsistency.Local, revision));

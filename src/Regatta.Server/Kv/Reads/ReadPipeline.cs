@@ -45,7 +45,7 @@ internal sealed class ReadPipeline(
                         : await local.ReadAsync(call, source, query, needed);
                     await confirmed;
                     rings.Verify(call, table, choice, query, needed, result.Header);
-                    return Finish(call, table, choice, query, recency, needed, result);
+                    return Finish(call, table, choice, query, needed, result);
                 }
                 catch (Exception e) when (rings.ShouldRepeat(call, table, choice, e))
                 {
@@ -81,7 +81,7 @@ internal sealed class ReadPipeline(
                 needed = await PrepareAsync(call, table, choice, query, needed);
                 await rings.ConfirmAsync(call, choice, query, needed);
                 return RingReads.Present(choice, await (router.Forwards(call) && needed.Consistency == ReadConsistency.Global
-                    ? leaderSite.IterateAsync(router.Prepare(call, source, comparesHistory: false), query, needed.MinRevision, SendAsync)
+                    ? leaderSite.IterateAsync(Forwarded(call, source, query, needed), query, needed.NamedRevision, SendAsync)
                     : local.IterateAsync(call, source, query, needed, SendAsync)));
             }
             catch (Exception e) when (!hasSent && rings.ShouldRepeat(call, table, choice, e))
@@ -95,7 +95,7 @@ internal sealed class ReadPipeline(
                 if (!hasSent)
                     rings.Verify(call, table, choice, query, needed, page.Header);
                 hasSent = true;
-                return send(Finish(call, table, choice, query, recency, needed, page), cancellationToken);
+                return send(Finish(call, table, choice, query, needed, page), cancellationToken);
             }
         }
     }
@@ -106,8 +106,7 @@ internal sealed class ReadPipeline(
         hotKeys.Count(table, query);
     }
 
-    private ReadResult Finish(
-        Call call, ByteString table, RingChoice? choice, Query query, in Recency asked, in Recency needed, ReadResult result)
+    private ReadResult Finish(Call call, ByteString table, RingChoice? choice, Query query, in Recency needed, ReadResult result)
     {
         // The table may have been erased while the read waited.
         if (result.Header.Revision == 0)
@@ -119,10 +118,7 @@ internal sealed class ReadPipeline(
 
         if (choice is not null)
             result = RingReads.Present(choice, result);
-        sessions.ThrowIfGivenUp(call, table, needed.MinRevision);
-        // The session's later revision says nothing about the one that the caller has named.
-        if (asked.MinRevision < needed.MinRevision)
-            sessions.ThrowIfGivenUp(call, table, asked.MinRevision);
+        sessions.ThrowIfGivenUp(call, table, needed);
         sessions.Note(call, table, result.Header);
         if (choice is not null)
             feedback.Read(call, choice.Table.Name, query, result);
@@ -151,7 +147,8 @@ internal sealed class ReadPipeline(
             return (former, former?.Ring is null ? recency with { ReplacedGroup = replaced.Group.GroupId } : recency);
         }
 
-        long least = Math.Max(recency.MinRevision, await sessions.BeginAsync(call, table));
+        long seen = await sessions.BeginAsync(call, table);
+        long least = Math.Max(recency.MinRevision, seen);
         if (query is Query.Paged paged)
         {
             Validation.ThrowOnForm(table, paged.Range);
@@ -159,7 +156,36 @@ internal sealed class ReadPipeline(
         }
 
         // The session may have waited for a newer table of that name.
-        return (rings.Choose(call, call.Session is null ? found : tables.Find(table)), recency with { MinRevision = least });
+        if (call.Session is not null)
+            found = tables.Find(table);
+        if (found is null && least > 0 && recency.Consistency != ReadConsistency.Global && tables.Snapshot.Fault(table.Span) is null)
+            found = await router.RunAsync(call, table, _ => new(tables.Find(table)), deadline => AwaitAsync(call, table, query, deadline));
+        return (rings.Choose(call, found), recency with { MinRevision = least, NamedRevision = recency.MinRevision, SeenRevision = seen });
+    }
+
+    /// <summary>Waits for a table that this node lacks, unless the leader site says that it does not exist.</summary>
+    private async Task<ServedTable?> AwaitAsync(Call call, ByteString table, Query query, CallDeadline deadline)
+    {
+        ForwardedCall question = router.Prepare(call, table, comparesHistory: false) with { IgnoresSession = true };
+        string why = "the leader site has it";
+        try
+        {
+            await leaderSite.ReadAsync(question, query, minRevision: 0, deadline);
+        }
+        catch (ServerException e) when (e.Error.Kind is not (ErrorKind.TableNotFound or ErrorKind.NotLeaderSite))
+        {
+            why = "the leader site has not said whether it exists";
+        }
+
+        bool IsKnown(NextChange next)
+        {
+            next.Of(tables.Published);
+            return tables.Find(table) is not null || tables.Snapshot.Fault(table.Span) is not null;
+        }
+
+        return await NextChange.TryUntilAsync(IsKnown, time, deadline.Token)
+            ? tables.Find(table)
+            : throw deadline.NotArrived($"this node does not know the table, and {why}");
     }
 
     /// <returns>What the read requires, given this site's role. Only a global read is forwarded.</returns>
@@ -169,7 +195,7 @@ internal sealed class ReadPipeline(
         {
             RingReads.Admit(call, choice, query, recency);
             // The ring would never reach a revision of another ring.
-            sessions.ThrowIfGivenUp(call, table, recency.MinRevision);
+            sessions.ThrowIfGivenUp(call, table, recency);
             table = choice.Ring is null ? table : choice.RingName;
         }
 
@@ -203,9 +229,8 @@ internal sealed class ReadPipeline(
     /// </summary>
     private async Task<ReadResult> ForwardAsync(Call call, ByteString table, Query query, Recency recency, CallDeadline deadline)
     {
-        ForwardedCall forwarded =
-            router.Prepare(call, table, comparesHistory: !query.IsBasic()).CheckCompares((query as Query.Transaction)?.Command);
-        ReadResult result = await leaderSite.ReadAsync(forwarded, query, recency.MinRevision, deadline);
+        ForwardedCall forwarded = Forwarded(call, table, query, recency).CheckCompares((query as Query.Transaction)?.Command);
+        ReadResult result = await leaderSite.ReadAsync(forwarded, query, recency.NamedRevision, deadline);
         try
         {
             if (call.HasEtcdRules && !forwarded.IsToGoRegatta)
@@ -217,6 +242,9 @@ internal sealed class ReadPipeline(
             throw deadline.NotArrived($"the leader site has revision {result.Header.Revision} of the table, and this node does not");
         }
     }
+
+    private ForwardedCall Forwarded(Call call, ByteString table, Query query, in Recency recency) =>
+        router.Prepare(call, table, recency.ComparesHistory || !query.IsBasic()) with { SeenRevision = recency.SeenRevision };
 
     /// <summary>
     /// Waits briefly for the revision. It does not wait for a bound on staleness: that takes as long as a forwarded read.

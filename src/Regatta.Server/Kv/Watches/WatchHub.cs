@@ -10,6 +10,7 @@ using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Kv.Readers;
 using Regatta.Server.Options;
+using Regatta.Server.Sites;
 using Regatta.Storage;
 
 namespace Regatta.Server.Kv.Watches;
@@ -19,8 +20,8 @@ namespace Regatta.Server.Kv.Watches;
 /// from its table's <c>TableWatches</c> (in <c>Regatta.Replication</c>); the hub keeps one per watched table. Thread-safe.
 /// </summary>
 internal sealed class WatchHub(
-    ServedTables tables, RingAlias alias, ReaderFeedback feedback, Authorizer access, ServerOptions options, TimeProvider time)
-    : IAsyncDisposable
+    ServedTables tables, RingAlias alias, ReaderFeedback feedback, Authorizer access, TableCatalogue catalogue,
+    SiteLeadership leadership, ServerOptions options, TimeProvider time) : IAsyncDisposable
 {
     private const string ReadAgain = "read the table, then watch from the revision after that read";
 
@@ -52,6 +53,8 @@ internal sealed class WatchHub(
         Validation.ThrowOnForm(request.Table, new RangeQuery(request.Keys.Range, 0, KeysOnly: false, CountOnly: false));
         Validation.ThrowOnLimits(request.Keys.Range, options.LimitsOf(request.Table.ToStringUtf8()));
         access.Authorize(call, Required(request));
+        if (MayBeTooNew(request))
+            throw ServerError.Unavailable("this node does not know the table yet; start the watch again, or check the name").ToException();
         ServedTable table = ReplacedFor(request) ?? tables.Get(request.Table);
         RingChoice? choice = alias.Resolve(table);
         ServedTable source = choice?.Ring ?? table;
@@ -156,6 +159,17 @@ internal sealed class WatchHub(
 
     private static RequiredAccess Required(WatchCommand.Create watch) =>
         new(AccessRights.Read, watch.Table.ToStringUtf8(), watch.Keys.Range);
+
+    /// <summary>Whether the client continues from a table that this node lacks, and may still get.</summary>
+    private bool MayBeTooNew(WatchCommand.Create request)
+    {
+        TableSnapshot open = tables.Snapshot;
+        if (open.TryGet(request.Table.Span, out _) || open.Fault(request.Table.Span) is not null)
+            return false;
+        if (request.Known is not { } known)
+            return request.Start.Revision > 0 && !leadership.Leads && !catalogue.HasDeleted(request.Table.ToStringUtf8());
+        return known.History == catalogue.History && known.Number > CatalogueKeys.NumberOf(catalogue.Epoch.Number, open.Revision);
+    }
 
     private static ServerError OtherIncarnation(Incarnation known, Incarnation here) =>
         known.History == here.History && known.Number > here.Number

@@ -22,6 +22,9 @@ internal sealed record ForwardedCall(Call Client, ByteString Table, Guid History
     /// <summary>The call does not read or write the table that the client's session has seen under this name.</summary>
     public bool IgnoresSession { get; init; }
 
+    /// <summary>The revision that the client's session has seen. A ring has no entry of its own in the session's token.</summary>
+    public long SeenRevision { get; init; }
+
     /// <summary>The client's token, for a leader site that has the option <c>tables.token</c>; null: send none.</summary>
     public string? TablesToken { get; init; }
 

@@ -1,3 +1,4 @@
+using System.Text;
 using Google.Protobuf;
 using Regatta.Core;
 using Regatta.Protocol.Sessions;
@@ -57,10 +58,24 @@ internal sealed class Sessions(
             ThrowIfGivenUp(call, name, table, revision);
     }
 
+    /// <summary>The same for each revision that a read depends on: a later one says nothing about an earlier one.</summary>
+    public void ThrowIfGivenUp(Call call, ByteString name, in Recency read)
+    {
+        ThrowIfGivenUp(call, name, read.SeenRevision);
+        ThrowIfGivenUp(call, name, read.NamedRevision);
+        if (read.MinRevision > Math.Max(read.SeenRevision, read.NamedRevision))
+            ThrowIfGivenUp(call, name, read.MinRevision);
+    }
+
     private async ValueTask<long> SeenAsync(Call call, SessionToken session, ByteString name)
     {
         if (!session.HasRoomFor(_history, name.Span))
+            call.Session = session = tables.Snapshot.Tables.Aggregate(session, WithoutNeedlessNote);
+        if (!session.HasRoomFor(_history, name.Span))
         {
+            // Merged tokens can be too long for any node to take back. The client keeps those that it has.
+            if (session.ToString().Length > SessionToken.MaxLength)
+                call.Session = null;
             throw ServerError.Precondition(
                 $"the session has seen {session.Count} tables, and its token is full; start a new session, or use one session per task")
                     .ToException();
@@ -101,11 +116,24 @@ internal sealed class Sessions(
         ITableGroup group = alias.Serving(table).Group;
         using CallDeadline deadline = deadlines.Start(call);
         await Freshness.RevisionAsync(seen.Revision, group, deadline);
-        HistoryBreak latest = group.Reader.Break;
-        if (lowest < (seen.Revision < latest.Revision ? latest.Earlier : latest.Revision))
+        if (!IsUnbroken(group.Reader, lowest, seen.Revision))
             throw Refused(call, name, table, "some of the merged tokens are from before a recovery, which may have given up their writes");
         call.Session = call.Session!.Instead(name.Span, seen);
     }
+
+    /// <summary>Makes room in a merged token: removes the table's note if it passes the check without a wait.</summary>
+    private SessionToken WithoutNeedlessNote(SessionToken session, ServedTable table)
+    {
+        byte[] name = Encoding.UTF8.GetBytes(table.Name);
+        return session.FindLowest(_history, name) is { } lowest && session.Find(_history, name) is { } seen
+            && seen.Number == table.Incarnation.Number && IsUnbroken(alias.Serving(table).Group.Reader, lowest, seen.Revision)
+                ? session.Instead(name, seen)
+                : session;
+    }
+
+    /// <summary>Whether the table has reached <paramref name="highest"/>, with no history break after <paramref name="lowest"/>.</summary>
+    private static bool IsUnbroken(ITableReader table, long lowest, long highest) =>
+        table.Revision >= highest && table.Break is var latest && lowest >= (highest < latest.Revision ? latest.Earlier : latest.Revision);
 
     private async ValueTask<ServedTable?> FindAsync(Call call, ByteString name, long number)
     {
@@ -144,10 +172,10 @@ internal sealed class Sessions(
             : null;
         if (why is null)
             return;
-        // A session that is past the revision is not the cause, and must not go back.
-        throw call.Session is null || call.Session.Find(_history, name.Span)?.Revision > revision
-            ? ServerError.Precondition($"{why}; read without min_revision").ToException()
-            : Refused(call, name, table, why);
+        // A session with another revision is not the cause, and must stay as it is.
+        throw call.Session?.Find(_history, name.Span)?.Revision == revision
+            ? Refused(call, name, table, why)
+            : ServerError.Precondition($"{why}; read without min_revision").ToException();
     }
 
     private ServerException Refused(Call call, ByteString name, ServedTable table, string why)
