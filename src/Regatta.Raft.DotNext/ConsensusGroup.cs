@@ -18,6 +18,9 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     private static readonly TimeSpan CampaignStart = TimeSpan.FromMilliseconds(10);
     private static readonly TimeSpan CampaignTry = TimeSpan.FromMilliseconds(500);
 
+    // Timestamps count from the machine's start, so the default one is recent just after a boot.
+    private static readonly Timestamp LongAgo = Unsafe.BitCast<long, Timestamp>(long.MinValue / 16);
+
     private readonly GroupMember[] _members;
     private readonly EntryLog _entries;
     private readonly TimeProvider _time;
@@ -31,6 +34,7 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         : base(new Configuration(node.Options, node.Members.IsPreferredLeader(replica.GroupId)))
     {
         AuditTrail = log;
+        LastHeardOfLeader(this) = LongAgo;
         MemberContext context = new(log, node.Members.Ids.Length, () => Leader, () => _campaigns != 0, Broadcast, node.Options, node.Time)
         {
             Trace = log.Entries.Trace,
@@ -256,7 +260,7 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     private void ForgetLeader(bool isAsked)
     {
         if (isAsked || LastHeardOfLeader(this).Elapsed >= _options.ElectionTimeout)
-            LastHeardOfLeader(this) = default;
+            LastHeardOfLeader(this) = LongAgo;
     }
 
     /// <summary>See <see cref="TermBound"/>.</summary>
