@@ -1,3 +1,5 @@
+using System.Buffers.Binary;
+
 namespace Regatta.Core;
 
 /// <summary>
@@ -21,6 +23,18 @@ public readonly record struct SiteEpoch(long Number, Guid Site, Guid By) : IComp
     public static bool operator <=(SiteEpoch left, SiteEpoch right) => left.CompareTo(right) <= 0;
 
     public static bool operator >=(SiteEpoch left, SiteEpoch right) => left.CompareTo(right) >= 0;
+
+    /// <summary>
+    /// The id for a leader site that is recovered from one disk. It is lower than random ids and those of earlier recoveries. So its epoch
+    /// loses the tie with one that the disk has missed.
+    /// </summary>
+    /// <param name="random">Supplies the last eight bytes.</param>
+    public static Guid RecoveredSiteId(Guid random, DateTimeOffset now)
+    {
+        byte[] id = random.ToByteArray(bigEndian: true);
+        BinaryPrimitives.WriteUInt64BigEndian(id, ~(uint)now.ToUnixTimeSeconds());
+        return new Guid(id, bigEndian: true);
+    }
 
     public int CompareTo(SiteEpoch other) => (Number, Site, IsForced, By).CompareTo((other.Number, other.Site, other.IsForced, other.By));
 }

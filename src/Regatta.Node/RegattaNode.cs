@@ -62,8 +62,8 @@ public sealed partial class RegattaNode : IAsyncDisposable
     internal IServiceProvider Parts { get; }
 
     /// <summary>
-    /// Starts a node. When this completes, it accepts writes to every table that is not damaged, unless its site has no majority: see
-    /// <see cref="NotReadyReasons"/>.
+    /// Starts a node. When this completes, it accepts writes to every table that is not damaged, unless its site has no majority or is
+    /// still asking other sites: see <see cref="NotReadyReasons"/>.
     /// </summary>
     /// <param name="options">Checked here.</param>
     /// <param name="loggers">Not disposed by the node.</param>

@@ -126,14 +126,14 @@ type Fleet(world: World, plan: Plan, journal: Journal) =
             return outcome
         }
 
-    /// Sets both directions of all links of a site. `slower` is added to their delays, in milliseconds.
+    /// Sets both directions of all links of a site. Their delays are at most a second, plus `slower` milliseconds.
     member _.SetLinks(site: Site, state: LinkState, slower: int) =
         for other in List.except [ site ] sites do
             for from, target in [ site.Name, other.Name; other.Name, site.Name ] do
                 world.Network.SetDelay(
                     from,
                     target,
-                    TimeSpan.FromMilliseconds(float (plans[site].Distance + plans[other].Distance + slower))
+                    TimeSpan.FromMilliseconds(float (min 1000 (plans[site].Distance + plans[other].Distance) + slower))
                 )
 
                 world.Network.SetState(from, target, state)

@@ -8,16 +8,8 @@ open Regatta.Testing.Simulation
 
 /// A circumstance of a finding, by which known ones are told from new ones.
 type Circumstance =
-    /// A call to the leader site on a new connection takes a second.
-    | SlowHandshake
-    /// Even one round trip to a new leader site takes a second.
-    | SlowSuccessor
-    /// One round trip to a configured relay takes a second.
-    | SlowRelay
     /// A site has promoted itself although it was forgotten, or had lost its rights.
     | RefusalIgnored
-    /// The leader site refuses the site: it was forgotten, or has lost its rights.
-    | Refused
     /// The leader site's directories were restored from copies.
     | RolledBack
 

@@ -4,11 +4,7 @@ module Regatta.Simulator.KnownFindings
 /// Each with the checks that show it, and the circumstance without which a finding is a new one.
 let all =
     [ "recover-ignores-denial", [ "two leader sites"; "takeover"; "convergence" ], RefusalIgnored
-      "forgotten-leader-returns", [ "two leader sites" ], Refused
-      "healed-leader", [ "two leader sites"; "takeover" ], SlowHandshake
-      "copy-restore-freezes-rules", [ "one history"; "convergence" ], RolledBack
-      "slow-edge-orphaned", [ "convergence" ], SlowSuccessor
-      "slow-edge-below-relay", [ "convergence"; "progress" ], SlowRelay ]
+      "copy-restore-freezes-rules", [ "one history"; "convergence" ], RolledBack ]
 
 let nameOf (finding: Finding) =
     all

@@ -8,8 +8,11 @@ open Regatta.Testing.Simulation.Groups
 
 /// Sees what every node applies, which no client or operator could. It knows which site leads, and checks the rules for leader sites.
 type Oracle(fleet: Fleet) =
-    /// A running site that can reach its successor learns of it within so many seconds.
+    /// A running site that can reach its successor learns of it within so many seconds, and the four round trips of a first call.
     static let gossipBound = 15.0
+
+    /// In seconds. A slower link counts as broken.
+    static let longestRoundTrip = 2.0
 
     let world, journal = fleet.World, fleet.Journal
     let chains = Dictionary<struct (Incarnation * SiteEpoch * int64), ChainHash>()
@@ -58,22 +61,17 @@ type Oracle(fleet: Fleet) =
             if not (site.Nodes |> Seq.exists _.IsRunning) then bootedAt[site] <- journal.Seconds
 
             for other in fleet.Sites do
-                keep linkedSince (site, other) (world.Network.Connects(site.Name, other.Name))
+                let isFastEnough = world.Network.RoundTrip(site.Name, other.Name).TotalSeconds <= longestRoundTrip
+                keep linkedSince (site, other) (world.Network.Connects(site.Name, other.Name) && isFastEnough)
 
     /// In seconds, with the most jitter.
     let roundTrip (site: Site) (other: Site) = 1.1 * world.Network.RoundTrip(site.Name, other.Name).TotalSeconds
 
     let isNear site other = 4.0 * roundTrip site other < 1.0
 
-    let isSlowRelay site relay = relay <> leaders.Head && max (roundTrip site relay) (roundTrip relay leaders.Head) >= 1.0
-
-    let circumstances (site: Site) =
-        [ if fleet.Refused.Contains site then Refused
-          if journal.Reached.Contains "rolled back" then RolledBack
-          if journal.Reached.Contains "refusal ignored" then RefusalIgnored
-          if not (isNear site leaders.Head) then SlowHandshake
-          if latest.Number > 0L && roundTrip site leaders.Head >= 1.0 then SlowSuccessor
-          if fleet.UpstreamsOf site |> List.exists (isSlowRelay site) then SlowRelay ]
+    let circumstances () =
+        [ if journal.Reached.Contains "rolled back" then RolledBack
+          if journal.Reached.Contains "refusal ignored" then RefusalIgnored ]
 
     /// Since when the site could have asked the leader site without a break.
     let couldAskSince (site: Site) =
@@ -87,7 +85,7 @@ type Oracle(fleet: Fleet) =
         let booted, proposed = bootedAt.GetValueOrDefault(site, 0.0), entry.Proposed.TotalSeconds
 
         (couldAskSince site < booted && booted < proposed)
-        || max (couldAskSince site) (since upSince site) + gossipBound < proposed
+        || max (couldAskSince site) (since upSince site) + gossipBound + 4.0 * roundTrip site leaders.Head < proposed
 
     let begins (site: Site) (entry: AppliedEntry) (epoch: SiteEpoch) =
         journal.Reaches(if epoch.IsForced then "forced epoch" else "planned epoch")
@@ -99,7 +97,7 @@ type Oracle(fleet: Fleet) =
             journal.Finds(
                 "takeover",
                 $"{site.Name} takes over by itself, although {leaders.Head.Name} leads and answers",
-                circumstances site
+                circumstances ()
             )
 
         if epoch.CompareTo latest > 0 then
@@ -123,7 +121,7 @@ type Oracle(fleet: Fleet) =
                 let text =
                     $"{node.Name} writes to {entry.Table.Name} in epoch {epoch.Number}, although {leaders.Head.Name} leads and answers"
 
-                journal.Finds("two leader sites", text, circumstances node.Site)
+                journal.Finds("two leader sites", text, circumstances ())
 
     /// A site that has heard of a forced epoch must not take writes that this epoch has given up.
     let checkSpread (node: Node) (entry: AppliedEntry) =
@@ -182,7 +180,7 @@ type Oracle(fleet: Fleet) =
     /// Whether a call on a new connection takes less than a second.
     member _.IsNear(site, other) = isNear site other
 
-    member _.Circumstances site = circumstances site
+    member _.Circumstances = circumstances ()
 
     /// Whether one site has been able to ask the other without a break since a time.
     member _.CouldAsk(site: Site, other: Site, from: float) =

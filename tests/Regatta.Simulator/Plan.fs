@@ -122,7 +122,7 @@ module Plan =
                   else [ names.Head ]
                 MayLead = mayLead
                 HasAddress = mayLead || index < names.Length - 1 || draw.Next 2 = 0
-                Distance = if draw.Next 20 = 0 then draw.Next(300, 700) else draw.Next(1, 60) } ]
+                Distance = if draw.Next 20 = 0 then draw.Next(300, 1000) else draw.Next(1, 60) } ]
 
     /// The kinds of steps, in families. Each seed uses only some families, so that their steps meet each other often.
     let private families (draw: Random) : (unit -> Step) list list =

@@ -22,9 +22,6 @@ type Routes(fleet: Fleet, oracle: Oracle) =
     /// When a link between two sites was last too slow for a trace.
     let slowAt = Dictionary<Site * Site, float>()
 
-    /// When a site was last too far from a relay to get its offer.
-    let slowRelayAt = Dictionary<Site, float>()
-
     let relayOf (site: Site) = fleet.Sites |> List.tryFind (fun other -> site.Nodes |> Seq.forall (fun node -> node.Relay = other.Name))
 
     let isInCycle (site: Site) (from: float) =
@@ -44,7 +41,8 @@ type Routes(fleet: Fleet, oracle: Oracle) =
         if
             oracle.CouldAsk(site, leader, journal.Seconds - float bound)
             && oracle.IsNear(site, leader)
-            && (oracle.Circumstances site).IsEmpty
+            && oracle.Circumstances.IsEmpty
+            && not (fleet.Refused.Contains site)
             && (fleet.TableToGiveUp leader).IsNone
         then
             match fleet.Table(site.Nodes[0], Layout.kept) with
@@ -54,9 +52,7 @@ type Routes(fleet: Fleet, oracle: Oracle) =
                 && own.Epoch = due.Epoch
                 && own.Revision < due.Revision
                 ->
-                let text = $"{site.Name} lacks revision {due.Revision} after {bound} s, although {leader.Name} answers"
-                let wasSlow = slowRelayAt.GetValueOrDefault(site, -infinity) > journal.Seconds - float bound
-                journal.Finds("progress", text, [ if wasSlow then SlowRelay ])
+                journal.Finds("progress", $"{site.Name} lacks revision {due.Revision} after {bound} s, although {leader.Name} answers")
             | _ -> ()
 
     let look () =
@@ -66,7 +62,6 @@ type Routes(fleet: Fleet, oracle: Oracle) =
             if not (oracle.IsNear pair) then slowAt[pair] <- journal.Seconds
 
         for site in fleet.Sites do
-            if List.contains SlowRelay (oracle.Circumstances site) then slowRelayAt[site] <- journal.Seconds
             List.tryItem bound positions |> Option.flatten |> Option.iter (checkProgress site)
             cycleSeconds[site] <- if isInCycle site journal.Seconds then cycleSeconds.GetValueOrDefault(site, 0) + 1 else 0
             if cycleSeconds[site] > bound then journal.Finds("cycle", $"{site.Name} has been in a cycle of relays for {bound} s")

@@ -123,9 +123,10 @@ public sealed class Site
         (NodeIdentity old, var tables) = (survivor.Identity, NewestOf([Cluster.Disks[survivor.Id]]));
         if (tables.GetValueOrDefault(SiteMembership.CatalogueGroup)?.Position.Epoch is not SiteEpoch epoch)
             return false;
-        (Nodes, _stores) = ([survivor], [World.Scheduler.NewGuid()]);
-        Load(tables);
         bool leads = epoch.Number == 0 ? old.LeadsFirstEpoch : epoch.Site == old.Site;
+        Guid id = World.Scheduler.NewGuid();
+        (Nodes, _stores) = ([survivor], [leads || old.Succeeds is not null ? SiteEpoch.RecoveredSiteId(id, World.Clock.GetUtcNow()) : id]);
+        Load(tables);
         survivor.Identity =
             new NodeIdentity(Role, old.NodeId, old.History, Id, NodeState.Member, []) { Succeeds = leads ? epoch : old.Succeeds };
         return true;

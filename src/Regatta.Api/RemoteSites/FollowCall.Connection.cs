@@ -13,8 +13,8 @@ internal sealed partial class FollowCall
     private const int StalledTicks = 5;
     private const int ProbeTicks = 3;
 
-    // Longer than the timeout for connecting, which has the better error message.
-    private const int ConnectTicks = 8;
+    // Four slow round trips. Each step of connecting has a timeout of its own, with a better error message.
+    private const int ConnectTicks = 20;
 
     private static readonly TimeSpan Tick = TimeSpan.FromMilliseconds(500);
 

@@ -26,13 +26,13 @@ internal sealed partial class GrpcRemoteSites
         _stream.EndUnlisted();
     }
 
-    public Task<OfferResponse> OfferAsync(Uri node, OfferRequest request, CancellationToken cancellationToken) => CallAsync(
-        _gossip.To(node), other => new Metadata.MetadataClient(other).OfferAsync(request, cancellationToken: cancellationToken),
-        static _ => false, cancellationToken);
+    public Task<OfferResponse> OfferAsync(Uri node, OfferRequest request, CancellationToken cancellationToken) => AskAsync(
+        () => new Metadata.MetadataClient(_gossip.To(node).Current.Invoker).OfferAsync(request, cancellationToken: cancellationToken),
+        cancellationToken);
 
-    public Task<TraceResponse> TraceAsync(Uri node, TraceRequest request, CancellationToken cancellationToken) => CallAsync(
-        _gossip.To(node), other => new Metadata.MetadataClient(other).TraceAsync(request, cancellationToken: cancellationToken),
-        static _ => false, cancellationToken);
+    public Task<TraceResponse> TraceAsync(Uri node, TraceRequest request, CancellationToken cancellationToken) => AskAsync(
+        () => new Metadata.MetadataClient(_gossip.To(node).Current.Invoker).TraceAsync(request, cancellationToken: cancellationToken),
+        cancellationToken);
 
     /// <summary>Makes an idempotent call on one route after the other.</summary>
     private async Task<TReply> CallLeaderSiteAsync<TReply>(

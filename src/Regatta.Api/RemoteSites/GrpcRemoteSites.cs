@@ -27,7 +27,7 @@ internal sealed partial class GrpcRemoteSites(
     : IRemoteSites, IDisposable
 {
     private const int GossipBytes = 1 << 20;
-    private static readonly TimeSpan AnswerTimeout = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan AnswerTimeout = RoundTrips.Longest;
 
     private readonly GossipChannels _gossip =
         new(node => LeaderSiteEndpoints.Open([node], GossipBytes, first: 0, isPatient: false, certificates, options, time, open), time);
@@ -97,23 +97,13 @@ internal sealed partial class GrpcRemoteSites(
         node => new Metadata.MetadataClient(node).RevokeAsync(request, cancellationToken: cancellationToken),
         static _ => true, cancellationToken);
 
-    public Task<Meeting> GossipAsync(Uri node, Meeting own, CancellationToken cancellationToken) => CallAsync(
-        _gossip.To(node), other => new Metadata.MetadataClient(other).MeetAsync(own, cancellationToken: cancellationToken),
-        static _ => false, cancellationToken);
+    public Task<Meeting> GossipAsync(Uri node, Meeting own, CancellationToken cancellationToken) => AskAsync(
+        () => new Metadata.MetadataClient(_gossip.To(node).Current.Invoker).MeetAsync(own, cancellationToken: cancellationToken),
+        cancellationToken);
 
-    public async Task<InventoryResponse> InventoryAsync(Uri node, InventoryRequest request, CancellationToken cancellationToken)
-    {
-        try
-        {
-            return await new Metadata.MetadataClient(Source(node).Current).InventoryAsync(request, cancellationToken: cancellationToken);
-        }
-        catch (RpcException e)
-        {
-            cancellationToken.ThrowIfCancellationRequested();
-            LeaderSiteFailure failure = LeaderSiteEndpoints.IsDenial(e) ? LeaderSiteFailure.Refused : LeaderSiteFailure.Unreachable;
-            throw new LeaderSiteException(failure, BrokenCall.Cause(e) ?? e.Status.Detail, e);
-        }
-    }
+    public Task<InventoryResponse> InventoryAsync(Uri node, InventoryRequest request, CancellationToken cancellationToken) => AskAsync(
+        () => new Metadata.MetadataClient(Source(node).Current).InventoryAsync(request, cancellationToken: cancellationToken),
+        cancellationToken);
 
     public IRemoteSites SourceAt(Uri node) => Source(node);
 
@@ -152,6 +142,27 @@ internal sealed partial class GrpcRemoteSites(
         }
     }
 
+    /// <summary>Calls one node of any site. Only a status that the node itself has sent is a refusal.</summary>
+    private static async Task<TReply> AskAsync<TReply>(Func<AsyncUnaryCall<TReply>> call, CancellationToken cancellationToken)
+    {
+        try
+        {
+            return await call();
+        }
+        catch (ObjectDisposedException e)
+        {
+            // Gossip has evicted the channel, or the node stops.
+            throw new LeaderSiteException(LeaderSiteFailure.Unreachable, "this node has closed the connection", e);
+        }
+        catch (RpcException e)
+        {
+            cancellationToken.ThrowIfCancellationRequested();
+            bool isRefused = LeaderSiteEndpoints.IsDenial(e) || e.StatusCode == StatusCode.FailedPrecondition;
+            throw new LeaderSiteException(
+                isRefused ? LeaderSiteFailure.Refused : LeaderSiteFailure.Unreachable, BrokenCall.Cause(e) ?? e.Status.Detail, e);
+        }
+    }
+
     /// <param name="isUnreachable">Whether an error means that the next request should go to the next node.</param>
     private static async Task<TReply> CallAsync<TReply>(
         ChannelSet nodes, Func<CallInvoker, AsyncUnaryCall<TReply>> call, Func<RpcException, bool> isUnreachable,
@@ -165,7 +176,7 @@ internal sealed partial class GrpcRemoteSites(
         }
         catch (ObjectDisposedException e)
         {
-            // Gossip has evicted the channel, or the node stops.
+            // The node stops.
             throw new LeaderSiteException(LeaderSiteFailure.Unreachable, "this node has closed the connection", e);
         }
         catch (RpcException e) when (route is not null)

@@ -59,7 +59,7 @@ internal static class ServerServices
         .AddReleases();
 
     private static IServiceCollection AddTables(this IServiceCollection services) => services
-        .AddAll(typeof(TablesStart), typeof(GroupLeaders))
+        .AddAll(typeof(TablesStart), typeof(GroupLeaders), typeof(AnnouncementStore))
         .AddSingleton(static parts => new ServedTables { CatalogueArrival = parts.Get<ArrivalStore>().Of(CatalogueKeys.CatalogueGroup) })
         .AddSingleton<TableReconciler>()
         .AddSingleton(static parts =>
@@ -81,7 +81,7 @@ internal static class ServerServices
         .AddAll(typeof(TableFeeds), typeof(FollowerRequests), typeof(HistoryBreaks), typeof(TableArrivals), typeof(RevokingSnapshots))
         .AddAll(typeof(PeerProbe), typeof(LeaderSiteProbe), typeof(WatermarkCollector), typeof(FreshnessProbes))
         .AddAll(typeof(FollowerStreams), typeof(SharedFeeds), typeof(WatermarkRounds))
-        .AddAll(typeof(GoLeaderSite), typeof(GoCatalogue))
+        .AddAll(typeof(GoLeaderSite), typeof(GoCatalogue), typeof(RoundTrips), typeof(StartCheck))
         .AddSingleton(static parts => parts.Create<ProbeMessages>(parts.Get<TableCatalogue>().History))
         .AddSingleton(static parts =>
         {

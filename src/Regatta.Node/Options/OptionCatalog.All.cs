@@ -195,6 +195,10 @@ public static partial class OptionCatalog
             "How often the node updates its freshness watermarks. Reported staleness exceeds actual staleness by about this much. A leader "
                 + "site with more than 200 tables waits up to five times as long, unless a read or a follower site requests an update. "
                 + "A follower node without reads, changes or followers for 30 seconds slows down to one update a second."),
+        Ranged("replication.start-wait", OptionKinds.Duration, o => o.ReplicationStartWait, (o, v) => o with { ReplicationStartWait = v },
+            TimeSpan.FromMilliseconds(100), TimeSpan.FromDays(365),
+            "When the whole leader site starts, it asks the sites that may be promoted whether one of them was. It holds writes and global "
+                + "reads until they have answered, but at most this long."),
         Ranged("replication.reconcile-interval", OptionKinds.Duration, o => o.ReplicationReconcileInterval, (o, v) =>
             o with { ReplicationReconcileInterval = v },
             Millisecond, TimeSpan.FromDays(1),

@@ -7,6 +7,7 @@ using Regatta.Server.Catalogue;
 using Regatta.Server.Sites;
 using Regatta.Server.Sites.Gossip;
 using Regatta.Server.Sites.Lifecycle;
+using Regatta.Server.Sites.Promotions;
 using Regatta.Storage.DataDirectory;
 using Regatta.Tables;
 using Regatta.Tables.Hosting;
@@ -21,7 +22,7 @@ namespace Regatta.Node.Startup;
 internal sealed partial class TablesStart(
     NodeDirectory directory, IGroupHost groups, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served,
     SiteLeadership leadership, GossipRounds gossip, HiddenTables hidden, NodeOptions options, StartProgress progress,
-    HistoryBreaks breaks, ILogger<TablesStart> logger)
+    HistoryBreaks breaks, StartCheck check, ILogger<TablesStart> logger)
 {
     /// <summary>Starts the catalogue's group. It may not have applied its log yet.</summary>
     public static async Task<TableCatalogue> OpenCatalogueAsync(
@@ -61,7 +62,7 @@ internal sealed partial class TablesStart(
                 served.IsProvisional = false;
             }
 
-            await reconciler.RunAsync(cancellationToken);
+            await WorkLoop.RunAllAsync([reconciler.RunAsync, check.RunAsync], cancellationToken);
         }
         finally
         {
@@ -89,6 +90,7 @@ internal sealed partial class TablesStart(
             directory.Admit();
         if (options.TablesEnabled && leadership.Leads)
             await hidden.GiveUpAtStartAsync(cancellationToken);
+        check.EndIfNeedless();
     }
 
     /// <summary>As <see cref="ISiteMembership.LastGroup"/> wants it.</summary>

@@ -57,6 +57,9 @@ public record ServerOptions
     /// <summary>How often changes are requested from a leader site that ends its streams.</summary>
     public TimeSpan ReplicationPollInterval { get; init; } = TimeSpan.FromSeconds(1);
 
+    /// <summary>How long a leader site that starts holds writes for sites that may have been promoted, and do not answer.</summary>
+    public TimeSpan ReplicationStartWait { get; init; } = TimeSpan.FromSeconds(10);
+
     /// <summary>How often the node updates the freshness watermarks of its tables.</summary>
     public TimeSpan ReplicationProbeInterval { get; init; } = TimeSpan.FromMilliseconds(200);
 

@@ -22,7 +22,7 @@ namespace Regatta.Server.Sites;
 /// </remarks>
 internal sealed partial class EpochGossip(
     SiteLeadership leadership, TableCatalogue catalogue, IRemoteSites sites, NodeAddresses own, ServerOptions options, TimeProvider time,
-    PromotionRights rights, ILogger<EpochGossip> logger)
+    PromotionRights rights, AnnouncementStore announcements, RoundTrips trips, ILogger<EpochGossip> logger)
 {
     // After this many answers without a record in the catalogue, a registration counts as refused.
     private const int PromptRegistrations = 10;
@@ -31,13 +31,12 @@ internal sealed partial class EpochGossip(
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan AnnouncementTimeout = TimeSpan.FromSeconds(5);
 
-    // Long enough to give up on the leader site, and to go through a relay instead.
-    private static readonly TimeSpan RegistrationTimeout = TimeSpan.FromSeconds(5);
-
     // How long an announcement is not checked again, and how long a refused one is reported.
     private static readonly TimeSpan Memory = TimeSpan.FromMinutes(1);
 
-    private volatile Believed? _believed;
+    private volatile Believed? _believed =
+        announcements.Stored is { Signature.IsEmpty: false } stored ? new(CommandMessages.Read(stored.Epoch), stored, At: null) : null;
+
     private volatile Doubted? _doubted;
     private volatile Unrecorded? _unrecorded;
 
@@ -87,18 +86,25 @@ internal sealed partial class EpochGossip(
             yield return $"other sites would not follow this one after `regatta site recover`: {objection.Message}";
     }
 
-    /// <summary>Exchanges epochs with these nodes once. Takes at most a second.</summary>
-    public Task ExchangeAsync(IEnumerable<Uri> nodes, CancellationToken cancellationToken) => Task.WhenAll(
-        nodes.Select(node => ExchangeAsync((message, token) => sites.GossipAsync(node, message, token), Timeout, cancellationToken)));
+    /// <summary>Exchanges epochs with a node.</summary>
+    /// <returns>Its answer, which this node has heard already.</returns>
+    /// <exception cref="LeaderSiteException">It refuses, or does not answer.</exception>
+    /// <exception cref="InvalidDataException">The answer is malformed.</exception>
+    public async Task<Meeting?> MeetAsync(Uri node, CancellationToken cancellationToken) =>
+        catalogue.FollowsGoRegatta ? null : Hear(await sites.GossipAsync(node, Message(), cancellationToken));
 
-    /// <summary>Tells these nodes the catalogue's epoch. Takes at most five seconds.</summary>
+    /// <summary>Exchanges epochs with these nodes once. Waits at most a second; later answers are heard, too.</summary>
+    public Task ExchangeAsync(IEnumerable<Uri> nodes, CancellationToken cancellationToken) =>
+        Task.WhenAll(nodes.Select(node => trips.AskAsync(node, Timeout, token => MeetAsync(node, token), cancellationToken)));
+
+    /// <summary>Tells these nodes the catalogue's epoch. Waits five seconds, and longer on slow links.</summary>
     /// <returns>The addresses of those that have not answered with that epoch or a later one.</returns>
     public async Task<IEnumerable<string>> AnnounceAsync(Uri[] nodes, CancellationToken cancellationToken)
     {
         SiteEpoch epoch = catalogue.Epoch;
-        SiteEpoch?[] answers = await Task.WhenAll(nodes.Select(
-            node => ExchangeAsync((message, token) => sites.GossipAsync(node, message, token), AnnouncementTimeout, cancellationToken)));
-        return nodes.Where((_, index) => answers[index] is not { } known || known < epoch).Select(Text);
+        Meeting?[] answers = await Task.WhenAll(nodes.Select(node => trips.AskAsync(
+            node, trips.Patience(node, AnnouncementTimeout, trips: 4), token => MeetAsync(node, token), cancellationToken)));
+        return nodes.Where((_, index) => answers[index] is not { } known || CommandMessages.Read(known.Epoch) < epoch).Select(Text);
     }
 
     /// <summary>Gets this node's address into the catalogue, unless it is there.</summary>
@@ -124,7 +130,7 @@ internal sealed partial class EpochGossip(
     public async Task<Meeting> AnswerAsync(Meeting theirs, IReadOnlyList<Caller> path, CancellationToken cancellationToken)
     {
         if (CommandMessages.Id(theirs.HistoryId) != catalogue.History)
-            throw ServerError.Precondition($"this site has the history {catalogue.History:N}").ToException();
+            return new Meeting();
         Hear(theirs);
         Caller? identity = path is [var first, ..] ? first : null;
         // Only relays that may lead can vouch for a site that may.
@@ -132,6 +138,19 @@ internal sealed partial class EpochGossip(
         if (leadership.Leads && isVouched && theirs.Node is { } node)
             await RegisterAsync(node, identity, cancellationToken);
         return Message();
+    }
+
+    /// <summary>Answers a site that may not follow this one. It learns only which epoch is the latest, or it might go on leading.</summary>
+    /// <returns>Null: it is not of this history.</returns>
+    public Meeting? AnswerRefused(Meeting theirs)
+    {
+        if (theirs.HistoryId != CommandMessages.Id(catalogue.History))
+            return null;
+        Hear(theirs);
+        Meeting own = Message();
+        return CommandMessages.Read(own.Epoch) > CommandMessages.Read(theirs.Epoch)
+            ? new Meeting(own) { Node = null }
+            : new Meeting { HistoryId = own.HistoryId, Epoch = own.Epoch };
     }
 
     /// <summary>At the leader site: makes a node's address known to all sites, if it has one.</summary>
@@ -162,17 +181,21 @@ internal sealed partial class EpochGossip(
     /// <summary>The nodes of all sites.</summary>
     public ImmutableArray<SiteNodeRecord> Known() => catalogue.SiteNodes();
 
-    private Task AskToRegisterAsync(CancellationToken cancellationToken)
+    private async Task AskToRegisterAsync(CancellationToken cancellationToken)
     {
-        return _unrecorded is { Answers: >= PromptRegistrations } last && time.GetElapsedTime(last.At) < RefusedInterval
-            ? Task.CompletedTask
-            : ExchangeAsync(CallAsync, RegistrationTimeout, cancellationToken);
-
-        async Task<Meeting> CallAsync(Meeting message, CancellationToken token)
+        if (catalogue.FollowsGoRegatta
+            || (_unrecorded is { Answers: >= PromptRegistrations } last && time.GetElapsedTime(last.At) < RefusedInterval))
+            return;
+        using TimeLimit limit = new(RoundTrips.Longest, time, cancellationToken);
+        try
         {
-            Meeting answer = await sites.RegisterAsync(message, token);
+            Hear(await sites.RegisterAsync(Message(), limit.Token));
             _unrecorded = new Unrecorded((_unrecorded?.Answers ?? 0) + 1, time.GetTimestamp());
-            return answer;
+        }
+        catch (Exception e) when (e is LeaderSiteException or OperationCanceledException or InvalidDataException)
+        {
+            // The next pass tries again.
+            cancellationToken.ThrowIfCancellationRequested();
         }
     }
 
@@ -188,44 +211,25 @@ internal sealed partial class EpochGossip(
                 cancellationToken);
     }
 
-    /// <returns>The latest epoch that the other node knows; null: no answer.</returns>
-    private async Task<SiteEpoch?> ExchangeAsync(
-        Func<Meeting, CancellationToken, Task<Meeting>> call, TimeSpan timeout, CancellationToken cancellationToken)
-    {
-        if (catalogue.FollowsGoRegatta)
-            return null;
-        using TimeLimit limit = new(timeout, time, cancellationToken);
-        try
-        {
-            Meeting answer = await call(Message(), limit.Token);
-            Hear(answer);
-            return CommandMessages.Read(answer.Epoch);
-        }
-        catch (Exception e) when (e is LeaderSiteException or OperationCanceledException or InvalidDataException)
-        {
-            // The next round tries again. A site of another history or format version never answers.
-            cancellationToken.ThrowIfCancellationRequested();
-            return null;
-        }
-    }
-
-    private void Hear(Meeting theirs)
+    /// <returns>The message.</returns>
+    private Meeting Hear(Meeting theirs)
     {
         SiteEpoch epoch = CommandMessages.Read(theirs.Epoch);
-        if (epoch.Number == 0 || epoch < leadership.Latest || CommandMessages.Id(theirs.HistoryId) != catalogue.History
-            || (_believed is { } known && known.Epoch == epoch && known.Said.LeaderAddresses.Equals(theirs.LeaderAddresses)
-                && time.GetElapsedTime(known.At) < Memory))
-            return;
+        if (!SiteState.IsAnnounceable(epoch) || epoch < leadership.Latest || CommandMessages.Id(theirs.HistoryId) != catalogue.History
+            || (_believed is { At: { } at } known && known.Epoch == epoch && known.Said.LeaderAddresses.Equals(theirs.LeaderAddresses)
+                && time.GetElapsedTime(at) < Memory))
+            return theirs;
         if (rights.Problem(theirs) is { } problem)
         {
             Doubt(epoch, problem);
-            return;
+            return theirs;
         }
 
-        IEnumerable<Uri?> told = theirs.LeaderAddresses.Select(static text => SiteAddress.TryRead(text, out Uri? address) ? address : null);
-        leadership.Report(new SiteEvent.Hear(epoch, [.. told.OfType<Uri>()]));
+        announcements.Keep(theirs);
+        leadership.Report(AnnouncementStore.EventOf(theirs));
         if (!theirs.Signature.IsEmpty && epoch == leadership.Latest)
             _believed = new Believed(epoch, theirs, time.GetTimestamp());
+        return theirs;
     }
 
     private void Doubt(SiteEpoch epoch, string reason)
@@ -261,8 +265,8 @@ internal sealed partial class EpochGossip(
     [LoggerMessage(LogLevel.Warning, "Announcement of epoch {Epoch} ignored: {Reason}")]
     private partial void LogDoubted(long epoch, string reason);
 
-    /// <summary>The last signed announcement that this node has believed, with the timestamp of its check.</summary>
-    private sealed record Believed(SiteEpoch Epoch, Meeting Said, long At);
+    /// <summary>The last signed announcement that this node has believed, with the timestamp of its check; null: before the start.</summary>
+    private sealed record Believed(SiteEpoch Epoch, Meeting Said, long? At);
 
     /// <summary>An announcement that this node has ignored, with the timestamp of its check.</summary>
     private sealed record Doubted(SiteEpoch Epoch, string Reason, long At);

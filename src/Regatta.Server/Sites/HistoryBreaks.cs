@@ -65,7 +65,7 @@ internal sealed partial class HistoryBreaks(
     }
 
     /// <summary>
-    /// Makes a break in every table, because this site continues from copied data directories and may have lost writes. Waits for
+    /// Makes a break in every table, because this site continues from old data directories and may have lost writes. Waits for
     /// majorities as long as it takes.
     /// </summary>
     /// <returns>False: some table has no break yet, and the next start has to repeat this.</returns>
@@ -75,7 +75,11 @@ internal sealed partial class HistoryBreaks(
         bool isDone = await RepeatAsync(
             () => leadership.Leads, () => catalogue.Group.ProposeAsync(catalogue.NoteRecovery(bump: 0), cancellationToken));
         foreach (ServedTable table in served.Snapshot.Tables)
-            isDone &= await RepeatAsync(() => leadership.Accepts(table), () => new(ProposeAsync(table, known: 0, cancellationToken)));
+        {
+            isDone &= await RepeatAsync(
+                () => leadership.Leads && leadership.HasBegun(table), () => new(ProposeAsync(table, known: 0, cancellationToken)));
+        }
+
         return isDone;
 
         async Task<bool> RepeatAsync(Func<bool> isWanted, Func<ValueTask<ProposalOutcome>> propose)

@@ -24,6 +24,9 @@ internal abstract record SiteEvent
     /// <param name="Addresses">Replication URLs of the site that leads in it; empty: not known.</param>
     public sealed record Hear(SiteEpoch Epoch, ImmutableArray<Uri> Addresses) : SiteEvent;
 
+    /// <summary>The node has weighed what other sites have answered since its start. Null ends its doubt for good.</summary>
+    public sealed record Judge(string? Doubt) : SiteEvent;
+
     /// <summary>A recovered site could not promote itself.</summary>
     public sealed record FailTakeover(string Reason) : SiteEvent;
 

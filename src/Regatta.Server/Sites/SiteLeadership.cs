@@ -17,10 +17,12 @@ internal sealed partial class SiteLeadership
     private readonly ILogger _logger;
     private volatile SiteState _state;
 
-    public SiteLeadership(SiteState initial, TableCatalogue catalogue, ILogger<SiteLeadership> logger)
+    public SiteLeadership(SiteState initial, TableCatalogue catalogue, AnnouncementStore announcements, ILogger<SiteLeadership> logger)
     {
         (_state, _catalogue, _logger) = (initial, catalogue, logger);
         Step(new SiteEvent.Restart(catalogue.Epoch));
+        if (announcements.Stored is { } stored)
+            Step(AnnouncementStore.EventOf(stored));
     }
 
     /// <summary>
@@ -29,7 +31,7 @@ internal sealed partial class SiteLeadership
     /// </summary>
     public SiteState Current => _state is var state && state.Own == _catalogue.Epoch ? state : CatchUp();
 
-    /// <summary>Raised when the role, an epoch or the announced addresses of the leader site have changed.</summary>
+    /// <summary>Raised when the role, the doubt, an epoch or the announced addresses of the leader site have changed.</summary>
     public Signal Changed { get; } = new();
 
     /// <summary>Raised when an upstream was chosen or abandoned.</summary>
@@ -48,6 +50,10 @@ internal sealed partial class SiteLeadership
     public SiteEpoch Latest => Current.Latest;
 
     public Upstream Upstream => _state.Upstream;
+
+    private ServerError? Held => Current is { Leads: true, Doubt: { } doubt }
+        ? ServerError.NotLeaderSite with { Message = $"the leader site is {doubt}; {Failures.NothingHappened}" }
+        : null;
 
     /// <inheritdoc cref="SiteState.Accepts"/>
     public bool Accepts(ServedTable table) => Current.Accepts(ProgressOf(table));
@@ -79,7 +85,16 @@ internal sealed partial class SiteLeadership
 
     /// <summary>Returns the table if this site accepts writes to it.</summary>
     /// <exception cref="ServerException"><see cref="ErrorKind.NotLeaderSite"/>.</exception>
-    public ServedTable Writable(ServedTable table) => Accepts(table) ? table : throw ServerError.NotLeaderSite.ToException();
+    public ServedTable Writable(ServedTable table) =>
+        Accepts(table) ? table : throw (Held ?? ServerError.NotLeaderSite).ToException();
+
+    /// <summary>Call this before a client's change of the catalogue.</summary>
+    /// <exception cref="ServerException">This site leads, but has a <see cref="SiteState.Doubt"/>.</exception>
+    public void ThrowIfHeld()
+    {
+        if (Held is { } held)
+            throw held.ToException();
+    }
 
     /// <summary>
     /// Brings an empty table to revision 1, if this site accepts its writes. Under etcd's rules revision 0 means "not set", so no table

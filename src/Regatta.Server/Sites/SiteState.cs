@@ -24,7 +24,8 @@ internal enum SiteRole
 /// <para>A site accepts writes to a table (<see cref="Accepts"/>) when all of this holds:</para>
 /// <list type="number">
 /// <item>The epoch of its catalogue names it as the leader site. In epoch 0 that is the site that has founded the history.</item>
-/// <item>It has not heard of a later epoch.</item>
+/// <item>It has not heard of a later epoch. What it hears is stored, and heard again at each start.</item>
+/// <item>It has no <see cref="Doubt"/>: since its start it has asked the sites that could have replaced it.</item>
 /// <item>The table is complete and has reached that epoch, so no write of the former leader site is still to come.</item>
 /// </list>
 /// <para>The table checks its epoch again when it applies the write. The names are those of <c>tla/SiteEpochs.tla</c>.</para>
@@ -40,6 +41,8 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
     // In the year 2089. A wrong clock must not use up the numbers.
     private const long LastSecond = 2_000_000_000;
 
+    private const string NotAsked = "asking other sites whether one of them was promoted";
+
     public SiteRole Role { get; private init; }
 
     /// <summary>The epoch of this node's catalogue. Durable.</summary>
@@ -53,6 +56,9 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
     /// <summary>Why the last attempt of a <see cref="SiteRole.Recovered"/> site to take over has failed; null: none has.</summary>
     public string? TakeoverObstacle { get; private init; }
 
+    /// <summary>Why a node that has started cannot be sure yet that no other site was promoted; null: it is sure enough.</summary>
+    public string? Doubt { get; private init; }
+
     public bool Leads => Role == SiteRole.Leader;
 
     /// <summary>The site whose changes this one needs; null: the founder. A successor needs those of the site that appointed it.</summary>
@@ -65,11 +71,13 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
     public bool HasUpstreamHandedOver =>
         Upstream is { IsChosen: true, Relay: null } && Latest != Upstream.Epoch && Latest.By == Upstream.Epoch.Site;
 
-    // Not durable.
     private SiteEvent.Hear Heard { get; init; } = new(default, []);
 
+    /// <summary>Whether an announcement of the epoch can count at all.</summary>
+    public static bool IsAnnounceable(SiteEpoch epoch) => epoch.Number is > 0 and <= MostNumber;
+
     /// <summary>Whether this site accepts writes to the table: the guard of the action Write.</summary>
-    public bool Accepts(TableProgress table) => Leads && HasBegun(table);
+    public bool Accepts(TableProgress table) => Leads && Doubt is null && HasBegun(table);
 
     /// <summary>Whether the table is complete, and in the catalogue's epoch.</summary>
     public bool HasBegun(TableProgress table) => table.Epoch == Own && table.HasArrived;
@@ -96,7 +104,7 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
     /// The epoch that a site proposes to its catalogue to lead by force. Its number jumps to the seconds since 2026, and so outranks
     /// promotions that the site has missed. That of a recovered site does not: no operator has chosen its disk over other sites.
     /// </summary>
-    /// <param name="inTables">The highest epoch number of any table. It may be ahead: a restart forgets what was heard.</param>
+    /// <param name="inTables">The highest epoch number of any table. It may be ahead of the catalogue.</param>
     public SiteEpoch EpochToPromote(long inTables, DateTimeOffset now)
     {
         long second = Role == SiteRole.Recovered ? 0 : Math.Min(RevisionClock.At(now) / RevisionClock.PerSecond, LastSecond);
@@ -112,11 +120,13 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
     /// <summary>All transitions. The first event is <see cref="SiteEvent.Restart"/>.</summary>
     public (SiteState State, SiteEffects Effects) Step(SiteEvent happened) => happened switch
     {
-        SiteEvent.Restart(var own) => new SiteState(Site, HasFounded, Succeeds).Enter(own),
+        SiteEvent.Restart(var own) => new SiteState(Site, HasFounded, Succeeds) { Doubt = NotAsked }.Enter(own),
         SiteEvent.Appoint(var own) => Enter(own),
         SiteEvent.Promote(var own) => Enter(own),
         SiteEvent.PullCatalogue(var own) => Enter(own),
         SiteEvent.Hear heard => Hear(heard),
+        SiteEvent.Judge(var doubt) when Doubt is not null && doubt != Doubt => (this with { Doubt = doubt }, SiteEffects.Wake),
+        SiteEvent.Judge => (this, SiteEffects.None),
         SiteEvent.FailTakeover(var reason) => (this with { TakeoverObstacle = reason }, SiteEffects.None),
 
         SiteEvent.Choose(var relay) =>
@@ -142,7 +152,7 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
 
     private (SiteState, SiteEffects) Hear(SiteEvent.Hear heard)
     {
-        if (heard.Epoch < Latest || heard.Epoch.Number is 0 or > MostNumber)
+        if (heard.Epoch < Latest || !IsAnnounceable(heard.Epoch))
             return (this, SiteEffects.None);
         if (heard.Epoch > Latest)
             return (this with { Heard = heard }).Enter(Own);

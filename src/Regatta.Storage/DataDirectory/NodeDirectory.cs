@@ -15,6 +15,7 @@ namespace Regatta.Storage.DataDirectory;
 /// node.json              identity and state of the node
 /// place                  inode and creation time, to detect a copy
 /// arrivals.json          from which revision each table of another site is complete
+/// epoch.json             the latest epoch that another site has announced
 /// join/                  key and certificate of a node that has joined with a token
 /// lock                   one process per directory
 /// log/                   RaftLogStore
@@ -61,6 +62,9 @@ public sealed class NodeDirectory : IDisposable
 
     /// <summary>Need not exist.</summary>
     public string ArrivalsPath => Path.Combine(Root, "arrivals.json");
+
+    /// <summary>Need not exist.</summary>
+    public string AnnouncementPath => Path.Combine(Root, "epoch.json");
 
     /// <summary>What a node got for its join token; need not exist.</summary>
     public static string JoinPath(string root) => Path.Combine(root, "join");
@@ -175,10 +179,11 @@ public sealed class NodeDirectory : IDisposable
     /// when it returns.
     /// </summary>
     /// <param name="succeeds">See <see cref="NodeIdentity.Succeeds"/>.</param>
-    public void CompleteDetach(SiteEpoch? succeeds)
+    public void CompleteDetach(SiteEpoch? succeeds, DateTimeOffset now)
     {
         TakeCopy();
-        Change(old => new NodeIdentity(old.Role, old.NodeId, old.History, Guid.NewGuid(), NodeState.Member, []) { Succeeds = succeeds });
+        Guid store = succeeds is null ? Guid.NewGuid() : SiteEpoch.RecoveredSiteId(Guid.NewGuid(), now);
+        Change(old => new NodeIdentity(old.Role, old.NodeId, old.History, store, NodeState.Member, []) { Succeeds = succeeds });
     }
 
     /// <summary>Stores <see cref="NodeIdentity.ConfiguredAddress"/>. Durable when it returns.</summary>

@@ -74,6 +74,7 @@ internal sealed class QuotaAdmin(
         access.AuthorizeAccessChange(call, subject);
         access.CheckTablesToken(call);
         served.ThrowIfClosed();
+        leadership.ThrowIfHeld();
         if (!leadership.Leads)
             throw Elsewhere.ToException();
     }

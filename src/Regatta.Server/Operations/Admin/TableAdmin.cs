@@ -55,6 +55,7 @@ internal sealed class TableAdmin(
         access.Authorize(call, RequiredAccess.Admin(name));
         access.CheckTablesToken(call);
         served.ThrowIfClosed();
+        leadership.ThrowIfHeld();
         if (!leadership.Leads)
             throw new ServerException(
                 ErrorKind.Unimplemented, $"method {method} not implemented for follower; ask a node of the leader site");

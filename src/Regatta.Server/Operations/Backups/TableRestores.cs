@@ -78,6 +78,7 @@ internal sealed partial class TableRestores(
 
         if (StagedName.Problem(name) is { } problem)
             throw ServerError.Invalid(problem).ToException();
+        leadership.ThrowIfHeld();
         if (!options.TablesEnabled || !leadership.Leads)
             throw Elsewhere.ToException();
     }

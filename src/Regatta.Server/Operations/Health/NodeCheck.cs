@@ -6,6 +6,7 @@ using Regatta.Server.Operations.Backups;
 using Regatta.Server.Options;
 using Regatta.Server.Sites;
 using Regatta.Server.Sites.Members;
+using Regatta.Server.Sites.Promotions;
 using Regatta.Server.Sites.Reports;
 using Regatta.Server.Sites.Staleness;
 using Regatta.Tables.Hosting;
@@ -18,7 +19,7 @@ namespace Regatta.Server.Operations.Health;
 internal sealed class NodeCheck(
     Func<IEnumerable<(string File, DateTimeOffset NotAfter)>> certificates, Readiness readiness, ServedTables served, Freshness freshness,
     IGroupHost groups, EpochGossip gossip, NodeAddresses addresses, TablePositions positions, ServerOptions options, TimeProvider time,
-    ReaderFeedback feedback, BackupSchedule? backups = null)
+    ReaderFeedback feedback, StartCheck start, BackupSchedule? backups = null)
 {
     // The same as in the alert RegattaCertificateExpires.
     private static readonly TimeSpan CertificateNotice = TimeSpan.FromDays(7);
@@ -26,6 +27,7 @@ internal sealed class NodeCheck(
     public NodeHealth Run()
     {
         NodeHealth health = new() { Endpoint = addresses.Advertised, Findings = { Findings.Ranked(Problems()) } };
+        health.AcceptsWrites = start.IsSure;
         health.WantedTables.AddRange(positions.Wanted());
         health.Feedback.AddRange(feedback.Report());
         TimeSpan?[] staleness = [.. served.Snapshot.Tables.Select(freshness.Staleness)];
@@ -49,6 +51,7 @@ internal sealed class NodeCheck(
             .. Findings.Of(Kind.NotReady, readiness.Reasons().Concat(readiness.MissingTables()).Except(unreachable)),
             .. Findings.Of(Kind.Lagging, readiness.Cycles().Except(readiness.Reasons())),
             .. Findings.Of(Kind.Access, gossip.Warnings()),
+            .. Findings.Of(Kind.Unchecked, start.Warnings()),
             .. ExpiringCertificates(),
             .. DiscardedWrites(),
         ];

@@ -42,6 +42,7 @@ internal sealed partial class TableImports(
         served.ThrowIfClosed();
         if (TableName.Problem(name) is { } problem)
             throw ServerError.Invalid(problem).ToException();
+        leadership.ThrowIfHeld();
         if (!options.TablesEnabled || !leadership.Leads)
             throw Elsewhere.ToException();
     }

@@ -80,7 +80,7 @@ public sealed class StoppedNode : IDisposable
             }
         }
 
-        _directory.CompleteDetach(succeeds: Contents.Leads ? _epoch : Identity.Succeeds);
+        _directory.CompleteDetach(succeeds: Contents.Leads ? _epoch : Identity.Succeeds, _time.GetUtcNow());
     }
 
     /// <summary>The tables and access rules, for a backup. They can be read until this is disposed, but not after a recovery.</summary>

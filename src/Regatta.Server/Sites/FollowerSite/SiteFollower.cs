@@ -75,6 +75,8 @@ internal sealed class SiteFollower
     {
         get
         {
+            if (_leadership.Current is { Role: SiteRole.Leader or SiteRole.Recovered, Doubt: { } doubt })
+                return doubt;
             if (_leadership.Current is { Role: SiteRole.Recovered } state)
                 return "this site was recovered, and is being promoted" + (state.TakeoverObstacle is { } why ? ": " + why : "");
             if (_leadership.Leads)

@@ -1,5 +1,6 @@
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
+using Regatta.Server.Sites.LeaderSite;
 
 namespace Regatta.Server.Sites.Joining;
 
@@ -17,6 +18,7 @@ internal sealed class SiteAdmission(Authorizer access, bool needsCertificate)
             return;
         if (needsCertificate && ReferenceEquals(call.Site, Caller.UncertifiedSite))
             throw new ServerException(ErrorKind.PermissionDenied, Caller.UncertifiedSite.Problem!);
-        access.AdmitSite(call);
+        if (call.Method != FollowerRequests.GossipMethod)
+            access.AdmitSite(call);
     }
 }

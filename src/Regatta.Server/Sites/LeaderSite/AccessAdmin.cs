@@ -163,6 +163,7 @@ internal sealed partial class AccessAdmin(
     /// </param>
     public async Task<long> ChangeAsync(Func<AccessPolicy, TxnOp[]> changes, Call call)
     {
+        leadership.ThrowIfHeld();
         if (!leadership.Leads)
             throw Elsewhere.ToException();
         using CallDeadline deadline = deadlines.Start(call);

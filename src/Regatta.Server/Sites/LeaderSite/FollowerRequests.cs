@@ -25,6 +25,9 @@ internal sealed class FollowerRequests(
     Offers offers, CycleTrace cycles,
     DownstreamReports reports, ProbeMessages messages, CallDeadlines deadlines, TimeProvider time)
 {
+    /// <summary>The <see cref="Call.Method"/> of <see cref="GossipAsync"/>, which checks the right to follow itself.</summary>
+    public const string GossipMethod = "Metadata.Meet";
+
     /// <summary>Checks that a forwarded call comes from this history, whatever the call is.</summary>
     public async Task AdmitAsync(Call call, ByteString table)
     {
@@ -68,6 +71,14 @@ internal sealed class FollowerRequests(
         served.ThrowIfClosed();
         return await ReadableAsync(() =>
         {
+            if (access.Refusal(call, []) is { } refusal)
+            {
+                bool isAuthenticated = refusal.Kind == ErrorKind.PermissionDenied && call.Sites is [{ IsServer: true }];
+                return Task.FromResult((isAuthenticated ? gossip.AnswerRefused(request) : null) ?? throw refusal.ToException());
+            }
+
+            access.AdmitSite(call);
+
             // It still learns which site leads, but its address is not recorded.
             if (request.Node is { } node && !placements.MayClaim(call, node))
                 request.Node = null;

@@ -139,7 +139,8 @@ internal sealed partial class Promotion(
     private bool LeadsAll(NextChange next)
     {
         next.Of(leadership.Changed, reconciler.Passed);
-        return leadership.Leads && reconciler.IsCurrent && served.Snapshot.Tables.All(table => leadership.HasBegun(table, next));
+        return leadership.Current is { Leads: true, Doubt: null } && reconciler.IsCurrent
+            && served.Snapshot.Tables.All(table => leadership.HasBegun(table, next));
     }
 
     private void Admit(Call call)
@@ -215,6 +216,8 @@ internal sealed partial class Promotion(
             _ = breaks.Above(plan.Tables.Max(static table => (long)table.FormerLeaderRevision), request.BumpRevision);
         long inTables = served.Snapshot.Tables.Select(static table => table.Group.Reader.Epoch.Number).DefaultIfEmpty().Max();
         await BeginAsync(leadership.Current.EpochToPromote(inTables, time.GetUtcNow()), deadline, (long)request.BumpRevision);
+        leadership.Report(new SiteEvent.Judge(Doubt: null));
+
         // A former leader site that still answers must stop before the operator hears of success.
         reply.UnconfirmedAddresses.AddRange(await gossip.AnnounceAsync(leading, deadline.Token));
         // The epoch does not begin in these tables. So after a crash they are still missing, and the command can be repeated.

@@ -13,12 +13,12 @@ internal sealed partial class RecoveredSite(
 
     /// <summary>Runs until it is cancelled.</summary>
     public Task RunAsync(CancellationToken cancellationToken) => leadership.Role == SiteRole.Recovered
-        ? WorkLoop.RunAsync(TakeOverAsync, [], time, logger, cancellationToken)
+        ? WorkLoop.RunAsync(TakeOverAsync, [leadership.Changed], time, logger, cancellationToken)
         : Task.CompletedTask;
 
     private async Task<TimeSpan> TakeOverAsync(CancellationToken cancellationToken)
     {
-        if (leadership.Role != SiteRole.Recovered)
+        if (leadership.Current is not { Role: SiteRole.Recovered, Doubt: null })
             return Timeout.InfiniteTimeSpan;
         try
         {

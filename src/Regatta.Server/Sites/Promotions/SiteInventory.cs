@@ -24,7 +24,7 @@ internal sealed record AskedNode(Uri Address, string Site, InventoryResponse? An
 internal sealed class SiteInventory(
     TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, SiteFollower follower, EpochGossip gossip,
     PromotionRights rights, Freshness freshness, SiteFollowing following, IRemoteSites sites, ServerOptions options,
-    TimeProvider time)
+    RoundTrips trips, TimeProvider time)
 {
     // Writes wait while a lost site does not answer.
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(3);
@@ -86,7 +86,8 @@ internal sealed class SiteInventory(
 
     private SiteTrust Trust() => catalogue.Read(view => new SiteTrust(view, rights.Own is not null, options.ReplicationLeaderAddress));
 
-    private static string NameOf(Guid site, string name) => name == ServerOptions.DefaultClusterName ? site.ToString("N") : name;
+    /// <summary>The name by which the operator skips a site.</summary>
+    public static string NameOf(Guid site, string name) => name == ServerOptions.DefaultClusterName ? site.ToString("N") : name;
 
     private async Task<AskedNode> AskAsync(
         Uri address, string site, SiteTrust trust, IList<string> skipped, CancellationToken cancellationToken)
@@ -95,7 +96,8 @@ internal sealed class SiteInventory(
         site = trust.UntrustedName(address) ?? site;
         if (skipped.Contains(site))
             return new AskedNode(address, site, null, Skipped);
-        using TimeLimit limit = new(AskTimeout, time, cancellationToken);
+        TimeSpan patience = trips.Patience(address, AskTimeout, trips: 4);
+        using TimeLimit limit = new(patience, time, cancellationToken);
         try
         {
             InventoryResponse answer = await sites.InventoryAsync(
@@ -110,17 +112,18 @@ internal sealed class SiteInventory(
         }
         catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.Refused)
         {
-            // An untrusted site must not be able to prevent a promotion. Nobody can grant a recovered site a right until it leads.
-            return trust.UntrustedName(address) is not null || leadership.Role == SiteRole.Recovered
+            // An untrusted site must not be able to prevent a promotion.
+            return trust.UntrustedName(address) is not null
                 ? new AskedNode(address, site, null, $"it refuses this site ({e.Message})")
                 : throw ServerError.Precondition(
                     $"site {site} is running and refuses this site ({e.Message}); nothing was changed. It would not follow, so two sites "
-                        + $"could accept writes. Promote another site, or give that one up with --skip-sites {site}").ToException();
+                        + $"could accept writes. Promote another site, or give that one up: "
+                        + $"`regatta site promote --force --skip-sites {site}`").ToException();
         }
         catch (Exception e) when (e is LeaderSiteException or InvalidDataException or OperationCanceledException)
         {
             cancellationToken.ThrowIfCancellationRequested();
-            string cause = e is OperationCanceledException ? $"no answer within {AskTimeout.TotalSeconds} s" : e.Message;
+            string cause = e is OperationCanceledException ? $"no answer within {patience.TotalSeconds:0} s" : e.Message;
             return new AskedNode(address, site, null, $"it does not answer at {address.Authority} ({cause})");
         }
     }

@@ -1,16 +1,17 @@
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.Replication;
-using Regatta.RaftLog;
-using Regatta.Replication.Pull;
 using Regatta.Server.Sites.Members;
 
 namespace Regatta.Server.Sites.Relays;
 
 /// <summary>Finds out whether a relay gets its data from this site: rule 7 of docs/design/decisions/0054. Thread-safe.</summary>
-internal sealed class CycleTrace(SiteLeadership leadership, EpochGossip gossip, IRemoteSites sites, SiteRpc rpc, TimeProvider time)
+internal sealed class CycleTrace(
+    SiteLeadership leadership, EpochGossip gossip, IRemoteSites sites, SiteRpc rpc, RoundTrips links, TimeProvider time)
 {
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(1);
 
+    // A trace crosses several links, so its duration says nothing about the first one.
+    private readonly RoundTrips _traces = new(time);
     private volatile Uri? _intent;
 
     /// <summary>Moves to a relay's node unless that closes a cycle. One call at a time.</summary>
@@ -77,19 +78,13 @@ internal sealed class CycleTrace(SiteLeadership leadership, EpochGossip gossip, 
     }
 
     private async Task<TraceResponse> AskPeerAsync(long node, TraceRequest request, CancellationToken cancellationToken) =>
-        (await rpc.TryAskAsync(node, new NodeRequest { Trace = request }, AskTimeout, cancellationToken))?.Trace ?? new TraceResponse();
+        (await rpc.TryAskAsync(node, new NodeRequest { Trace = request }, RoundTrips.Longest, cancellationToken))?.Trace ?? new();
 
     private async Task<TraceResponse> AskAsync(Uri node, TraceRequest request, CancellationToken cancellationToken)
     {
-        using TimeLimit limit = new(AskTimeout, time, cancellationToken);
-        try
-        {
-            return await sites.TraceAsync(node, request, limit.Token);
-        }
-        catch (Exception e) when (e is LeaderSiteException or OperationCanceledException)
-        {
-            cancellationToken.ThrowIfCancellationRequested();
-            return new TraceResponse();
-        }
+        TimeSpan patience = _traces.Patience(node, links.Patience(node, AskTimeout));
+        return await _traces.AskAsync(node, patience, CallAsync, cancellationToken) ?? new TraceResponse();
+
+        async Task<TraceResponse?> CallAsync(CancellationToken token) => await sites.TraceAsync(node, request, token);
     }
 }

@@ -1,7 +1,6 @@
 using Google.Protobuf;
 using Regatta.Core;
 using Regatta.Protocol.Replication;
-using Regatta.RaftLog;
 using Regatta.Replication;
 using Regatta.Replication.Pull;
 using Regatta.Replication.Relays;
@@ -17,7 +16,8 @@ namespace Regatta.Server.Sites.Relays;
 /// <summary>Tells other sites what this node could send as their upstream, and asks them the same. Thread-safe.</summary>
 internal sealed class Offers(
     Authorizer access, RelayGate gate, UpstreamRoutes routes, ServedTables served, Freshness freshness, SiteLeadership leadership,
-    SiteFollower follower, TableCatalogue catalogue, EpochGossip gossip, IRemoteSites sites, ServerOptions options, TimeProvider time)
+    SiteFollower follower, TableCatalogue catalogue, EpochGossip gossip, IRemoteSites sites, RoundTrips trips, ServerOptions options,
+    TimeProvider time)
 {
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(1);
 
@@ -81,14 +81,16 @@ internal sealed class Offers(
         Fetching = reply.Fetching.ToHashSet(),
     };
 
-    private async Task<UpstreamOffer?> AskAsync(Uri node, OfferRequest request, TimeSpan timeout, CancellationToken cancellationToken)
+    private Task<UpstreamOffer?> AskAsync(Uri node, OfferRequest request, TimeSpan least, CancellationToken cancellationToken)
     {
         request.HistoryId = CommandMessages.Id(catalogue.History);
-        using TimeLimit limit = new(timeout, time, cancellationToken);
-        try
+        return trips.AskAsync(node, trips.Patience(node, least), CallAsync, cancellationToken);
+
+        async Task<UpstreamOffer?> CallAsync(CancellationToken token)
         {
-            if (await sites.OfferAsync(node, request, limit.Token) is not { Node: { } other } reply)
-                throw new InvalidDataException("the offer names no node");
+            if (await sites.OfferAsync(node, request, token) is not { Node: { } other } reply)
+                return null;
+
             // Only a signed announcement counts.
             if (CommandMessages.Read(reply.Epoch) != leadership.Latest)
                 await gossip.ExchangeAsync([node], cancellationToken);
@@ -96,10 +98,6 @@ internal sealed class Offers(
                 node, reply.IsFounder ? null : new NamedSite(CommandMessages.Id(other.Site), other.SiteName),
                 reply.Founder.IsEmpty ? null : CommandMessages.Id(reply.Founder));
             return Read(reply);
-        }
-        catch (Exception e) when (e is LeaderSiteException or OperationCanceledException or InvalidDataException)
-        {
-            return null;
         }
     }
 

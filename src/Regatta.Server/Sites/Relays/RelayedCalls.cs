@@ -25,8 +25,7 @@ internal sealed class RelayedCalls(Authorizer access, SiteLeadership leadership,
         if (leadership.Leads || catalogue.FollowsGoRegatta)
             return false;
         served.ThrowIfClosed();
-        if (isOfClient)
-            access.Authorize(call, RequiredAccess.OfSite(AccessRights.Forward));
+        access.Authorize(call, RequiredAccess.OfSite(isOfClient ? AccessRights.Forward : AccessRights.Follow));
         return relays < MostRelays
             ? true
             : throw ServerError.Unavailable(

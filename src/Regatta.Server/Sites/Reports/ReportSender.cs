@@ -12,8 +12,8 @@ namespace Regatta.Server.Sites.Reports;
 /// <param name="send">Calls the upstream.</param>
 internal sealed class ReportSender(LatestReports latest, Func<ReportBatch, CancellationToken, Task<ReportReceipt>> send, TimeProvider time)
 {
-    /// <summary>Of one call.</summary>
-    public static readonly TimeSpan Timeout = TimeSpan.FromSeconds(2);
+    /// <summary>Of one call. It shares the connection on which changes arrive, so it takes one round trip.</summary>
+    public static readonly TimeSpan Timeout = TimeSpan.FromSeconds(3);
 
     private const int BatchBytes = 128 << 10;
     private const int MostBatches = 32;

@@ -15,15 +15,19 @@ namespace Regatta.Server.Sites.Staleness;
 /// nodes in turn and has no fallback.
 /// </remarks>
 internal sealed class LeaderSiteProbe(
-    IRemoteSites sites, SiteLeadership leadership, PeerProbe peers, ProbeMessages messages, TimeProvider time)
+    IRemoteSites sites, SiteLeadership leadership, PeerProbe peers, ProbeMessages messages, RoundTrips trips, TimeProvider time)
 {
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(1);
 
     /// <summary>Updates the watermarks of all tables.</summary>
     public async Task ProbeAllAsync(CancellationToken cancellationToken)
     {
-        if (await ProbeAsync(new ProbeRequest(), AskTimeout, cancellationToken) is not null)
+        Uri? node = sites.UpstreamAddresses.IsEmpty ? null : sites.UpstreamNode;
+        if (node is null || await trips.AskAsync(node, trips.Patience(node, AskTimeout), AnsweredAsync, cancellationToken) is null)
             await peers.ProbeAllAsync(AskTimeout, cancellationToken);
+
+        async Task<Uri?> AnsweredAsync(CancellationToken token) =>
+            await ProbeAsync(new ProbeRequest(), Timeout.InfiniteTimeSpan, token) is null ? node : null;
     }
 
     /// <summary>Gets a new watermark of one table: the leader site runs a read barrier for this request.</summary>

@@ -1,0 +1,71 @@
+using System.Text;
+using Google.Protobuf;
+using Microsoft.Extensions.Logging;
+using Regatta.Protocol.Replication;
+using Regatta.Replication;
+using Regatta.Server.Options;
+using Regatta.Storage.DataDirectory;
+using Regatta.Storage.Files;
+
+namespace Regatta.Server.Sites;
+
+/// <summary>
+/// Keeps the latest announcement of an epoch that this node has believed. So a restart does not make a replaced site lead again, and the
+/// node can still pass the signature on. Thread-safe.
+/// </summary>
+internal sealed partial class AnnouncementStore(NodeDirectory directory, ILogger<AnnouncementStore> logger)
+{
+    private readonly Lock _gate = new();
+
+    /// <summary>Null: there was none.</summary>
+    public Meeting? Stored { get; private set; } = Read(directory.AnnouncementPath);
+
+    /// <summary>The event that an announcement is, once it is believed.</summary>
+    public static SiteEvent.Hear EventOf(Meeting announcement) => new(
+        CommandMessages.Read(announcement.Epoch),
+        [.. announcement.LeaderAddresses.Select(static text => SiteAddress.TryRead(text, out Uri? url) ? url : null).OfType<Uri>()]);
+
+    /// <summary>Stores an announcement, unless it adds nothing. Durable when it returns, unless the disk fails.</summary>
+    public void Keep(Meeting announcement)
+    {
+        lock (_gate)
+        {
+            if (Stored is { } known && !Supersedes(announcement, known))
+                return;
+            Meeting kept = new(announcement) { Node = null };
+            try
+            {
+                DurableFile.Replace(directory.AnnouncementPath, Encoding.UTF8.GetBytes(JsonFormatter.Default.Format(kept)));
+                Stored = kept;
+            }
+            catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+            {
+                // A replaced site must stop accepting writes all the same.
+                LogNotStored(e.Message);
+            }
+        }
+    }
+
+    private static bool Supersedes(Meeting news, Meeting known) =>
+        CommandMessages.Read(news.Epoch).CompareTo(CommandMessages.Read(known.Epoch)) switch
+        {
+            0 when news.Signature.IsEmpty != known.Signature.IsEmpty => known.Signature.IsEmpty,
+            0 => news.LeaderAddresses.Count > 0 && !news.LeaderAddresses.Equals(known.LeaderAddresses),
+            var order => order > 0,
+        };
+
+    private static Meeting? Read(string path)
+    {
+        try
+        {
+            return File.Exists(path) ? Meeting.Parser.ParseJson(File.ReadAllText(path)) : null;
+        }
+        catch (Exception e) when (e is InvalidJsonException or InvalidProtocolBufferException)
+        {
+            throw new InvalidDataException($"{path} is damaged: {e.Message} Delete it; the node then asks other sites which one leads.", e);
+        }
+    }
+
+    [LoggerMessage(LogLevel.Warning, "Announcement of an epoch not stored, so a restart would forget it: {Reason}")]
+    private partial void LogNotStored(string reason);
+}

@@ -1,0 +1,207 @@
+using System.Collections.Concurrent;
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.Replication;
+using Regatta.RaftLog;
+using Regatta.Replication;
+using Regatta.Replication.Pull;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Server.Sites.Members;
+using Regatta.Server.Sites.Reports;
+using Regatta.Tables;
+using HealthRequest = Regatta.Protocol.V1Ext.HealthRequest;
+
+namespace Regatta.Server.Sites.Promotions;
+
+/// <summary>
+/// Ends the <see cref="SiteState.Doubt"/> of a node that starts at the leader site: asks the sites that may be promoted whether one of them
+/// was. Silence holds writes for <c>replication.start-wait</c>, and a refusal holds them until it ends or the operator overrides it.
+/// Thread-safe.
+/// </summary>
+/// <remarks>See docs/design/decisions/0062.</remarks>
+internal sealed partial class StartCheck(
+    SiteLeadership leadership, EpochGossip gossip, PromotionRights rights, TableCatalogue catalogue, ServedTables served,
+    HistoryBreaks breaks, IRemoteSites sites, SiteRpc rpc, LatestReports reports, ServerOptions options, TimeProvider time,
+    ILogger<StartCheck> logger)
+{
+    // Without access rules every site may be promoted. In a large fleet, gossip has spread a promotion to any sample.
+    private const int MostSites = 16;
+
+    private static readonly TimeSpan Interval = TimeSpan.FromMilliseconds(250);
+
+    private readonly ConcurrentDictionary<SiteNodeRecord, Answer> _answers = new();
+    private readonly Signal _answered = new();
+    private volatile SiteNodeRecord[] _silent = [];
+
+    /// <summary>This node leads, and has no doubt.</summary>
+    public bool IsSure => leadership.Current is { Leads: true, Doubt: null };
+
+    private bool MustAsk => leadership.Current is { Role: SiteRole.Leader or SiteRole.Recovered, Doubt: not null };
+
+    private IEnumerable<SiteNodeRecord> Promotable => gossip.Known().Where(node => node.Site != leadership.Site && rights.MayLead(node));
+
+    /// <summary>For the operator: the sites that were not waited for, and are still silent.</summary>
+    public IEnumerable<string> Warnings() => _silent
+        .Where(node => IsSure && reports.IsSilent(node.Site) && Promotable.Any(known => known.Site == node.Site))
+        .Select(static node => $"this site has started without an answer from site {NameOf(node)}, which may have been promoted");
+
+    /// <summary>Ends the doubt if there is nobody to ask. Call it when the node has the site's catalogue and tables.</summary>
+    public void EndIfNeedless()
+    {
+        if (!MustAsk || !Promotable.Any())
+            leadership.Report(new SiteEvent.Judge(Doubt: null));
+    }
+
+    /// <summary>After <see cref="EndIfNeedless"/>: completes when the doubt has ended.</summary>
+    public async Task RunAsync(CancellationToken stopping)
+    {
+        SiteNodeRecord[][] asked =
+            MustAsk ? [.. Promotable.GroupBy(static node => node.Site).Shuffle().Take(MostSites).Select(Enumerable.ToArray)] : [];
+        using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(stopping);
+        Task asking = Task.WhenAll(
+            asked.SelectMany(static site => site).Select(node => AskAsync(node, ending.Token)).Append(AskPeersAsync(ending.Token)));
+        try
+        {
+            for (long began = time.GetTimestamp(); MustAsk; stopping.ThrowIfCancellationRequested())
+            {
+                NextChange next = new();
+                next.Of(_answered, leadership.Changed);
+                await JudgeAsync(asked, hasWaited: time.GetElapsedTime(began) >= options.ReplicationStartWait, stopping);
+                await next.WaitAsync(Interval, time, stopping);
+            }
+
+            leadership.Report(new SiteEvent.Judge(Doubt: null));
+        }
+        finally
+        {
+            await ending.CancelAsync();
+            await asking.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+    }
+
+    private static string NameOf(SiteNodeRecord node) => SiteInventory.NameOf(node.Site, node.SiteName);
+
+    private async Task JudgeAsync(SiteNodeRecord[][] asked, bool hasWaited, CancellationToken stopping)
+    {
+        Dictionary<SiteNodeRecord, Answer> answers = new(_answers);
+
+        // A site cannot have been promoted without a majority of its nodes.
+        SiteNodeRecord[] silent = [.. asked.Where(site => 2 * site.Count(answers.ContainsKey) <= site.Length).Select(Enumerable.First)];
+        string? doubt = asked.SelectMany(static site => site).Select(node => answers.GetValueOrDefault(node)?.Refusal).Max();
+        if (doubt is null && silent.Length > 0 && !hasWaited)
+            doubt = $"asking {string.Join(", ", silent.Select(NameOf).Order(StringComparer.Ordinal))} whether another site was promoted";
+        if (doubt is null)
+        {
+            // A recovered site catches up instead.
+            if (leadership.Leads && answers.Values.Any(static answer => answer.IsAhead))
+            {
+                LogOldDisks();
+                await breaks.BreakAllAsync(stopping);
+            }
+
+            _silent = silent;
+            foreach (SiteNodeRecord site in silent)
+                LogSilent(NameOf(site));
+        }
+
+        leadership.Report(new SiteEvent.Judge(doubt));
+    }
+
+    /// <summary>If another node of the site accepts writes, the site has not started as a whole, and only an epoch can stop it.</summary>
+    private async Task AskPeersAsync(CancellationToken ending)
+    {
+        for (; MustAsk; await Task.Delay(Interval, time, ending))
+        {
+            var peers = await rpc.AskOthersAsync(new NodeRequest { Health = new HealthRequest() }, Interval, ending);
+            if (peers.Any(static peer => peer.Answer.Health is { AcceptsWrites: true }))
+                leadership.Report(new SiteEvent.Judge(Doubt: null));
+        }
+    }
+
+    /// <summary>Asks a node until it has no objection. A refusal counts until then, even if the node falls silent.</summary>
+    private async Task AskAsync(SiteNodeRecord node, CancellationToken ending)
+    {
+        for (; _answers.GetValueOrDefault(node) is not { Refusal: null }; await Task.Delay(Interval, time, ending))
+        {
+            using TimeLimit limit = new(RoundTrips.Longest, time, ending);
+            try
+            {
+                Task<string?> meeting = ObjectionAsync(new Uri(node.Address), limit.Token);
+                Task<bool> comparing = IsAheadAsync(new Uri(node.Address), limit.Token);
+                await ((Task)Task.WhenAll(meeting, comparing)).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                _answers[node] = await meeting is { } objection
+                    ? new Answer(
+                        $"holding writes, because site {NameOf(node)} may have been promoted: {objection}. To lead all the same, run "
+                            + $"`regatta site promote --force --skip-sites {NameOf(node)}`",
+                        IsAhead: false)
+                    : new Answer(Refusal: null, await comparing);
+                _answered.Raise();
+            }
+            catch (Exception e) when (e is LeaderSiteException or InvalidDataException or OperationCanceledException or TableClosedException)
+            {
+                // No answer.
+            }
+        }
+    }
+
+    /// <returns>Null: the node knows no later epoch than this one does now.</returns>
+    private async Task<string?> ObjectionAsync(Uri node, CancellationToken cancellationToken)
+    {
+        try
+        {
+            return CommandMessages.Read((await gossip.MeetAsync(node, cancellationToken))?.Epoch) is var epoch && epoch > leadership.Latest
+                ? $"it follows epoch {epoch.Number}, whose announcement this site cannot verify"
+                : null;
+        }
+        catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.Refused)
+        {
+            return $"it refuses this site ({e.Message})";
+        }
+    }
+
+    /// <summary>Whether a node has revisions of this site's epoch that this site lacks. Then this site's disks are old.</summary>
+    private async Task<bool> IsAheadAsync(Uri node, CancellationToken cancellationToken)
+    {
+        InventoryResponse theirs;
+        try
+        {
+            theirs = await sites.InventoryAsync(node, new() { HistoryId = CommandMessages.Id(catalogue.History) }, cancellationToken);
+        }
+        catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.Refused)
+        {
+            // A leader site needs no right to follow. Without it, it cannot see what other sites have.
+            return false;
+        }
+
+        // After any recovery, new tables begin with a history break already.
+        if (theirs.Catalogue is { } listed && catalogue.RecoveryRevision == 0 && await LacksAsync(catalogue.Group, listed))
+            return true;
+        foreach (InventoryTable row in theirs.Tables)
+        {
+            if (served.Snapshot.Find((long)row.Incarnation) is { } own && leadership.HasBegun(own) && await LacksAsync(own.Group, row))
+                return true;
+        }
+
+        return false;
+
+        async Task<bool> LacksAsync(ITableGroup group, InventoryTable row)
+        {
+            if (CommandMessages.Read(row.Epoch) != catalogue.Epoch || row.Revision <= (ulong)group.Reader.Revision)
+                return false;
+            return (await group.ReadBarrierAsync(cancellationToken)).Succeeded
+                ? row.Revision > (ulong)group.Reader.Revision
+                : throw new OperationCanceledException("The table has no leader yet.");
+        }
+    }
+
+    [LoggerMessage(LogLevel.Warning, "Leader site starts without an answer from site {Site}, which may have been promoted")]
+    private partial void LogSilent(string site);
+
+    [LoggerMessage(LogLevel.Warning, "Leader site starts from old disks: another site has revisions that it lacks")]
+    private partial void LogOldDisks();
+
+    /// <param name="Refusal">The doubt that it gives; null: none.</param>
+    private sealed record Answer(string? Refusal, bool IsAhead);
+}

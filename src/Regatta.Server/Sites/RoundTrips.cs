@@ -1,0 +1,59 @@
+using System.Collections.Concurrent;
+using Regatta.Core;
+using Regatta.RaftLog;
+using Regatta.Replication.Pull;
+
+namespace Regatta.Server.Sites;
+
+/// <summary>
+/// Tells a slow link from a dead one. A caller waits only briefly, but its call goes on, so a late answer still has its effect and shows
+/// how long to wait the next time. Thread-safe.
+/// </summary>
+internal sealed class RoundTrips(TimeProvider time)
+{
+    /// <summary>The limit of a call. The first one on a connection takes four round trips, and each may take two seconds.</summary>
+    public static readonly TimeSpan Longest = TimeSpan.FromSeconds(12);
+
+    private static readonly TimeSpan Negligible = TimeSpan.FromMilliseconds(250);
+
+    private readonly ConcurrentDictionary<Uri, TimeSpan> _slow = new();
+
+    /// <summary>How long to wait for a node, given how long its last answer took.</summary>
+    /// <param name="least">The result for a node that is near, or has never answered.</param>
+    /// <param name="trips">How many round trips the call may need.</param>
+    public TimeSpan Patience(Uri node, TimeSpan least, int trips = 2) =>
+        TimeSpan.FromTicks(Math.Min((least + (trips * _slow.GetValueOrDefault(node))).Ticks, Longest.Ticks));
+
+    /// <summary>Makes a call, and waits for it for at most <paramref name="patience"/>.</summary>
+    /// <param name="call">Also handles the answer. Returns null, or throws as <see cref="IRemoteSites"/> does, if there is none.</param>
+    /// <returns>Null: there is no answer yet.</returns>
+    public async Task<T?> AskAsync<T>(Uri node, TimeSpan patience, Func<CancellationToken, Task<T?>> call, CancellationToken stopping)
+        where T : class
+    {
+        Task<T?> running = MeasureAsync(node, call, stopping);
+        await ((Task)running).WaitAsync(patience, time, stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        stopping.ThrowIfCancellationRequested();
+        return running.IsCompleted ? await running : null;
+    }
+
+    private async Task<T?> MeasureAsync<T>(Uri node, Func<CancellationToken, Task<T?>> call, CancellationToken stopping)
+        where T : class
+    {
+        using TimeLimit limit = new(Longest, time, stopping);
+        long began = time.GetTimestamp();
+        try
+        {
+            if (await call(limit.Token) is not { } answer)
+                return null;
+            if (time.GetElapsedTime(began) is var took && took > Negligible)
+                _slow[node] = took;
+            else
+                _slow.TryRemove(node, out _);
+            return answer;
+        }
+        catch (Exception e) when (e is LeaderSiteException or OperationCanceledException or InvalidDataException or TableClosedException)
+        {
+            return null;
+        }
+    }
+}
