@@ -192,12 +192,14 @@ let private messages =
         "4 votes uint32"
         "5 tables uint32"
         "6 is_connected bool" ]
-      "regatta.v1ext.PlanPromotionRequest", [ "1 skip_sites repeated string"; "2 from_go_regatta bool"; "3 trust_sites repeated string" ]
+      "regatta.v1ext.PlanPromotionRequest",
+      [ "1 skip_sites repeated string"; "2 from_go_regatta bool"; "3 trust_sites repeated string"; "4 bump_revision uint64" ]
       "regatta.v1ext.PromotionPlan",
       [ "1 leads bool"
         "2 tables repeated regatta.v1ext.PlannedTable"
         "3 sites repeated regatta.v1ext.AskedSite"
-        "4 unconfirmed_addresses repeated string" ]
+        "4 unconfirmed_addresses repeated string"
+        "5 renews bool" ]
       "regatta.v1ext.PlannedTable",
       [ "1 name string"
         "2 revision uint64"

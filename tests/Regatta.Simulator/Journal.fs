@@ -10,8 +10,6 @@ open Regatta.Testing.Simulation
 type Circumstance =
     /// A site has promoted itself although it was forgotten, or had lost its rights.
     | RefusalIgnored
-    /// The leader site's directories were restored from copies.
-    | RolledBack
 
 type Finding = { Check: string; Text: string; Circumstances: Circumstance list }
 

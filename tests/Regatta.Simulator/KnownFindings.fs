@@ -3,8 +3,7 @@ module Regatta.Simulator.KnownFindings
 
 /// Each with the checks that show it, and the circumstance without which a finding is a new one.
 let all =
-    [ "recover-ignores-denial", [ "two leader sites"; "takeover"; "convergence" ], RefusalIgnored
-      "copy-restore-freezes-rules", [ "one history"; "convergence" ], RolledBack ]
+    [ "recover-ignores-denial", [ "two leader sites"; "takeover"; "convergence" ], RefusalIgnored ]
 
 let nameOf (finding: Finding) =
     all

@@ -22,6 +22,8 @@ type Operator(fleet: Fleet, oracle: Oracle, team: Releases.Team option) =
     /// The sites whose disks are being replaced. Other steps leave them alone.
     let inRepair = HashSet<Site>()
 
+    let mutable renewedAt = -infinity
+
     let leader () = oracle.Leaders.Head
     let note event = history.Add("operator", history.Now, event)
     let run site line : Task = fleet.Run(site, line)
@@ -217,6 +219,19 @@ type Operator(fleet: Fleet, oracle: Oracle, team: Releases.Team option) =
         (epoch.Number > 0L && node.IsServing)
         && if isGone epoch.Site then Seq.forall lacksEpoch node.Tables else isGone epoch.By && Seq.exists lacksEpoch node.Tables
 
+    /// Follows the advice of `status` to begin a new epoch, at most every 15 seconds.
+    let renewIfAsked () : Task =
+        task {
+            let! status = fleet.Run(leader (), "status --all")
+
+            if status.Output.Contains "--bump-revision" && journal.Seconds > renewedAt + 15.0 then
+                renewedAt <- journal.Seconds
+                note Split
+                journal.Reaches "new epoch at the leader site"
+                oracle.Forcing.Add(leader ()) |> ignore
+                do! run (leader ()) $"site promote --force --yes --bump-revision {int renewedAt}"
+        }
+
     /// The site of a step, and how it is done.
     let resolve step : Site * (unit -> Task) =
         let at target (work: Site -> Task) = let site = siteOf target in site, fun () -> work site
@@ -326,6 +341,8 @@ type Operator(fleet: Fleet, oracle: Oracle, team: Releases.Team option) =
             for site in List.ofSeq (Seq.distinct (Seq.append fleet.Refused limited)) do
                 do! run (leader ()) $"site unset {site.Name} --yes"
                 do! run (leader ()) (fleet.Grant site)
+
+            if history.Entries |> List.exists _.Event.IsSplit then do! renewIfAsked ()
 
             if journal.Reached.Contains "rolled back" then
                 do!

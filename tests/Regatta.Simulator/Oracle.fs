@@ -69,9 +69,7 @@ type Oracle(fleet: Fleet) =
 
     let isNear site other = 4.0 * roundTrip site other < 1.0
 
-    let circumstances () =
-        [ if journal.Reached.Contains "rolled back" then RolledBack
-          if journal.Reached.Contains "refusal ignored" then RefusalIgnored ]
+    let circumstances () = [ if journal.Reached.Contains "refusal ignored" then RefusalIgnored ]
 
     /// Since when the site could have asked the leader site without a break.
     let couldAskSince (site: Site) =
@@ -148,10 +146,10 @@ type Oracle(fleet: Fleet) =
 
         if chains.TryAdd(key, now.Chain) then
             if not entry.IsSnapshot && now.Revision > entry.Before.Revision then originates node entry now.Epoch
-        elif chains[key] <> now.Chain && now.Revision > 0L then
-            let isCatalogue = entry.Table.GroupId = 1L
+        // No client sees the catalogue's revisions, so copies use them again. That fences the sites that have had them.
+        elif chains[key] <> now.Chain && now.Revision > 0L && not (entry.Table.GroupId = 1L && journal.Reached.Contains "rolled back") then
             let text = $"revision {now.Revision} of {entry.Table.Name} has another history at {node.Name}, in epoch {now.Epoch.Number}"
-            journal.Finds("one history", text, [ if isCatalogue && journal.Reached.Contains "rolled back" then RolledBack ])
+            journal.Finds("one history", text)
 
         if entry.Table.GroupId = 1L && now.Epoch = latest && node.Site.Id = latest.Site then
             latestSince <- min latestSince (journal.Seconds + 1.0)

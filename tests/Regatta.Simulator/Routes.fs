@@ -42,6 +42,7 @@ type Routes(fleet: Fleet, oracle: Oracle) =
             oracle.CouldAsk(site, leader, journal.Seconds - float bound)
             && oracle.IsNear(site, leader)
             && oracle.Circumstances.IsEmpty
+            && not (journal.Reached.Contains "rolled back")
             && not (fleet.Refused.Contains site)
             && (fleet.TableToGiveUp leader).IsNone
         then

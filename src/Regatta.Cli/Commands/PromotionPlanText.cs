@@ -5,6 +5,13 @@ namespace Regatta.Cli.Commands;
 /// <summary>Describes the plan of a promotion for the operator, one fact per line.</summary>
 internal static class PromotionPlanText
 {
+    public static string[] OfNewEpoch(string site) =>
+    [
+        $"{site} is the leader site already, and begins a new epoch",
+        "every table gets a history break: watches end as compacted, and leases are revoked",
+        "follower sites give up the writes, tables and grants that this site lacks; `regatta site surplus` lists the writes there",
+    ];
+
     public static string[] Of(PromotionPlan plan, string site) =>
     [
         $"this site ({site}) becomes the leader site; all other sites follow it",

@@ -111,10 +111,20 @@ internal static class SitePromoteCommand
     {
         using RegattaClient client = PatientClient.Of(run, request.FromGoRegatta ? PatientClient.FetchTimeout : LeastPlanTimeout);
         PromotionPlan plan = await client.Site.PlanPromotionAsync(
-            new() { SkipSites = { request.SkipSites }, TrustSites = { request.TrustSites }, FromGoRegatta = request.FromGoRegatta }, token);
+            new()
+            {
+                SkipSites = { request.SkipSites },
+                TrustSites = { request.TrustSites },
+                FromGoRegatta = request.FromGoRegatta,
+                BumpRevision = request.BumpRevision,
+            },
+            token);
+        if (plan.Renews)
+            return await confirmation.ConfirmAsync(run, PromotionPlanText.OfNewEpoch(site), "promote", token);
         if (plan.Leads)
         {
-            run.Warn("this site is the leader site and accepts writes; nothing was changed");
+            run.Warn("this site is the leader site and accepts writes; nothing was changed"
+                + (request is { Force: true, BumpRevision: > 0 } ? ". To begin another epoch, choose another --bump-revision" : ""));
             WarnOfUnconfirmed(run, plan.UnconfirmedAddresses);
             return false;
         }

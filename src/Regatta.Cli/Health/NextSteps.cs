@@ -10,8 +10,16 @@ internal sealed class NextSteps(ConnectionHints connection)
     private const string CheckAgain = "status --wait 1m";
 
     /// <param name="isHere">Whether the site is the one that answered.</param>
-    public (string Advice, string Command) For(HealthFinding finding, SiteReport site, bool isHere)
+    /// <param name="leaderSite">Null: it is not known.</param>
+    public (string Advice, string Command) For(HealthFinding finding, SiteReport site, bool isHere, SiteReport? leaderSite)
     {
+        if (finding is { Kind: Kind.Diverged, Table: "" })
+        {
+            string there = leaderSite is { Endpoint.Length: > 0 } ? connection.ToSite(leaderSite.Endpoint) : "";
+            return ("If the leader site was restored from older copies, and all sites are to take its state, run this there",
+                $"regatta site promote --force --bump-revision 1 --dry-run{there}");
+        }
+
         (string advice, string command) = finding.Kind switch
         {
             Kind.NoMajority => ("Start or reconnect the other nodes. If they are lost for good", "site recover --help"),

@@ -58,10 +58,11 @@ internal sealed class StatusView
         Sites = [.. health.Sites.Select(static (site, index) => new SiteView(site, IsHere: index == 0))
             .OrderBy(static site => (!site.IsHere, !site.Report.Leads, site.Worst is null, site.Worst))];
         Tree = new SiteTree(Sites);
+        SiteReport? leaderSite = health.Sites.FirstOrDefault(static site => site.Leads);
         Findings = [.. Sites
             .SelectMany(
                 static site => site.Report.Findings,
-                (site, finding) => new FindingView(site.Report, finding, steps.For(finding, site.Report, site.IsHere)))
+                (site, finding) => new FindingView(site.Report, finding, steps.For(finding, site.Report, site.IsHere, leaderSite)))
             .OrderBy(static one => one.Finding.Kind)];
     }
 

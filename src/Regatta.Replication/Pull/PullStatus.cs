@@ -34,3 +34,8 @@ public enum PullState
 /// Lag in bytes: approximate size of the changes that the leader site had and this site lacked at the last message.
 /// </param>
 public sealed record PullStatus(PullState State, string Reason, long LeaderSiteRevision, long BehindBytes = 0);
+
+/// <summary>Keeps a table from taking new data.</summary>
+/// <param name="Reason">For the operator; empty: the wait is routine.</param>
+/// <param name="Changed">Completes when the hold may have ended.</param>
+public sealed record PullHold(string Reason, Task Changed);

@@ -12,6 +12,9 @@ public sealed record PullTarget(string Name, Incarnation Incarnation, ITableGrou
 {
     /// <summary>The site epoch that this site follows. When it changes, another site is followed.</summary>
     public SiteEpoch Epoch { get; init; }
+
+    /// <summary>See <see cref="TablePuller.Hold"/>.</summary>
+    public Func<PullHold?>? Hold { get; init; }
 }
 
 /// <summary>
@@ -106,6 +109,7 @@ public sealed partial class SitePuller(
             target.Group, target.Name, target.Incarnation, comparesHistory, site, options, random, time, logger, snapshots)
         {
             Epoch = target.Epoch,
+            Hold = target.Hold,
         };
         CancellationTokenSource ending = new();
         LogStarts(target.Name, target.Group.GroupId, target.Group.Reader.Revision);

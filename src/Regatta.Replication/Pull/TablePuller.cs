@@ -32,6 +32,9 @@ public sealed partial class TablePuller(
     /// </summary>
     public SiteEpoch Epoch { get; init; }
 
+    /// <summary>Asked before the table takes changes or a snapshot. It returns null if nothing holds them back.</summary>
+    public Func<PullHold?>? Hold { get; init; }
+
     /// <summary>Called after each stream, when <see cref="Status"/> says why it has ended. It must not block.</summary>
     public Action? StreamEnded { get; init; }
 
@@ -128,6 +131,8 @@ public sealed partial class TablePuller(
         {
             await foreach (PulledItem item in site.PullAsync(name, Position(history.Revision), ending.Token).ConfigureAwait(false))
             {
+                if (item.Item is FeedItem.Commands)
+                    await WaitWhileHeldAsync(ending.Token).ConfigureAwait(false);
                 Interruption? overflow = HoldBack(window, item);
                 if ((FindInterruption(item, history.Revision) ?? overflow) is { } interruption)
                 {
@@ -143,6 +148,9 @@ public sealed partial class TablePuller(
                             State = PullState.Snapshot,
                             Reason = $"adopting the leader site's table, which replaces revision {history.Revision} of this site",
                         };
+                    if (interruption.State == PullState.Snapshot)
+                        await WaitWhileHeldAsync(ending.Token).ConfigureAwait(false);
+
                     // Revisions of another history cannot be compared with this one's.
                     SetState(interruption, interruption.State is PullState.Snapshot or PullState.LeaderBehind && !adopts ? item : null);
                     if (interruption.State != PullState.Snapshot || snapshots is null)
@@ -192,6 +200,15 @@ public sealed partial class TablePuller(
         using CancellationTokenRegistration cancelled = cancellationToken.UnsafeRegister(
             static over => ((TaskCompletionSource)over!).TrySetResult(), over);
         await over.Task.ConfigureAwait(false);
+    }
+
+    private async ValueTask WaitWhileHeldAsync(CancellationToken cancellationToken)
+    {
+        while (Hold?.Invoke() is { } hold)
+        {
+            SetState(PullState.CatchingUp, hold.Reason);
+            await hold.Changed.WaitAsync(cancellationToken).ConfigureAwait(false);
+        }
     }
 
     private FeedPosition Position(long revision)

@@ -43,6 +43,7 @@ internal sealed class PeerRequests(
         { Chain: { } chain } => await HashAsync(request.Id, chain, hashing.ChainAsync, token),
         { HasWithdrawn: true } => Withdraw(request.Withdrawn),
         { Following: not null } => new() { Following = following.Local() },
+        { Catalogue: not null } => new() { Catalogue = follower.Gate.Verdict() },
         { Adopt: { } adopt } =>
             following.AdoptHere(tables.GetOpen(adopt.Table)) is { } refused ? throw refused.ToException() : new() { Adopt = new() },
         { Reach: { } reach } => new() { Reach = new() { Reaches = await follower.ReachesAsync(reach.Table.ToStringUtf8(), token) } },

@@ -51,13 +51,15 @@ internal sealed class ReplicationCheck(IReadOnlyList<FollowedTable> tables, Time
             State.Snapshot => (Kind.Lagging, "is waiting for a snapshot"),
             State.Elsewhere => (Kind.Lagging, "is not running on any node"),
             State.LeaderUnreachable => (Kind.LeaderSiteUnreachable, "is interrupted"),
-            State.Fenced or State.LeaderBehind when named.Length > 0 => (Kind.Diverged, "has stopped"),
+            State.Fenced or State.LeaderBehind => (Kind.Diverged, "has stopped"),
             _ => (Kind.Lagging, "has stopped"),
         };
         // The catalogue comes first, and its reason is usually the cause of the others.
         string? reason = same.Select(static table => table.Following.Reason).FirstOrDefault(static text => text.Length > 0);
         HealthFinding finding = Findings.Of(kind, $"replication of {subject} {state}{(reason is null ? "" : ": " + reason)}");
-        finding.Table = named.FirstOrDefault()?.Name ?? "";
+
+        // No table can be adopted while the catalogue is fenced.
+        finding.Table = kind == Kind.Diverged && named.Length < same.Count() ? "" : named.FirstOrDefault()?.Name ?? "";
         return finding;
     }
 

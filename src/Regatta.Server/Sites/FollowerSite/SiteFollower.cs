@@ -65,7 +65,11 @@ internal sealed class SiteFollower
             () => catalogue.FollowsGoRegatta ? Targets().Where(static target => target.Name != LeaderSiteTables.Catalogue) : [],
             options.RaftNodeId, comparesHistory: false, go, pulling, Random.Shared, time, logger, go);
         _handover = new PullHandover(rpc, Targets, Status, time, loggers.CreateLogger<PullHandover>());
+        Gate = new CatalogueGate(
+            () => Status(CatalogueKeys.CatalogueGroup), catalogue, leadership, rpc, options, time, loggers.CreateLogger<CatalogueGate>());
     }
+
+    public CatalogueGate Gate { get; }
 
     /// <summary>The node knows where to pull from.</summary>
     public bool HasUpstream => _followed.Value is not null;
@@ -97,6 +101,7 @@ internal sealed class SiteFollower
             token => _puller.RunAsync(() => _targetsChanged.Next, token),
             token => _goPuller.RunAsync(() => _targetsChanged.Next, token),
             _handover.RunAsync,
+            Gate.RunAsync,
             _goCatalogue.RunAsync,
         ],
         cancellationToken);
@@ -111,6 +116,8 @@ internal sealed class SiteFollower
     {
         if (_catalogue.FollowsGoRegatta)
             return new ServerError(ErrorKind.FailedPrecondition, "the leader site runs Go Regatta, which has no history ids");
+        if (Gate.Hold() is { Reason.Length: > 0 } hold)
+            return ServerError.Precondition($"{hold.Reason}; `regatta status` shows what to do");
         if (_puller.Find(groupId) is not { } puller)
             return new ServerError(ErrorKind.Unavailable, "the table's leader is changing; try again");
         return puller.Adopt() is { } obstacle ? new ServerError(ErrorKind.FailedPrecondition, obstacle) : null;
@@ -151,7 +158,7 @@ internal sealed class SiteFollower
             return [];
         IEnumerable<PullTarget> tables = _served.Snapshot.Tables
             .Where(table => !_leadership.Leads || !(_leadership.HasBegun(table) || _leadership.IsNew(table)))
-            .Select(table => new PullTarget(table.Name, table.Incarnation, table.Group) { Epoch = epoch });
+            .Select(table => new PullTarget(table.Name, table.Incarnation, table.Group) { Epoch = epoch, Hold = Gate.Hold });
         return _leadership.Leads
             ? tables
             : tables.Prepend(new PullTarget(LeaderSiteTables.Catalogue, _catalogue.Incarnation, _catalogue.Group) { Epoch = epoch });

@@ -51,7 +51,11 @@ internal sealed partial class Promotion(
         try
         {
             if (request.FromGoRegatta ? !await FollowsGoAsync(deadline) : !await NeedsForceAsync(deadline))
-                return new PromotionPlan { Leads = true, UnconfirmedAddresses = { await rounds.AnnounceAgainAsync(deadline.Token) } };
+            {
+                bool renews = !request.FromGoRegatta && Renews(request.BumpRevision);
+                return new() { Leads = true, Renews = renews, UnconfirmedAddresses = { await rounds.AnnounceAgainAsync(deadline.Token) } };
+            }
+
             return await (request.FromGoRegatta
                 ? fromGo.PlanAsync([], deadline.Token)
                 : catchUp.PlanAsync(request, deadline.Token));
@@ -202,6 +206,8 @@ internal sealed partial class Promotion(
     {
         if (!await NeedsForceAsync(deadline))
         {
+            if (Renews(request.BumpRevision))
+                await BeginForcedAsync(request.BumpRevision, deadline);
             reply.UnconfirmedAddresses.AddRange(await rounds.AnnounceAgainAsync(deadline.Token));
             return new FollowingResponse();
         }
@@ -214,9 +220,7 @@ internal sealed partial class Promotion(
             throw new ServerError(ErrorKind.Aborted, "another site was promoted meanwhile, and this one follows it").ToException();
         if (request.BumpRevision > 0)
             _ = breaks.Above(plan.Tables.Max(static table => (long)table.FormerLeaderRevision), request.BumpRevision);
-        long inTables = served.Snapshot.Tables.Select(static table => table.Group.Reader.Epoch.Number).DefaultIfEmpty().Max();
-        await BeginAsync(leadership.Current.EpochToPromote(inTables, time.GetUtcNow()), deadline, (long)request.BumpRevision);
-        leadership.Report(new SiteEvent.Judge(Doubt: null));
+        await BeginForcedAsync(request.BumpRevision, deadline);
 
         // A former leader site that still answers must stop before the operator hears of success.
         reply.UnconfirmedAddresses.AddRange(await gossip.AnnounceAsync(leading, deadline.Token));
@@ -241,6 +245,27 @@ internal sealed partial class Promotion(
                 }),
             },
         };
+    }
+
+    /// <summary>
+    /// Whether a site that leads is to begin a new epoch. Its follower sites then give up whatever it lacks, also in the catalogue.
+    /// </summary>
+    /// <exception cref="ServerException">It cannot.</exception>
+    private bool Renews(ulong bump)
+    {
+        // The same bump again is a repeated command.
+        if (bump == 0 || (catalogue.Epoch.IsForced && (ulong)catalogue.Bump == bump))
+            return false;
+        _ = breaks.Above(served.Snapshot.Tables.Select(static table => table.Group.Reader.Revision).DefaultIfEmpty().Max(), bump);
+        gossip.ThrowUnlessMayLead();
+        return true;
+    }
+
+    private async Task BeginForcedAsync(ulong bump, CallDeadline deadline)
+    {
+        long inTables = served.Snapshot.Tables.Select(static table => table.Group.Reader.Epoch.Number).DefaultIfEmpty().Max();
+        await BeginAsync(leadership.Current.EpochToPromote(inTables, time.GetUtcNow()), deadline, (long)bump);
+        leadership.Report(new SiteEvent.Judge(Doubt: null));
     }
 
     /// <summary>How this site follows the leader site. Shortly after another change of leaders that takes a moment to settle.</summary>
