@@ -58,6 +58,7 @@ internal sealed partial class GrpcPorts(
             addresses.ForSites = options.ReplicationAdvertiseAddress ?? addresses.UrlOf(ReplicationAddress);
         }
 
+        addresses.AreBound = true;
         addresses.Api = await StartAsync(
             "api.address", options.ApiAddress, certificates.Api, V1, v1.AddTo, Clients, http: null, cancellationToken);
         foreach (EtcdPort table in options.Etcd.Ports)

@@ -11,7 +11,7 @@ namespace Regatta.Server.Catalogue;
 /// <remarks>
 /// <c>table/NAME</c>: the table of that name, while it exists. <c>tombstone/GROUP</c>: the group's table was deleted, so its data must be
 /// deleted wherever it is found. Tombstones are never removed, because a node may have been offline for any time. <c>restore/NAME</c>: a
-/// table that is being restored from a backup, and will get that name. <c>site/SITE/NODE</c>: a node that serves other sites.
+/// table that is being restored from a backup, and will get that name. <c>site/SITE/NODE</c>: a node of any site, with its address.
 /// <c>deleted/NAME</c>: the last revision of a deleted table. <c>recovery</c>: exists once a leader site was lost.
 /// </remarks>
 internal static class CatalogueKeys

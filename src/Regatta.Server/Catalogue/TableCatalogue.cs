@@ -301,30 +301,38 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
             await Group.ProposeAsync(new PutCommand(key, record, WantPrevious: false), cancellationToken);
     }
 
-    /// <summary>The nodes that serve other sites, as far as this node knows them. Parsed once per revision of the catalogue.</summary>
-    public ImmutableArray<SiteNodeRecord> SiteNodes()
-    {
-        // The state first: a list that is newer than its label is only read once more. A snapshot can change the state at one revision.
-        (long Revision, ChainHash) state = Group.Reader.Revision is var revision && revision > 0
-            ? (revision, Group.Reader.ReadChain(revision).Chain)
-            : default;
-        if (_siteNodes is { } cached && cached.State == state)
-            return cached.Nodes;
-        return (_siteNodes = new ParsedSiteNodes(state, Read(SiteNodes))).Nodes;
-    }
+    /// <summary>The nodes that serve other sites, as far as this node knows them.</summary>
+    public ImmutableArray<SiteNodeRecord> SiteNodes() => Parsed().Addressed;
+
+    /// <summary>The same, and the nodes without an address. The array stays the same while the catalogue does.</summary>
+    public ImmutableArray<SiteNodeRecord> AllSiteNodes() => Parsed().All;
 
     /// <summary>The nodes that serve other sites, in a view of the catalogue.</summary>
-    public static ImmutableArray<SiteNodeRecord> SiteNodes(ITableView view)
+    public static ImmutableArray<SiteNodeRecord> SiteNodes(ITableView view) => AllSiteNodes(view).RemoveAll(LacksAddress);
+
+    private static bool LacksAddress(SiteNodeRecord node) => node.Address.Length == 0;
+
+    private static ImmutableArray<SiteNodeRecord> AllSiteNodes(ITableView view)
     {
         using ITableCursor cursor = view.Scan(KeyRange.Interval(CatalogueKeys.Sites, CatalogueKeys.SitesEnd));
         ImmutableArray<SiteNodeRecord>.Builder nodes = ImmutableArray.CreateBuilder<SiteNodeRecord>();
         while (cursor.MoveNext())
         {
-            if (CatalogueRecords.TryDecodeSiteNode(cursor.Value) is { } node && SiteAddress.TryRead(node.Address, out _))
+            if (CatalogueRecords.TryDecodeSiteNode(cursor.Value) is { } node
+                && (LacksAddress(node) || SiteAddress.TryRead(node.Address, out _)))
                 nodes.Add(node);
         }
 
         return nodes.DrainToImmutable();
+    }
+
+    private ParsedSiteNodes Parsed()
+    {
+        // The state first: a list that is newer than its label is only read once more. A snapshot can change the state at one revision.
+        (long Revision, ChainHash) state = Group.Reader.Revision is var revision && revision > 0
+            ? (revision, Group.Reader.ReadChain(revision).Chain)
+            : default;
+        return _siteNodes is { } cached && cached.State == state ? cached : _siteNodes = new ParsedSiteNodes(state, Read(AllSiteNodes));
     }
 
     private RecoveryRecord? Recovery => Group.Reader.Get(CatalogueKeys.Recovery.Span, withValue: true) is { Found: true } read
@@ -372,7 +380,10 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
         WantPrevious: false);
 
     /// <summary>The nodes of all sites in one state of the catalogue.</summary>
-    private sealed record ParsedSiteNodes((long Revision, ChainHash Chain) State, ImmutableArray<SiteNodeRecord> Nodes);
+    private sealed record ParsedSiteNodes((long Revision, ChainHash Chain) State, ImmutableArray<SiteNodeRecord> All)
+    {
+        public ImmutableArray<SiteNodeRecord> Addressed { get; } = All.RemoveAll(LacksAddress);
+    }
 }
 
 /// <summary>

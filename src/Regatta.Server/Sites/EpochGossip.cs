@@ -107,13 +107,13 @@ internal sealed partial class EpochGossip(
         return nodes.Where((_, index) => answers[index] is not { } known || CommandMessages.Read(known.Epoch) < epoch).Select(Text);
     }
 
-    /// <summary>Gets this node's address into the catalogue, unless it is there.</summary>
+    /// <summary>Gets this node into the catalogue, also without an address: so its site stays known after a promotion.</summary>
     /// <param name="checksIdentity">Also if only the names in the node's certificate differ.</param>
     public async Task EnsureRegisteredAsync(bool checksIdentity, CancellationToken cancellationToken)
     {
-        (ImmutableArray<SiteNodeRecord> known, SiteNode self) = (Known(), Self);
+        (ImmutableArray<SiteNodeRecord> known, SiteNode self) = (Listed(), Self);
         SiteNodeRecord? listed = known.FirstOrDefault(node => node.Site == leadership.Site && node.NodeId == options.RaftNodeId);
-        if (!HasAddress || (listed?.Address == self.Address && listed.SiteName == self.SiteName && (!checksIdentity || IsOwn(listed))))
+        if (!own.AreBound || (listed?.Address == self.Address && listed.SiteName == self.SiteName && (!checksIdentity || IsOwn(listed))))
             _unrecorded = null;
         else if (!leadership.Leads && !sites.LeaderAddresses.IsEmpty)
             await AskToRegisterAsync(cancellationToken);
@@ -153,7 +153,7 @@ internal sealed partial class EpochGossip(
             : new Meeting { HistoryId = own.HistoryId, Epoch = own.Epoch };
     }
 
-    /// <summary>At the leader site: makes a node's address known to all sites, if it has one.</summary>
+    /// <summary>At the leader site: makes a node and its address known to all sites.</summary>
     /// <param name="identity">See <see cref="Call.Site"/>.</param>
     /// <exception cref="InvalidDataException">The id of its site is malformed.</exception>
     public async Task RegisterAsync(SiteNode node, Caller? identity, CancellationToken cancellationToken)
@@ -161,10 +161,9 @@ internal sealed partial class EpochGossip(
         // Sites follow these addresses. So a site that may not lead must not put its own in the place of one that may.
         Guid site = CommandMessages.Id(node.Site);
         // This node first: a site that knows any other one also knows where the leader site is.
-        if (node.Address.Length > 0)
-            await RegisterSelfAsync(cancellationToken);
+        await RegisterSelfAsync(cancellationToken);
         if (rights.Objection(identity) is null || (site != leadership.Site
-            && !catalogue.SiteNodes().Any(known => known.Site == site && known.NodeId == (long)node.NodeId && rights.MayLead(known))))
+            && !Listed().Any(known => known.Site == site && known.NodeId == (long)node.NodeId && rights.MayLead(known))))
             await StoreAsync(node, identity, cancellationToken);
     }
 
@@ -178,8 +177,11 @@ internal sealed partial class EpochGossip(
 
     private static string Text(Uri address) => address.GetLeftPart(UriPartial.Authority);
 
-    /// <summary>The nodes of all sites.</summary>
+    /// <summary>The nodes of all sites that can be called.</summary>
     public ImmutableArray<SiteNodeRecord> Known() => catalogue.SiteNodes();
+
+    /// <summary>The same, and the nodes without an address.</summary>
+    public ImmutableArray<SiteNodeRecord> Listed() => catalogue.AllSiteNodes();
 
     private async Task AskToRegisterAsync(CancellationToken cancellationToken)
     {
@@ -199,15 +201,16 @@ internal sealed partial class EpochGossip(
         }
     }
 
-    private Task RegisterSelfAsync(CancellationToken cancellationToken) => StoreAsync(Self, rights.Own, cancellationToken);
+    private Task RegisterSelfAsync(CancellationToken cancellationToken) =>
+        own.AreBound ? StoreAsync(Self, rights.Own, cancellationToken) : Task.CompletedTask;
 
     private async Task StoreAsync(SiteNode node, Caller? identity, CancellationToken cancellationToken)
     {
-        if (SiteAddress.TryRead(node.Address, out Uri? address))
+        if (SiteAddress.TryRead(node.Address, out Uri? address) || node.Address.Length == 0)
             await catalogue.RegisterAsync(
                 new SiteNodeRecord(
-                    CatalogueRecords.CurrentFormat, CommandMessages.Id(node.Site), (long)node.NodeId, node.SiteName, Text(address),
-                    identity?.Name, identity?.Groups.ToArray()),
+                    CatalogueRecords.CurrentFormat, CommandMessages.Id(node.Site), (long)node.NodeId, node.SiteName,
+                    address is null ? "" : Text(address), identity?.Name, identity?.Groups.ToArray()),
                 cancellationToken);
     }
 

@@ -36,7 +36,7 @@ internal sealed class SitePlacements(
     /// <summary>Tells a site's identity by its name. The certificate of a site without a replication address is not known.</summary>
     public Func<string, Caller> Identities()
     {
-        ILookup<string, Caller> known = gossip.Known().ToLookup(static node => node.SiteName, IdentityOf);
+        ILookup<string, Caller> known = gossip.Listed().ToLookup(static node => node.SiteName, IdentityOf);
         return name => name == options.ClusterName ? Own : known[name].FirstOrDefault() ?? Caller.OfSiteName(name);
     }
 
@@ -74,10 +74,10 @@ internal sealed class SitePlacements(
         if (call.Sites is not [var first, ..] || control.Policy.LimitOf(first) is null)
             return true;
         return first.HasName(name) && id != leadership.Site
-            && gossip.Known().All(node => node.Site != id || IdentityOf(node).HasName(name))
-            && gossip.Known().Count(node => node.SiteName == name && IsAnother(node)) < MostRecords
-            && SiteAddress.TryRead(claimed.Address, out Uri? address)
-            && CertifiedAt(address).Where(IsAnother).All(node => first.HasName(node.SiteName));
+            && gossip.Listed().All(node => node.Site != id || IdentityOf(node).HasName(name))
+            && gossip.Listed().Count(node => node.SiteName == name && IsAnother(node)) < MostRecords
+            && (!SiteAddress.TryRead(claimed.Address, out Uri? address)
+                || CertifiedAt(address).Where(IsAnother).All(node => first.HasName(node.SiteName)));
 
         bool IsAnother(SiteNodeRecord node) => node.Site != id || node.NodeId != (long)claimed.NodeId;
     }
@@ -85,7 +85,7 @@ internal sealed class SitePlacements(
     private IEnumerable<SiteNodeRecord> CertifiedAt(Uri address)
     {
         string text = address.GetLeftPart(UriPartial.Authority);
-        return gossip.Known().Where(node => node.Who is not null && node.Address == text);
+        return gossip.Listed().Where(node => node.Who is not null && node.Address == text);
     }
 
     /// <summary>Whether a relay is believed when it names the site that has called it.</summary>

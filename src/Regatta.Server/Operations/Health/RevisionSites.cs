@@ -82,7 +82,7 @@ internal sealed class RevisionSites(
             throw new ServerException(ErrorKind.OutOfRange, objection);
 
         SitesResponse known = reports.LocalWithPositions();
-        ILookup<ByteString, SiteNodeRecord> nodes = gossip.Known().ToLookup(static node => CommandMessages.Id(node.Site));
+        ILookup<ByteString, SiteNodeRecord> nodes = gossip.Listed().ToLookup(static node => CommandMessages.Id(node.Site));
         RevisionAtSite[] all =
         [
             new() { Id = CommandMessages.Id(leadership.Site), Name = options.ClusterName, Presence = Presence.Present },

@@ -21,7 +21,7 @@ internal sealed partial class SiteAdmin
         {
             SiteReport[] named = [.. sites.Where(site => site.Name == name || IdOf(site) == name)];
             ILookup<bool, SiteNodeRecord> isGone =
-                catalogue.SiteNodes().ToLookup(node => node.SiteName == name || node.Site.ToString("N") == name);
+                catalogue.AllSiteNodes().ToLookup(node => node.SiteName == name || node.Site.ToString("N") == name);
             Caller[] gone = [Caller.OfSiteName(name), .. isGone[true].Select(SitePlacements.IdentityOf)];
             Caller[] others = [placements.Own, .. isGone[false].Select(SitePlacements.IdentityOf)];
             // A certificate's other groups may include sites that are not known here.

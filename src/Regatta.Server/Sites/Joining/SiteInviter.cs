@@ -108,7 +108,7 @@ internal sealed class SiteInviter(
     [
         .. policy.Rules.Select(static rule => rule.Who.Replace(AccessRule.GroupPrefix, "", StringComparison.Ordinal)),
         .. policy.Tokens.Values,
-        .. catalogue.SiteNodes().SelectMany(static node => (string?[])[node.SiteName, node.Who, .. node.Groups ?? []]),
+        .. catalogue.AllSiteNodes().SelectMany(static node => (string?[])[node.SiteName, node.Who, .. node.Groups ?? []]),
         .. rights.Own is { } own ? own.Groups.Add(own.Name) : [],
     ];
 

@@ -21,6 +21,9 @@ internal sealed class NodeAddresses(ServerOptions options, ISiteLink site)
     /// <summary>This node's URL for other sites; null: they cannot connect to it, or not yet.</summary>
     public Uri? ForSites { get; set; }
 
+    /// <summary>Whether <see cref="ForSites"/> is final.</summary>
+    public bool AreBound { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
+
     /// <summary>The ports for etcd's clients, by table.</summary>
     public ImmutableSortedDictionary<string, ListenAddress> Etcd { get; private set; } =
         ImmutableSortedDictionary<string, ListenAddress>.Empty;

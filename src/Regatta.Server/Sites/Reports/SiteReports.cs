@@ -22,7 +22,7 @@ internal sealed class SiteReports(
     {
         Dictionary<Guid, SiteReport> sites = latest.All();
         sites.TryAdd(leadership.Site, new SiteReport { Id = CommandMessages.Id(leadership.Site), Name = options.ClusterName });
-        foreach (SiteNodeRecord silent in gossip.Known().Where(node => !sites.ContainsKey(node.Site)))
+        foreach (SiteNodeRecord silent in gossip.Listed().Where(node => !sites.ContainsKey(node.Site)))
             sites.Add(silent.Site, new SiteReport { Id = CommandMessages.Id(silent.Site), Name = silent.SiteName });
 
         // The last report of a lost leader site still says that it leads.
