@@ -126,8 +126,8 @@ internal static class ServerServices
             NodeCertificates certificates = parts.Get<NodeCertificates>();
             return new JoinAuthority(certificates.LeaderSite, certificates.Api?.Certificates, options.Join, parts.Get<TimeProvider>());
         })
-        .AddLoop<IServiceProvider>(static parts =>
-            token => parts.Get<SiteJoin>().RenewAsync(() => parts.Get<IRemoteSites>().LeaderAddresses, token));
+        .AddLoop<IServiceProvider>(static parts => token =>
+            parts.Get<SiteJoin>().RenewAsync(parts.Get<EpochGossip>().TrustedAddresses, parts.Get<ServedTables>().Published, token));
 
     private static IServiceCollection AddRelays(this IServiceCollection services) => services
         .AddAll(typeof(UpstreamRoutes), typeof(UpstreamSelector), typeof(Offers), typeof(CycleTrace))

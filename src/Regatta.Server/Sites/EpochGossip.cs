@@ -175,6 +175,10 @@ internal sealed partial class EpochGossip(
         return [.. (nodes.Any(rights.MayLead) ? nodes.Where(rights.MayLead) : nodes).Select(static node => new Uri(node.Address))];
     }
 
+    /// <summary>Replication URLs of the leader site, then of the other sites that may lead.</summary>
+    public IEnumerable<Uri> TrustedAddresses() => sites.LeaderAddresses.Union(
+        Known().Where(node => node.Site != leadership.Site && rights.MayLead(node)).Select(static node => new Uri(node.Address)));
+
     private static string Text(Uri address) => address.GetLeftPart(UriPartial.Authority);
 
     /// <summary>The nodes of all sites that can be called.</summary>

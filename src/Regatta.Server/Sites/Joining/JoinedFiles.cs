@@ -17,6 +17,7 @@ namespace Regatta.Server.Sites.Joining;
 /// join/token         the token in use. Written last: a crash or a refusal leaves the former one in effect
 /// join/ID/node.key   written before the first request, so that the node can repeat the request after a crash
 /// join/ID/...        the answer: node.crt, sites.crt, join-ca.crt, clients.crt, upstream
+/// join/ID/issuers    the nodes that could renew the certificate, as last known
 /// </code>
 /// </remarks>
 internal sealed class JoinedFiles(string dataDirectory, JoinToken token)
@@ -40,6 +41,15 @@ internal sealed class JoinedFiles(string dataDirectory, JoinToken token)
     public string ClientAuthorities => File.Exists(ClientsPath) ? ClientsPath : "";
 
     public IEnumerable<Uri> Upstream => File.ReadAllLines(UpstreamPath).Select(static line => new Uri(line));
+
+    /// <summary>Replication URLs of the nodes that could renew the certificate, as last stored.</summary>
+    public Uri[] Issuers
+    {
+        get => File.Exists(IssuersPath) ? [.. File.ReadAllLines(IssuersPath).Select(static line => new Uri(line))] : [];
+        set => Write(IssuersPath, string.Join('\n', value.Select(static node => node.OriginalString)));
+    }
+
+    private string IssuersPath => PathOf("issuers");
 
     private string ClientsPath => PathOf("clients.crt");
 
@@ -72,13 +82,9 @@ internal sealed class JoinedFiles(string dataDirectory, JoinToken token)
         return new RedeemRequest { Secret = token.Secret, PublicKey = ByteString.CopyFrom(key.ExportSubjectPublicKeyInfo()) };
     });
 
-    /// <summary>When the certificate expires.</summary>
+    /// <summary>When the certificate is valid.</summary>
     /// <exception cref="JoinException">It is damaged.</exception>
-    public DateTimeOffset NotAfter() => Read(ForSites.Certificate, static pem =>
-    {
-        using X509Certificate2 certificate = X509Certificate2.CreateFromPem(pem);
-        return new DateTimeOffset(certificate.NotAfter.ToUniversalTime());
-    });
+    public Validity Validity() => Read(ForSites.Certificate, Joining.Validity.Of);
 
     /// <summary>Durable when it returns. The key never changes, so the files fit together after a crash at any point.</summary>
     public void Store(RedeemResponse reply)
@@ -112,4 +118,17 @@ internal sealed class JoinedFiles(string dataDirectory, JoinToken token)
     }
 
     private string PathOf(string file) => Path.Combine(_directory, file);
+}
+
+/// <summary>The period in which a certificate is valid.</summary>
+internal readonly record struct Validity(DateTimeOffset NotBefore, DateTimeOffset NotAfter)
+{
+    /// <exception cref="CryptographicException">The text is no certificate in PEM format.</exception>
+    public static Validity Of(string pem)
+    {
+        using X509Certificate2 certificate = X509Certificate2.CreateFromPem(pem);
+        return new Validity(certificate.NotBefore.ToUniversalTime(), certificate.NotAfter.ToUniversalTime());
+    }
+
+    public bool Covers(DateTimeOffset time) => NotBefore <= time && time < NotAfter;
 }

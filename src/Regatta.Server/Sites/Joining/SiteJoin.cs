@@ -15,6 +15,8 @@ internal delegate Task<RedeemResponse> Redeem(
 /// <summary>At the node of a new site: redeems its join token before the node starts, and renews its certificate while it runs.</summary>
 internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, TimeProvider time, ILogger<SiteJoin> logger)
 {
+    private const int MostIssuers = 32;
+
     private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
 
     // Far more often than the certificate needs it: a renewal also brings changes of the CAs.
@@ -24,7 +26,7 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
 
     /// <summary>
     /// Joins if the options have a new token, and waits for the leader site as long as it takes. A node that has joined needs no other
-    /// site to start, unless its certificate has expired.
+    /// site to start, unless its certificate is not valid.
     /// </summary>
     /// <returns>Null: the node was set up without a token.</returns>
     /// <exception cref="JoinException">The token is refused. What the node had before is unchanged.</exception>
@@ -38,35 +40,49 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
         bool isNew = token.Secret != stored?.Token.Secret;
         if (isNew)
             files.Prepare();
-        if (isNew || (files.UsesTls && files.NotAfter() <= time.GetUtcNow()))
-            await RedeemPatientlyAsync(files, isNew ? [] : options.ReplicationLeaderAddress, cancellationToken);
+        if (isNew || (files.UsesTls && !files.Validity().Covers(time.GetUtcNow())))
+            await RedeemPatientlyAsync(files, isNew ? [] : options.ReplicationLeaderAddress.Union(files.Issuers), cancellationToken);
         return _joined = files;
     }
 
     /// <summary>After <see cref="StartAsync"/>: renews the certificate until it is cancelled.</summary>
-    /// <param name="leaderSite">Replication URLs of the site that leads now.</param>
-    public Task RenewAsync(Func<IEnumerable<Uri>> leaderSite, CancellationToken stopping)
+    /// <param name="issuers">Replication URLs of the site that leads now, then of the other sites that may lead.</param>
+    /// <param name="changed">Raised when those may have changed.</param>
+    public Task RenewAsync(Func<IEnumerable<Uri>> issuers, Signal changed, CancellationToken stopping)
     {
         if (_joined is not { UsesTls: true } files)
             return Task.CompletedTask;
         bool isFirst = true;
-        return WorkLoop.RunAsync(PassAsync, [], time, logger, stopping);
+        return WorkLoop.RunAllAsync(
+            [
+                token => WorkLoop.RunAsync(PassAsync, [], time, logger, token),
+                token => WorkLoop.RunAsync(RememberAsync, [changed], time, logger, token),
+            ],
+            stopping);
+
+        // A node whose certificate has expired cannot open its catalogue to find them.
+        Task<TimeSpan> RememberAsync(CancellationToken cancellationToken)
+        {
+            if (issuers().Take(MostIssuers).ToArray() is var known && !known.SequenceEqual(files.Issuers))
+                files.Issuers = known;
+            return Task.FromResult(RenewalInterval);
+        }
 
         async Task<TimeSpan> PassAsync(CancellationToken cancellationToken)
         {
             try
             {
                 if (!isFirst)
-                    await RedeemAsync(files, leaderSite(), cancellationToken);
+                    await RedeemAsync(files, issuers().Take(MostIssuers), cancellationToken);
             }
             catch (JoinException e)
             {
-                LogNotRenewed(files.NotAfter(), e.Message);
+                LogNotRenewed(files.Validity().NotAfter, e.Message);
             }
 
             isFirst = false;
             // Attempts are most frequent around the expiry.
-            TimeSpan distance = (files.NotAfter() - time.GetUtcNow()).Duration();
+            TimeSpan distance = (files.Validity().NotAfter - time.GetUtcNow()).Duration();
             return TimeSpan.FromTicks(Math.Clamp(distance.Ticks / 4, RetryDelay.Ticks, RenewalInterval.Ticks));
         }
     }
@@ -126,7 +142,15 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
         {
             try
             {
-                files.Store(await redeem(node, files.Request(), trusted, cancellationToken));
+                RedeemResponse reply = await redeem(node, files.Request(), trusted, cancellationToken);
+                if (files.UsesTls && Validity.Of(reply.Certificate) is var valid && !valid.Covers(time.GetUtcNow()))
+                {
+                    throw ServerError.Unavailable(
+                        $"the node at {node.Authority} has issued a certificate for {valid.NotBefore:u} to {valid.NotAfter:u}: "
+                            + "correct its clock, or that of this node").ToException();
+                }
+
+                files.Store(reply);
                 return;
             }
             catch (ServerException e)
