@@ -473,7 +473,7 @@ let private messages =
       "replication.v1.TraceResponse", [ "1 cycle repeated replication.v1.SiteNode" ]
       "replication.v1.RevokeRequest", [ "1 history_id bytes"; "2 revocations repeated replication.v1.Revocation" ]
       "replication.v1.Revocation", [ "1 key bytes"; "2 revision uint64"; "3 chain_hash bytes"; "4 remaining_rights uint32" ]
-      "replication.v1.RevokeResponse", [ "1 revision uint64"; "2 has_no_rules bool" ]
+      "replication.v1.RevokeResponse", [ "1 revision uint64"; "2 has_no_rules bool"; "3 ignored uint32" ]
       "replication.v1.SiteNode", [ "1 site bytes"; "2 node_id uint64"; "3 site_name string"; "4 address string" ]
       "replication.v1.AppointRequest", [ "1 history_id bytes"; "2 node replication.v1.SiteNode" ]
       "replication.v1.AppointResponse", []

@@ -164,8 +164,11 @@ type Fleet(world: World, plan: Plan, journal: Journal) =
             tokens <- created
             do! fleet.Sleep 0.1
 
-            for site in (if plan.UsesTls then sites else []) do
-                let! granted = fleet.Run(sites.Head, fleet.Grant site)
+            // Most clients use the administrator's token, also at sites that cannot act as an administrator.
+            let everything = "access grant root * admin,read,write,release,hotfix,reject"
+
+            for line in (if plan.UsesTls then everything :: List.map fleet.Grant sites else []) do
+                let! granted = fleet.Run(sites.Head, line)
                 if granted.Code <> 0 then failwith granted.Errors
 
             for site in sites.Tail do

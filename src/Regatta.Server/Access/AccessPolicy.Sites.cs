@@ -54,6 +54,20 @@ internal sealed partial record AccessPolicy
             ErrorKind.PermissionDenied, $"the site may not {what}: {limit}; an administrator can change that with `regatta site set`");
     }
 
+    /// <summary>
+    /// Why a client may not do through these sites what the rules allow it; null: it may. A site can name any client, so the right
+    /// <c>admin</c> counts only if all of them have the right <c>promote</c>.
+    /// </summary>
+    public ServerError? ObjectionToForwarding(IEnumerable<Caller> sites, Caller client, RequiredAccess access) =>
+        !IsOpen && !Rules.Any(rule => access.Right != AccessRights.Admin && rule.Rights.HasFlag(access.Right) && rule.Concerns(client)
+            && rule.Allows(access))
+        && sites.FirstOrDefault(site => !Grants(site, AccessRights.Promote)) is { } untrusted
+            ? new ServerError(
+                ErrorKind.RightMissing,
+                $"{client} may {access} only as an administrator, and the node {untrusted} is not trusted to act as one: "
+                    + "use the leader site, or an identity that has only the rights that it needs")
+            : null;
+
     /// <summary>Whether a rule gives a site this right.</summary>
     public bool Grants(Caller site, AccessRights right) => Rules.Any(rule => rule.Rights.HasFlag(right) && rule.Concerns(site));
 
@@ -65,7 +79,7 @@ internal sealed partial record AccessPolicy
         if (right == AccessRights.Promote)
             return $"{lack}, which is only for sites that are trusted to read and replace all tables and access rules";
         string who = site.Groups.IsEmpty || RightsOf(site.Name) != AccessRights.None ? site.Name : AccessRule.GroupPrefix + site.Groups[0];
-        string action = right == AccessRights.Follow ? "copy" : "act as any client on";
+        string action = right == AccessRights.Follow ? "copy" : "act as any client but an administrator on";
         // A grant replaces the rule, so it repeats the rule's rights.
         return $"{lack}; to let it {action} {(LimitOf(site) is null ? "all" : "its")} tables, an administrator can run "
             + $"`regatta access grant {who} '*' {AccessRule.Text(RightsOf(who) | right)}` at the leader site";

@@ -163,7 +163,8 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
 
     private static ServerError? Objection(AccessPolicy policy, Call call, Caller client, RequiredAccess access) =>
         ((access.IsOfSite ? call.Site : client) is { } caller ? policy.Objection(caller, access) : null)
-        ?? (call.Sites.Count > 1 ? ObjectionToEarlierSites(policy, call, access) : null);
+        ?? (call.Sites.Count > 1 ? ObjectionToEarlierSites(policy, call, access) : null)
+        ?? (call.Sites.Count > 0 && !access.IsOfSite ? policy.ObjectionToForwarding(call.Sites, client, access) : null);
 
     /// <summary>A call that relays have passed on needs the rights and tables of every site on its way.</summary>
     private static ServerError? ObjectionToEarlierSites(AccessPolicy policy, Call call, RequiredAccess access) => call.Sites.SkipLast(1)

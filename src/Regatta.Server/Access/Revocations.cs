@@ -24,13 +24,12 @@ internal static class Revocations
         .OfType<Revocation>();
 
     /// <summary>At the leader site: the changes of the catalogue that repeat another site's revocations. Empty the second time.</summary>
-    /// <param name="isTrusted">The other site may lead. Otherwise its revocations are only marked as pending.</param>
-    public static TxnOp[] Repeat(IEnumerable<Revocation> revocations, ITableReader catalogue, AccessPolicy policy, bool isTrusted)
+    public static TxnOp[] Repeat(IEnumerable<Revocation> revocations, ITableReader catalogue, AccessPolicy policy)
     {
         Revoked[] open = [.. revocations.Select(one => Find(one, catalogue)).OfType<Revoked>().DistinctBy(static one => one.Key)];
         // All administrators stay or none: which one should stay is a decision for people.
         bool locksOut = LocksOut(open, policy);
-        bool Waits(Revoked one) => !isTrusted || (locksOut && IsOfAdministrator(one.Record, policy));
+        bool Waits(Revoked one) => locksOut && IsOfAdministrator(one.Record, policy);
         return [.. open.Where(one => !(Waits(one) && one.Record.IsRevocationPending)).Select(one => Waits(one) ? one.Mark() : one.Apply())];
     }
 

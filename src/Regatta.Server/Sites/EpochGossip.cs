@@ -77,6 +77,13 @@ internal sealed partial class EpochGossip(
                 + "site has the address, and that each relay on the way has all tables and the right 'forward' ('promote' for a standby)";
         }
 
+        if (leadership.Upstream.Relay is { } relay && rights.Own is { } self && rights.Objection(self) is null
+            && Known().Any(node => node.Site == relay.Id && !rights.MayLead(node)))
+        {
+            yield return $"this site may be promoted, but follows the relay '{relay.Name}', which may not: it could forge this site's data "
+                + "and rules. Change replication.leader-address";
+        }
+
         SiteNodeRecord[] followers = leadership.Leads ? [.. Known().Where(node => node.Site != leadership.Site)] : [];
         if (followers.Length == 0)
             yield break;

@@ -17,10 +17,14 @@ internal sealed partial class HistoryBreaks(
 {
     private const ulong LargestBump = 10_000_000_000_000;
 
-    private const long RevisionsPerDay = TimeSpan.SecondsPerDay * RevisionClock.PerSecond;
 
     private static readonly ServerError TooHigh = ServerError.Invalid(
         $"bump_revision must be at most {LargestBump}, and revisions must stay below {HistoryBreak.HighestRequested}");
+
+    private static readonly ServerError NotTrusted = new(
+        ErrorKind.PermissionDenied,
+        "the table needs a history break above the revisions that the calling site gives up, and that site is not trusted to ask for one. "
+            + "If it is honest, run `regatta site promote --force --bump-revision 1` at the leader site");
 
     /// <summary>The revision for a break above a known one.</summary>
     /// <param name="bump">What the operator adds.</param>
@@ -43,21 +47,18 @@ internal sealed partial class HistoryBreaks(
         }
     }
 
-    /// <summary>
-    /// Whether a revision needs a new break more than a day ahead of the clock. Such breaks can use up the revisions, and cannot be undone.
-    /// </summary>
-    public bool IsFarAhead(ServedTable table, ulong revision) => revision > (ulong)Math.Max(
-        Math.Max(catalogue.BreakAbove(0), table.First) + RevisionsPerDay, table.Group.Reader.Break.Revision - 2);
-
     /// <summary>Completes when the table has a break above a revision that another site gives up.</summary>
+    /// <param name="mayBreak">False: the site is not trusted, so the break must exist already. A new one ends locks and watches.</param>
     /// <exception cref="ServerException">It is refused, or was not done in time.</exception>
-    public async Task EnsureAboveAsync(ServedTable table, ulong revision, CallDeadline deadline)
+    public async Task EnsureAboveAsync(ServedTable table, ulong revision, bool mayBreak, CallDeadline deadline)
     {
         // A watch that has seen the revision continues at the next one, which must be before the break, too.
         long next = (long)Math.Min(revision, long.MaxValue - 1) + 1;
         await table.Group.BarrierBeforeWriteAsync(deadline);
         while (table.Group.Reader.Break.Revision <= next)
         {
+            if (!mayBreak)
+                throw NotTrusted.ToException();
             ProposalOutcome outcome = await ProposeAsync(leadership.Writable(table), next, deadline.Token);
             if (outcome.Result is null)
                 throw Failures.Proposal(outcome, deadline);

@@ -1,3 +1,4 @@
+using System.Collections.Immutable;
 using Regatta.Core;
 using Regatta.Protocol.Replication;
 using Regatta.Replication;
@@ -15,8 +16,10 @@ namespace Regatta.Server.Sites;
 internal sealed class SitePlacements(
     AccessControl control, PromotionRights rights, SiteLeadership leadership, EpochGossip gossip, ServerOptions options)
 {
-    // Of a limited site. This leaves room for nodes that were replaced.
+    // Of a site that is not trusted. This leaves room for nodes that were replaced.
     private const int MostRecords = 32;
+
+    private volatile Index _index = new([]);
 
     /// <summary>This site, as other sites see it.</summary>
     public Caller Own => rights.Own ?? Caller.OfSiteName(options.ClusterName);
@@ -33,11 +36,11 @@ internal sealed class SitePlacements(
             ? null
             : AccessRecords.Read(view).LimitOf(Own);
 
-    /// <summary>Tells a site's identity by its name. The certificate of a site without a replication address is not known.</summary>
+    /// <summary>Tells a site's identity by its name.</summary>
     public Func<string, Caller> Identities()
     {
-        ILookup<string, Caller> known = gossip.Listed().ToLookup(static node => node.SiteName, IdentityOf);
-        return name => name == options.ClusterName ? Own : known[name].FirstOrDefault() ?? Caller.OfSiteName(name);
+        ILookup<string, SiteNodeRecord> known = Current().ByName;
+        return name => name == options.ClusterName ? Own : known[name].Select(IdentityOf).FirstOrDefault() ?? Caller.OfSiteName(name);
     }
 
     /// <summary>Tells by a site's name whether it may have a table.</summary>
@@ -54,33 +57,52 @@ internal sealed class SitePlacements(
     public bool IsForgotten(Guid id, string name) =>
         control.Policy is { Placements.IsEmpty: false } policy && (policy.IsForgotten(name) || policy.IsForgotten(id.ToString("N")));
 
-    /// <summary>Tells by a site's name whether a caller may report for it: a relay has all tables of the sites below it.</summary>
-    public Func<string, bool> SitesBelow(Call call)
+    /// <summary>
+    /// Tells by a site's id and name whether a caller may report for it. A caller that is not trusted reports for itself. With the right
+    /// <c>forward</c> it also does for sites that may not lead, and that have none but its own tables.
+    /// </summary>
+    public Func<Guid, string, bool> SitesBelow(Call call)
     {
-        AccessPolicy policy = control.Policy;
-        if (policy.LimitOf(call) is not { } limit)
-            return static _ => true;
-        Lazy<Func<string, Caller>> identityOf = new(Identities);
-        return site => call.Site!.HasName(site) || (policy.LimitOf(identityOf.Value(site)) is { } theirs && limit.Includes(theirs));
+        if (call.Site is not { } caller || IsTrusted(caller))
+            return static (_, _) => true;
+        (AccessPolicy policy, Index known, Func<string, Caller> identityOf) = (control.Policy, Current(), Identities());
+        bool isRelay = policy.IsOpen || policy.Grants(caller, AccessRights.Forward);
+        Placement? limit = policy.LimitOf(caller);
+        return (id, name) => known.ById[id].Select(static node => node.SiteName).Append(name).All(IsBelow);
+
+        bool IsBelow(string site) => IsOwnName(caller, site) || (isRelay && !IsTrusted(identityOf(site))
+            && (limit is null || (policy.LimitOf(identityOf(site)) is { } theirs && limit.Includes(theirs))));
     }
 
-    /// <summary>Whether a caller may say that it is this node. A limited site is only what its certificate says.</summary>
+    /// <summary>Whether a caller may say that it is this node.</summary>
     /// <exception cref="InvalidDataException">The id of its site is malformed.</exception>
     public bool MayClaim(Call call, SiteNode claimed)
     {
         (Guid id, string name) = (CommandMessages.Id(claimed.Site), claimed.SiteName);
         if (IsForgotten(id, name) || !call.Sites.Skip(1).All(MayVouch))
             return false;
-        if (call.Sites is not [var first, ..] || control.Policy.LimitOf(first) is null)
+        if (call.Sites is not [var first, ..] || IsTrusted(first))
             return true;
-        return first.HasName(name) && id != leadership.Site
-            && gossip.Listed().All(node => node.Site != id || IdentityOf(node).HasName(name))
-            && gossip.Listed().Count(node => node.SiteName == name && IsAnother(node)) < MostRecords
-            && (!SiteAddress.TryRead(claimed.Address, out Uri? address)
-                || CertifiedAt(address).Where(IsAnother).All(node => first.HasName(node.SiteName)));
+        Index known = Current();
+        return IsOwnName(first, name) && id != leadership.Site && known.ById[id].All(IsOwn)
+            && known.ByName[name].Count(node => IsAnother(node) && (first.HasName(name) || node.Who == first.Name)) < MostRecords
+            && (!SiteAddress.TryRead(claimed.Address, out Uri? address) || CertifiedAt(address).Where(IsAnother).All(IsOwn));
+
+        bool IsOwn(SiteNodeRecord node) => IsOwnName(first, node.SiteName);
 
         bool IsAnother(SiteNodeRecord node) => node.Site != id || node.NodeId != (long)claimed.NodeId;
     }
+
+    private bool IsTrusted(Caller site) => rights.Objection(site) is null;
+
+    /// <summary>
+    /// A site has the names in its certificate. If none of them is a known site's, and it is not limited, it may also take a name that no
+    /// other certificate has.
+    /// </summary>
+    private bool IsOwnName(Caller site, string name) => site.HasName(name)
+        || (control.Policy.LimitOf(site) is null && !site.Groups.Append(site.Name).Append(name).Any(Current().Certified.Contains));
+
+    private Index Current() => gossip.Listed() is var nodes && _index is var known && known.Nodes == nodes ? known : _index = new(nodes);
 
     private IEnumerable<SiteNodeRecord> CertifiedAt(Uri address)
     {
@@ -91,4 +113,19 @@ internal sealed class SitePlacements(
     /// <summary>Whether a relay is believed when it names the site that has called it.</summary>
     private bool MayVouch(Caller relay) => control.Policy is var policy && policy.LimitOf(relay) is null
         && policy.Objection(relay, RequiredAccess.OfSite(AccessRights.Forward)) is null;
+
+    /// <summary>The nodes of all sites in one state of the catalogue.</summary>
+    private sealed record Index(ImmutableArray<SiteNodeRecord> Nodes)
+    {
+        public ILookup<string, SiteNodeRecord> ByName { get; } = Nodes.ToLookup(static node => node.SiteName);
+
+        public ILookup<Guid, SiteNodeRecord> ById { get; } = Nodes.ToLookup(static node => node.Site);
+
+        /// <summary>The names of the sites that have them in their certificates.</summary>
+        public HashSet<string> Certified { get; } =
+        [
+            .. Nodes.Where(static node => node.Who is not null && IdentityOf(node).HasName(node.SiteName))
+                .Select(static node => node.SiteName),
+        ];
+    }
 }

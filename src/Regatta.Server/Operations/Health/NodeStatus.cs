@@ -73,8 +73,8 @@ internal sealed class NodeStatus(
 
     /// <summary>A warning for each token or rule that should no longer be valid. Not for callers with few rights.</summary>
     public IEnumerable<string> PendingRevocations() => control.Policy.PendingRevocations.Select(static what =>
-        $"{what} was revoked at a former leader site, and is still valid, because no administrator would remain or because the site "
-        + "that knows it lacks the right 'promote': revoke it again, or grant it again");
+        $"{what} was revoked at a former leader site, and is still valid, because no administrator would remain: "
+        + "revoke it again, or grant it again");
 
     private static string GivenUp(string directory, ReplacedHistory history) => string.Create(
         CultureInfo.InvariantCulture,

@@ -1,3 +1,4 @@
+using Microsoft.Extensions.Logging;
 using Regatta.Core;
 using Regatta.Protocol.Replication;
 using Regatta.Replication;
@@ -10,12 +11,12 @@ namespace Regatta.Server.Sites.FollowerSite;
 
 /// <summary>
 /// Fetches snapshots from the leader site, but the catalogue of a new leader site only after that site has repeated this site's
-/// <see cref="Revocations"/>. So this site never accepts a token again that it knew as revoked. After a crash it still has its own
+/// <see cref="Revocations"/>. So a trusted site never accepts a token again that it knew as revoked. After a crash it still has its own
 /// catalogue, and sends them again. Before that it also gets history breaks above this site's revisions. Thread-safe.
 /// </summary>
-internal sealed class RevokingSnapshots(
-    LeaderSiteSnapshots snapshots, IRemoteSites sites, SiteLeadership leadership, ServedTables served, AccessControl access)
-    : ISnapshotSource
+internal sealed partial class RevokingSnapshots(
+    LeaderSiteSnapshots snapshots, IRemoteSites sites, SiteLeadership leadership, ServedTables served, AccessControl access,
+    ILogger<RevokingSnapshots> logger) : ISnapshotSource
 {
     public async Task<InstallCommand> StageAsync(
         ITableGroup group, string table, Incarnation incarnation, long leastRevision, CancellationToken cancellationToken)
@@ -67,10 +68,17 @@ internal sealed class RevokingSnapshots(
         if (request.Revocations.Count == 0 && !hasRules)
             return 0;
         RevokeResponse reply = await sites.RevokeAsync(request, cancellationToken);
+        if (reply.Ignored > 0)
+            LogIgnored(reply.Ignored);
+
         // The first rule has taken all rights from strangers.
         return hasRules && reply.HasNoRules
             ? throw new IOException(
                 "the leader site has no access rules, so this site keeps its own; add rules there with `regatta access grant`")
             : (long)reply.Revision;
     }
+
+    [LoggerMessage(LogLevel.Warning,
+        "Revocations lost in a recovery: {Count}. The leader site takes none from this site; check `regatta access list` there")]
+    private partial void LogIgnored(uint count);
 }

@@ -94,7 +94,7 @@ internal sealed partial class AccessAdmin(
             call);
     }
 
-    /// <summary>Repeats the revocations of a site that gives up changes of its catalogue; see <see cref="Revocations"/>.</summary>
+    /// <summary>Repeats the revocations of a trusted site that gives up changes of its catalogue; see <see cref="Revocations"/>.</summary>
     public async Task<RevokeResponse> RevokeAgainAsync(Call call, IReadOnlyCollection<Revocation> revocations)
     {
         access.AuthorizeSiteChange(call, AccessRights.Follow, $"{revocations.Count} revocations");
@@ -104,7 +104,9 @@ internal sealed partial class AccessAdmin(
             policy =>
             {
                 reply.HasNoRules = policy.IsOpen;
-                return Revocations.Repeat(revocations, catalogue.Group.Reader, policy, isTrusted);
+                TxnOp[] changes = Revocations.Repeat(revocations, catalogue.Group.Reader, policy);
+                reply.Ignored = isTrusted ? 0 : (uint)changes.Length;
+                return isTrusted ? changes : [];
             },
             call);
         return reply;

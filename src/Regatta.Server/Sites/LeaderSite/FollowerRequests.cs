@@ -120,9 +120,7 @@ internal sealed class FollowerRequests(
         {
             ThrowUnlessOwnHistory(request.HistoryId);
             ServedTable table = leadership.Writable(served.Get(request.Table));
-            if (breaks.IsFarAhead(table, request.Above))
-                access.AuthorizeSiteChange(call, AccessRights.Promote, $"a history break in {table.Name} above {request.Above}");
-            await breaks.EnsureAboveAsync(table, request.Above, deadline);
+            await breaks.EnsureAboveAsync(table, request.Above, access.Allows(call, RequiredAccess.OfSite(AccessRights.Promote)), deadline);
             return new BreakResponse();
         });
     }

@@ -30,8 +30,8 @@ internal sealed class DownstreamReports(
     {
         ReportDelta delta = batch.Delta ?? throw new InvalidDataException("the batch has no reports");
         // A forged report could hold up the release of another table, and a forged renewal could let it pass.
-        Func<string, bool> isBelow = placements.SitesBelow(call);
-        Retain(delta.Reports, report => MayReplace(report.Id) && isBelow(report.Name) && report.CalculateSize() <= MostReportBytes);
+        Func<Guid, string, bool> isBelow = placements.SitesBelow(call);
+        Retain(delta.Reports, report => report.CalculateSize() <= MostReportBytes && MayReplace(report.Id) && IsBelow(report));
         Retain(delta.Renewals, renewal => MayReplace(renewal.Site));
         Redact(call, delta.Reports);
         ReportReceipt receipt = new()
@@ -45,7 +45,9 @@ internal sealed class DownstreamReports(
         Redact(call, receipt.Path.Reports);
         return receipt;
 
-        bool MayReplace(ByteString site) => site != _site && (latest.Find(site) is not { } known || isBelow(known.Report.Name));
+        bool MayReplace(ByteString site) => site != _site && (latest.Find(site) is not { } known || IsBelow(known.Report));
+
+        bool IsBelow(SiteReport report) => isBelow(CommandMessages.Id(report.Id), report.Name);
     }
 
     public async Task<ReportList> ListAsync(Call call, ReportQuery query)
